@@ -46,8 +46,8 @@ pub use tokens::Tokens;
 /// Minimum interval between re-authentications on a connection.
 const MIN_REAUTH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Memory budget in bytes for large messages from unauthenticated clients. Passwords and ServiceAccount
-/// tokens are too small to need it.
+/// Memory budget in bytes for large SASL messages from clients that have not authenticated yet. Messages with
+/// a password or a ServiceAccount token are small, and do not count against this budget.
 const UNAUTHENTICATED_MEMORY_BYTES: usize = 16 << 20;
 
 /// Maximum number of cached principal mapping rule sets, which is more than a cluster has listeners.
@@ -235,7 +235,8 @@ impl Login {
             && frame.starts_with(&(ApiKey::ApiVersions as i16).to_be_bytes())
     }
 
-    /// Returns whether the request starts a re-authentication of a session that expires.
+    /// Returns whether the request is a SaslHandshake that starts re-authentication (KIP-368). That is
+    /// allowed only if the session has an expiry time, and at most once per `MIN_REAUTH_INTERVAL`.
     pub fn begins_again(&self, frame: &[u8]) -> bool {
         self.ends.is_some()
             && frame.starts_with(&(ApiKey::SaslHandshake as i16).to_be_bytes())
@@ -350,8 +351,8 @@ impl Login {
         self.listener.tls.is_some() || allows
     }
 
-    /// Handles one mechanism message. Returns the response and the session lifetime in milliseconds, 0 if
-    /// unlimited.
+    /// Handles one message of the SASL exchange. Returns the response, and the session lifetime in
+    /// milliseconds (0 if unlimited).
     async fn step(
         &mut self,
         logins: &Arc<Logins>,

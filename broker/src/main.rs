@@ -8,7 +8,8 @@ use milena_broker::{cli::Cli, logging, memory, run};
 static HEAP: milena_system::Heap = milena_system::Heap;
 
 fn main() -> ExitCode {
-    // Images ship one binary for both the broker and the CLI, because they share most of their code.
+    // If this binary was invoked as `milena`, run the CLI. The container images ship one binary for both the
+    // broker and the CLI, because the two share most of their code.
     if env::args_os().next().is_some_and(|name| Path::new(&name).ends_with("milena")) {
         return milena_cli::run();
     }

@@ -164,7 +164,7 @@ fn allocations_per_request_are_bounded() {
     let latest = ListOffsetsTopic::default().with_name(name("t")).with_partitions(vec![latest]);
     let latest = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![latest]);
     let requests = [
-        // The two allocations are the request buffer and its reference count.
+        // This request needs two allocations: the request buffer and its reference count.
         ("Produce, acks=1", produce(topic, 1, 1, &small), 2.9),
         ("Produce, acks=all", produce(topic, -1, 1, &small), 2.9),
         ("Produce, 10 KB", produce(topic, 1, 1, &batch(10_000)), 2.9),

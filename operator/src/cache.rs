@@ -25,8 +25,9 @@ pub trait Object:
 
 impl<K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Send + Sync + 'static> Object for K {}
 
-/// The work queue key for a reconciler that handles all resources of one cluster together. It has only the
-/// KafkaCluster's namespace and name, because resources can refer to a KafkaCluster that does not exist.
+/// The work queue key for a reconciler that handles all resources of one cluster together. The key holds only
+/// a namespace and a name, not the KafkaCluster itself, because resources can refer to a KafkaCluster that
+/// does not exist.
 pub type ClusterKey = PartialObjectMeta<KafkaCluster>;
 
 /// The objects of one kind.
@@ -50,8 +51,8 @@ impl<K: Object> Publisher<K> {
 
 impl<K: Object> Default for Cache<K> {
     fn default() -> Self {
-        // Mark the store as ready before any list is complete. Otherwise one namespace that cannot be listed
-        // would block reconciles in all other namespaces.
+        // Mark the reflector store as ready at once, without waiting for the watches' initial lists.
+        // Otherwise a single namespace that cannot be listed would block reconciles in all other namespaces.
         let mut writer = Writer::default();
         writer.apply_watcher_event(&Event::InitDone);
         Self {
@@ -213,8 +214,8 @@ pub mod tests {
         let mut changes = cache.subscribe();
         cache.insert(object("x", 1, 2));
         assert_eq!(versions(&mut changes), [1]);
-        // Subscribers also get a spec change that first appears in the response to a status write, before the
-        // watch delivers it.
+        // The response to a status write can contain a spec change that the watch has not delivered yet.
+        // Subscribers must get that change too.
         cache.record_write(object("x", 2, 4));
         cache.insert(object("x", 2, 3));
         cache.remove(&name_of(&object("x", 2, 4)));

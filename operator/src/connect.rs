@@ -97,7 +97,8 @@ impl Shared {
     }
 }
 
-/// Starts both controllers. Without the CRDs or the RBAC permissions, the rest of the operator keeps working.
+/// Starts the KafkaConnect and KafkaConnector controllers. If their CRDs or RBAC permissions are missing, the
+/// rest of the operator keeps working.
 pub fn start(context: &Context, clusters: &Arc<Clusters>, claimed: &NamespaceClaims) {
     let (connects, connectors) =
         (Cache::<KafkaConnect>::watch(context), Cache::<KafkaConnector>::watch(context));

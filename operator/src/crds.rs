@@ -29,7 +29,8 @@ const USERS: &str = "kafkausers";
 /// Takes the place of the UID of a CRD that exists, if the operator may not read it.
 const UNKNOWN_UID: &str = "unknown";
 
-/// Stored instead of a CRD's UID once the operator has concluded that the CRD was deleted and re-created.
+/// A placeholder that replaces a CRD's recorded UID once the operator has concluded that the CRD was deleted
+/// and re-created.
 const DELETED_UID: &str = "deleted";
 
 /// Delay before a failed read of a CRD is retried.
@@ -57,7 +58,8 @@ impl CrdTracker {
         Self { client, plural, uid: None, ended }
     }
 
-    /// Records the CRD's UID after a list, so that a later re-creation of the CRD can be detected.
+    /// Remembers the CRD's UID, so that a later re-creation of the CRD can be detected. Call this after the
+    /// watch has listed the resources.
     pub async fn record(&mut self) {
         if self.uid.is_none() {
             self.uid = self.read_uid().await;
@@ -75,9 +77,9 @@ impl CrdTracker {
         if known != UNKNOWN_UID && now != UNKNOWN_UID {
             return *known == now;
         }
-        // Without a UID to compare, the CRD may have been re-created unnoticed while the watch was
-        // disconnected. Treat it as deleted. The operator then restarts, and checks at startup whether it
-        // was.
+        // The operator is not allowed to read the CRD's UID, so it cannot tell whether the CRD was re-created
+        // while the watch was disconnected. Treat the CRD as deleted. The operator then restarts, and checks
+        // at startup whether the CRD was really re-created.
         if is_relist {
             return false;
         }
@@ -161,8 +163,8 @@ impl CrdUids {
         Ok(Self(all.filter_map(|(plural, uid)| Some((plural.to_owned(), uid?))).collect()))
     }
 
-    /// Returns whether a CRD in `self` is missing from the current UIDs `now`. That happens while the CRDs
-    /// are being installed one after another.
+    /// Returns whether a CRD that is recorded in `self` does not exist at present, according to `now`. That
+    /// happens while the CRDs are being installed one after another.
     pub fn any_missing_from(&self, now: &Self) -> bool {
         self.0.keys().any(|plural| !now.0.contains_key(plural))
     }
@@ -176,8 +178,8 @@ impl CrdUids {
         })
     }
 
-    /// Returns whether the UIDs cannot show if a kind's CRD was re-created. That is the case if the CRD is in
-    /// both `self` and `now`, but the operator was not allowed to read one of the two UIDs.
+    /// Returns whether it is unknown if a kind's CRD was re-created between `self` and `now`. That is the
+    /// case if the CRD existed both times, but the operator was not allowed to read its UID at least once.
     pub fn is_undecided(&self, plural: &str, now: &Self) -> bool {
         let (Some(before), Some(now)) = (self.0.get(plural), now.0.get(plural)) else { return false };
         before != DELETED_UID && (before == UNKNOWN_UID || now == UNKNOWN_UID)

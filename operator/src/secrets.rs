@@ -96,8 +96,8 @@ pub struct DesiredSecret<'a> {
     pub component: Component,
     /// Keys and values.
     pub data: Vec<(&'static str, String)>,
-    /// Value of the annotation `milena.dev/certificate`: the renewal time of a user's certificate, and the CA
-    /// that signed it.
+    /// For a Secret with a user's certificate, the value of the annotation `milena.dev/certificate`. It says
+    /// when to renew the certificate, and which CA signed it.
     pub certificate: Option<String>,
 }
 

@@ -31,9 +31,12 @@ use crate::state::{Clusters, cluster_label};
 use crate::users;
 use crate::watch::{Change, Watch, deliver};
 
-/// Starts all watches and controllers. `synced`, `users_synced` and `mirrors_synced` become true when the
-/// initial lists of the core kinds, of KafkaUsers and of KafkaMirrors are complete. `ended` becomes true if a
-/// watched CRD is deleted.
+/// Starts all watches and controllers, which set these flags to true:
+///
+/// - `synced` when the initial lists of the core kinds are complete
+/// - `users_synced` when the initial list of KafkaUsers is complete
+/// - `mirrors_synced` when the initial list of KafkaMirrors is complete
+/// - `ended` if a watched CRD is deleted
 pub fn start(
     context: &Context,
     synced: Sender<bool>,

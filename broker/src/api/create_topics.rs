@@ -152,9 +152,9 @@ async fn create_at_source(
     Ok((NewTopic { name, partitions, replicas, assignment, config, earlier: None, mirrored: None }, made))
 }
 
-/// Authorizes and validates restoring a soft-deleted topic. Restoring it under a new name needs the Read
-/// permission on the old name, because the new name exposes the old records. Replacing an existing topic
-/// needs the Delete permission.
+/// Authorizes and validates a request to restore a soft-deleted topic. Restoring the topic under a new name
+/// needs the Read permission on its old name, because its records become readable under the new name. If the
+/// restored topic replaces an existing topic, the request also needs the Delete permission.
 async fn check_restore(call: &Call, name: &str, wanted: RestoreRequest) -> Result<NewTopic, Refusal> {
     let kind = AclResourceType::Topic;
     call.node.catch_up(Scope::Topics).await?;

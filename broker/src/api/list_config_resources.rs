@@ -14,7 +14,8 @@ use super::{
     describe_configs::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC},
 };
 
-/// The resource types that a request may name. There are never any client metrics subscriptions.
+/// The resource types that a request may ask for. `CLIENT_METRICS` is accepted but always lists nothing,
+/// because Milena has no client metrics subscriptions.
 const KINDS: [i8; 5] = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];
 
 /// Handles ListConfigResources. Version 0 lists only client metrics subscriptions, so its response is empty.

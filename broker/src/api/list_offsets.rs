@@ -62,8 +62,8 @@ const MANIFEST_WAIT: Duration = Duration::from_secs(1);
 /// Interval between checks whether the leader has read the tiered storage manifest.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Time that a request waits for a mirrored changelog topic to catch up with the source cluster, before Kafka
-/// Streams gets a retriable error.
+/// Maximum time that Kafka Streams' request for the end offset of a mirrored changelog topic waits for the
+/// partition to catch up with the source cluster. The request then fails with a retriable error.
 const SOURCE_END_WAIT: Duration = Duration::from_secs(2);
 
 /// Maximum number of partitions of one request that query the bucket concurrently.
@@ -78,8 +78,9 @@ struct LookupParams {
     reach: Reach,
     /// Whether a follower may respond.
     any_replica: bool,
-    /// Whether an in-sync follower answers with its own earliest and latest offsets. True for old versions of
-    /// librdkafka, which send ListOffsets to the follower that they fetch from instead of to the leader.
+    /// Whether this broker may return its own earliest and latest offsets if it is an in-sync follower. True
+    /// for old versions of librdkafka, which send ListOffsets to the follower that they fetch from instead of
+    /// to the leader.
     reads_here: bool,
     /// Arrival time of the request.
     began: Instant,

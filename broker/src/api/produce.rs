@@ -86,8 +86,9 @@ impl Appended {
     /// Fails if the request is malformed or too large. Nothing is appended then.
     pub fn from_request(call: Call, body: Bytes, outcomes: Outcomes) -> Result<Appended, CallError> {
         let request = ProduceRequest::read(call.head.api_version, body)?;
-        // Check the size of the parsed request, but do not reserve memory for it. While the request waits for
-        // replicas, its frame already counts against the memory budget for queued requests.
+        // Only check that the parsed request fits the memory limit per request. Do not reserve that memory:
+        // while the request waits for replication, its raw bytes already count against the memory budget for
+        // queued requests.
         call.memory.check_size(request.memory_bytes).map_err(|error| call.record_too_large(error))?;
         // The timeout is not capped at `MAX_WAIT`: the records may still be committed, so an earlier error
         // would be wrong.
@@ -112,7 +113,8 @@ impl Appended {
         Ok(appended)
     }
 
-    /// Charges the client's quotas for a request of `length` bytes that took `time` to process.
+    /// Counts this request against the client's quotas, and sets the response's throttle time. `length` is
+    /// the request's size in bytes, and `time` is how long it took to process.
     pub fn pay(&mut self, length: usize, time: Duration) {
         let used = [
             (Quota::ProducerByteRate, throttle::bytes(length)),
@@ -129,9 +131,11 @@ impl Appended {
         }
     }
 
-    /// Appends the records if the append had to be postponed. Before that, it fetches the client's
-    /// permissions from Kubernetes if needed, and has the transaction coordinator verify or add each
-    /// partition that a transaction writes to for the first time.
+    /// Appends the records if [`Appended::from_request`] could not append them right away.
+    ///
+    /// First fetches the client's RBAC permissions from Kubernetes, if they are needed. If a transaction
+    /// writes to a partition for the first time, also asks the transaction coordinator to verify that
+    /// partition or to add it to the transaction.
     pub async fn join_transaction(&mut self, coordinators: &Coordinators) {
         if std::mem::take(&mut self.needs_permissions) {
             authorization::prefetch(&self.call, &self.request).await;
@@ -149,9 +153,12 @@ impl Appended {
 
     /// Appends each partition's records.
     ///
-    /// `guards` holds the transaction check that each partition's append must pass, in request order. The
-    /// list is empty if the transaction coordinator was not consulted, and a default check then applies. If
-    /// `guards` is `None`, nothing is appended here, and [`Appended::divert`] handles all partitions later.
+    /// `guards` lists the transaction check that each partition's append must pass, in request order. A
+    /// partition without an entry gets the default check; the list is empty if the transaction coordinator
+    /// was not consulted.
+    ///
+    /// If `guards` is `None`, nothing is appended here, and [`Appended::divert`] handles all partitions
+    /// later.
     fn produce_to_partitions(&mut self, refused: &Codes, guards: Option<&[Guard]>) {
         let (call, acks) = (&self.call, self.request.acks);
         let unasked = transactions::guard(call, &self.request);

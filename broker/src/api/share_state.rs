@@ -151,9 +151,10 @@ async fn ask(
     key: SharePartitionKey,
     request: &Request,
 ) -> Result<State, Refusal> {
-    // Skip the check that the topic exists in two cases. First, if the caller is another broker, because it
-    // may be deleting the share state of a deleted topic. Second, for reads and writes, because they fail
-    // later, as in Kafka, if the partition has no share state.
+    // Do not check that the topic exists if:
+    // - the caller is another broker, because it may be deleting the share state of a deleted topic, or
+    // - the request reads or writes share state. As in Kafka, it fails later if the partition has no share
+    //   state.
     let is_exempt =
         call.peer().member.get().is_some() || matches!(request, Request::Read { .. } | Request::Write(_));
     let is_known = |image: &ClusterImage| {

@@ -23,7 +23,8 @@ fn message() -> Option<StrBytes> {
     Some(StrBytes::from_static_str("Cluster authorization failed."))
 }
 
-/// A request that needs a permission on the cluster, and is rejected as a whole without it.
+/// A request type that needs a permission on the cluster resource. If the client lacks the permission, the
+/// whole request is rejected.
 pub trait Refuse: Request {
     /// Builds a response that reports CLUSTER_AUTHORIZATION_FAILED.
     fn refused(self, api_version: i16) -> Self::Response;

@@ -36,8 +36,9 @@ struct Ports {
     tasks: JoinSet<()>,
 }
 
-/// Serves clients until `stop` turns true, and returns once every connection has ended. The first socket in
-/// `bound` is served as plaintext, unless the control plane specifies listeners.
+/// Serves clients until `stop` turns true, and returns once every connection has ended. `bound` holds the
+/// sockets that were bound at startup. If the control plane specifies no listeners, the first of these
+/// sockets becomes a plaintext listener.
 pub async fn serve_clients(bound: Vec<Listener>, broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
     let Some(first) = bound.first().map(Listener::address) else { return };
     let mut wanted = broker.node.control.listeners(broker.node.id);
@@ -99,7 +100,8 @@ impl Ports {
             );
             self.open.remove(&port).into_iter().for_each(Port::close);
         }
-        // Close unused sockets, so that clients waiting on them fail immediately.
+        // Close the sockets that were bound at startup but that no listener uses, so that clients that have
+        // already connected to them fail immediately.
         self.bound.clear();
         let troubles = i64::from(wanted.refused.is_some()) + failed;
         self.broker.node.metrics.refused_listeners.set(troubles);

@@ -33,11 +33,11 @@ const HTTP: ServerConfig = ServerConfig { max_head_bytes: 64 * 1024, ..ServerCon
 /// Maximum size of a request body in bytes. A stored schema is also limited by the `max.message.bytes` of the
 /// `_schemas` topic.
 const MAX_BODY_BYTES: usize = 8 << 20;
-/// Size in bytes above which a request body counts as long. Long bodies are read and parsed
-/// [`MAX_LONG_BODIES`] at a time.
+/// Size in bytes above which a request body counts as long. At most [`MAX_LONG_BODIES`] long bodies are read
+/// and parsed at the same time.
 const SHORT_BODY_BYTES: u64 = 64 * 1024;
-/// Number of JSON tokens above which a request body is treated like a body over [`SHORT_BODY_BYTES`], because
-/// its parse tree is large.
+/// Number of JSON tokens above which a request body counts as long even if it is within [`SHORT_BODY_BYTES`],
+/// because its parse tree is large.
 const SHORT_BODY_TOKENS: usize = 256;
 const MAX_LONG_BODIES: usize = 2;
 /// Time limit for receiving a request body.

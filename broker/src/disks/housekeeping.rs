@@ -28,15 +28,18 @@ pub struct Housekeeping {
     since_checkpoint: Duration,
     since_time_noted: Duration,
     cleaner: Cleaner,
-    /// Lock that is held while the `log-mark` counter is incremented. The counter is stored on disk and in
-    /// the Lease, so a lower value on disk reveals that the volume was restored from a snapshot.
+    /// Lock that is held while the `log-mark` counter is incremented. The counter is stored both on disk and
+    /// in the broker's Lease. If the value on disk is the lower of the two, the volume was restored from a
+    /// snapshot.
     marking: Arc<Mutex<()>>,
 }
 
 impl Housekeeping {
-    /// Runs the startup tasks, before logs are opened. Checks whether the system clock has jumped since the
-    /// broker last ran. If a log directory is on the node's own file system, reserves free space there so
-    /// that the kubelet does not evict the pod.
+    /// Runs the startup tasks. Call this before logs are opened.
+    ///
+    /// Checks whether the system clock has jumped since the broker last ran. If a log directory is on the
+    /// Kubernetes node's own file system, also reserves free space there, so that the kubelet does not evict
+    /// the pod for low disk space.
     pub fn begin(node: &Node) -> Housekeeping {
         doubts::resume(&node.dirs, clock::now_ms());
         node.metrics.restored_from_snapshot.set(node.dirs.were_restored().into());
@@ -126,9 +129,9 @@ impl Housekeeping {
         }
     }
 
-    /// Increments the `log-mark` counter, which is stored on disk and in the Lease, once more at shutdown.
-    /// Every earlier volume snapshot then has a lower value than the Lease, so the broker notices if such a
-    /// snapshot is restored.
+    /// Increments the `log-mark` counter one last time, at shutdown. The counter is stored both on disk and
+    /// in the broker's Lease. Every earlier volume snapshot then holds a lower value than the Lease, so the
+    /// broker notices if such a snapshot is restored.
     pub fn raise_last_mark(&self, dirs: &LogDirs) {
         let _marking = self.marking.lock();
         dirs.raise_mark();

@@ -14,9 +14,9 @@ use milena_replicas::{Partition, PartitionError, View};
 enum Library {
     /// Milena's own clients, such as its tools and KafkaMirrors, which always read from leaders.
     Own,
-    /// kafka-python keeps reading from a follower only while every response names it as the preferred read
-    /// replica, and then ignores its errors. Other clients must not get such responses: librdkafka would drop
-    /// their records.
+    /// kafka-python. It keeps reading from a follower only while every fetch response names that follower as
+    /// the preferred read replica, and it ignores the errors in such responses. Other clients must not get
+    /// such responses, because librdkafka would drop the records in them.
     KafkaPython,
     /// librdkafka before 2.6. It keeps fetching from a follower even after NOT_LEADER_OR_FOLLOWER, and sends
     /// ListOffsets to that follower instead of the leader.
@@ -52,9 +52,9 @@ pub struct Nearby {
     /// The consumer's connection, set only if the consumer sent no `client.rack` and its zone was derived
     /// from its IP address. Such a consumer may ignore redirects to a follower.
     unasked: Option<Arc<Peer>>,
-    /// Whether the consumer opted in to follower fetching as Kafka requires: both `client.rack` and
-    /// `replica.selector.class` are set. A consumer that did not opt in is redirected only to a follower
-    /// whose broker advertises the `NEARBY_READS` feature.
+    /// Whether the consumer opted in to follower fetching in Kafka's way: it sent `client.rack`, and the
+    /// broker has `replica.selector.class` set. Any other consumer is redirected to a follower only if that
+    /// follower's broker declares that it can serve such consumers (the `NEARBY_READS` feature).
     is_chosen: bool,
     library: Library,
 }

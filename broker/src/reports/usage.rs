@@ -14,8 +14,9 @@ pub fn measure(node: &Node) -> Response {
     if !node.is_ready() {
         return answer;
     }
-    // With the rack-aware replica selector, consumers read from their own rack whichever broker leads. Their
-    // traffic would not move with the leadership, so it is not counted as the leader's.
+    // With the rack-aware replica selector, consumers read from a replica in their own rack, no matter which
+    // broker is the leader. Moving the leadership would not move their traffic, so do not count it as leader
+    // traffic.
     let readers_stay = node.config().replica_selector == ReplicaSelector::RackAware;
     let (now, view, geography) = (Instant::now(), node.view(), Arc::clone(&node.geography()));
     let is_elsewhere = |id: &i32| view.image.brokers.get(id).is_some_and(|one| one.rack != geography.own);

@@ -78,8 +78,9 @@ pub async fn serve(
     let given = Values::new(given).map_err(|error| format!("--config: {error}"))?;
     let mut lowest = Listener::bind(cli.listen, "--listen").await?;
     cli.listen.set_port(lowest.address().port());
-    // Open the first broker's directories before the cluster metadata, because their lock also guards the
-    // metadata. If a directory already has a node ID, as those written by Kafka do, the broker keeps it.
+    // Open the first broker's log directories before the cluster metadata. The metadata is stored in one of
+    // these directories, and that directory's lock protects it too. If a directory already has a node ID, for
+    // example because Apache Kafka wrote it, the broker keeps that ID.
     let main_path = &main_dir(&cli)?.to_owned();
     let elsewhere = || cli.data_dir.iter().find_map(|dir| node_id(dir).ok().flatten());
     let (first_id, cluster_id) =
@@ -215,8 +216,9 @@ async fn listen_console(cli: &Cli) -> Result<Option<Listener>, String> {
 /// `None` if there is no such data.
 type Adopted = Option<(Adoption, BTreeSet<Uuid>)>;
 
-/// Adopts Kafka's data in the directories and applies the manifests. The KafkaCluster goes first because it
-/// names the cluster; the others go last because they may refer to adopted topics.
+/// Adopts any data that Apache Kafka left in the directories, and applies the manifests. The KafkaCluster
+/// manifest is applied before the adoption, because it names the cluster. The other manifests are applied
+/// afterward, because they may refer to adopted topics.
 fn prepare_objects(embedded: &Embedded, dirs: &LogDirs, manifests: Vec<Manifest>) -> Result<Adopted, String> {
     let Some(adoption) = embedded.look_for_kafka(dirs)? else {
         return apply(embedded, &manifests).map(|()| None);
@@ -268,8 +270,9 @@ fn open_dirs(paths: &[PathBuf], id: i32, cluster_id: Option<String>) -> Result<A
     LogDirs::open(paths, owner).map(Arc::new).map_err(|error| error.to_string())
 }
 
-/// Name of the subdirectory that holds the cluster metadata. Apache Kafka ignores a directory with this name,
-/// but any other name would keep Kafka from starting on the same data directory.
+/// Name of the subdirectory that holds the cluster metadata in standalone mode. The name was chosen because
+/// Apache Kafka ignores it. A subdirectory with any other name would keep Kafka from starting on the same
+/// data directory.
 const OBJECTS: &str = "__cluster_metadata-1";
 
 fn open_cluster(data_dir: &Path, first: &LogDir) -> Result<Embedded, String> {
@@ -311,14 +314,16 @@ fn check_racks(cli: &Cli, brokers: i32) -> Result<(), String> {
     }
 }
 
-/// Defaults for standalone mode, where a group need not wait for members that start late.
+/// Config defaults for standalone mode. A new consumer group rebalances at once instead of waiting for more
+/// members.
 const STANDALONE_DEFAULTS: [(&str, &str); 1] = [("group.initial.rebalance.delay.ms", "0")];
 
 /// Returns the KafkaCluster's configuration, overridden by the command line.
 fn settings(cli: &Cli, embedded: &Embedded, given: &Values) -> Result<Values, String> {
     let mut defaults: Config =
         STANDALONE_DEFAULTS.iter().map(|(name, value)| ((*name).to_owned(), (*value).into())).collect();
-    // A console that other machines can reach is read-only by default.
+    // Allow changes through the web console by default only if it listens on a loopback address, so that
+    // other machines cannot reach it.
     if cli.http_listen.is_none_or(|address| address.ip().is_loopback()) {
         defaults.insert("milena.page.changes".to_owned(), "true".into());
     }
@@ -354,13 +359,13 @@ async fn start_all(
         let id = dir.node_id();
         let InternalPort { identity, listener: internal, endpoint } = InternalPort::open(alone).await?;
         let info = broker_info(cli, number, lowest, endpoint);
-        // A restarted broker normally gets new leader epochs. After a clean shutdown, it may keep them in two
-        // cases:
+        // When a broker restarts, the partitions that it leads normally get new leader epochs. After a clean
+        // shutdown, they may keep their epochs in two cases:
         // - It is the only broker, so no other broker has led or followed meanwhile.
         // - It shares its directory with Apache Kafka, and Kafka continues with higher epochs anyway.
         let in_order = dirs.opened().iter().all(|dir| dir.open_mode() == OpenMode::Clean);
-        // A broker on a copy of another broker's data directory gets new leader epochs, so that the records
-        // that it uploads to the bucket can be told from the original's (safety rule 20).
+        // If the data directory is a copy of another broker's, always use new leader epochs. The epochs then
+        // distinguish the records that the two brokers upload to the bucket (safety rule 20).
         let same_life = in_order
             && (alone || dirs.kafka_metadata().is_some())
             && !milena_archive_io::is_copy_of_bucket_owner(&dirs);

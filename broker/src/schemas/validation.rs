@@ -37,10 +37,11 @@ pub enum Freshness {
 }
 
 impl Schemas {
-    /// Refreshes the registry snapshot for a produced batch that waits for schema validation.
+    /// Refreshes this broker's cached schemas from `_schemas`, on behalf of a produced batch that waits for
+    /// schema validation.
     pub async fn refresh_for_producer(&self) -> Freshness {
-        // Extend the lifetime of the cached schemas before the refresh starts, not after. If the leader of
-        // `_schemas` is slow, only this producer waits, and other producers keep using the cache.
+        // Extend the lifetime of the cached schemas before the refresh starts, not after it. If the leader of
+        // `_schemas` is slow, only this producer then waits, while other producers keep using the cache.
         self.node.schemas.trusted_until_ms.store(steady_ms() + SNAPSHOT_TTL_MS, Ordering::Relaxed);
         match timeout(REFRESH_TIMEOUT, self.catch_up()).await {
             Ok(Ok(_)) => Freshness::Current,

@@ -63,7 +63,8 @@ impl Scene {
         .await;
 
         way.cut.send_replace(true);
-        // The old leader cannot shrink the ISR, so produce requests block.
+        // Stop the third broker. Without the API server, the old leader cannot remove it from the ISR, so
+        // `acks=all` produce requests block.
         let [next_one, third_one] = others;
         drop(third_one);
         let (mut writer, mut reader) = (old.connect(), old.connect());

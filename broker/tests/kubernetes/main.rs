@@ -231,8 +231,8 @@ impl Scene {
             loop {
                 match broker.create_topic(topic("Claimed", 1)).await {
                     Err(refused) => return refused,
-                    // The name conflict went unnoticed, because the broker has not seen the KafkaTopic
-                    // `claimed-by-kubectl` yet. Delete the KafkaTopic that the broker created, and retry.
+                    // The broker has not seen the KafkaTopic `claimed-by-kubectl` yet, so it missed the name
+                    // conflict and created its own KafkaTopic. Delete that KafkaTopic, and retry.
                     Ok(_) => {
                         let object = names::object_name("Claimed");
                         self.api::<KafkaTopic>().delete(&object, &DeleteParams::default()).await.unwrap();
@@ -244,8 +244,8 @@ impl Scene {
         assert_eq!(refused.code, ResponseError::TopicAlreadyExists);
     }
 
-    /// Each change applies only to the state it was based on, independently of other partitions in the same
-    /// resource.
+    /// An ISR change succeeds only if the partition still has the state that the change was based on. The
+    /// other partitions in the same KafkaPartitions resource do not affect the result.
     async fn in_sync_replicas_change_by_compare_and_swap(&self, broker: &Kubernetes) {
         let topic_id = self.api::<KafkaTopic>().get("mine").await.unwrap().topic_id().unwrap();
         self.lead(topic_id, 3, 1).await;
@@ -323,7 +323,8 @@ impl Scene {
         let outcomes = change_isr(broker, (0..half).map(|index| leaves(index, 5)).collect()).await;
         assert!(outcomes.iter().all(|outcome| *outcome == Outcome::Succeeded), "{outcomes:?}");
         assert_eq!(generation().await, before + 1);
-        // The first ten ISR changes repeat changes that were just made, so their partition epoch is stale.
+        // The first 10 of these partitions were changed above, so their ISR changes name a stale partition
+        // epoch.
         let outcomes = change_isr(broker, (half - 10..COUNT).map(|index| leaves(index, 5)).collect()).await;
         assert!(outcomes[..10].iter().all(|outcome| *outcome == Outcome::Conflict), "{outcomes:?}");
         assert!(outcomes[10..].iter().all(|outcome| *outcome == Outcome::Succeeded), "{outcomes:?}");
@@ -508,8 +509,8 @@ impl Scene {
         let kept = known.topic("kept").unwrap();
         assert_eq!(kept.partition(0).unwrap().leader_epoch, 3);
         assert_eq!(known.settings.all["num.partitions"].as_str(), "3");
-        // The API server is down, so the broker retries adding the partitions for longer than the Lease
-        // duration. The broker must keep its cached metadata image all that time.
+        // The API server is down, so the broker keeps retrying this request for longer than the Lease
+        // duration. It must not discard its cached metadata image during that time.
         let refused = broker.grow_topic("kept", 9, Moves::default()).await.unwrap_err();
         assert_eq!(refused.code, ResponseError::NotController);
         assert!(Arc::ptr_eq(&known, &images.borrow()));

@@ -1,4 +1,5 @@
-//! A broker that listens on 0.0.0.0, as the operator configures it in every cluster.
+//! Tests IPv4, IPv6 and sidecar connections to a broker that listens on 0.0.0.0. The operator configures that
+//! address for every cluster.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener, TcpStream};
 

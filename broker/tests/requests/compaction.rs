@@ -53,8 +53,8 @@ fn produce(client: &mut Client, round: usize) {
     assert_eq!(client.ask(9, &request).responses[0].partition_responses[0].error_code, 0);
 }
 
-/// Reads all records. Returns, for each key, the `round` of the `produce` call that wrote its newest record,
-/// and also the total number of records.
+/// Reads all records. Returns two values: for each key, the `round` argument of the `produce` call that wrote
+/// its newest record; and the total number of records.
 fn read(client: &mut Client) -> (BTreeMap<String, usize>, usize) {
     let (mut newest, mut count, mut offset) = (BTreeMap::new(), 0, 0);
     loop {

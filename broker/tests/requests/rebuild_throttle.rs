@@ -30,7 +30,8 @@ fn empty_replica_is_throttled_but_catches_up_with_faster_producers() {
     three.create(1);
     three.until("all replicas are in sync", |partition| partition.isr_nodes.len() == 3);
     let leader = three.leader(0);
-    // Avoid the first broker, whose directory also holds the cluster's resources.
+    // Choose the follower whose disk is lost. It must not be broker 0, whose directory also holds the cluster
+    // metadata.
     let lost = if leader == 1 { 2 } else { 1 };
     let other = 3 - leader - lost;
     let mut client = three.connect(leader).unwrap();
@@ -56,8 +57,8 @@ fn empty_replica_is_throttled_but_catches_up_with_faster_producers() {
     three.done(&["stop", &lost.to_string()]);
     three.done(&["start", &lost.to_string()]);
 
-    // A broker that restarts with its data intact is not throttled, even though the rebuild of the lost
-    // replica has used up the throttle's quota for hours.
+    // Copying records to the broker with the empty disk has used up the throttle's quota for hours. A broker
+    // that restarts with its data intact must still catch up, because it is not throttled.
     stop(&three, other);
     write(5);
     three.done(&["start", &other.to_string()]);

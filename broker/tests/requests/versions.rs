@@ -28,8 +28,8 @@ fn served(client: &mut Client) -> Vec<(i16, i16, i16)> {
     answer.api_keys.iter().map(|row| (row.api_key, row.min_version, row.max_version)).collect()
 }
 
-/// Runs `check` for every version that both the broker and `kafka-protocol` support. `list_offsets.rs` covers
-/// one more version with the same format.
+/// Runs `check` for every API version that both the broker and the `kafka-protocol` crate support. The broker
+/// also supports one newer ListOffsets version with an unchanged format, which `list_offsets.rs` tests.
 fn each_version<R: Request + Message + Encodable>(served: &[(i16, i16, i16)], mut check: impl FnMut(i16)) {
     let (_, min, max) = served.iter().find(|(key, _, _)| *key == R::KEY).expect("not served");
     for version in (*min).max(R::VERSIONS.min)..=(*max).min(R::VERSIONS.max) {
@@ -264,7 +264,7 @@ fn config_apis_respond_in_every_version() {
                 client.ask(version, &ListConfigResourcesRequest::default().with_resource_types(kinds));
             let listed: Vec<_> =
                 answer.config_resources.iter().map(|one| (one.resource_type, &*one.resource_name)).collect();
-            // Version 0 lists only client metrics resources, and there are none.
+            // Version 0 of the request lists only client metrics subscriptions, and Milena has none.
             assert_eq!(listed, if version == 0 { &[] } else { found }, "version {version}");
             assert_eq!(answer.error_code != 0, unknown, "version {version}");
         }
@@ -350,7 +350,8 @@ fn groups_are_found_and_described_in_every_version() {
         let request = DescribeGroupsRequest::default().with_groups(vec![GroupId(group.clone())]);
         let answer = client.ask(version, &request.with_include_authorized_operations(version >= 3));
         assert_eq!(&*answer.groups[0].group_state, "Dead", "version {version}");
-        // From version 6, an unknown group is an error, so its authorized operations are unset (`i32::MIN`).
+        // From version 6, describing an unknown group returns an error, so `authorized_operations` is left
+        // unset (`i32::MIN`).
         let told = if version >= 6 { i32::MIN } else { 0b1101_0100_1000 };
         if version >= 3 {
             assert_eq!(answer.groups[0].authorized_operations, told, "version {version}");

@@ -26,7 +26,7 @@ use socket2::{Domain, Socket, Type};
 const RANGES: &str =
     "ranges: {a: [127.0.1.0/24], b: [127.0.2.0/24], c: ['::ffff:127.0.3.0/120'], d: [127.0.4.0/24]}";
 const SELECTOR: &str = "replica.selector.class=org.apache.kafka.common.replica";
-/// The preferred read replica when the leader serves the consumer itself.
+/// The value of `preferred_read_replica` in a fetch response that does not redirect the consumer.
 const SERVED: i32 = -1;
 
 /// Starts a process whose KafkaCluster has `brokers` brokers and extra `fields`, followed by `objects`.

@@ -89,11 +89,12 @@ pub struct Storage {
     /// Tracks whether this process owns the cluster's bucket prefix. The brokers of a standalone process
     /// share it.
     ownership: Arc<Ownership>,
-    /// Whether the bucket has been reached, and found to be this cluster's.
+    /// Whether this process has confirmed at least once that this cluster owns the bucket prefix.
     was_open: AtomicBool,
-    /// Whether this process is past the startup wait before it takes the bucket prefix. If this cluster was
-    /// restored from a backup, the wait gives the original cluster time to replace the ownership token, which
-    /// fences this cluster.
+    /// Whether this process has finished or skipped the startup wait that precedes taking ownership of the
+    /// bucket prefix. The wait matters if this cluster was restored from a backup while the original cluster
+    /// still runs. The original then has time to replace the ownership token in the bucket, which fences this
+    /// cluster.
     has_yielded: AtomicBool,
     args: ObjectStorageArgs,
     /// The Kubernetes identity with which the cluster claims its prefix. `None` in standalone mode.
@@ -101,7 +102,8 @@ pub struct Storage {
     /// The content of `cluster.json`, with which this cluster claims its bucket prefix. `None` until it is
     /// known.
     claimed: watch::Sender<Option<Arc<Claimed>>>,
-    /// The error that keeps this cluster from claiming its bucket prefix or from completing its restore.
+    /// The error that currently prevents this cluster from taking ownership of its bucket prefix, or from
+    /// completing its restore.
     obstacle: Mutex<Option<String>>,
     /// Why this broker failed to take the last restore point, if it is the broker that takes restore points.
     restore_point_error: Mutex<Option<String>>,
@@ -109,9 +111,9 @@ pub struct Storage {
     /// The cluster's restore points. Locked while one is being taken, so that the final restore point at
     /// shutdown waits for the one in progress.
     restore_points: tokio::sync::Mutex<RestorePoints>,
-    /// This broker's state for the newest attempt to take a restore point.
+    /// This broker's progress in the cluster's latest attempt to take a restore point.
     attempt: Mutex<marks::Attempt>,
-    /// Whether a topic deletion was recorded in the bucket since restore points were last expired.
+    /// Whether a topic deletion was recorded in the bucket after the last check for expired restore points.
     has_deleted_topics: AtomicBool,
     /// IDs of deleted topics that no restore point contains any more. Their objects can be deleted from the
     /// bucket.
@@ -120,8 +122,8 @@ pub struct Storage {
     archive: OnceLock<Arc<Archive>>,
 }
 
-/// The content of `cluster.json`, with which the cluster claims its bucket prefix, and the bucket that the
-/// cluster was restored or copied from.
+/// The content of `cluster.json`, the object with which the cluster claims its bucket prefix. If the cluster
+/// was restored or copied from another cluster, this also holds that cluster's bucket.
 struct Claimed {
     claim: Claim,
     origin: Option<Bucket>,
@@ -150,13 +152,15 @@ impl ObjectStorage for Storage {
 }
 
 impl Storage {
-    /// Returns the storage that [`open`] gave to the node, if the broker has a bucket.
+    /// Returns the object storage that [`open`] attached to this broker, or `None` if the broker has no
+    /// bucket.
     pub fn of(node: &Node) -> Option<&Storage> {
         node.object_storage.get()?.downcast_ref()
     }
 
-    /// Returns the topic in another cluster that a restored partition gets its first records from. Returns
-    /// `None` if the partition starts empty, or its topic was deleted and re-created.
+    /// For a partition that was restored from another cluster, returns the topic in that cluster from which
+    /// it gets its first records. Returns `None` if the partition starts empty, or if its topic was deleted
+    /// and re-created after the restore.
     pub fn partition_origin(&self, name: &str, id: Uuid, partition: i32) -> Option<OriginTopic> {
         self.find_origin(name, id, Some(partition))
     }
@@ -196,8 +200,8 @@ impl Storage {
             .is_some_and(|claimed| claimed.claim.beginning.is_some() && !claimed.claim.is_copy())
     }
 
-    /// Returns whether the cluster was created as a disposable copy of another cluster (`--copy-of`) and is
-    /// still configured as one.
+    /// Returns whether the cluster was created as a disposable copy of another cluster, and `--copy-of` is
+    /// still set.
     pub fn is_copy(&self) -> bool {
         self.args.copy_of.is_some()
             && self.claimed.borrow().as_ref().is_some_and(|claimed| claimed.claim.is_copy())
@@ -214,8 +218,8 @@ impl Storage {
         // that is cached on disk may come from a restored volume, and then lists the original cluster's UIDs.
         let uids = self.claimant.as_ref().map(|claimant| claimant.known_uids()).unwrap_or_default();
         let deletion = async {
-            // Go on with the deletion if the ownership token is missing from the bucket, because another
-            // broker of this cluster may have deleted the token already.
+            // Stop only if the bucket is unavailable. A missing ownership token is not a reason to stop,
+            // because another broker of this cluster may have deleted the token already.
             if let Err(error @ BucketError::Unavailable(_)) = self.ownership.verify().await {
                 return Err(error);
             }
@@ -262,7 +266,8 @@ pub async fn open(node: &Node, args: &ObjectStorageArgs, claimant: Option<Claima
     open_with_sibling(node, args, claimant, None).await
 }
 
-/// Opens the bucket as [`open`] does. `sibling` is another broker of the same standalone process.
+/// Opens the bucket as [`open`] does. `sibling` is another broker in the same standalone process; the two
+/// brokers then share their ownership of the bucket prefix.
 pub async fn open_with_sibling(
     node: &Node,
     args: &ObjectStorageArgs,

@@ -307,10 +307,11 @@ async fn commit_offsets(
     commits.buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect().await
 }
 
-/// Returns the offset at which a partition's restored records end, or 0 if `folder` is `None`. Waits for the
-/// partition's leader to write its first manifest to this cluster's bucket, and takes the offset from there.
-/// The original cluster's manifest is not used, because it may list more records by now than the leader
-/// restored.
+/// Returns the offset at which a partition's restored records end, or 0 if `folder` is `None`.
+///
+/// Waits for the partition's leader to write its first manifest to this cluster's bucket, and takes the
+/// offset from that manifest. The original cluster's manifest is not used, because it may have grown since
+/// the leader restored the partition.
 async fn restored_end(bucket: &Bucket, folder: Option<PartitionFolder>) -> Result<i64, String> {
     let Some(folder) = folder else { return Ok(0) };
     let deadline = Instant::now() + LEADERS_TIMEOUT;

@@ -178,8 +178,8 @@ impl Bucket {
         bucket
     }
 
-    /// Returns a client for the same prefix, and the [`Gate`] that allows or rejects its writes. Writes wait
-    /// until the gate is first set.
+    /// Returns a client for the same prefix, and a [`Gate`] with which the caller allows or rejects that
+    /// client's writes. Writes wait until the first call to [`Gate::set`].
     pub fn behind_gate(&self) -> (Bucket, Gate) {
         let (verdict, gate) = watch::channel(None);
         (Bucket { gate: Some(gate), ..self.clone() }, Gate(verdict))
@@ -198,8 +198,8 @@ impl Bucket {
         self.ownership.as_ref()?.fenced()
     }
 
-    /// Returns the ID of the ownership period ([`Token::series`]) that began when this cluster took the
-    /// bucket prefix over from another cluster. Returns `None` if there was no takeover.
+    /// If this cluster took the bucket prefix over from another cluster, returns the ID that all its
+    /// ownership tokens have shared since then ([`Token::series`]). Returns `None` if there was no takeover.
     pub(crate) fn takeover(&self) -> Option<uuid::Uuid> {
         self.ownership.as_ref()?.takeover()
     }

@@ -83,8 +83,9 @@ pub fn validate_server_certificate(chain: &str, key: &str, now: i64) -> Result<C
     let mut all = read_all(chain)?.into_iter();
     let own = all.next().ok_or(Unusable::Missing)?;
     own.check_time(now)?;
-    // Only check the direct issuers. Clients stop at the first CA that they trust and ignore the rest of the
-    // chain, such as an expired root that cross-signed the current root.
+    // Check the validity period only of the certificates that directly signed the broker's certificate.
+    // Clients stop at the first CA that they trust, and ignore the rest of the chain, such as an expired root
+    // that cross-signed the current root.
     let signers: Vec<CertificateInfo> = all.filter(|one| has_signed(&one.der, &own.der)).collect();
     let leads_on = |one: &CertificateInfo| one.check_time(now).is_ok() || has_signed(&one.der, &one.der);
     if !signers.iter().any(leads_on) {

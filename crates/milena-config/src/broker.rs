@@ -132,7 +132,7 @@ broker_config! {
     remote_search_timeout: Duration = "remote.list.offsets.request.timeout.ms";
     /// Size of the on-disk cache for data read from the bucket, in bytes.
     remote_cache_bytes: i64 = "remote.log.index.file.cache.total.size.bytes";
-    /// Time after its first record at which a segment of a tiered topic is rolled, in milliseconds.
+    /// A tiered topic's segment is rolled this many milliseconds after its first record.
     remote_segment_ms: i64 = "milena.remote.segment.ms";
     /// Delay in milliseconds before an object in the bucket is deleted, once no tiered storage manifest
     /// references it.

@@ -156,8 +156,7 @@ pub struct Kubernetes {
     cache_is_behind: Arc<AtomicBool>,
     /// The cached metadata.
     remembered: Arc<ArcSwap<CachedMetadata>>,
-    /// For each partition that this broker led before the current process started, the leader epoch in which
-    /// it led.
+    /// The partitions that this broker led before it restarted, each with the leader epoch in which it led.
     led: BTreeMap<PartitionKey, i32>,
     /// Background tasks, which are aborted on drop.
     tasks: Mutex<JoinSet<()>>,
@@ -189,8 +188,8 @@ impl Kubernetes {
         };
         let client = milena_kubeclient::client(&api_server, AGENT)?;
         // Use a second client for the writes that must succeed even if admission webhooks are very slow. This
-        // client has no idle timeout, because idle time counts from the connection's previous response, so
-        // the timeout could abort a slow write. Each write has its own timeout instead.
+        // client has no idle timeout. Idle time counts from the previous response on the connection, so an
+        // idle timeout could abort a slow write. Each write has its own timeout instead.
         let api_server = Access { answer: Some(LONGEST_WRITE), silence: None, ..api_server };
         let patient = milena_kubeclient::client(&api_server, AGENT)?;
         let (memory, found) = (
@@ -300,8 +299,8 @@ impl Kubernetes {
         self.registration.state()
     }
 
-    /// Subscribes to the object UIDs and bucket ownership tokens that distinguish this cluster from a copy
-    /// restored from its backup.
+    /// Subscribes to the values that distinguish this cluster from a copy that was restored from its backup:
+    /// the UIDs of its custom resources, and the tokens that prove its ownership of the bucket prefix.
     pub fn lineage(&self) -> watch::Receiver<Lineage> {
         self.lineage.clone()
     }
@@ -506,9 +505,9 @@ impl ControlPlane for Kubernetes {
         let known = self.check_objects_known();
         async move {
             known?;
-            // A topic that a Kafka client deletes is deleted permanently, whereas a topic deleted through
-            // Kubernetes must stay restorable. So ask the operator for permanent deletion only after this
-            // request has deleted the KafkaTopic, and only for that object's UID.
+            // Ask the operator to delete the topic permanently, because a Kafka client requested the
+            // deletion. A topic that is deleted through Kubernetes must stay restorable instead. So ask only
+            // if this request has itself deleted the KafkaTopic, and name that object's UID.
             if let Some(uid) = self.topics.delete(id).await? {
                 self.registration.delete_for_good(id, uid);
             }

@@ -37,9 +37,9 @@ const FIRST_LISTENERS_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct Listeners {
     wanted: watch::Sender<WantedListeners>,
     file: PathBuf,
-    /// Whether this process has seen the listener Secret. If the Secret disappears later, it must have been
-    /// deleted by mistake. When a cluster no longer has listeners, the operator keeps the Secret and only
-    /// removes the key `listeners.json`.
+    /// Whether this process has seen the Secret with the listener configuration. If the Secret disappears
+    /// afterward, someone must have deleted it by mistake. The operator does not delete it when a cluster's
+    /// listeners are removed; it only removes the key `listeners.json`.
     seen: bool,
 }
 
@@ -110,7 +110,8 @@ impl Listeners {
                     "the listener Secret was deleted; keeping the current listeners until the operator re-creates it"
                 );
             }
-            // The list did not contain the Secret, so the cached listeners no longer apply.
+            // The watch has completed its list without ever seeing the Secret, so drop the listeners that
+            // were loaded from the cache file.
             ObjectChange::Listed if !self.seen => self.publish(None),
             _ => {}
         }

@@ -104,8 +104,8 @@ impl Users {
                 Err(Failure::Refused(status)) if status.code == 404 => return Err(undefined()),
                 Err(failure) => return Err(failure.into()),
             }
-            // The object name is taken. Either another broker has just created this user's KafkaUser, or the
-            // name belongs to a different user's KafkaUser.
+            // A KafkaUser with this object name already exists. Either another broker has just created it for
+            // the same user, or it belongs to a different user.
             let other = with_retries(Retry::Always, || self.users.get_opt(&name)).await?;
             let is_it = |other: &KafkaUser| other.cluster_name() == self.cluster && other.user_name() == user;
             if other.is_some_and(|other| is_it(&other)) {

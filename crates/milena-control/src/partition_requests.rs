@@ -15,7 +15,7 @@ pub type Annotations = BTreeMap<&'static str, Option<String>>;
 /// Returns the annotations for growing a topic to `count` partitions, or `None` if that has already been
 /// done.
 pub fn growth(topic: &KafkaTopic, count: i32, assignment: &Moves) -> Result<Option<Annotations>, Refusal> {
-    // The spec may have fewer partitions than the topic really has.
+    // Also check the status, because lowering `spec.partitions` does not remove existing partitions.
     let now = topic.spec.partitions.max(topic.status.as_ref().map_or(0, |status| status.partitions));
     let refuse = |message| Err(Refusal::new(ResponseError::InvalidPartitions, message));
     if now > count {
@@ -51,8 +51,9 @@ pub fn reassignment(topic: &KafkaTopic, moves: &Moves, replicas: Option<i32>) ->
     [(names::REASSIGN, Some(all.to_string())), (names::OWN_REPLICAS, own)].into()
 }
 
-/// Returns the annotation that lists the partitions whose replica count differs from the topic's replication
-/// factor `replicas`, or `None` if `replicas` is unset.
+/// Returns the value of the `OWN_REPLICAS` annotation after the assignments in `placed`. The annotation lists
+/// the partitions whose replica count differs from the topic's replication factor `replicas`. Returns `None`
+/// if `replicas` is unset.
 fn own_replicas(topic: &KafkaTopic, placed: &Moves, replicas: Option<i32>) -> Option<String> {
     OwnReplicas::of(topic.metadata.annotations.as_ref(), replicas?).with(placed).text()
 }
@@ -100,7 +101,7 @@ mod tests {
         topic.spec.partitions = 3;
         assert_eq!(topic.annotations()[names::ASSIGN], "1=0,1;2=2");
         assert_eq!(topic.annotations()[names::OWN_REPLICAS], "2=2");
-        // A retry after a lost response succeeds without a change.
+        // Repeating the request, as a client does after a lost response, succeeds and changes nothing.
         assert_eq!(growth(&topic, 3, &assignment).unwrap(), None);
         // Another client grew the topic first, so this assignment no longer matches.
         let others = Moves([(1, vec![1]), (2, vec![1]), (3, vec![1])].into());
@@ -123,7 +124,8 @@ mod tests {
         annotate(&mut topic, wanted);
         assert_eq!(topic.annotations()[names::REASSIGN], "0=1;1=1,2");
         assert_eq!(topic.annotations()[names::OWN_REPLICAS], "2=0");
-        // The topic's replication factor changes to match the reassigned partitions.
+        // Both partitions now have 1 replica, which becomes the topic's replication factor. No partition
+        // differs from that factor, so the annotation is removed.
         let wanted = reassignment(&topic, &move_to(1, &[1]), Some(1));
         annotate(&mut topic, wanted);
         assert!(!topic.annotations().contains_key(names::OWN_REPLICAS));

@@ -60,9 +60,9 @@ impl SoftDeletedTopics {
                 .topics
                 .entry(id)
                 .or_insert(SoftDeletedTopic { topic: topic.clone(), chunks: BTreeMap::new() });
-            // A topic can span several KafkaPartitions objects, and each stores the deletion time. After an
-            // etcd restore, that time is reset in one object at a time, so the objects can disagree. Use the
-            // latest time.
+            // A topic can span several KafkaPartitions objects, and each of them stores the deletion time.
+            // The times can differ, because after an etcd restore they are reset one object at a time. Use
+            // the latest time.
             if topic.deleted.0 > away.topic.deleted.0 {
                 away.topic = topic;
             }
@@ -102,8 +102,9 @@ impl SoftDeletedTopics {
         self.topics.len()
     }
 
-    /// Returns how many partitions each soft-deleted topic has in each KafkaPartitions object, as pairs of
-    /// object index and count. The objects keep space for these partitions in case the topic is restored.
+    /// Yields a pair for each soft-deleted topic in each KafkaPartitions object: the object's index, and the
+    /// number of the topic's partitions in it. The objects keep space free for these partitions in case the
+    /// topic is restored.
     pub(crate) fn room(&self) -> impl Iterator<Item = (u32, usize)> {
         self.topics.values().flat_map(|away| &away.chunks).map(|(chunk, count)| (*chunk, *count))
     }
@@ -116,9 +117,10 @@ impl SoftDeletedTopics {
 }
 
 impl Cluster {
-    /// Returns whether soft-deleted and missing topics may expire. They do not while the cluster is paused or
-    /// recovering from an etcd restore. An etcd backup may list a topic as deleted or missing although the
-    /// topic was restored after the backup.
+    /// Returns whether soft-deleted topics, and topics whose KafkaTopic is missing, may be deleted
+    /// permanently when their time is up. That is suspended while the cluster is paused or recovering from an
+    /// etcd restore. The restored etcd data may show a topic as deleted or missing although a user restored
+    /// that topic after the etcd backup was taken.
     pub(crate) fn lets_topics_expire(&self) -> bool {
         !self.paused && self.restored.is_none()
     }
@@ -130,8 +132,8 @@ impl Cluster {
 }
 
 impl Controller {
-    /// Records in the KafkaPartitions objects that a KafkaTopic was deleted. The topic is soft-deleted if
-    /// possible, and otherwise permanently deleted.
+    /// Records in the KafkaPartitions objects that a KafkaTopic was deleted. If possible, the topic is
+    /// soft-deleted and its name is added to `kept`. Otherwise it is permanently deleted.
     pub(crate) fn record_deletion(
         &mut self,
         id: Uuid,
@@ -171,8 +173,8 @@ impl Controller {
     }
 
     /// Returns whether a broker has asked for topic `id` to be deleted permanently. Unlike
-    /// `is_permanent_deletion`, this does not compare the KafkaTopic's UID, so it also works if the
-    /// KafkaTopic was deleted while no operator was watching.
+    /// `is_permanent_deletion`, this does not need the deleted KafkaTopic's UID, which is unknown if no
+    /// operator was running when the KafkaTopic was deleted.
     pub(crate) fn was_deleted_permanently(&self, id: Uuid) -> bool {
         self.brokers.values().any(|broker| broker.deleted_for_good.0.contains_key(&id))
     }
@@ -196,7 +198,8 @@ impl Controller {
         away.map(|(_, away)| cluster.kept_until(&away.topic.deleted)).min()
     }
 
-    /// Restores the partitions of the soft-deleted topic whose id a KafkaTopic claims.
+    /// If a KafkaTopic names the id of a soft-deleted topic, restores that topic's partitions. Returns `None`
+    /// if `id` is not a soft-deleted topic.
     pub(crate) fn undelete(
         &self,
         id: Uuid,
@@ -231,8 +234,8 @@ impl Controller {
 
 /// The result of restoring a soft-deleted topic.
 pub(crate) enum Undelete {
-    /// The topic is being restored: the current call to [`Controller::plan`] returns the writes that restore
-    /// it.
+    /// The topic is being restored. The writes that restore it are part of the plan that [`Controller::plan`]
+    /// is building.
     Now,
     /// The KafkaTopic is paused.
     Paused,
@@ -278,9 +281,11 @@ impl Writes<'_> {
             && chunks.into_iter().all(|chunk| soft_delete(self.object(chunk), id, record.clone()))
     }
 
-    /// Restores a soft-deleted topic's partition states, without leaders. `is_mirrored` is whether the
-    /// restoring KafkaTopic names a mirror. If not, the partitions are no longer mirrored: a mirror deletes a
-    /// topic only after the source cluster has lost it, so there is nothing left to copy.
+    /// Restores a soft-deleted topic's partition states, without leaders.
+    ///
+    /// `is_mirrored` is whether the KafkaTopic that restores the topic names a mirror. If it does not, the
+    /// partitions stop being mirrored. Nothing is left to mirror in that case, because a mirror deletes a
+    /// topic only after the source cluster has lost it.
     fn undelete_states(&mut self, id: Uuid, is_mirrored: bool) {
         let chunks: Vec<u32> = self.deleted(id).iter().flat_map(|away| away.chunks.keys().copied()).collect();
         for chunk in chunks {
@@ -317,9 +322,9 @@ fn undelete_states(object: &mut KafkaPartitionsSpec, id: Uuid, is_mirrored: bool
         let key = PartitionKey { topic_id: id, partition }.to_string();
         if record.held.contains(&partition) {
             object.held.insert(key.clone(), if record.copied { COPIED } else { ADOPTED }.to_owned());
-            // After an etcd restore, this partition is waiting for the brokers to report its latest state, so
-            // the stored state may be outdated. Do not raise its epochs, or the stored state would look newer
-            // than the brokers' state.
+            // This partition's stored state may be outdated: after an etcd restore, the controller is still
+            // waiting for the brokers to report the latest state. Keep the epochs unchanged. If they were
+            // raised, the stored state would look newer than the brokers' state.
             object.partitions.insert(key, text);
             continue;
         }

@@ -27,7 +27,8 @@ struct View<'a> {
 }
 
 impl Controller {
-    /// Moves replicas to joining brokers. Returns the brokers that have received their full share.
+    /// Moves replicas to newly added (joining) brokers. Returns those that have received their full share of
+    /// replicas and preferred leaders.
     pub(crate) fn assign_to_new_brokers(
         &self,
         cluster: &Cluster,
@@ -38,8 +39,8 @@ impl Controller {
     ) -> BTreeSet<i32> {
         let hosts = self.hosts(cluster, true);
         let joining: BTreeSet<i32> = hosts.keys().filter(|id| !settled.contains(id)).copied().collect();
-        // Move nothing while a broker that already has its share is down, because the remaining brokers carry
-        // extra load then.
+        // Move nothing while a settled broker (one that has already received its share of replicas) is down,
+        // because the remaining brokers carry extra load then.
         let waits = cluster.staying().any(|id| settled.contains(&id) && !hosts.contains_key(&id));
         if joining.is_empty() || free == 0 || waits {
             return BTreeSet::new();
@@ -67,15 +68,16 @@ impl Controller {
         if moved {
             return BTreeSet::new();
         }
-        // A joining broker has its full share once no partition could move to it anymore. Partitions that are
-        // being reassigned count here too, because they can move again afterward.
+        // A joining broker has its full share of replicas once no further move to it would improve the
+        // balance. This check includes partitions that are being reassigned, because they can move again
+        // afterward.
         let view = View { hosts: &hosts, share, load: writes.load() };
         let waits =
             |to: &i32| found.values().any(|(_, state)| view.best_move_of_partition(state, *to).is_some());
         joining.into_iter().filter(|to| !waits(to)).collect()
     }
 
-    /// Returns the number of replicas that joining brokers have yet to receive.
+    /// Returns the number of replicas that newly added brokers must still receive to reach their share.
     pub(crate) fn replicas_owed_to_new_brokers(&self, cluster: &Cluster) -> usize {
         let load = self.chunks.load();
         let share = share(cluster, load, |sum, brokers| sum / brokers);
@@ -96,7 +98,8 @@ fn share(cluster: &Cluster, load: &Load, divide: fn(usize, usize) -> usize) -> S
 }
 
 impl View<'_> {
-    /// Returns the partition and the new replica list of the best move to broker `to`.
+    /// Finds the move to broker `to` that improves the balance most. Returns the partition to move and its
+    /// new replica list.
     fn best<'a>(
         &self,
         to: i32,
@@ -116,8 +119,8 @@ impl View<'_> {
         best.map(|(_, key, next)| (key, next))
     }
 
-    /// Returns an upper bound for the balance improvement that [`Self::best_move_of_partition`] can return
-    /// for broker `to`, whatever the partition.
+    /// Returns an upper bound on how much any single move to broker `to` can improve the balance, as measured
+    /// by [`Self::best_move_of_partition`].
     fn most(&self, to: i32) -> i64 {
         let to = self.load.share(to);
         let shares = || self.hosts.keys().map(|id| self.load.share(*id));
@@ -175,10 +178,11 @@ impl View<'_> {
     }
 
     /// Returns how much the balance of leaders improves if broker `id` becomes a partition's preferred leader
-    /// when its replica list changes to `next`. Returns `None` if `id` may not become the preferred leader.
+    /// as part of a replica move. `first` is the preferred leader before the move, `to` is the joining
+    /// broker, and `next` is the new replica list.
     ///
-    /// Normally only the previous preferred leader (`first`) or the joining broker (`to`) may. If the move
-    /// removes `first` from the replicas, any replica may.
+    /// Returns `None` if `id` may not become the preferred leader. Normally only `first` or `to` may. If the
+    /// move removes `first` from the replicas, any replica may.
     fn leader_gain_after_move(&self, first: i32, id: i32, next: &[i32], to: i32) -> Option<i64> {
         match id {
             id if id == first => Some(0),
@@ -197,8 +201,9 @@ impl View<'_> {
     }
 }
 
-/// Returns how much the balance improves if one replica (or leader) moves from a broker with `from` replicas
-/// (or leaders) to a broker with `to`. The result is half the decrease in the sum of the squared counts.
+/// Returns how much the balance improves if one replica moves from a broker that has `from` replicas to a
+/// broker that has `to` replicas. The result is half the decrease in the sum of the squared counts. The same
+/// formula applies to leaders.
 fn difference(from: usize, to: usize) -> i64 {
     let number = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
     number(from).saturating_sub(number(to)).saturating_sub(1)

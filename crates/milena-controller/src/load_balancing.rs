@@ -49,8 +49,8 @@ const POLL_TIMEOUT: SignedDuration = SignedDuration::from_secs(15);
 const NO_RETURN: SignedDuration = SignedDuration::from_hours(7 * 24);
 /// Maximum number of past moves that are remembered to enforce [`NO_RETURN`]. The oldest are dropped first.
 const MAX_DEPARTURES: usize = 4096;
-/// Number of times that the election of a moved partition's new leader is requested, because the election's
-/// write can conflict with another write.
+/// Maximum number of attempts to elect a moved partition's new leader. An attempt fails if its write
+/// conflicts with another write.
 const ELECTION_ATTEMPTS: u8 = 3;
 /// Payback period in seconds. A replica is moved to its producers' zone only if the cross-zone traffic saved
 /// within this period exceeds the size of the log to copy.
@@ -82,10 +82,11 @@ enum Poll {
     Due,
     /// The poll starts at this time.
     At(Timestamp),
-    /// The poll starts as soon as all replicas are in sync and no broker is handing over leadership, and at
-    /// this time at the latest.
+    /// The brokers are polled as soon as all replicas are in sync and no broker is handing over leadership,
+    /// but no later than this time.
     OnceHealthy(Timestamp),
-    /// The poll is in progress. Holds its deadline and the responses so far.
+    /// The brokers are being polled for their load. Holds the deadline and the responses so far, by broker
+    /// id.
     Open(Timestamp, BTreeMap<i32, Response>),
 }
 
@@ -93,8 +94,8 @@ enum Poll {
 #[derive(Debug)]
 struct Move {
     choice: SelectedMove,
-    /// The Event that describes the move. It is published, and this field cleared, once the partition's
-    /// stored state shows the new replica list.
+    /// The Kubernetes Event that describes the move. Once the partition's stored state shows the new replica
+    /// list, the Event is published and this field becomes `None`.
     note: Option<Note>,
     elections_left: u8,
 }
@@ -103,9 +104,9 @@ impl LoadBalancer {
     /// Returns when [`Controller::plan`] must run again even if nothing changes.
     pub(crate) fn deadline(&self) -> Option<Timestamp> {
         if self.under_way.iter().any(|one| one.note.is_some()) {
-            // A move has just started, so run `plan` again immediately to follow up on it. A move that
-            // changes only the leader may not have written anything yet, so no watch event would trigger the
-            // next run.
+            // A leader or replica move has just started, so run `plan` again immediately to follow up on it.
+            // A move that changes only the leader may not have written to the API server yet, and then no
+            // watch event would trigger `plan`.
             return Some(Timestamp::UNIX_EPOCH);
         }
         match self.poll {
@@ -149,8 +150,8 @@ impl LoadBalancer {
         now: Timestamp,
     ) -> Option<BTreeMap<i32, Response>> {
         let (unanswered, timeout) = (self.unanswered(), after(now, POLL_TIMEOUT));
-        // If the clock jumped backward, a stored deadline lies too far in the future. The `min` calls limit
-        // each deadline, so that the poll is not delayed.
+        // If the clock has jumped backward, the stored times lie too far in the future and would delay
+        // polling the brokers. The `min` calls cap them.
         self.poll = match std::mem::replace(&mut self.poll, Poll::At(next)) {
             Poll::Open(_, answers) if unanswered.is_empty() => return Some(answers),
             Poll::Open(until, answers) if now < until => Poll::Open(until.min(timeout), answers),
@@ -224,8 +225,8 @@ impl Controller {
             Some(cluster) => self.sample_and_balance(&mut load_balancer, cluster, chunks, writes, now),
             None => load_balancer = LoadBalancer::default(),
         }
-        // With load balancing disabled, brokers may still be polled in order to move leaders to their
-        // producers' zones. The status must say that balancing is off nonetheless.
+        // Even if load balancing is disabled, the brokers' load may be measured in order to move leaders to
+        // their producers' zones. The status must still say that load balancing is off.
         if load_balancer.standing.is_some()
             && self.cluster.as_ref().is_some_and(|cluster| !cluster.balance.enabled)
         {
@@ -403,8 +404,8 @@ impl Controller {
         }
     }
 
-    /// Adds a move to the planned writes. `origin` is set if the move's purpose is to bring the leader into
-    /// its producers' zone rather than to balance load.
+    /// Adds a leader or replica move to the planned writes. `origin` describes the producers' zone. It is set
+    /// if the move brings the leader into that zone, and `None` if the move balances load.
     fn plan_choice(
         &self,
         choice: SelectedMove,
@@ -423,8 +424,9 @@ impl Controller {
         Some(Move { choice, note, elections_left: ELECTION_ATTEMPTS })
     }
 
-    /// Returns the state of a partition if it may move off the broker `holder`. Partitions of internal topics
-    /// never move, because their clients would have to wait while the new coordinator loads.
+    /// Returns a partition's state if load balancing may move the partition off broker `holder`. Partitions
+    /// of internal topics never move, because their clients would have to wait while the new coordinator
+    /// loads its state.
     fn movable(
         &self,
         key: PartitionKey,
@@ -434,8 +436,8 @@ impl Controller {
     ) -> Option<PartitionState> {
         let object = self.object_of(key)?;
         let annotations = object.metadata.annotations.as_ref();
-        // Move no partition of a topic with a pending manual assignment, because the assigned partitions are
-        // about to be excluded from load balancing (`milena.dev/pinned`).
+        // Do not move any partition of a topic while a manual replica assignment is pending for it. The
+        // manually assigned partitions are about to be excluded from load balancing (`milena.dev/pinned`).
         let is_being_placed = annotations
             .is_some_and(|all| all.contains_key(names::REASSIGN) || all.contains_key(names::ASSIGN));
         let stays = is_being_placed

@@ -27,8 +27,9 @@ pub(crate) struct TopicReadiness {
     ready: bool,
     reason: &'static str,
     message: String,
-    /// A new topic id to write to the KafkaTopic's status. Set if the topic adopts the records of an earlier
-    /// topic, or if its current id came from another KafkaTopic and must not be kept.
+    /// A topic id to write to the KafkaTopic's status in place of its current id. Set in two cases: the topic
+    /// adopts the records of an earlier topic, or its current id came from another KafkaTopic and must not be
+    /// kept.
     pub(crate) new_id: Option<Uuid>,
     /// A message that lists the changes that are deferred while the topic is paused.
     held_back: Option<String>,
@@ -39,8 +40,8 @@ impl TopicReadiness {
         Self { ready: false, reason, message, new_id: None, held_back: None }
     }
 
-    /// If the topic is ready, appends to its status message that it has adopted the records of an earlier
-    /// KafkaTopic with the same topic id.
+    /// If the topic is ready, adds a remark to its status message: the topic has adopted records that existed
+    /// under its topic id before this KafkaTopic was created.
     pub(crate) fn with_earlier_records(mut self, object: &KafkaTopic) -> Self {
         if self.ready {
             self.message = format!("{}; {}", self.message, earlier_records(object));
@@ -48,8 +49,8 @@ impl TopicReadiness {
         self
     }
 
-    /// If the topic is ready, appends `earlier` to its status message. `earlier` says that a soft-deleted
-    /// topic has the same name.
+    /// If the topic is ready, appends the remark `earlier` to its status message. The remark tells the user
+    /// that a soft-deleted topic with the same name exists.
     pub(crate) fn with_earlier_topic(mut self, earlier: Option<&str>) -> Self {
         if let Some(earlier) = earlier.filter(|_| self.ready) {
             self.message = format!("{}; {earlier}", self.message);
@@ -73,7 +74,8 @@ fn earlier_records(object: &KafkaTopic) -> String {
     format!("the topic adopted records that existed under topic id {id} before this KafkaTopic was created")
 }
 
-/// Returns the Event for a topic that has adopted the records of an earlier KafkaTopic.
+/// Returns the Event which reports that a new KafkaTopic has adopted records that already existed under its
+/// topic id.
 pub(crate) fn note_earlier_records(name: &str, object: &KafkaTopic) -> Note {
     let message =
         format!("{}; to start with an empty topic, delete and re-create it", earlier_records(object));
@@ -116,7 +118,7 @@ fn invalid_pin_annotation(object: &KafkaTopic) -> Option<(&'static str, String)>
     ))
 }
 
-/// Builds a topic's status. `there` is the previous status.
+/// Builds a KafkaTopic's status. `found` holds its stored partitions, and `there` is its previous status.
 pub(crate) fn of_topic(
     object: &KafkaTopic,
     found: &[StoredPartition],

@@ -19,11 +19,11 @@ pub(crate) struct ElectionTally {
     counts: BTreeMap<&'static str, usize>,
     /// By topic and reason: partitions that may have lost records, with their leaders.
     losses: BTreeMap<(Uuid, &'static str), Vec<(i32, i32)>>,
-    /// Number of partitions that are leaderless until their latest state is recovered from the brokers,
-    /// because an administrator declared an etcd restore.
+    /// Number of partitions whose stored state may be outdated, because an administrator declared an etcd
+    /// restore. They have no leader until their latest state is recovered from the brokers.
     pub(crate) declared: usize,
-    /// Number of partitions that are leaderless until their latest state is recovered from the brokers,
-    /// because a broker knows a newer state than the API server has.
+    /// Number of partitions for which a broker knows a newer state than the API server has. They have no
+    /// leader until their latest state is recovered from the brokers.
     pub(crate) found_older: usize,
     /// Every partition that changed.
     pub(crate) changed: Vec<PartitionKey>,

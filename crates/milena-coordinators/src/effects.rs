@@ -15,7 +15,8 @@ pub struct Effects<T, R, E> {
     pub writes: Vec<Write>,
     /// Events to log or act on.
     pub events: Vec<E>,
-    /// Whether a record failed to encode. The caller treats this like a failed append.
+    /// Whether the coordinator failed to encode a record that it wanted to write. The caller must handle this
+    /// like a failed append.
     pub is_unwritable: bool,
 }
 
@@ -53,9 +54,9 @@ pub struct InTransaction {
     pub guard: Guard,
 }
 
-/// The check that the log makes before a transaction's first append to a partition. It guards against an
-/// append that arrives after the transaction's commit or abort marker, which would start a hanging
-/// transaction.
+/// The check that the log makes before a transaction's first append to a partition. It rejects a delayed
+/// append that arrives after the transaction's commit or abort marker. Such an append would open a
+/// transaction that never ends (a hanging transaction).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Guard {
     /// Check only the producer epoch, not whether the partition is part of the transaction.
@@ -63,7 +64,8 @@ pub enum Guard {
     /// Reject the append unless the producer already has an open transaction in the partition.
     Open,
     /// The transaction coordinator has verified that the partition is part of the transaction. Reject the
-    /// append if the leader epoch or the producer's last transaction marker has changed since then.
+    /// append if, since that verification, the leader epoch has changed or a commit or abort marker was
+    /// written for the producer.
     Verified {
         /// The partition's leader epoch when the transaction coordinator verified the partition.
         leader_epoch: i32,

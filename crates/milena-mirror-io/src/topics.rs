@@ -1,6 +1,6 @@
-//! Mirrors topics, topic configs and ACLs. The live broker with the lowest id compares this cluster with the
-//! source and applies the changes. During a cutover, every broker does one final comparison, after the topic
-//! changes that it has proxied to the source have completed.
+//! Mirrors topics, topic configs and ACLs. Normally only the live broker with the lowest id compares this
+//! cluster with the source and applies the differences. During a cutover, every broker first waits for the
+//! topic changes that it has proxied to the source, and then does one final comparison.
 
 pub(super) mod acls;
 mod claims;
@@ -67,11 +67,12 @@ struct Comparer {
 }
 
 impl Comparer {
-    /// Compares topics with the source as the mirror's current phase requires. Never returns.
+    /// Compares the local topics with the source's, as often as the mirror's current phase requires. Never
+    /// returns; the caller cancels it when the mirror's configuration or phase changes.
     async fn act_on(&mut self, plan: &MirrorPlan) {
         match plan.phase {
-            // Clients' transactions are blocked during this phase of the cutover, so keep it short: report
-            // the result of the previous topic comparison instead of waiting for a new one. The topics are
+            // This phase of the cutover must be short, because it blocks clients' transactions. So report the
+            // result of the previous topic comparison instead of waiting for a new one. The topics are
             // compared again in the next phase, `Holding`.
             Phase::Draining => self.mirror.note(PART, plan, self.found.clone()),
             Phase::Holding => drop(self.mirror.proxied_topic_changes.write().await),

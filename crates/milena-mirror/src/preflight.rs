@@ -81,14 +81,16 @@ impl SourceLimits {
         self.brokers.iter().any(|configs| configs.get(key).is_some_and(Option::is_some))
     }
 
-    /// Returns whether the source sets [`ALLOW_EVERYONE`] without showing the value. Apache Kafka treats it as sensitive,
-    /// because the key belongs to the authorizer and not to the broker.
+    /// Returns whether the source sets [`ALLOW_EVERYONE`] but hides its value. Apache Kafka treats the value
+    /// as sensitive, because it is a config of the authorizer and not of the broker.
     #[must_use]
     pub fn hides_allow_everyone(&self) -> bool {
         self.brokers.iter().any(|configs| configs.get(ALLOW_EVERYONE) == Some(&None))
     }
 
-    /// Compares the source with this broker's config. `checks_acls` is whether this cluster has authorization enabled.
+    /// Returns a cutover blocker for each config in which this cluster is stricter than the source. `local`
+    /// looks up this broker's value of a config key. `checks_acls` is whether this cluster has authorization
+    /// enabled.
     pub fn blockers<'a>(&self, local: impl Fn(&str) -> &'a str, checks_acls: bool) -> Vec<Blocker> {
         let limits = LIMITS.into_iter().chain(checks_acls.then_some((ALLOW_EVERYONE, Permissive::True)));
         let mut blockers: Vec<Blocker> =

@@ -7,8 +7,9 @@ use thiserror::Error;
 
 use super::log_limiter::LogLimiter;
 
-/// Connections may use the open file limit divided by this number. The rest is kept for logs, because failing
-/// to open a segment is worse than making a client wait.
+/// The maximum number of connections is the open file limit divided by this number. The remaining file
+/// descriptors are kept for log segments, because failing to open a segment is worse than making a client
+/// wait.
 const FILE_LIMIT_DIVISOR: usize = 2;
 
 /// The configured connection limits. Lowering a limit does not close existing connections.

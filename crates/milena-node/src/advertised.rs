@@ -26,8 +26,8 @@ pub enum Advertised {
 }
 
 impl Advertised {
-    /// Returns whether the client uses `kubectl port-forward`. A sidecar connects from another address, or to
-    /// the pod IP.
+    /// Returns whether the client uses `kubectl port-forward`, which connects from localhost to a loopback
+    /// address. A mesh sidecar differs in that it connects from another address, or to the pod IP.
     fn is_port_forward(self, peer: &Peer) -> bool {
         self == Advertised::ForwardedOnLoopback
             && LOCALHOST.contains(&peer.remote.ip())
@@ -53,7 +53,8 @@ impl Advertised {
         if let Some(address) = addresses.get(&id) {
             return (host_for(address, peer.local), address.port);
         }
-        // A new broker may not have an external address yet.
+        // Broker `id` has no advertised address for this listener, for example because it is new and has no
+        // external address yet. Fall back to the host that it registered.
         let port = if addresses.is_empty() { broker.port } else { peer.listener.port };
         match &broker.host {
             Some(host) => (host.to_string(), port),

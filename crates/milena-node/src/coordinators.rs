@@ -163,7 +163,8 @@ impl<M: HostedMachine> Shards<M> {
         Ok(self.act_within_budget(&shard, action)?)
     }
 
-    /// Runs a request. Logs and counts it if it is refused because the memory budget for group state is full.
+    /// Runs `action` on a coordinator. If the action is rejected because the memory budget for group state is
+    /// full, logs the rejection and counts it in the metrics.
     fn act_within_budget<T>(
         &self,
         shard: &Shard<M>,
@@ -269,8 +270,8 @@ impl<M: HostedMachine> Shards<M> {
         unreadable.keys().copied().collect()
     }
 
-    /// Marks the log of a coordinator partition as unreadable. List responses omit the partition, and another
-    /// in-sync replica takes over if there is one.
+    /// Marks the log of a coordinator partition as unreadable. Requests such as ListGroups then skip the
+    /// partition, and another in-sync replica takes over as leader if there is one.
     fn mark_unreadable(&self, shard: &Shard<M>) {
         shard.mark_unreadable();
         if shard.partition.state().isr.len() > 1 {
@@ -303,7 +304,7 @@ impl<M: HostedMachine> Shards<M> {
         view.image.topic(M::TOPIC).map(|topic| partition_for(key, topic.partition_count()))
     }
 
-    /// Returns the local replica of the partition of `key`.
+    /// Returns this broker's replica of the internal topic partition that stores `key`, such as a group id.
     pub fn replica_of(&self, key: &str) -> Option<Arc<Partition>> {
         self.peers.node.partition(M::TOPIC, self.index(key)?)
     }

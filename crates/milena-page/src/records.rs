@@ -36,8 +36,8 @@ const OPENED_VALUE_BYTES: usize = 256 << 10;
 const SEARCHED_RECORDS: usize = 50_000;
 /// Bytes of keys and values after which a search pauses.
 const SEARCHED_BYTES: usize = 64 << 20;
-/// Maximum number of times that one request reads the same records. They are read again after their missing
-/// schemas were fetched.
+/// Maximum number of times that one request reads the same records. If records need schemas that are not
+/// cached, the request fetches those schemas and reads the records again.
 const MAX_READ_PASSES: usize = 3;
 
 #[derive(Serialize)]
@@ -56,7 +56,7 @@ struct Records {
     records: Vec<RecordRow>,
     /// Number of records scanned.
     searched: usize,
-    /// Timestamp up to which all partitions were scanned.
+    /// How far in time the search has got: the record timestamp that it has reached in all partitions.
     reached: Option<i64>,
     /// Cursor for the next page, or `None` at the end.
     more: Option<String>,

@@ -12,8 +12,9 @@ pub trait ApiRequest: Request {
     /// Oldest supported version. Equals `VERSIONS.min` if there is no legacy codec.
     const FIRST_VERSION: i16 = Self::VERSIONS.min;
 
-    /// Number of supported API versions that are newer than the `kafka-protocol` crate's schema for this
-    /// request. Each either has the same format as the schema's last version, or has a codec in this crate.
+    /// Number of API versions that this crate supports beyond the newest version in the `kafka-protocol`
+    /// crate. Each such version either has the same format as that newest version, or has its own codec in
+    /// this crate.
     const LATER_VERSIONS: i16 = 0;
 
     /// Decodes a request with a version in `FIRST_VERSION..VERSIONS.min`.

@@ -261,8 +261,8 @@ impl RecordsError {
             Self::UnknownCompression { .. } | Self::CompressionNotAllowed { .. } => {
                 KafkaError::UnsupportedCompressionType
             }
-            // A truncated batch maps to INVALID_RECORD, because Kafka skips such a batch and then rejects the
-            // request for having no batch.
+            // Kafka returns INVALID_RECORD for a truncated batch: it skips the batch, and then rejects the
+            // request because no batch is left.
             Self::Incomplete { .. }
             | Self::LengthMismatch { .. }
             | Self::UnexpectedMagic { .. }
@@ -275,8 +275,9 @@ impl RecordsError {
             | Self::TransactionalWithoutProducer
             | Self::OffsetOrder { .. }
             | Self::RecordTooLarge { .. }
-            // In the following cases the batch's CRC is valid, so the producer itself built a bad batch.
-            // CORRUPT_MESSAGE is retriable, and would make the producer resend the batch in vain.
+            // In the following cases the batch's CRC is valid, so the producer itself built a bad batch. Do
+            // not return CORRUPT_MESSAGE, because that error is retriable and the producer would resend the
+            // same batch.
             | Self::Decompress { .. }
             | Self::Malformed { .. }
             | Self::BytesAfterRecords { .. } => KafkaError::InvalidRecord,

@@ -15,8 +15,8 @@ use super::Partition;
 #[derive(Clone, Default)]
 pub struct Hosted {
     topics: HashMap<Uuid, Arc<HostedTopic>>,
-    /// Topics with a partition that cannot be served. Every metadata update needs this set, so it is kept to
-    /// avoid scanning all topics.
+    /// The topics that have a partition whose log is offline or could not be opened. Every metadata update
+    /// needs this set, so it is maintained here instead of being computed from all topics.
     lacking: HashSet<Uuid>,
 }
 
@@ -75,7 +75,8 @@ impl Hosted {
         self.lacking().map(|(_, topic)| topic.failed.len()).sum()
     }
 
-    /// Returns the partitions that are assigned to this broker but cannot be served.
+    /// Returns the partitions that are assigned to this broker, but whose log is offline or could not be
+    /// opened.
     pub fn unserved(&self) -> impl Iterator<Item = PartitionKey> {
         self.lacking().flat_map(|(id, topic)| {
             let all = topic.failed.iter().chain(topic.offline.keys());

@@ -1,4 +1,5 @@
-//! A lock-free record of the leader epochs in which this broker has led a partition without interruption.
+//! Tracks, without locks, the range of leader epochs in which this broker has led a partition without
+//! interruption.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -8,8 +9,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub struct LeadershipEpochs(AtomicU64);
 
 impl LeadershipEpochs {
-    /// Records that this broker leads in `epoch`. If `epoch` directly follows the range of epochs in which
-    /// this broker has led, the range is extended. Otherwise a new range starts.
+    /// Records that this broker leads in `epoch`. If it also led in the previous epoch, the range of
+    /// uninterrupted leadership is extended. Otherwise a new range starts at `epoch`.
     pub fn begin(&self, epoch: i32) {
         let since = self.epochs().filter(|(_, last)| last.checked_add(1) == Some(epoch));
         let since = since.map_or(epoch, |(since, _)| since);
@@ -17,16 +18,16 @@ impl LeadershipEpochs {
         self.0.store((since << 32) | (last + 1), Ordering::Release);
     }
 
-    /// Marks this broker as no longer leading if `epoch` does not directly follow its last leader epoch,
-    /// because another broker may have led in between. Call this before requests can see any state of the new
-    /// epoch.
+    /// Prepares for the new leader epoch `epoch`. Unless this broker led in the epoch directly before it,
+    /// marks the broker as no longer leading, because another broker may have led in between. Call this
+    /// before requests can see any state of the new epoch.
     pub fn end_before(&self, epoch: i32) {
         if self.epochs().is_some_and(|(_, last)| last.checked_add(1) != Some(epoch)) {
             self.end();
         }
     }
 
-    /// Ends the leadership, and returns whether there was one.
+    /// Marks this broker as no longer leading. Returns whether it was the leader.
     pub fn end(&self) -> bool {
         self.0.swap(0, Ordering::AcqRel) != 0
     }

@@ -65,7 +65,7 @@ pub struct Settings {
 /// The `share.version` level that introduces dead-letter topics.
 const DEAD_LETTERS_LEVEL: i16 = 2;
 
-/// A cache of resolved group configs, which is cleared when the broker config changes.
+/// A cache of each share group's effective config. It is discarded when the broker config changes.
 struct AllSettings {
     broker: Arc<BrokerConfig>,
     usual: Arc<Settings>,
@@ -128,11 +128,11 @@ impl Queues {
         all.own.entry(group_id.into()).or_insert(Settings::resolve(&broker, own)).clone()
     }
 
-    /// Calls `look` with each share partition of a group that this broker has, either as the partition's
-    /// leader or as its share coordinator.
+    /// Calls `look` with the state of each of a group's share partitions that this broker leads or is the
+    /// share coordinator for.
     ///
-    /// The last argument of `look` is true for a leader's state. It is false for a share coordinator's state,
-    /// which does not include record locks.
+    /// The last argument of `look` is true if the state is the partition leader's. It is false if the state
+    /// is the share coordinator's, which does not include record locks.
     pub fn look_at_group(
         &self,
         group_id: &str,
@@ -170,8 +170,8 @@ impl Queues {
         self.metrics.show(self.sessions.lock().len(), queues.len(), in_flight);
     }
 
-    /// Adds a session to a share group's queue for a partition that this broker leads, and creates the queue
-    /// if necessary.
+    /// Registers a share session with the [`Queue`] that delivers a partition's records to a share group.
+    /// Creates the queue if necessary. This broker must lead the partition.
     fn join(self: &Arc<Self>, key: SharePartitionKey, replica: &Arc<Partition>) -> QueueHandle {
         let mut queues = self.queues.lock();
         if let Some(handle) =

@@ -58,8 +58,8 @@ pub(super) struct Inner {
     pub(super) sessions: usize,
     /// Time of the next check for expired record locks, in milliseconds since the queue was created.
     pub(super) wakes_at_ms: Option<i64>,
-    /// Whether the start offset was derived from the log end and is not persisted yet. Reloading the state
-    /// now could choose a different start offset.
+    /// Whether the group's start offset was derived from the log end offset and is not persisted yet. If the
+    /// delivery state were reloaded now, the group could get a different start offset.
     pub(super) is_start_unwritten: bool,
     /// No record is delivered until the share coordinator has persisted this version of the delivery state.
     /// This ensures that the group's start offset is stored before the first delivery.
@@ -74,9 +74,9 @@ pub(super) struct Inner {
 /// A share session's reference to a share partition ([`Queue`]), which keeps the share partition loaded.
 pub(super) struct QueueHandle {
     pub(super) queue: Arc<Queue>,
-    /// This share session gets no records until the share coordinator has persisted this version of the
-    /// delivery state. Persisting fails if the group's offsets were reset since the state was loaded, so a
-    /// new session never reads from stale state.
+    /// The version of the delivery state that the share coordinator must have persisted before this share
+    /// session gets records. That write fails if the group's offsets were reset after the state was loaded,
+    /// so a new session never reads from stale state.
     usable_from: u64,
 }
 
@@ -145,7 +145,8 @@ fn unknown_partition() -> Refusal {
 }
 
 impl Queue {
-    /// Creates an unloaded queue and the handle for its first session.
+    /// Creates the queue for a share partition, and a handle for its first share session. The delivery state
+    /// is not loaded yet.
     pub(super) fn new(key: SharePartitionKey, replica: Arc<Partition>) -> (Arc<Queue>, QueueHandle) {
         let queue = Arc::new(Queue {
             key,
@@ -215,8 +216,8 @@ impl Queue {
                 self.failed.notify_one();
             }
         }
-        // The change may have locked records. Make sure that the background task wakes up by the time such a
-        // lock expires.
+        // The change may have acquired record locks. Make sure that the background task, which expires such
+        // locks, wakes up no later than when they expire.
         let until_ms = self.now_ms().saturating_add(settings.limits.lock_ms);
         if inner.wakes_at_ms.is_none_or(|wakes_at_ms| wakes_at_ms > until_ms) {
             inner.wakes_at_ms = Some(until_ms);
@@ -233,9 +234,9 @@ impl Queue {
         }
     }
 
-    /// Schedules a write of the group's start offset to the share coordinator, if that offset was derived
-    /// from the log end offset and is not stored yet. Does nothing while the partition has never had a
-    /// record, because Kafka stores no start offset in that case either.
+    /// Schedules a write of the group's start offset to the share coordinator. This is needed only if the
+    /// start offset was derived from the log end offset and is not stored yet. As in Kafka, no start offset
+    /// is stored while the partition has never had a record.
     pub(super) fn write_start(&self, inner: &mut Inner) {
         if inner.is_start_unwritten
             && self.replica.high_watermark() > 0
@@ -320,7 +321,8 @@ impl QueueHandle {
             if inner.has_ended {
                 fetch.notify_one();
             }
-            // This fetch must not consume a wakeup that another fetch could use.
+            // This fetch cannot take records now. Remove it from `waiters`, of which only one is woken at a
+            // time, so that it does not use up another fetch's wakeup.
             inner.waiters.retain(|other| !Arc::ptr_eq(other, fetch));
             if !inner.blocked.iter().any(|other| Arc::ptr_eq(other, fetch)) {
                 inner.blocked.push(fetch.clone());

@@ -75,8 +75,9 @@ pub struct LogDir {
     ignores_case: bool,
     mode: OpenMode,
     checkpoints: Arc<Checkpoints>,
-    /// Paths of the `put-away` files of soft-deleted logs that have been reopened. Such a file holds a log's
-    /// saved offsets while the log is closed. It is removed once the checkpoints have been written.
+    /// Paths of the `put-away` files that are due for removal. Such a file holds the saved offsets of a
+    /// soft-deleted log while that log is closed. Once the log has been reopened, its file is listed here
+    /// until the checkpoints have been written.
     reopened: Mutex<Vec<PathBuf>>,
     disk: Arc<Disk>,
     _lock: DirLock,
@@ -124,7 +125,8 @@ impl LockedDir {
         })
     }
 
-    /// Returns whether data from the previous run may be missing even though the machine did not reboot.
+    /// Returns whether data that the previous broker process wrote may be missing for a reason other than a
+    /// reboot, such as a failed sync or a remounted volume.
     fn may_have_lost_data(&self, last: &GenerationFile, mount_id: &str) -> bool {
         if sync_failed::exists(&self.path) || last.is_copied() {
             return true;
@@ -269,8 +271,8 @@ impl LogDir {
     /// The sync fails, or the marker cannot be written.
     pub fn mark_clean_shutdown(&self, broker_epoch: i64) -> Result<(), StorageError> {
         self.sync_all()?;
-        // If Apache Kafka used this directory before, write the broker epoch that Kafka assigned, because
-        // Kafka may use the directory again. Its controller treats the shutdown as unclean if the marker has
+        // If Apache Kafka used this directory before, it may use it again. So write the broker epoch that
+        // Kafka assigned: Kafka's controller treats a shutdown as unclean if the clean shutdown marker has
         // any other epoch.
         clean_shutdown::write(&self.path, self.boot.lock().kafka_epoch().unwrap_or(broker_epoch))
     }

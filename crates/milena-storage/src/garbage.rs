@@ -56,14 +56,15 @@ impl Garbage {
         self.segments = self.segments.saturating_add(1);
     }
 
-    /// Returns the number of deleted segments. Each `.cut` file (data that recovery truncated) counts as one.
+    /// Returns the number of segments to be removed. Each `.cut` file, which holds data that recovery
+    /// truncated from a log, counts as one segment.
     pub fn segments(&self) -> usize {
         self.segments
     }
 
-    /// Detaches a segment's files from the log. The `.log` file goes first, because startup removes any index
-    /// files that have no `.log` file. If `replaced` is true, the transaction index is left for the
-    /// replacement segment.
+    /// Renames a segment's files to `.deleted` and schedules their removal. The `.log` file is renamed first:
+    /// after a crash, startup removes any index files that have no `.log` file. If `replaced` is true, the
+    /// transaction index stays in place for the segment that replaces this one.
     pub(crate) fn take(&mut self, dir: &Path, base_offset: i64, replaced: bool) -> Result<(), StorageError> {
         for suffix in SUFFIXES.into_iter().filter(|suffix| !replaced || *suffix != TXNINDEX) {
             self.take_file(&dir.join(file_name(base_offset, suffix)))?;
@@ -81,8 +82,8 @@ impl Garbage {
         Ok(())
     }
 
-    /// Marks a segment as removed and tracks its open file, so that the file is not shrunk while it is being
-    /// read.
+    /// Marks a segment as removed, and remembers its open file. [`Garbage::remove`] shrinks large files in
+    /// steps before deleting them, and must not do that while a reader still has the file open.
     pub(crate) fn track_readers(&mut self, segment: &Segment) {
         self.open.extend(segment.retire());
     }
@@ -157,7 +158,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let segment = segment(dir.path());
         let reader = segment.file().unwrap();
-        // The segment closes its own handle, as it does when idle. `reader` keeps the file open.
+        // Close the segment's own file handle, as happens when a segment is idle. `reader` still keeps the
+        // file open.
         segment.close_file();
         garbage(dir.path(), &segment).remove().unwrap();
         assert_eq!(dir.path().read_dir().unwrap().count(), 0);

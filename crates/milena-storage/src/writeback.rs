@@ -190,9 +190,9 @@ impl GrowingSegment {
             return false;
         }
         self.segment.write_back.clear_queued();
-        // Check the size again: an append just before `clear_queued` saw the segment as still queued, and did
-        // not queue it. If the segment has grown, keep tracking it, unless a later append has already queued
-        // it again.
+        // Check the size again to close a race: an append just before `clear_queued` would have seen the
+        // segment as still queued, and so would not have queued it. If the segment has grown, keep tracking
+        // it here, unless a later append has already queued it again.
         self.segment.size() == size || self.segment.write_back.mark_queued()
     }
 }

@@ -18,8 +18,9 @@ use crate::{linux, portable};
 
 static IS_PORTABLE: LazyLock<bool> = LazyLock::new(|| std::env::var_os("MILENA_PORTABLE").is_some());
 
-// Always use the Linux allocator, because an allocator cannot read `MILENA_PORTABLE` from the environment.
-// The portable allocator is just the standard one, so it is enough to check that it compiles.
+// Always use the Linux allocator, because an allocator cannot read the `MILENA_PORTABLE` environment variable
+// to choose an implementation. The portable allocator is just the standard one, so checking that it compiles
+// is enough.
 pub use linux::Heap;
 const _: portable::Heap = portable::Heap;
 

@@ -73,8 +73,8 @@ async fn recreate_with_retries(client: &Client, scope: &Scope) {
 async fn recreate_in_all_clusters(client: &Client, scope: &Scope) -> Result<(), Error> {
     let uids = CrdUids::read(client).await?;
     // Find clusters by their StatefulSets and not by their backup Secrets, because the operator may only read
-    // Secrets in namespaces that have a cluster. The operator elects no partition leaders until this check is
-    // done, so speed it up by letting the API server respond from its cache.
+    // Secrets in namespaces that have a cluster. `match_any` lets the API server respond from its cache.
+    // Speed matters here, because the operator elects no partition leaders until all clusters are checked.
     let ours = ListParams::default().labels(&format!("{}={MANAGER}", names::MANAGED_BY)).match_any();
     let mut clusters: BTreeMap<ObjectName, BTreeSet<String>> = BTreeMap::new();
     for api in scope.apis::<StatefulSet>(client) {
@@ -91,8 +91,8 @@ async fn recreate_in_all_clusters(client: &Client, scope: &Scope) -> Result<(), 
     stream::iter(checks).buffer_unordered(CONCURRENT_RECREATIONS).try_collect().await
 }
 
-/// Re-creates a cluster's resources if their CRDs were replaced. `owners` holds the owner UIDs of the
-/// cluster's StatefulSets.
+/// If the CRDs were deleted and installed again, re-creates a cluster's custom resources from its backup
+/// Secrets. `owners` holds the UIDs in the owner references of the cluster's StatefulSets.
 async fn recreate_if_crds_replaced(
     client: &Client,
     (namespace, cluster): &ObjectName,
@@ -115,9 +115,9 @@ async fn recreate_if_crds_replaced(
         }
         Err(error) => return Err(error),
     };
-    // Do nothing if the backup Secrets are not the owners of any of the cluster's StatefulSets. That means
-    // that a tool such as Velero restored the Secrets, and that tool restores the custom resources too. The
-    // CRD UIDs in such Secrets are outdated or come from another Kubernetes cluster.
+    // Do nothing unless the first backup Secret owns one of the cluster's StatefulSets. If it does not, a
+    // tool such as Velero has restored the Secrets, and that tool restores the custom resources too. The CRD
+    // UIDs recorded in such Secrets are outdated or come from another Kubernetes cluster.
     let owns_brokers = first.uid().is_some_and(|uid| owners.contains(&uid));
     let Some(noted) = recorded_crd_uids(first.annotations()).filter(|_| owns_brokers) else { return Ok(()) };
     let is_undecided = KINDS.iter().any(|plural| noted.is_undecided(plural, uids));
@@ -144,8 +144,9 @@ async fn recreate_resources(
     }
     for plural in KINDS {
         if before.is_undecided(plural, uids) && are_all_gone(client, namespace, &secrets, plural).await? {
-            // Before re-creating any resource, record that the CRD was replaced. If the operator restarts
-            // midway, some resources exist again, so `are_all_gone` would no longer detect the replacement.
+            // Record that the CRD was replaced before re-creating any resource. If the operator restarted
+            // midway, some resources would exist again, and `are_all_gone` could no longer detect the
+            // replacement.
             before.mark_replaced(plural);
             record_crd_uids(&api, &first, &before).await?;
         }
@@ -182,9 +183,11 @@ fn copies(secrets: &[Secret], plural: &str) -> Vec<String> {
     found.collect()
 }
 
-/// Returns whether the backup has resources of a kind and none of them still exists. If the operator cannot
-/// read the CRD's UID, this is the only sign that the CRD was re-created. A resource that no operator has
-/// reconciled counts as gone, because a user or a GitOps tool may have applied it again.
+/// Returns whether the backup Secrets hold resources of a kind, and all of these resources are gone from the
+/// API server. If the operator cannot read the CRD's UID, this is the only sign that the CRD was re-created.
+///
+/// A resource that exists but was never reconciled also counts as gone, because a user or a GitOps tool may
+/// have applied it again after the CRD was re-created.
 async fn are_all_gone(
     client: &Client,
     namespace: &str,
@@ -246,7 +249,8 @@ async fn create_from_copy(client: &Client, namespace: &str, copy: String) -> Res
     Ok(())
 }
 
-/// Gives a KafkaTopic that a user re-created its previous topic id, unless it already specifies an id.
+/// If a user has re-created a KafkaTopic, sets its topic id to `id`, the id that it had before. Does nothing
+/// if the KafkaTopic already specifies an id.
 async fn restore_topic_id(
     client: &Client,
     namespace: &str,

@@ -372,8 +372,9 @@ fn broker_without_key_uses_client_port() {
     newer.metadata.annotations.as_mut().unwrap().insert("milena.dev/internal-endpoint".to_owned(), note);
     brokers.apply_lease("demo", &newer, true, SECOND);
     assert_eq!(address(&brokers), "127.0.0.1:9091");
-    // A broker of Milena's first release takes over the Lease. It has no internal port, but leaves the
-    // `internal-endpoint` annotation in place.
+    // The broker is downgraded to Milena's first release, which has no internal port, and acquires the Lease
+    // again. It does not remove the `internal-endpoint` annotation, so the operator must ignore that
+    // annotation.
     newer.spec.as_mut().unwrap().lease_transitions = Some(3);
     brokers.apply_lease("demo", &newer, true, SECOND);
     assert_eq!(address(&brokers), "127.0.0.1:9092");

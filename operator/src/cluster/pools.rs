@@ -23,7 +23,8 @@ pub struct Pool {
     pub set: String,
     /// Ids of the brokers to run: those in the spec, plus removed brokers that still hold partitions.
     pub ids: Range<i32>,
-    /// Storage of new volumes. The volume count never drops below the existing count.
+    /// The storage config for volumes that are created from now on. Its number of volumes per broker is never
+    /// lower than in the existing StatefulSet.
     pub storage: Storage,
     /// Path of the storage field for messages, such as `spec.storage`.
     pub storage_field: String,
@@ -149,8 +150,8 @@ pub fn pod_options(spec: &KafkaClusterSpec, pool: Option<&cluster::Pool>) -> Pod
     pool.and_then(overlay).unwrap_or_else(|| spec.pod.clone())
 }
 
-/// Extends a pool so that it keeps its existing volumes and the brokers that still hold partitions. `taken`
-/// has the broker ids of all existing and desired StatefulSets.
+/// Extends a pool beyond its spec, so that it keeps its existing volumes and the brokers that still hold
+/// partitions (`in_use`). `taken` holds the broker ids that belong to any existing or desired StatefulSet.
 fn retain_used_brokers_and_volumes(
     pool: &mut Pool,
     live: &StatefulSets,

@@ -32,9 +32,9 @@ pub struct Record {
 }
 
 impl Record {
-    /// Reads the record of the pods' image, config and templates from the ConfigMap. If an earlier release
-    /// left no record, derives it from the existing objects. If there are none, returns the record of a new
-    /// cluster.
+    /// Reads the record of the pods' image, config and templates from the ConfigMap. Earlier Milena releases
+    /// wrote no such record, so a missing record is derived from the existing ConfigMap and StatefulSets. If
+    /// no StatefulSet exists, returns the record for a new cluster.
     ///
     /// # Errors
     /// Fails if a template cannot be serialized.

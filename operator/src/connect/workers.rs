@@ -51,8 +51,8 @@ pub struct ConnectReconciler {
     /// The newest version of the KafkaConnect that the running reconcile knows.
     object: Arc<KafkaConnect>,
     context: Context,
-    /// A guard for the operator's Lease in this namespace, which entitles the operator to manage the
-    /// namespace. The Lease is renewed while the guard exists.
+    /// Keeps the operator's Lease in this namespace renewed for as long as this reconciler exists. The
+    /// operator may manage a namespace only while it holds that Lease.
     _claim: Arc<()>,
     applier: Applier,
     /// The values of the `${secrets:NAME:KEY}` references, as last copied into the Secret that workers mount.
@@ -288,8 +288,9 @@ impl ConnectReconciler {
         let content = worker_secrets::content(&values, before.as_ref(), is_used);
         let got = self.applier.apply(&context, &objects::secret(&connect, &content)).await?;
         self.secrets = values;
-        // Annotating a pod makes the kubelet refresh its Secret mount. If the Secret just changed, leave that
-        // to the next reconcile, so that the kubelet has seen the new content by then.
+        // `refresh_mounts` annotates the pods, which makes the kubelet refresh their Secret mounts. If this
+        // reconcile has just changed the Secret, the kubelet may not have seen the new content yet, so leave
+        // the refresh to the next reconcile.
         match before.filter(|before| before.resource_version() == got.resource_version()) {
             Some(secret) => worker_secrets::refresh_mounts(&context, pods, &secret).await?,
             None => self.has_new_secrets = true,

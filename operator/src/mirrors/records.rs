@@ -1,5 +1,5 @@
-//! Stores the persisted state (records) of a cluster's mirrors under one key of its credentials Secret, which
-//! brokers already watch.
+//! Persists the state of a cluster's mirrors (`MirrorRecords`). The state is stored under one key of the
+//! cluster's credentials Secret, because brokers already watch that Secret.
 
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
@@ -20,7 +20,8 @@ pub struct Records {
     current: MirrorRecords,
     /// The resourceVersion of the Secret, or None if it does not exist.
     version: Option<String>,
-    /// Whether the mirrors' state exists only in memory, because the credentials Secret was deleted.
+    /// Whether the mirrors' state exists only in the operator's memory, because the credentials Secret that
+    /// stored it was deleted.
     is_lost: bool,
     is_read: bool,
 }
@@ -66,9 +67,10 @@ impl Records {
         (self.version, self.is_read) = (found.and_then(Secret::resource_version), true);
     }
 
-    /// Replaces the mirrors' persisted state. An unchanged state is normally not written. With `confirm`,
-    /// this still verifies that nobody else has changed the stored state. Set it before partitions start or
-    /// stop following the source (safety rule 15).
+    /// Replaces the mirrors' persisted state. If the Secret already holds this state, nothing is written.
+    ///
+    /// If `confirm` is true, this verifies even for an unchanged state that nobody else has modified the
+    /// Secret. Pass true before partitions start or stop following the source (safety rule 15).
     ///
     /// # Errors
     /// [`Error::Conflict`] if the Secret has changed since it was read.
@@ -93,8 +95,8 @@ impl Records {
             let newest = secrets.get(&name).await?.and_then(|found| found.resource_version());
             return if newest.as_ref() == Some(version) { Ok(()) } else { Err(Error::Conflict) };
         }
-        // Write the `mirrors.json` key even if no mirror is left. If the key is missing, brokers assume that
-        // the credentials Secret was deleted by accident and re-created.
+        // Write the `mirrors.json` key even if no mirror is left. Brokers take a missing key to mean that the
+        // credentials Secret was deleted by accident and re-created.
         let text = ByteString(serde_json::to_vec(records)?);
         let change = json!({ "metadata": { "resourceVersion": version }, "data": { MIRRORS_KEY: text } });
         *version = secrets.patch(&name, change).await?;

@@ -34,8 +34,8 @@ impl LabelWatch {
         self.known.subscribe()
     }
 
-    /// Returns the UIDs and labels of all namespaces. Until the watch has listed them, returns None if they
-    /// are `needed`, and an empty set otherwise.
+    /// Returns the UIDs and labels of all namespaces. If the watch has not listed them yet, the result
+    /// depends on `needed`: `None` if the caller needs the labels, and an empty set if it does not.
     pub fn now(&self, needed: bool) -> Option<Arc<Namespaces>> {
         self.known.borrow().clone().or_else(|| (!needed).then(Arc::default))
     }

@@ -18,11 +18,12 @@ use crate::delegates::registry::KindCache;
 use crate::delegates::{Delegate, DelegateRecord, Kind as _, delegate_name};
 use crate::watch::{ObjectName, name_of};
 
-/// Annotations with one-time requests. The operator moves them from an application's KafkaTopic to its
-/// delegate in the cluster's namespace.
+/// The annotations that hold one-time requests, such as leader elections. The operator moves them from an
+/// application's KafkaTopic to its delegate, the copy in the cluster's namespace.
 const REQUESTS: [&str; 3] = [names::ELECT_LEADERS, names::REASSIGN, names::ASSIGN];
 
-/// Plans the writes for one cluster's topics. `use_of` returns the state of a topic id in the cluster.
+/// Plans the writes for one cluster's KafkaTopics in other namespaces. `use_of` looks up how the cluster uses
+/// a topic id, for example whether it belongs to an existing or a soft-deleted topic.
 pub fn plan(
     inputs: &PlanInputs<'_>,
     cache: &KindCache<KafkaTopic>,
@@ -70,9 +71,10 @@ pub fn by_namespace<'a>(
     let mut all: HashMap<&str, BTreeSet<&str>> = HashMap::new();
     for delegate in cache.delegates.values().filter(|delegate| !has_lost_name(&delegate.object)) {
         let topic = &delegate.object;
-        // A delegate (the copy in the cluster's namespace) has no status just after it was re-created. List
-        // its topic anyway if no other KafkaTopic asks for the same topic name, so that the namespace's users
-        // keep their ACLs for the topic.
+        // Normally a topic is listed once its status shows partitions. But a delegate (the copy in the
+        // cluster's namespace) has no status just after it was re-created. So also list the topic if no other
+        // KafkaTopic asks for the same topic name. Otherwise the namespace's users would lose their ACLs for
+        // it.
         if has_partitions(topic) || (inputs.claims)(topic.topic_name()) == [topic.name_any()] {
             all.entry(&delegate.of.0).or_default().insert(topic.topic_name());
         }
@@ -106,8 +108,8 @@ fn plan_orphan(inputs: &PlanInputs<'_>, delegate: &Arc<Delegate<KafkaTopic>>) ->
 }
 
 /// Decides whether to delete a delegate (the copy in the cluster's namespace) when the application's
-/// KafkaTopic seems to be deleted. `found` is the result of looking up the application's KafkaTopic by name
-/// again. All arguments come from uncached reads.
+/// KafkaTopic seems to be deleted. `found` is the KafkaTopic that now has the name of the application's
+/// KafkaTopic, if any. The caller must read all arguments from the API server, not from a cache.
 pub fn dispose(
     delegate: &Delegate<KafkaTopic>,
     found: Option<&KafkaTopic>,
@@ -120,15 +122,15 @@ pub fn dispose(
     match permit {
         Permit::Unknown(_) => None,
         Permit::Denied(_) => keep(),
-        // The application's KafkaTopic still exists but refers to another topic or cluster now, or it was
-        // restored from a backup. Keep the Kafka topic and its records, because nobody asked to delete them.
+        // Nobody asked to delete the Kafka topic, so keep it and its records. The application's KafkaTopic
+        // either still exists and now refers to another topic or cluster, or it was restored from a backup.
         _ if (is_there || is_restored) && may_have_records(&delegate.object) => keep(),
         _ => Some(plan::delete(delegate)),
     }
 }
 
-/// Plans the creation of a delegate in the cluster's namespace for an application's KafkaTopic, if the Kafka
-/// topic name is free.
+/// Plans the creation of a delegate, which is the copy of an application's KafkaTopic in the cluster's
+/// namespace. Rejects the KafkaTopic if its Kafka topic name is reserved or already taken.
 fn claim(
     inputs: &PlanInputs<'_>,
     original: &KafkaTopic,
@@ -178,8 +180,8 @@ fn claim(
 enum ExistingData {
     None,
     Of(Uuid),
-    /// The decision must wait. The Kafka topic that the KafkaTopic refers to was deleted, but the controller
-    /// has not recorded the deletion yet.
+    /// It is not known yet whether there is data to take over. The Kafka topic that the KafkaTopic refers to
+    /// was deleted, but the controller has not recorded the deletion yet.
     Undecided,
 }
 
@@ -194,9 +196,9 @@ fn existing_data(
     let here = Some(inputs.policy.reference());
     let status = original.status.as_ref().filter(|status| status.partitions > 0 && status.cluster == here);
     if let Some(id) = status.and_then(|status| status.topic_id.as_ref()?.parse().ok()) {
-        // The status has a topic id, so this KafkaTopic had a delegate (a copy in the cluster's namespace)
-        // before. Someone deleted the delegate or the cluster's whole namespace. Reuse the topic id, unless
-        // another KafkaTopic has it or the topic was deleted on purpose.
+        // The status has a topic id, so this KafkaTopic already had a delegate (a copy in the cluster's
+        // namespace). Someone has since deleted that delegate, or the cluster's whole namespace. Reuse the
+        // topic id, unless another KafkaTopic has it or the topic was deleted on purpose.
         let is_lost = matches!(use_of(id), TopicIdUse::Missing | TopicIdUse::Unknown);
         return Ok(if is_lost { ExistingData::Of(id) } else { ExistingData::None });
     }
@@ -306,9 +308,10 @@ fn open_requests(object: &KafkaTopic, delegate: Option<&KafkaTopic>) -> Vec<(&'s
 }
 
 /// Plans moving the annotations with one-time requests, such as elections, from an application's KafkaTopic
-/// to its copy in the cluster's namespace (`delegate`). Returns the writes that remove the annotations from
-/// `original`, and the annotations to add to `delegate`. An annotation is not moved while `delegate` has a
-/// different request pending in the same annotation.
+/// (`original`) to its copy in the cluster's namespace (`delegate`). A request is not moved while `delegate`
+/// has a different request pending in the same annotation.
+///
+/// Returns the writes that remove the annotations from `original`, and the annotations to add to `delegate`.
 fn movable_requests(
     original: &KafkaTopic,
     delegate: &KafkaTopic,
@@ -332,9 +335,9 @@ fn movable_requests(
 /// current generation.
 fn copy_status(inputs: &PlanInputs<'_>, original: &KafkaTopic, delegate: &KafkaTopic) -> Option<Write> {
     let (ready, mut there) = (delegate.ready()?, delegate.status.clone()?);
-    // `carried_out` lists the completed one-time requests. Merge the delegate's list into the list of the
-    // application's KafkaTopic instead of replacing it, because a re-created delegate starts with an empty
-    // list.
+    // `carried_out` lists the completed one-time requests, such as elections. Add the entries of the delegate
+    // (the copy in the cluster's namespace) to those that the application's KafkaTopic already has. Do not
+    // replace them, because a re-created delegate starts with an empty list.
     let before = original.status.as_ref().map(|status| status.carried_out.clone()).unwrap_or_default();
     for (annotation, requests) in std::mem::replace(&mut there.carried_out, before) {
         remember(&mut there.carried_out, &annotation, &requests.join(","));
@@ -363,8 +366,8 @@ fn copy_status(inputs: &PlanInputs<'_>, original: &KafkaTopic, delegate: &KafkaT
 }
 
 /// Reports in the status of an application's KafkaTopic why the cluster rejects it. The other status fields,
-/// such as the topic id, are kept, because the KafkaTopic still owns its Kafka topic. They are cleared if
-/// another KafkaTopic has taken the topic name.
+/// such as the topic id, are normally kept, because the KafkaTopic still owns its Kafka topic. They are
+/// cleared only if the reason is that another KafkaTopic has taken the topic name.
 fn report_rejection(inputs: &PlanInputs<'_>, original: &KafkaTopic, rejection: Rejection) -> Option<Write> {
     let has_lost_it = rejection.reason == NAME_TAKEN;
     let known = original.status.clone().filter(|_| has_partitions(original) && !has_lost_it);

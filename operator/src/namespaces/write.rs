@@ -36,8 +36,8 @@ pub enum Outcome {
     Done,
     /// At least one write failed and must be retried.
     Failed,
-    /// A resource's copy in the cluster's namespace (its delegate) could not be updated, so it may still
-    /// grant ACLs that the user must no longer have.
+    /// A write to a resource's copy in the cluster's namespace (its delegate) failed. The outdated copy may
+    /// still grant ACLs that should have been revoked.
     DelegateBehind,
 }
 
@@ -58,8 +58,9 @@ type Version = (Option<String>, Option<i64>);
 /// Executes the planned writes for one cluster's topics and users in other namespaces.
 #[derive(Default)]
 pub struct Writer {
-    /// When to retry rejected writes, by the KafkaTopic or KafkaUser that they are for. The key `None` stands
-    /// for writes to copies in the cluster's namespace (delegates) whose original is gone.
+    /// When to retry the writes that the API server rejected. The key identifies the KafkaTopic or KafkaUser
+    /// in the application's namespace. It is `None` if that resource is gone, and only its copy in the
+    /// cluster's namespace is left.
     refused: HashMap<Option<Version>, Instant>,
 }
 
@@ -82,8 +83,9 @@ impl Writer {
         mut jobs: Vec<Job<K>>,
     ) -> Outcome {
         let version = |job: &Job<K>| job.original.as_ref().map(|it| (it.uid(), it.meta().generation));
-        // Skip resources whose writes the API server rejected recently, unless the write patches or deletes
-        // the resource's copy in the cluster's namespace. Such a write may revoke ACLs and must not wait.
+        // If the API server recently rejected a write for a resource, skip that resource for now. Never skip
+        // a write that patches or deletes the resource's copy in the cluster's namespace, because such a
+        // write may revoke ACLs.
         let changes_delegate =
             |job: &Job<K>| matches!(job.writes.first(), Some(Write::PatchDelegate(..) | Write::Delete(..)));
         jobs.retain(|job| changes_delegate(job) || !self.refused.contains_key(&version(job)));
@@ -162,8 +164,8 @@ impl Executor<'_> {
             }
             Write::RemoveAnnotation(annotation, value) => {
                 let request = Annotation { object: &name, uid: uid.as_deref(), name: annotation, value };
-                // If the annotation to remove has a different value by now, the API server reports the patch
-                // as invalid. Treat that as a conflict.
+                // The API server rejects the patch as invalid if the annotation's value has changed since it
+                // was read. Treat that as a conflict.
                 let taken = with_timeout(request.replace(&api, MANAGER, None)).await;
                 taken.map_err(
                     |error| if matches!(error, Error::Refused(_)) { Error::Conflict } else { error },
@@ -175,9 +177,9 @@ impl Executor<'_> {
         Ok(())
     }
 
-    /// Applies a topic change that a Kafka client made to the original KafkaTopic in the application's
-    /// namespace. Then gives up the operator's ownership of the changed fields (`managedFields`), so that the
-    /// user's next server-side apply does not conflict.
+    /// When a Kafka client has changed a topic, applies the same change to the original KafkaTopic in the
+    /// application's namespace. Then removes the operator as the manager of the changed fields
+    /// (`managedFields`), so that the user's next server-side apply does not conflict.
     async fn write_back_topic(&self, namespace: &str, name: &str, patch: &Value) -> Result<(), Error> {
         let api: Api<KafkaTopic> = Api::namespaced(self.context.client.clone(), namespace);
         // Read the KafkaTopic from the API server, because the cache strips the `managedFields` that are
@@ -237,8 +239,8 @@ impl Executor<'_> {
             Err(Error::Conflict) => {
                 let other = with_timeout(api.get(&name)).await?;
                 if original_of(&other) == original_of(&object) || other.kafka_name() == object.kafka_name() {
-                    // The existing object is the copy that the operator created in an earlier attempt. The
-                    // watch will deliver it shortly.
+                    // The object already exists because the operator created this copy in an earlier attempt.
+                    // The watch will deliver it shortly.
                     return Err(Error::Conflict);
                 }
                 let namespace = &self.delegate_cache.cluster.0;
@@ -249,9 +251,9 @@ impl Executor<'_> {
             }
             made => made?,
         };
-        // Store the new copy's UID in the copy's own annotation. A copy whose annotation matches its UID is
-        // deleted along with the original KafkaTopic or KafkaUser. Do this now, because the original may be
-        // deleted before the next reconcile.
+        // Bind the new copy to its original by storing the copy's UID in the copy's own annotation. The
+        // operator deletes a copy along with its original KafkaTopic or KafkaUser only if that annotation
+        // matches the copy's UID. Bind it now, because the original may be deleted before the next reconcile.
         let record = DelegateRecord { delegate_uid: made.uid(), ..record.clone() };
         let patch = json!({ "metadata": { "uid": made.uid(), "annotations": { ORIGINAL: record.text() } } });
         self.delegate_cache.apply_response(made);
@@ -263,11 +265,11 @@ impl Executor<'_> {
     }
 
     /// Decides whether to delete a topic after its KafkaTopic in the application's namespace has disappeared
-    /// from the cache. First reads that KafkaTopic and the namespace from the API server.
+    /// from the cache. Reads that KafkaTopic and its namespace from the API server first.
     ///
     /// The topic is kept if the namespace has lost the label by which the cluster selects it. The cache may
-    /// not show that yet, because the KafkaTopic and namespace watches are not ordered relative to each
-    /// other.
+    /// not show the lost label yet, because KafkaTopics and namespaces have separate watches, whose events
+    /// can arrive in any order.
     async fn dispose(&self, delegate: &Delegate<KafkaTopic>) -> Result<(), Error> {
         let ((namespace, name), client) = (&delegate.of, &self.context.client);
         let mut permit = self.inputs.permit(namespace);

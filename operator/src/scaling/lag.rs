@@ -114,8 +114,9 @@ struct Brokers<'a> {
 }
 
 impl Brokers<'_> {
-    /// Returns the group's committed offsets from the first broker that has the group. If `only_of` is set,
-    /// groups of other namespaces are treated as missing.
+    /// Asks all brokers for the group's committed offsets, and returns those from the first broker that has
+    /// the group. If `only_of` names a namespace, a group that does not belong to that namespace is treated
+    /// as missing.
     async fn positions(&self, query: &Query, only_of: Option<&str>) -> Result<Vec<Position>, ErrorResponse> {
         let request = Request::Offsets { group: query.group.clone(), topic: query.topic.clone() };
         let mut responses: FuturesUnordered<_> =
@@ -131,9 +132,10 @@ impl Brokers<'_> {
                             StatusCode::BAD_REQUEST,
                             "the group is a share group, which has no committed offsets",
                         )),
-                        // An application namespace only gets the lag of a topic for which its group has
-                        // committed an offset, which proves that it may read the topic. Otherwise it could
-                        // see the offsets of any topic.
+                        // An autoscaler in an application's namespace gets a topic's lag only if its group
+                        // has committed an offset for that topic. The commit proves that the application may
+                        // read the topic. Without this check, the application could see the offsets of any
+                        // topic.
                         Some(topic)
                             if only_of.is_some() && positions.iter().all(|one| one.offset.is_none()) =>
                         {
@@ -174,7 +176,8 @@ impl Brokers<'_> {
         })
     }
 
-    /// Returns the number of records after these positions, and the age of the oldest record in milliseconds.
+    /// Returns the lag of a group whose committed offsets are `positions`: the number of unconsumed records,
+    /// and the age of the oldest of them in milliseconds.
     async fn lag(&self, positions: Vec<Position>, with_age: bool) -> Result<(i64, i64), ErrorResponse> {
         let mut by_leader = BTreeMap::<i32, Vec<Position>>::new();
         for position in positions {

@@ -15,12 +15,12 @@ use super::{OwnedName, State};
 use crate::secrets::SecretMetadata;
 use crate::watch::{Change, version_of};
 
-/// Number of deletions to remember. It exceeds the number of a cluster's objects that can be deleted during
-/// one request.
+/// Number of deleted objects to remember. It is more than a cluster can lose while one write to the API
+/// server is in flight.
 const MAX_DELETIONS: usize = 1024;
 
-/// The UID and last version of recently deleted objects. They distinguish a late response for a deleted
-/// object from the response for a new object, because neither is in the cache.
+/// The UID and last resourceVersion of recently deleted objects. If a write returns an object that is not in
+/// the cache, this list shows whether the object is new or was deleted after the write.
 #[derive(Default)]
 pub(super) struct Deletions(VecDeque<Deletion>);
 
@@ -39,9 +39,10 @@ impl Deletions {
         }
     }
 
-    /// Returns whether the object was deleted after resourceVersion `version`. A deletion at exactly
-    /// `version` does not count. It can result from a write that only removed the object's cluster label,
-    /// which the watch reports as a deletion.
+    /// Returns whether the object was deleted after resourceVersion `version`.
+    ///
+    /// A deletion at exactly `version` does not count, because it may not be a real deletion. If a write only
+    /// removes the object's cluster label, the watch also reports that as a deletion.
     fn is_deleted_after(&self, uid: &str, version: &str) -> bool {
         self.0
             .iter()

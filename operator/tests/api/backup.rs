@@ -33,8 +33,8 @@ const KINDS: [(&str, &str, &str); 17] = [
 pub enum Tool {
     /// Drops owner references, adds its own labels, and restores the managed fields.
     Velero,
-    /// Applies the output of `kubectl get -o yaml` without owner references, and so becomes the field manager
-    /// of every field.
+    /// A GitOps tool. It applies the output of `kubectl get -o yaml` without the owner references, and so
+    /// becomes the field manager of every field.
     Git,
     /// Like `Git`, but keeps the references to owners that no longer exist.
     GitWithOwners,

@@ -131,8 +131,9 @@ impl Fixture {
             let api: Api<DynamicObject> = Api::all_with(self.plane.client.clone(), &resource);
             for object in api.list(&tracked).await.unwrap() {
                 let options = object.annotations().get("argocd.argoproj.io/sync-options");
-                // Every object needs `Prune=false`, because any of them can lack an owner: the CA and
-                // credentials Secrets by design, and all others after a restore.
+                // Argo CD prunes objects that have no owner reference, so every object needs `Prune=false`.
+                // The CA and credentials Secrets have no owner by design, and all other objects can lose
+                // theirs when they are restored from a backup.
                 let stays = options.is_some_and(|all| all == "Prune=false");
                 assert!(stays, "{kind} {}", object.name_any());
             }

@@ -116,8 +116,9 @@ pub async fn passwords_and_certificates(plane: &ControlPlane) {
     apply(client, "KafkaUser", "lost", json!({ "cluster": "nowhere", "authentication": scram })).await;
     fixture.wait_for_reason("lost", "ClusterNotFound").await;
 
-    // Deleting a KafkaUser removes its entry from the credentials Secret. The entry of "dave" stays: he has
-    // no KafkaUser, like a user whom a broker added for Kafka's tools.
+    // Deleting a KafkaUser removes its entry from the credentials Secret. An entry that never had a
+    // KafkaUser, here "dave", must stay. Brokers add such entries for users that are created with Kafka's
+    // tools.
     let tools = json!({ "stringData": { "dave": r#"{"user": "dave"}"# } });
     fixture.secrets.patch("demo-credentials", &PatchParams::default(), &Patch::Merge(tools)).await.unwrap();
     fixture.users.delete("alice", &DeleteParams::default()).await.unwrap();

@@ -65,8 +65,8 @@ def run(*command, cwd):
 def performance(*arguments, delivered=None, timeout=600):
     """Runs rdkafka_performance and returns the MB/s that it reports.
 
-    A producer can exit with an error because of a stale queue count. That is ignored if it reports `delivered`
-    records.
+    As a producer, the tool may exit with a spurious error because its count of queued records is stale. The exit
+    status is therefore ignored if the tool reports that it has delivered `delivered` records without a failure.
     """
     command = [str(HOME / "rdkafka_performance"), *map(str, arguments)]
     done = subprocess.run(command, capture_output=True, text=True, timeout=timeout)

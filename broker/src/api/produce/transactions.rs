@@ -21,11 +21,11 @@ const ADDS_PARTITIONS: i16 = 12;
 /// First version whose clients understand TRANSACTION_ABORTABLE.
 const KNOWS_ABORTABLE: i16 = 11;
 
-/// The guard for an append to a partition that was not verified with the transaction coordinator. This
-/// happens if the broker became the partition's leader after it had collected the partitions to verify.
+/// The check for an append to a partition that the transaction coordinator has not verified. That happens if
+/// this broker became the partition's leader only after it had collected the partitions to verify.
 ///
-/// The leader epoch -1 never matches, so the append is rejected and the client must retry, unless its
-/// transaction is already open in the partition.
+/// No partition has the leader epoch -1. The append is therefore rejected and the client must retry, unless
+/// its transaction is already open in the partition.
 const UNVERIFIED: Guard = Guard::Verified { leader_epoch: -1, last_marker: None };
 
 /// What must happen before the transactional records of a Produce request can be appended.
@@ -40,9 +40,9 @@ pub enum Joins {
         /// may be shorter than the request; the remaining partitions use the result of [`guard`].
         guards: Vec<Guard>,
     },
-    /// Writes to one of the partitions are diverted, as for a mirrored partition. The `diverted` module
-    /// handles the request, and decides from the mirror's state when to consult the transaction coordinator
-    /// and for which partitions.
+    /// One of the partitions is mirrored, or a mirror has paused writes to it. The `diverted` module handles
+    /// the whole request. It decides from the mirror's state when to consult the transaction coordinator, and
+    /// for which partitions.
     Diverted,
 }
 
@@ -55,8 +55,8 @@ pub struct VerificationBuilder {
 }
 
 impl VerificationBuilder {
-    /// Records a batch that will be appended locally, and returns the transaction check that its append must
-    /// pass.
+    /// Collects the partition of a batch that will be appended locally, if the transaction coordinator must
+    /// verify it or add it to the transaction. Returns the transaction check that the append must pass.
     pub fn note(
         &mut self,
         call: &Call,
@@ -70,18 +70,18 @@ impl VerificationBuilder {
             && (adds || unasked != Guard::Epoch);
         let Some(now) = asks.then(|| replica.guard(writer(batch))).flatten() else { return unasked };
         if call.admit_producer(replica, batch.producer_id).is_err() {
-            // The memory budget for producer state is full, so the append will be rejected. Do not add the
-            // partition to the transaction. Otherwise the transaction's commit or abort marker would be
-            // written to the partition, and would create producer state there despite the full budget.
+            // The append will be rejected, because the memory budget for producer state is full. So do not
+            // add the partition to the transaction. If it were added, the coordinator would write a commit or
+            // abort marker to it, and that marker would create producer state despite the full budget.
             return unasked;
         }
         self.add(replica, batch);
         if adds { Guard::Epoch } else { now }
     }
 
-    /// Records that a batch's partition must be added to the transaction before the batch is proxied to a
-    /// mirror's source cluster. The source does not add the partition when it gets the batch; it only
-    /// verifies that the partition is part of the transaction.
+    /// Collects the partition of a batch that will be proxied to a mirror's source cluster, so that the
+    /// partition is added to the transaction first. When the source gets the batch, it only verifies that the
+    /// partition is part of the transaction, and does not add it.
     ///
     /// The partition is added again for every batch, because the local log lags behind the source's and
     /// cannot show whether the transaction already includes the partition.
@@ -109,7 +109,8 @@ impl VerificationBuilder {
     }
 }
 
-/// Returns the check that an append must pass if the transaction coordinator has not verified its partition.
+/// Returns the default transaction check. An append must pass it if the transaction coordinator was not asked
+/// about the partition.
 pub fn guard(call: &Call, request: &ProduceRequest) -> Guard {
     let verifies = call.node.config().transaction_verification;
     match transactional_id(request) {
@@ -169,8 +170,8 @@ pub fn refusal(
     refusal_of(call, refused, &topic.ok()?.name, index)
 }
 
-/// Converts the transaction coordinator's error for a partition, if any, to an error that the producer
-/// understands. Unlike [`refusal`], it takes the topic's name.
+/// Like [`refusal`], but takes the topic's name. Converts the transaction coordinator's error for a
+/// partition, if any, to an error that the producer understands.
 pub fn refusal_of(call: &Call, refused: &Codes, topic: &Arc<str>, index: i32) -> Option<PartitionError> {
     if refused.is_empty() {
         return None;
@@ -189,8 +190,8 @@ pub fn refusal_of(call: &Call, refused: &Codes, topic: &Arc<str>, index: i32) ->
     ]) || code == ResponseError::OperationNotAttempted.code()
     {
         // These coordinator errors are temporary, so return NOT_ENOUGH_REPLICAS, which producers retry.
-        // OPERATION_NOT_ATTEMPTED means that the coordinator skipped this partition because it does not know
-        // a different topic in the same request yet.
+        // OPERATION_NOT_ATTEMPTED is temporary too: another topic in the request is not known to the
+        // coordinator yet, so the coordinator skipped this partition as well.
         ResponseError::NotEnoughReplicas
     } else {
         code.err()?

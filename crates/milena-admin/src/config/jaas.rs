@@ -7,7 +7,7 @@ use crate::{Error, Result};
 
 pub fn sasl(properties: &Properties) -> Result<Sasl> {
     let options = properties.get("sasl.jaas.config").map(options).transpose()?.unwrap_or_default();
-    // Kafka's default is GSSAPI, which this client does not support.
+    // Default to PLAIN. Kafka defaults to GSSAPI, which this client does not support.
     let mechanism = properties.get("sasl.mechanism").unwrap_or("PLAIN").to_ascii_uppercase();
     let credentials = || {
         let say = |setting: &str, option: &str| {

@@ -155,8 +155,8 @@ impl Store for Emulator {
         })
     }
 
-    /// Uploads one part of a resumable upload. The API has no part IDs, so this returns the number of bytes
-    /// uploaded so far instead.
+    /// Uploads one part of a resumable upload. The Google Cloud Storage JSON API has no part IDs, so this
+    /// returns the number of bytes uploaded so far in place of an ID.
     fn put_part<'a>(&'a self, Part { id, index, pieces, .. }: Part<'a>) -> StoreFuture<'a, String> {
         let start = index as u64 * PART as u64;
         let end = start + size_of_pieces(pieces);

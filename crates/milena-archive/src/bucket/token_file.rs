@@ -13,7 +13,8 @@ pub struct TokenFile {
     pub url: String,
     /// The data directory in which this token file was written.
     pub directory: DataDirectory,
-    /// The ownership tokens that the `owner.json` object under the bucket prefix may hold.
+    /// This broker's saved ownership tokens. The `owner.json` object under the bucket prefix may hold any of
+    /// them.
     pub tokens: Vec<Token>,
 }
 

@@ -106,8 +106,8 @@ pub struct Archive {
     pub(super) fetch_quota: Quota,
     pub(super) indexes: Slots<ObjectId, Index>,
     pub(super) chunks: Slots<(ObjectId, u64), CachedChunk>,
-    /// Whether a leader must find `cluster.json` in the prefix before it concludes that a partition has no
-    /// manifest.
+    /// Whether a partition leader that finds no manifest must also check that `cluster.json` exists under the
+    /// bucket prefix. See [`Archive::require_claim`].
     requires_claim: AtomicBool,
     /// Signaled when a leader wants the control plane to update its record of whether a partition has records
     /// in the bucket.
@@ -172,8 +172,8 @@ impl Archive {
         Ok(())
     }
 
-    /// Waits until a leader has proposed a new remote state, which says whether its partition has records in
-    /// the bucket.
+    /// Waits until a partition leader wants the control plane to update the partition's remote state, which
+    /// says whether the partition has records in the bucket.
     pub async fn until_proposal(&self) {
         self.proposals.notified().await;
     }
@@ -232,9 +232,9 @@ impl Archive {
     /// A bucket request failed. Some objects may remain.
     pub async fn delete_topic(&self, topic_id: Uuid) -> Result<usize, TierError> {
         let mut found = self.bucket.list(&layout::topic_folder(topic_id)).await?;
-        // Confirm ownership of the prefix before deleting anything. A clone or restored backup of this
-        // cluster may still have the topic, so it must not be able to take the prefix once the objects are
-        // gone (safety rule 22).
+        // Confirm ownership of the bucket prefix before deleting anything. A clone or restored backup of this
+        // cluster may still have the topic, and would find its objects missing. Such a cluster must therefore
+        // not be able to take the prefix over afterward (safety rule 22).
         self.bucket.confirm_owner().await?;
         // Delete the manifests first, so that none lists a missing object.
         found.sort_by_key(|entry| entry.name.ends_with(".segment"));
@@ -274,8 +274,9 @@ impl Archive {
         Ok(bucket)
     }
 
-    /// Returns the bucket and object name of a segment that `manifest` lists. The object is in `folder`,
-    /// unless the segment comes from a cluster that this cluster was restored or copied from.
+    /// Returns the bucket and object name of a segment that `manifest` lists. The object is normally in
+    /// `folder` of this cluster's bucket. If the segment was restored or copied from another cluster, the
+    /// object is in that cluster's bucket.
     pub(super) fn object(
         &self,
         folder: PartitionFolder,

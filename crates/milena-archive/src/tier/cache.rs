@@ -257,7 +257,8 @@ pub(super) struct Span {
 }
 
 impl CachedChunk {
-    /// Writes whole batches to the first directory that accepts them.
+    /// Writes `batches`, which must be complete, to a new cache file. Tries the directories in `dirs` in
+    /// order until a write succeeds.
     pub(super) fn write(dirs: &[PathBuf], batches: &[u8]) -> io::Result<CachedChunk> {
         let mut written = Err(io::Error::other("no directory is configured for cache files"));
         for dir in dirs {
@@ -305,7 +306,8 @@ impl CachedChunk {
         }))
     }
 
-    /// Returns the individual batches of the group of adjacent batches ([`Run`]) at index `number`.
+    /// Expands the chunk's index entry `number`, which may cover several small batches, into one entry per
+    /// batch.
     fn batches_of(&self, number: usize) -> io::Result<Vec<Run>> {
         let Some(run) = self.runs.get(number) else { return Ok(Vec::new()) };
         if run.is_one_batch {

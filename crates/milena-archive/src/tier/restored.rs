@@ -11,8 +11,8 @@ use crate::{
     manifest::{Manifest, OriginLocation, Segment},
 };
 
-/// Returns the initial manifest of a restored partition. It lists the segments that the partition had in the
-/// original cluster (`origin`) at restore point number `sequence`.
+/// Builds the first manifest of a restored partition. The manifest lists the segments that the partition had
+/// in the original cluster (`origin`) when restore point number `sequence` was taken.
 pub(super) async fn first_manifest(
     origin: &Origin,
     folder: PartitionFolder,
@@ -32,14 +32,14 @@ pub(super) async fn first_manifest(
 }
 
 impl Keeper {
-    /// Copies one object from the cluster that this one was restored or copied from to this cluster's prefix.
-    /// Returns whether there may be more.
+    /// If this cluster was restored or copied from another cluster, copies one of that cluster's objects to
+    /// this cluster's bucket prefix. Returns whether more objects may be left to copy.
     pub(super) async fn copy_borrowed(&mut self, policy: &Policy) -> Result<bool, TierError> {
         let manifest = self.manifest()?;
-        // A restored cluster copies every object. A disposable copy (`--copy-of`) keeps reading most records
-        // through the original cluster's manifest. It copies only the objects whose records may be missing
-        // from that manifest: segments of compacted topics, and objects that were uploaded for a restore
-        // point.
+        // A restored cluster copies every object. A disposable cluster (`--copy-of`) keeps reading most
+        // records through the original cluster's manifest, so it copies only the objects whose records may be
+        // missing from that manifest. Those are the segments of compacted topics, and the objects that were
+        // uploaded only for a restore point.
         let is_due = |segment: &&Segment| {
             segment.origin.is_some()
                 && segment.start < self.borrowed_below

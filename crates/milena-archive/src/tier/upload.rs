@@ -68,8 +68,9 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Reads and indexes the next chunk, and advances `offsets` past it. Returns no pieces if there are no
-    /// more batches.
+    /// Reads up to about `CHUNK_BYTES` of batches from the local log, adds them to the index, and advances
+    /// `offsets` past them. Returns the bytes in several buffers, or an empty list if there are no more
+    /// batches.
     fn read_chunk(&mut self, reader: &LogReader, offsets: &mut Range<i64>) -> Result<Vec<Bytes>, TierError> {
         let (mut pieces, mut room) = (Vec::new(), CHUNK_BYTES);
         // Use `locate` to find how many bytes of whole batches fit, and read exactly that many. Otherwise

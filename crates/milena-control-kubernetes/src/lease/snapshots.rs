@@ -18,14 +18,14 @@ const MARK: &str = "milena.dev/log-mark";
 /// of seconds since this date is used, because it exceeds any real count.
 const COUNTED_FROM: i64 = 1_767_225_600;
 
-/// What startup found in the data directories, for deciding whether they were restored from a volume
-/// snapshot.
+/// What a starting broker found in its data directories. It is used to decide whether the directories were
+/// restored from a volume snapshot.
 #[derive(Clone, Copy, Debug)]
 pub struct StartupEvidence {
     last: LastIncarnation,
     generation: Generation,
-    /// Whether an earlier start already suspected that the volume was restored from a snapshot, and therefore
-    /// gave the broker a new log generation.
+    /// Whether the broker already has a new log generation because an earlier startup suspected that the
+    /// volume was restored from a snapshot.
     is_distrusted: bool,
     witness: WitnessCheck,
 }
@@ -34,8 +34,8 @@ pub struct StartupEvidence {
 /// broker needs a new log generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Snapshot {
-    /// The broker epoch and the counters that the broker reached after the volume snapshot was taken, as far
-    /// as they are known. The broker must not reuse these values.
+    /// The highest known broker epoch, `log-mark` counter and unclean start count that the broker used after
+    /// the volume snapshot was taken. The broker must not reuse these values.
     pub since: SnapshotRestore,
     evidence: Evidence,
 }
@@ -46,17 +46,19 @@ enum Evidence {
     /// The volume is older than what the broker last wrote, according to the Lease or to the witness file (a
     /// copy of the log end offsets, kept outside the volume).
     Older,
-    /// The volume may have been restored, and no Lease confirms that it has the broker's latest writes.
+    /// The volume may have been restored from a snapshot, and no Lease confirms that it has the broker's
+    /// latest writes.
     Unconfirmed,
-    /// The data matches the Lease, but the previous process did not release the Lease, and the witness file
-    /// (a copy of the log end offsets, kept outside the volume) is gone. This happens when a killed broker
-    /// restarts in a new pod.
+    /// The data matches the Lease, but nothing proves that the last writes survived. The previous process did
+    /// not release the Lease, and the witness file (a copy of the log end offsets, kept outside the volume)
+    /// is gone. This happens when a killed broker restarts in a new pod.
     Unwitnessed,
 }
 
 impl Snapshot {
-    /// Gives the broker a new log generation at its next start. Existing ISR and ELR entries name the old
-    /// generation, so the broker cannot be elected with data that may be stale.
+    /// Makes the broker use a new log generation from its next start. Its existing ISR and ELR entries name
+    /// the old generation and so stop counting, which keeps the broker from being elected with data that may
+    /// be stale.
     ///
     /// # Errors
     /// A file cannot be written.
@@ -90,12 +92,12 @@ impl fmt::Display for Snapshot {
     }
 }
 
-/// The parsed `milena.dev/log-mark` annotation of a Lease. An annotation that names another broker epoch than
-/// the Lease is ignored, because older Milena releases renew the Lease without updating it.
+/// The parsed `milena.dev/log-mark` annotation of a Lease. The annotation is ignored if its broker epoch
+/// differs from the Lease's, because older Milena releases renew the Lease without updating the annotation.
 struct LeaseMark {
     mark: u64,
-    /// Whether the annotation was written to a Lease with another UID, which means that this Lease was
-    /// restored from a backup.
+    /// Whether this Lease was restored from a backup. That shows because the annotation names a different
+    /// Lease UID than this Lease has.
     is_restored: bool,
 }
 
@@ -115,8 +117,9 @@ fn annotation<'a>(lease: &'a Lease, name: &str) -> Option<&'a str> {
     lease.metadata.annotations.as_ref()?.get(name).map(String::as_str)
 }
 
-/// Annotates the Lease with the log mark, a counter on disk that increases while records are written. A later
-/// start compares the two to detect a restored volume. Uses the lowest mark of all data directories.
+/// Annotates the Lease with the log mark, a counter on disk that increases while records are written. At the
+/// next startup, the broker compares the annotation with the counter on disk to detect a restored volume. If
+/// there are several data directories, the lowest of their counters is used.
 pub fn marked(lease: Lease, dirs: &[Arc<LogDir>]) -> Lease {
     with_mark(lease, dirs.iter().map(|dir| dir.mark()).min().unwrap_or(0))
 }
@@ -128,13 +131,13 @@ fn with_mark(mut lease: Lease, mark: u64) -> Lease {
 }
 
 impl StartupEvidence {
-    /// Collects the evidence from data directories that have the given log generation.
+    /// Inspects the data directories at startup. `generation` is their current log generation.
     pub fn new(dirs: &LogDirs, generation: Generation) -> StartupEvidence {
         let last = dirs.last_incarnation();
         let witness = match dirs.check_witnesses() {
-            // Earlier Milena releases kept no witness file (a copy of the log end offsets, outside the
-            // volume). Assume that the data is complete, so that a broker that is killed during an upgrade is
-            // not removed from the ISR.
+            // The broker was killed and never had a witness file (a copy of the log end offsets, kept outside
+            // the volume), so it ran an earlier Milena release. Assume that the data is complete, so that a
+            // broker that is killed during an upgrade is not removed from the ISR.
             WitnessCheck::NeverUsed if !last.clean => WitnessCheck::Complete,
             witness => witness,
         };
@@ -158,8 +161,8 @@ impl StartupEvidence {
         self.last.whereabouts == VolumeContinuity::Copied
     }
 
-    /// Compares the data directories with the Lease that this broker's earlier processes wrote, if there is
-    /// one. Returns `Some` if the data may be stale and needs a new log generation.
+    /// Compares the data directories with `lease`, the Lease that this broker left before it restarted, if
+    /// any. Returns `Some` if the data may be stale, in which case the broker needs a new log generation.
     pub fn judge(&self, lease: Option<&Lease>, now: Timestamp) -> Option<Snapshot> {
         let LastIncarnation { epoch: last_epoch, mark: last_mark, clean, whereabouts } = self.last;
         let noted = lease.and_then(LeaseMark::of);
@@ -168,31 +171,33 @@ impl StartupEvidence {
         let later = lease.and_then(|lease| later_incarnation(lease, last_epoch));
         let is_older = later.is_some() || (is_of_last_life && mark > Some(last_mark));
         let own = lease.filter(|_| !noted.as_ref().is_some_and(|noted| noted.is_restored));
-        // The Lease confirms that the data is current if it was written by the last process that used these
-        // directories. After a clean shutdown, the `log-mark` counter in the Lease must also equal the
-        // counter on disk. After a kill the counters may differ, because the process raises the counter on
-        // disk before it publishes the new value in the Lease.
+        // The Lease confirms that the data is current if the last process that used these directories also
+        // wrote the Lease. If that process shut down cleanly, the `log-mark` counter in the Lease must also
+        // equal the counter on disk. If it was killed, the two may differ, because a process raises the
+        // counter on disk before it publishes the new value in the Lease.
         let vouches =
             own.is_some() && is_of_last_life && (!clean || mark.is_none_or(|mark| mark == last_mark));
         let is_doubtful = match whereabouts {
             VolumeContinuity::Stayed => false,
             VolumeContinuity::Unknown => !vouches,
-            // A copied volume is only trusted after a clean shutdown. Otherwise the copy may lack writes made
-            // after the last Lease renewal, and comparing it with the Lease cannot reveal that.
+            // Trust a copied volume only if the copy was made after a clean shutdown. Otherwise it may lack
+            // writes that were made after the last Lease renewal, which a comparison with the Lease cannot
+            // reveal.
             VolumeContinuity::Copied => !vouches || !clean,
         };
         let named =
             own.and_then(|lease| annotation(lease, names::LOG_GENERATION)?.parse::<Generation>().ok());
         let named = named.filter(|named| named.disk == self.generation.disk);
         let is_current = own.is_some() && is_of_last_life;
-        // If the log generation on disk is higher than the Lease's, it was never published, so no ISR or ELR
-        // names it yet. The broker can use it as its new generation without raising it again.
+        // If the log generation on disk is higher than the Lease's, the broker never published it, so no ISR
+        // or ELR names it yet. It can serve as the broker's new log generation, and need not be raised again.
         let is_renewed =
             is_current && named.is_some_and(|named| named.unclean_starts < self.generation.unclean_starts);
-        // Without a witness file (a copy of the log end offsets, kept outside the volume), two kinds of lost
-        // writes would go unnoticed: appends after the last Lease renewal, and all writes of a process that
-        // never reached the API server. Only a released Lease rules out both, because a broker that has
-        // released its Lease does not replicate until it has acquired the Lease again.
+        // The witness file is a copy of the log end offsets, kept outside the volume. Without it, two kinds
+        // of writes could be lost unnoticed: appends after the last Lease renewal, and all writes of a
+        // process that never reached the API server. Only a released Lease proves that there were no such
+        // writes, because a broker that has released its Lease does not replicate until it has acquired the
+        // Lease again.
         let is_unwitnessed = self.witness != WitnessCheck::Complete
             && !is_renewed
             && if is_current { !(vouches && own.is_some_and(is_released)) } else { !clean };
@@ -208,9 +213,10 @@ impl StartupEvidence {
         };
         let unclean_starts = match named.filter(|_| is_older || vouches) {
             Some(named) => named.unclean_starts,
-            // The new log generation needs an unclean start count that no other process has used, even a
-            // process that started from this same snapshot. No broker restarts as often as once per second,
-            // so the number of seconds since `COUNTED_FROM` exceeds every earlier count.
+            // The broker's latest unclean start count is unknown. Its new log generation needs a count that
+            // no other process has used, not even a process that started from this same snapshot. Use the
+            // number of seconds since `COUNTED_FROM`. That exceeds every earlier count, because no broker
+            // restarts as often as once per second.
             None => now
                 .as_second()
                 .saturating_sub(COUNTED_FROM)
@@ -251,9 +257,9 @@ mod tests {
         StartupEvidence { last, generation, is_distrusted: false, witness: WitnessCheck::Complete }
     }
 
-    /// Returns `None` if the data directories are trusted to be current. Otherwise returns two values:
-    /// whether the data is certainly stale, and the unclean start count that the broker's new log generation
-    /// must exceed.
+    /// Returns `None` if the data directories are trusted to be current. Otherwise returns a pair: whether
+    /// the data is certainly stale, and the unclean start count that the broker's new log generation must
+    /// exceed.
     fn judge(found: StartupEvidence, lease: Option<&Lease>) -> Option<(bool, u32)> {
         let now = Timestamp::from_second(COUNTED_FROM + i64::from(SECONDS)).unwrap();
         found

@@ -22,7 +22,7 @@ pub struct BalanceStatus {
     pub reason: &'static str,
     /// The condition's message: the imbalance or the blocker, and what to do.
     pub message: String,
-    /// The resource and broker that the numbers in the message refer to, if any.
+    /// The kind of load (disk or traffic) and the broker that the numbers in the message refer to, if any.
     about: Option<(Resource, i32)>,
 }
 

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use milena_crds::partition::PartitionKey;
 use milena_internal::usage::{Origin, Response};
 
-/// Number of load polls in which no broker reports a partition's dominant producer zone, after which that
-/// zone is forgotten. A shorter gap is treated as a pause of the producers.
+/// A partition's dominant producer zone is forgotten if no broker reports it in this many consecutive load
+/// measurements. A shorter gap is treated as a pause of the producers.
 const MAX_SILENT_SAMPLES: u8 = 10;
 
 /// The dominant producer zone of each partition, as reported by its leader.
@@ -18,8 +18,8 @@ pub(super) struct Origins(BTreeMap<PartitionKey, TrackedOrigin>);
 struct TrackedOrigin {
     leader: i32,
     origin: Origin,
-    /// Number of consecutive polls of the brokers in which the partition had the same leader and the same
-    /// dominant producer zone.
+    /// Number of load measurements in which the partition has had the same leader and the same dominant
+    /// producer zone.
     sample_count: i64,
     silent_samples: u8,
 }
@@ -28,8 +28,8 @@ impl Origins {
     /// Adds the producer zones from one poll of the brokers.
     pub(super) fn add(&mut self, answers: &BTreeMap<i32, Response>) {
         for answer in answers.values() {
-            // If a partition has traffic in this poll but most of it does not come from one zone, decrement
-            // its `sample_count`.
+            // If a partition has traffic but no single zone produces most of it, count that against the zone
+            // that dominated before: decrement `sample_count`.
             let named = |key: PartitionKey| answer.origins.iter().any(|origin| origin.key() == key);
             for busy in answer.partitions.iter().filter(|one| one.traffic > 0 && !named(one.key())) {
                 if let Some(seen) = self.0.get_mut(&busy.key()) {
@@ -63,9 +63,9 @@ impl Origins {
         self.0.get(&key).map(|seen| seen.origin.zone.as_str())
     }
 
-    /// Returns the partitions whose leader should move to their producers' zone, each as its current leader
-    /// and that zone. The zone must have dominated for more than `needed` load polls. Sorted by the
-    /// cross-zone traffic saved, largest first.
+    /// Returns the partitions whose leader should move to the zone that produces most of their records. Each
+    /// entry holds the current leader and that zone. The zone must have dominated in more than `needed` load
+    /// measurements. The moves that save the most cross-zone traffic come first.
     pub(super) fn due(&self, needed: i64) -> Vec<(i32, Origin)> {
         // Require the dominant zone to produce 25% more than the leader's zone, so that leaders do not flap
         // between zones with similar produce rates.

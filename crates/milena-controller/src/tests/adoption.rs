@@ -1,4 +1,5 @@
-//! A new KafkaTopic adopts the id and records of a topic with the same name on the brokers' disks.
+//! Tests adoption: if the brokers' disks already hold a topic with the same name, a new KafkaTopic takes over
+//! that topic's id and records.
 
 use std::collections::{BTreeMap, BTreeSet};
 

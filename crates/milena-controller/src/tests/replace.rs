@@ -24,7 +24,7 @@ fn why_not(world: &World) -> String {
     }
 }
 
-/// Starts broker 1 on an empty disk, which invalidates its ISR entries.
+/// Starts broker 1 on an empty disk. Its ISR entries name the old disk, so it no longer counts as in sync.
 fn start_on_empty_disk(world: &mut World) {
     let known = world.brokers[&1].clone();
     let generation = Generation { disk: 0xe, unclean_starts: 0 };
@@ -46,7 +46,8 @@ fn replacement_records_then_deletes_claims_and_waits_for_sync() {
     assert_eq!(step(&world, Some(&known), "old"), Step::Delete(claims("old")));
     world.kill(1);
     world.settle();
-    // The replacement is not done yet, because the broker's Lease still names the old disk.
+    // Replacing the broker's volume is not done yet: the PVC is new, but the broker's Lease still names the
+    // old disk.
     assert_eq!(step(&world, Some(&known), "new"), Step::CatchUp(6));
     world.set_liveness(1, crate::Liveness::Alive);
     assert_eq!(step(&world, Some(&known), "new"), Step::CatchUp(6));

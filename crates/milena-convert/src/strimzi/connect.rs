@@ -24,16 +24,16 @@ const LEVELS: [&str; 7] = ["TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL", "
 /// Strimzi's config provider for Secrets, and the name under which Strimzi registers it by default.
 const SECRETS_CLASS: &str = "io.strimzi.kafka.KubernetesSecretConfigProvider";
 const BUILT_IN_SECRETS: &str = "strimzisecrets";
-/// The spec fields for the group ID and storage topics, each with the config key and default that Strimzi
-/// used before `v1`.
+/// The spec fields for the Connect group ID and storage topics. Each entry also has the worker config key
+/// that held the value before Strimzi's `v1` API, and that key's default.
 const STORAGE: [(&str, &str, &str); 4] = [
     ("groupId", "group.id", "connect-cluster"),
     ("configStorageTopic", "config.storage.topic", "connect-cluster-configs"),
     ("offsetStorageTopic", "offset.storage.topic", "connect-cluster-offsets"),
     ("statusStorageTopic", "status.storage.topic", "connect-cluster-status"),
 ];
-/// Kafka defaults to set explicitly, because the operator's defaults would require more ACLs or change what
-/// connectors read.
+/// Worker configs that the conversion explicitly sets to Kafka's defaults. The Milena operator has other
+/// defaults for them, which would require more ACLs or change which records the connectors read.
 const KAFKA_DEFAULTS: [(&str, &str); 2] =
     [("exactly.once.source.support", "disabled"), ("consumer.isolation.level", "read_uncommitted")];
 /// Prefixes of the Connect worker config keys that the conversion drops. Strimzi ignores these keys, but the

@@ -288,9 +288,9 @@ impl Sim {
         if classic.is_lost() {
             client.lose_all();
         } else {
-            // An immediate response, such as that to a heartbeat, renews the client's session. If the
-            // response is still pending, the client is joining the group and owns no partitions, so it may
-            // wait indefinitely.
+            // If the coordinator responded at once, as it does to a heartbeat, the client's session is
+            // renewed. Otherwise the client is waiting to join the group. It owns no partitions then, so it
+            // may wait indefinitely.
             let is_answered = client.token.is_none();
             client.alive_until_ms = if is_answered { self.world.now_ms + SESSION_MS } else { i64::MAX };
         }

@@ -42,7 +42,8 @@ enum Op {
     Arrive(usize),
     /// A commit or abort marker arrives after its request has timed out or its coordinator was replaced.
     ArriveLate(usize),
-    /// The coordinator's request with a commit or abort marker times out while it is still in flight.
+    /// The coordinator times out waiting for a commit or abort marker to be written, although the marker is
+    /// still in flight.
     GiveUp(usize),
     Advance(i64),
 }

@@ -111,7 +111,8 @@ pub type ProxiedProduce = JoinHandle<Vec<(usize, Result<(Arc<Partition>, Produce
 #[derive(Default)]
 pub struct ProduceProxy {
     connections: Vec<(Arc<FetchLink>, Connection)>,
-    /// A reference count. Each proxied request holds a clone until it completes.
+    /// Counts this client's proxied requests in flight: each request holds a clone of the `Arc` until it
+    /// completes.
     in_flight: Arc<()>,
 }
 
@@ -154,9 +155,10 @@ impl ProduceProxy {
             Ok(link) => link,
             Err(otherwise) => return otherwise,
         };
-        // The local log has no batch of this producer, yet the sequence number is not 0, so this batch may
-        // have overtaken an earlier batch. If it were proxied, the source would assume that the producer's
-        // state had expired and accept it. The source would then reject the earlier batch forever.
+        // The batch's sequence number is not 0, but the local log has no batch from its producer. So the
+        // batch may have overtaken an earlier batch. If it were proxied, the source would accept it, assuming
+        // that the producer's state had expired. The source would then reject the earlier batch on every
+        // retry.
         if replica.begins_later(header) {
             if !self.is_idle() {
                 return Admission::Wait(
@@ -171,11 +173,12 @@ impl ProduceProxy {
         Admission::Go(ProxyRoute { mirror, slot, link })
     }
 
-    /// Sends batches to the source in one request, after all of this client's earlier requests to that
-    /// broker. All routes must have the same leader ([`ProxyRoute::has_same_leader`]).
+    /// Sends batches to their leader at the source in one Produce request. The request is ordered after this
+    /// client's earlier requests to that leader. All batches must have the same leader
+    /// ([`ProxyRoute::has_same_leader`]).
     ///
     /// # Errors
-    /// Nothing was sent. The error says how to handle the batches instead.
+    /// Nothing was sent. The returned [`Admission`] says how to handle the batches instead.
     pub async fn send(
         &mut self,
         batches: Vec<(ProxiedBatch, ProxyRoute)>,
@@ -201,7 +204,8 @@ impl ProduceProxy {
         let pending = connection.send(&request, newest).await;
         let pending = pending.map_err(|error| Admission::Wait(error.to_string().into()))?;
         counter.inc_by(u64::try_from(bytes).unwrap_or(0));
-        // Spawn a task, because a cutover waits for the source's response even if the client disconnects.
+        // Await the source's response in a separate task. A cutover waits for that response, so it must be
+        // received even if the client disconnects.
         Ok(tokio::spawn(await_mirrored(pending, in_flight, batches, terms.deadline, self.in_flight.clone())))
     }
 
@@ -275,8 +279,10 @@ struct InFlightGuard(Arc<Mirror>);
 
 impl InFlightGuard {
     /// Counts a proxied Produce request as in flight, or returns `None` if a cutover has stopped proxying.
-    /// The count is incremented before the mirror's phase is read, so either the cutover waits for this
-    /// request or the request is not proxied.
+    ///
+    /// The count is incremented before the mirror's phase is read. If a cutover starts concurrently, it
+    /// therefore either sees the count and waits for this request, or this request sees the new phase and is
+    /// not proxied.
     fn count(mirror: &Arc<Mirror>) -> Option<InFlightGuard> {
         mirror.records.in_flight.fetch_add(1, Ordering::SeqCst);
         Some(InFlightGuard(mirror.clone())).filter(|_| is_proxying(mirror.plan().phase))
@@ -289,8 +295,9 @@ impl Drop for InFlightGuard {
     }
 }
 
-/// A batch that was proxied to the source. Its fingerprint is registered, so that the fetcher does not
-/// mistake it for a client's direct write to the source.
+/// A batch that was proxied to the source. Creating this value registers the batch's fingerprint. When the
+/// mirror later fetches the batch from the source, the fingerprint shows that it was proxied, and not written
+/// directly to the source by a client.
 struct InFlightBatch {
     batch: ProxiedBatch,
     slot: Arc<Slot>,

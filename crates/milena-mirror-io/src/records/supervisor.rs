@@ -25,22 +25,25 @@ use super::{
 /// Name under which this task contributes its findings to the mirror's status report.
 pub(super) const PART: &str = "records";
 
-/// Interval between reports: normally, and while clients wait for a cutover or failback.
+/// Intervals between this task's status reports. The first applies normally, and the second while clients
+/// wait for a cutover or failback.
 const INTERVAL: (Duration, Duration) = (Duration::from_secs(1), Duration::from_millis(10));
 /// Delay after a metadata change, so that a burst of changes is handled at once.
 const DEBOUNCE: Duration = Duration::from_millis(2);
-/// Time in milliseconds for which a failback attempt blocks only non-transactional writes, so that open
-/// transactions can still add partitions. After that, it blocks new transactional writes too.
+/// For this many milliseconds at the start of a failback attempt, only non-transactional writes are blocked,
+/// so that open transactions can still add partitions. After that, a transaction's first write to a partition
+/// is blocked too.
 const ADD_PARTITIONS_GRACE_MS: i64 = 500;
 /// Grace period in milliseconds before reporting a fault that may be caused by a leader election at the
 /// source.
 const GRACE_MS: i64 = 3_000;
 /// Time in milliseconds before a fetch without a response is reported.
 const NO_RESPONSE_GRACE_MS: i64 = 5_000;
-/// Time in milliseconds after which a lagging partition is reported if the source returns no records for it,
-/// although the fetch responses are not full.
+/// Time in milliseconds after which a fault is reported for a lagging partition that gets no records,
+/// although the source's fetch responses have space left for them.
 const NO_RECORDS_GRACE_MS: i64 = 30_000;
-/// How long the status reports records that the source deleted before they were fetched, in milliseconds.
+/// If the source deleted records before the mirror could fetch them, the mirror's status reports that for
+/// this many milliseconds.
 const MISSED_RECORDS_REPORT_MS: i64 = 3_600_000;
 
 /// Returns this broker's replicas of the mirror's topics, before or after cutover.
@@ -145,11 +148,12 @@ impl Supervisor {
     /// Blocks writes to the mirror's partitions during a failback. Follower replicas block writes too,
     /// because they may become leaders.
     ///
-    /// After a successful failback, a partition stays blocked until this broker sees that it is mirrored from
-    /// the source again. That update can arrive later than the mirror's new phase.
+    /// After a successful failback, a partition stays blocked until its partition state says that it is
+    /// mirrored from the source again. This broker may receive that state later than the mirror's new phase.
     fn hold_writes(&mut self, plan: &MirrorPlan, view: &View) {
-        // Unblock the partitions of topics that were removed from the mirror during the failback. They will
-        // never be mirrored from the source again, so nothing else would unblock them.
+        // Unblock the partitions of topics that were removed from the mirror during the failback. A partition
+        // is normally unblocked when it is mirrored from the source again, which never happens to these
+        // partitions.
         self.held.retain(|replica| {
             let stays = is_of_mirror(&self.mirror, view, replica);
             if !stays {
@@ -217,8 +221,8 @@ impl Supervisor {
             report.blockers.extend(status.has_missed_tombstones.then(|| slot.missed_tombstones_blocker()));
             let source_start = status.verified_route().map(|_| status.source_start);
             drop(status);
-            // Raise the local log start offset to the source's again. It cannot pass the high watermark,
-            // which may have been lower when the source reported its start offset.
+            // Try again to raise the local log start offset to the source's. The log start offset cannot pass
+            // the high watermark, so an earlier attempt may have stopped short.
             source_start.into_iter().for_each(|start| replica.follow_log_start(start));
         }
         if has_silent_link {
@@ -277,8 +281,9 @@ fn fault_of(slot: &Slot, status: &Status, now: i64) -> Option<Fault> {
     silent.or(undecided.map(|(offset, _)| Fault::Undecided { offset }))
 }
 
-/// Notes in `status` if a transaction has ended at the source but is still open in the local partition,
-/// although the partition has fetched all of the source's records.
+/// Records in `status` whether the partition is missing a transaction's outcome. That is the case if the
+/// transaction has ended at the source but is still open locally, although all of the source's records have
+/// been fetched.
 fn note_undecided(replica: &Partition, status: &mut Status, now: i64) {
     let (reader, committed) = (replica.reader(), replica.high_watermark());
     let first = reader.last_stable_offset(committed);

@@ -1,6 +1,6 @@
-//! A broker's part in *claiming* an existing local topic, that is, making it follow the source's topic of the
-//! same name (safety rule 15). The broker blocks writes to the topics being claimed, and compares the logs
-//! that it leads with the source's.
+//! A mirror *claims* an existing local topic by making it follow the source's topic of the same name (safety
+//! rule 15). This module is the broker's part of that. It blocks writes to the topics being claimed, and
+//! compares the logs that this broker leads with the source's logs.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -21,7 +21,7 @@ use tracing::debug;
 use super::{follow::run_concurrently, logs::Log};
 use crate::Mirror;
 
-/// The name of this task in the mirror's report.
+/// Name under which this task contributes its findings to the mirror's status report.
 const PART: &str = "claims";
 /// Interval between checks while a mirror is taking over an existing local topic.
 const INTERVAL: Duration = Duration::from_millis(20);
@@ -62,8 +62,8 @@ pub async fn run(mirror: Arc<Mirror>) {
 }
 
 impl Claimer {
-    /// Blocks writes to the local topics that the mirror is taking over, and compares their logs with the
-    /// source's. Never returns.
+    /// Blocks writes to the existing local topics that the mirror is taking over, and compares their logs
+    /// with the source's. Never returns; the caller cancels it when the mirror's plan changes.
     async fn act_on(&mut self, plan: &MirrorPlan) {
         if std::mem::replace(&mut self.round, plan.claims.round) != plan.claims.round {
             self.blocked.values_mut().for_each(|blocked| blocked.compared = None);
@@ -86,8 +86,10 @@ impl Claimer {
     }
 
     /// Blocks writes to the replicas of the existing local topics that the mirror is taking over, and
-    /// unblocks all others. Returns the results of comparing their logs with the source's so far, and the
-    /// logs that are still to be compared.
+    /// unblocks the replicas that it no longer takes over.
+    ///
+    /// Returns two lists: the results for the logs that have been compared with the source's, and the logs
+    /// that are still to be compared.
     fn block_writes(
         &mut self,
         plan: &MirrorPlan,
@@ -102,7 +104,7 @@ impl Claimer {
                 let outcome = if replica.is_mirrored() && state.mirror.as_deref() == Some(&plan.name) {
                     Some(ClaimOutcome::Follows)
                 } else if is_allowed {
-                    // Block writes on follower replicas too, because they may become leaders.
+                    // Block writes even if this replica is a follower, because it may become the leader.
                     let known = released.remove(&key).filter(|known| Arc::ptr_eq(&known.replica, replica));
                     let blocked =
                         known.unwrap_or_else(|| BlockedReplica { replica: replica.clone(), compared: None });
@@ -115,9 +117,9 @@ impl Claimer {
                 };
                 let shown_epoch = topic.partition(key.partition).map(|shown| shown.partition_epoch);
                 match outcome {
-                    // Report nothing for a follower. Also report nothing if the replica's partition epoch
-                    // differs from the epoch in the metadata image, because the decision to take over the
-                    // topic (`is_allowed`) was based on that image.
+                    // Only the leader reports a result. It also waits until its replica and the metadata
+                    // image have the same partition epoch, because the decision to take over the topic
+                    // (`is_allowed`) was based on that image.
                     _ if !replica.is_leader() || shown_epoch != Some(state.partition_epoch) => {}
                     Some(outcome) => {
                         outcomes.push((
@@ -125,8 +127,8 @@ impl Claimer {
                             outcome,
                         ));
                     }
-                    // The log cannot be compared with the source's yet, because its end is not final: an open
-                    // transaction may still append to it.
+                    // Do not compare the log with the source's yet. Writes are blocked, but a transaction
+                    // that is already open may still append to it.
                     None if !replica.is_mirrored() && replica.held_end().is_none() => {}
                     None => pending.push(Pending {
                         topic: topic.clone(),

@@ -51,8 +51,9 @@ impl TopicSync {
         let differing: Vec<&Topic> =
             image.topics.values().map(|it| &**it).filter(|it| is_kept(it) && !is_in_step(it)).collect();
         let (mut report, mut jobs) = (MirrorFindings::default(), Vec::new());
-        // Detach from the mirror the topics that its patterns no longer select. Their records are not written
-        // back to the source, so a failback would wait for them for as long as they belong to the mirror.
+        // Remove a topic from the mirror if the mirror's topic patterns no longer select it. Such a topic's
+        // records are not written back to the source, so it would block a failback for as long as it belongs
+        // to the mirror.
         let is_left_out =
             |topic: &Topic| topic.mirror.as_deref() == Some(&plan.name) && !selects_topic(plan, &topic.name);
         for topic in image.topics.values().filter(|it| is_left_out(it)) {
@@ -86,8 +87,9 @@ impl TopicSync {
         let next = self.settings.next(plan.phase, &image, &|topic| is_kept(topic) && is_in_step(topic));
         for some in next.chunks(TOPICS_PER_REQUEST) {
             match write_configs(&source, some).await {
-                // Delay the failback until the topic configs are written to the source. Otherwise mirroring
-                // would afterward overwrite the local configs with the source's outdated ones.
+                // Delay the failback until the topic configs are written to the source. Mirroring resumes
+                // after the failback, and would otherwise overwrite the local configs with the source's
+                // outdated configs.
                 Err(error) if requests::is_transient(&error) && plan.phase == Phase::Returning => {
                     return Err(error);
                 }

@@ -12,8 +12,9 @@ pub struct LagClock {
     /// estimated from the timestamp of the newest local record.
     caught_up_at: i64,
     is_estimate: bool,
-    /// An end offset that the source reported and the local log has yet to reach, and the time of that
-    /// report. Once the log reaches the offset, it has every record that the source had at that time.
+    /// A pair of an end offset that the source reported, and the time of that report. Once the local log
+    /// reaches the offset, it has every record that the source had at that time, so `caught_up_at` advances
+    /// to that time.
     goal: (i64, i64),
     moved_at: i64,
 }
@@ -29,7 +30,8 @@ impl LagClock {
     ///
     /// - `position` is the local log end offset, and `source_end` is the source's high watermark.
     /// - `record_age` is the age of the newest record received, in milliseconds.
-    /// - `heard_before` is the time of the last earlier response that had no change for this partition.
+    /// - `heard_before` is the time of the source's previous response. If the partition was caught up until
+    ///   this response, its lag counts from that time.
     pub fn on_response(
         &mut self,
         position: i64,
@@ -62,7 +64,8 @@ impl LagClock {
         (self.caught_up_at, self.is_estimate, self.goal) = (at, false, (source_end, now));
     }
 
-    /// Records that fetching was interrupted. `heard` is the time of the source's last response.
+    /// Records that fetching from the source was interrupted. `heard` is the time of the source's last
+    /// response. If the log was caught up, its lag counts from that time.
     pub fn on_break(&mut self, heard: i64) {
         self.caught_up_at = self.caught_up_at(Some(heard));
     }
@@ -72,7 +75,8 @@ impl LagClock {
         heard.filter(|_| has_all).map_or(self.caught_up_at, |heard| heard.max(self.caught_up_at))
     }
 
-    /// Returns when the log last had all of the source's records, or `None` if that is only an estimate.
+    /// Returns when the local log last had all of the source's records, or `None` if that time is only
+    /// estimated from record timestamps. See [`LagClock::lag`] for `heard`.
     pub fn complete_at(&self, heard: Option<i64>) -> Option<i64> {
         (!self.is_estimate).then(|| self.caught_up_at(heard))
     }
@@ -86,8 +90,9 @@ impl LagClock {
         self.source_end.map_or(0, |end| end.saturating_sub(self.position).max(0))
     }
 
-    /// Returns the lag. `heard` is the time of the source's last response, if the partition is following. The
-    /// caller must supply it because fetch responses omit idle partitions.
+    /// Returns the lag. `heard` is the time of the source's last fetch response, or `None` if the partition
+    /// is not being fetched. The caller must supply that time because fetch responses omit idle partitions,
+    /// so [`LagClock::on_response`] is not called for them.
     pub fn lag(&self, heard: Option<i64>, now: i64) -> Lag {
         Lag { records: self.records(), seconds: now.saturating_sub(self.caught_up_at(heard)).max(0) / 1000 }
     }

@@ -97,7 +97,8 @@ fn rebuild(run: &Run<'_>) -> Result<Bytes, RecordsError> {
     batch.build()
 }
 
-/// Splits the batches of `piece` into ranges of consecutive offsets, starting at offset `from`.
+/// Splits the batches of `piece` into [`Run`]s, starting at offset `from`. A run is a part of one batch whose
+/// records have consecutive offsets.
 pub(super) fn runs(piece: LogSlice<'_>, from: i64) -> impl Iterator<Item = Result<Run<'_>, RecordsError>> {
     Batches::new(piece.batches).flat_map(move |batch| match batch.and_then(|it| runs_of(it, piece, from)) {
         Ok(runs) => runs.into_iter().map(Ok).collect(),

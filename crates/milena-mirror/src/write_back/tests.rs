@@ -140,7 +140,8 @@ impl Source {
 
 enum Request {
     Produce(Outgoing),
-    /// A batch of a `Step::Chain`. If the source rejects it, the remaining batches of that step are dropped.
+    /// One of the batches that a `Step::Chain` sends in order. If the source rejects it, the later batches of
+    /// that `Step::Chain` are dropped.
     Chained(Outgoing),
     Begin,
     ProduceAborted(Outgoing),

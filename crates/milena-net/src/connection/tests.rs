@@ -116,7 +116,8 @@ async fn both_sides_leave_tls_and_no_byte_is_lost() {
     one.write_all(&mut [IoSlice::new(b"secret")]).await.unwrap();
     assert_eq!(read(&other, 6, &[64]).await, b"secret");
     let time_limit = crate::testing::TEST_TIMEOUT;
-    // Each side sends plaintext as soon as it has left TLS, even if the other side has not left it yet.
+    // Each side sends plaintext as soon as it has switched from TLS to plaintext, even if the other side has
+    // not switched yet.
     let speak = |connection: Connection| async move {
         let mut connection = connection.leave_tls(time_limit).await.unwrap();
         assert!(!connection.is_encrypted());

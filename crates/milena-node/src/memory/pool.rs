@@ -78,8 +78,9 @@ impl MemoryPool {
             return Err(MemoryError::Busy { limit: self.total_limit });
         }
         let budgets = process_budgets();
-        // Count producer, transaction and group state only up to its budget. State that was loaded from disk
-        // can exceed the budget, and would otherwise make every large request fail.
+        // Requests share the process-wide budget with producer, transaction and group state. Subtract at most
+        // that state's own budget. State that was loaded from disk can exceed its budget, and subtracting all
+        // of it would make every large request fail.
         let state = ClientState::total_bytes().min(budgets.total_state_bytes());
         if !add(&RESERVED_BYTES, budgets.shared_bytes().saturating_sub(state)) {
             self.used.fetch_sub(bytes, Ordering::Relaxed);
@@ -102,7 +103,8 @@ impl MemoryPool {
         reservation.try_grow(bytes).map(|()| reservation)
     }
 
-    /// Reserves the memory of a response body until its last byte is sent or its connection is closed.
+    /// Counts a response body against the pool. The memory stays reserved until the returned bytes are
+    /// dropped, which is when the last byte is sent or the connection is closed.
     ///
     /// # Errors
     /// The body exceeds the limit per request or the pool's limit.

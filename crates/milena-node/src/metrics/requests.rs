@@ -110,8 +110,8 @@ impl RequestMetrics {
         self.add_stage(timer, stage, took);
     }
 
-    /// Records that the request spent `took` in `stage`, and deducts that time from the stage that `timer` is
-    /// currently measuring.
+    /// Records that the request spent the time `took` in `stage`. That time is then not counted toward the
+    /// stage that `timer` is currently measuring.
     pub fn add_stage(&self, timer: &mut RequestTimer, stage: RequestStage, took: Duration) {
         timer.stage_began += took;
         let Some(api) = self.of_api(timer.api_key) else { return };

@@ -108,9 +108,9 @@ impl World {
             self.trace(|| {
                 format!("broker {broker}'s ISR change for partition {partition} ends with {outcome:?}")
             });
-            // If the test has disabled one of the two safety rules below, the simulated API server stores a
-            // different partition state than the leader proposed. Report the outcome as unknown, so that the
-            // broker learns the stored state from its watch.
+            // A test can disable the safety rules `ElrCleared` and `LeavesInNewEpoch`. The simulated API
+            // server then stores a different partition state than the leader proposed. Report the outcome as
+            // unknown in that case, so that the broker learns the stored state from its watch.
             let rewriting = [Broken::ElrCleared, Broken::LeavesInNewEpoch].map(Some).contains(&self.broken);
             let rewritten = rewriting && outcome == Outcome::Succeeded;
             let outcome = if rewritten { Outcome::Unknown } else { outcome };

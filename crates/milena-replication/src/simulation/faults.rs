@@ -42,9 +42,9 @@ impl World {
         }
     }
 
-    /// Kills all other brokers, so that `broker` is elected and its data loss becomes visible. Called if
-    /// `broker` is electable although it lacks a committed record, as happens when a test disables a safety
-    /// rule.
+    /// Kills all other brokers, so that `broker` is elected leader and its missing records become visible as
+    /// data loss. The simulation calls this if `broker` could be elected although it lacks a committed
+    /// record. That happens when a test disables a safety rule.
     pub fn expose(&mut self, broker: usize) {
         if self.exposed.replace(broker).is_some() {
             return;

@@ -61,8 +61,8 @@ impl World {
         self.net.late = usual;
     }
 
-    /// If partition 0 has no leader, returns the broker that an operator's in-flight write will make its
-    /// leader.
+    /// If partition 0 has no leader but an operator has sent a write that elects one, returns the elected
+    /// broker.
     fn pending_recovery_leader(&self) -> Option<usize> {
         let put = |(_, message): &(i64, Message)| match message {
             Message::Put { write, .. } => {
@@ -79,8 +79,8 @@ impl World {
     }
 }
 
-/// The leader's proposal to add a third ISR member is delayed, and that follower then loses its connection to
-/// the leader.
+/// The leader proposes to add a third replica to the ISR, but its write to the API server is delayed.
+/// Meanwhile, that replica loses its connection to the leader.
 pub fn late_proposal(world: &mut World) {
     let [leader, _, third] = world.replicas_leader_first()[..] else { return };
     world.fetch(third, 1);
@@ -146,8 +146,9 @@ pub fn commit_unknown_to_new_leader(world: &mut World) {
     world.learn(third);
 }
 
-/// A deposed leader still acts on its stale partition state. The current leader has removed it from the ISR
-/// and holds the only copy of a record. The current leader then loses power and restarts.
+/// A deposed leader still acts on its stale partition state. The current leader has removed the deposed
+/// leader from the ISR, and so holds the only copy of a record. The current leader then loses power and
+/// restarts.
 pub fn only_copy_on_restarted_leader(world: &mut World) {
     let [leader, other] = world.replicas_leader_first()[..] else { return };
     world.write(leader, 1);
@@ -179,8 +180,8 @@ pub fn power_lost_after_truncation(world: &mut World) {
     world.lose_power(follower);
 }
 
-/// A leader knows a follower's position from an earlier epoch, but the follower has since truncated under
-/// another leader.
+/// A reelected leader remembers a follower's log end offset from its earlier leader epoch. In between, the
+/// follower has truncated its log under another leader.
 pub fn position_of_an_earlier_epoch(world: &mut World) {
     let [leader, follower, other] = world.replicas_leader_first()[..] else { return };
     world.write(leader, 1);
@@ -211,7 +212,7 @@ pub fn late_response_read(world: &mut World) {
     world.fetch(leader, 5);
 }
 
-/// A follower loses power. Before the operator notices the power loss, the operator declares the leader dead.
+/// A follower loses power. Before the operator notices that, it declares the partition's leader dead.
 pub fn unnoticed_power_loss(world: &mut World) {
     let [leader, follower] = world.replicas_leader_first()[..] else { return };
     (0..2).for_each(|broker| world.store.write_lease(broker, |_| {}));
@@ -222,8 +223,8 @@ pub fn unnoticed_power_loss(world: &mut World) {
     world.connection_refused(leader);
 }
 
-/// All brokers lose power but keep their records. The elected broker then loses its disk before the election
-/// is stored.
+/// All brokers lose power but keep their records. The operator elects one of them, and that broker loses its
+/// disk before the API server has stored the election.
 pub fn disk_lost_before_a_recovery_lands(world: &mut World) {
     let [leader, follower] = world.replicas_leader_first()[..] else { return };
     world.write(leader, 1);
@@ -246,7 +247,7 @@ pub fn disk_lost_before_a_recovery_lands(world: &mut World) {
     }
 }
 
-/// A reassignment moves leadership to another broker, which loses power before it starts to lead. The
+/// A reassignment makes another broker the leader. That broker loses power before it starts to lead, and the
 /// operator has not noticed the power loss yet.
 pub fn power_lost_after_a_hand_over(world: &mut World) {
     let [leader, other] = [0, 1].map(|at| {
@@ -270,8 +271,8 @@ pub fn power_lost_after_a_hand_over(world: &mut World) {
     world.lose_power(other);
 }
 
-/// A caught-up follower's fetch is delayed. The follower is reassigned away, deletes its log, and is added
-/// back while it is paused.
+/// A fetch request from a caught-up follower is delayed. Meanwhile, a reassignment removes the follower from
+/// the partition, and it deletes its log. A second reassignment adds it back while its process is paused.
 pub fn late_fetch_of_a_removed_replica(world: &mut World) {
     let [leader, other] = world.replicas_leader_first()[..] else { return };
     let Some(third) = (0..world.nodes.len()).find(|broker| ![leader, other].contains(broker)) else { return };

@@ -147,8 +147,8 @@ impl Comparison<'_> {
         let detail = format!("reader union lacking writer type: {}", writer.kind.name().to_uppercase());
         let mut found = Findings::of(MISSING_UNION_BRANCH, "", &detail);
         // If the reader's union has a branch of the writer's type, also report why that branch is
-        // incompatible. Java's Avro library does not, so for a union of null and a record, users would have
-        // to find the incompatible field themselves.
+        // incompatible. Java's Avro library omits this detail. Without it, users with a union of null and a
+        // record would have to find the incompatible field themselves.
         found.add_below("", inside);
         Ok(found)
     }

@@ -17,9 +17,9 @@ pub fn compare(reader: &Schema, writer: &Schema, lenient: bool) -> Result<Findin
         Comparison { lenient, known: HashMap::new(), has_assumed: false, budget: Budget::new() };
     let (reader, writer) =
         (NodeRef { schema: reader, id: reader.root }, NodeRef { schema: writer, id: writer.root });
-    // When the comparison runs into a `$ref` cycle, it assumes that the pair of schemas that it is still
-    // comparing is compatible. If such a pair turns out to be incompatible, other results may be wrong, so
-    // compare again, keeping only the known incompatibilities.
+    // A `$ref` cycle leads back to a pair of schemas whose comparison is still in progress. That pair is
+    // assumed to be compatible. If it turns out to be incompatible, results that relied on the assumption may
+    // be wrong. So discard all cached results except the incompatibilities, and compare again.
     loop {
         let refuted = comparison.known.len();
         comparison.has_assumed = false;

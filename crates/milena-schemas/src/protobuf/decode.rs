@@ -48,9 +48,9 @@ impl Schema {
         let mut found = self.declared_ids(scope).next();
         for _ in 0..input.zigzag()?.cast_unsigned() {
             let index = usize::try_from(input.zigzag()?).map_err(|_| unknown())?;
-            // If the index is beyond the messages that the schema text declares, look it up among all
-            // messages, including the implicit entry types of map fields. Serializers that use generated code
-            // count those types in their message indexes.
+            // First look the index up among the message types that the `.proto` text declares. If there are
+            // too few, also count the implicit entry types of map fields, as serializers that use generated
+            // code do.
             found = self.declared_ids(scope).nth(index).or(scope.messages.get(index).copied());
             scope = &found.and_then(|id| self.messages.get(id)).ok_or_else(unknown)?.scope;
         }
@@ -93,8 +93,8 @@ impl Decoder<'_> {
                     0
                 }
                 Some((_, Kind::Scalar(Scalar::String | Scalar::Bytes) | Kind::Unknown)) => 1,
-                // Estimate the worst-case memory per input byte: in a packed list of numbers or an unknown
-                // Protobuf group, every byte can become a separate decoded value.
+                // Assume the worst case for the memory per input byte. In a packed list of numbers or an
+                // unknown Protobuf group, every byte can become a separate decoded value.
                 _ => BYTES_PER_VALUE / 2,
             };
             if let Some((field, descriptor)) = field.zip(codec.descriptor.get_field(number.cast_unsigned()))

@@ -21,8 +21,9 @@ fn put_options(out: &mut Vec<u8>, number: i32, options: &Options, known: OptionT
     }
 }
 
-/// Writes reserved ranges and names to a descriptor. `numbers` has the field numbers of the descriptor's
-/// `reserved_range` and `reserved_name` lists.
+/// Writes reserved field number ranges and names to a descriptor. `numbers` says which two descriptor fields
+/// to write: those for `reserved_range` and `reserved_name`. `beyond` is 1 if the descriptor stores a range's
+/// end as exclusive, and 0 if inclusive.
 fn put_reserved(out: &mut Vec<u8>, numbers: [i32; 2], statements: &[Vec<Reserved>], beyond: i64) {
     let [ranges, names] = numbers;
     for item in statements.iter().flatten() {

@@ -73,7 +73,7 @@ impl Compaction {
         self.end = self.end.max(offset);
     }
 
-    /// Returns the offset up to which this run compacts.
+    /// Returns the offset below which this compaction removes superseded records.
     pub fn end(&self) -> i64 {
         self.end
     }
@@ -89,9 +89,9 @@ impl Compaction {
         aborted: &[AbortedTransaction],
         upper_bound: i64,
     ) -> Result<Option<Vec<u8>>, RecordsError> {
-        // Local compaction uses these maps to keep each producer's last batch, from which producer state can
-        // be rebuilt. They stay empty here, because producer snapshots provide that state for batches outside
-        // the local log.
+        // Compaction of a local log uses these maps to keep each producer's last batch, so that producer
+        // state can be rebuilt from the log. The maps stay empty here, because for batches outside the local
+        // log, producer state is rebuilt from producer snapshots instead.
         let (last_records, last_batches) = (HashMap::new(), HashMap::new());
         let mut filter = Filter {
             map: &self.map,

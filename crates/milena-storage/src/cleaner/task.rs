@@ -23,7 +23,7 @@ use crate::{
     transactions::AbortedTransaction,
 };
 
-/// A cleaner run that does not need the log's lock.
+/// One compaction of a log's sealed segments. It runs without holding the log's lock.
 #[derive(Debug)]
 #[must_use = "the task does nothing until it is run"]
 pub struct CleanTask {
@@ -54,17 +54,18 @@ struct FirstPass {
 }
 
 impl CleanTask {
-    /// Retains all tombstones and transaction markers if `keeps` is true. Use this when older records of the
-    /// partition are in object storage.
+    /// If `keeps` is true, makes this compaction retain all tombstones and transaction markers. Use this if
+    /// older records of the partition are in object storage, because a tombstone may delete a value that is
+    /// stored there.
     pub fn keeping_tombstones(self, keeps: bool) -> CleanTask {
         CleanTask { delete_retention_ms: self.delete_retention_ms.filter(|_| !keeps), ..self }
     }
 
-    /// Writes and syncs the new segments under temporary names that the log ignores.
+    /// Compacts the segments. Writes and syncs the results under temporary file names, which the log ignores.
     ///
     /// # Errors
     /// - [`StorageError::Corrupt`] if a source segment is corrupt.
-    /// - [`StorageError::CleaningStopped`] if `pace` canceled the run or a transaction marker is not
+    /// - [`StorageError::CleaningStopped`] if `pace` canceled the compaction, or a transaction marker is not
     ///   replicated yet.
     /// - A file cannot be read or written.
     ///
@@ -146,12 +147,13 @@ impl CleanTask {
         Ok(())
     }
 
-    /// Adds to `last_batches` the batches in the already compacted part of the log that must be kept to
-    /// rebuild producer state.
+    /// Searches the already compacted part of the log for batches that must be kept to rebuild producer
+    /// state, and adds them to `last_batches`.
     ///
     /// A producer's newest batch may lie after the segments being compacted, where truncation or a power loss
-    /// can remove it. Its state is then rebuilt from its last batch within those segments. If the producer
-    /// has no batch in their dirty part, this function finds that batch in their compacted part.
+    /// can remove it. The producer's state is then rebuilt from its last batch within those segments, so that
+    /// batch must be kept. `last_batches` already has that batch if it is in the uncompacted (dirty) part of
+    /// the segments. This function handles the other producers.
     fn add_clean_last_batches(&self, last_batches: &mut HashMap<i64, i64>) -> Result<(), StorageError> {
         let behind = |last: &LastRecord| last.last_data_offset.is_some_and(|at| at >= self.sources_end);
         let mut others: HashMap<i64, i64> = self
@@ -360,11 +362,11 @@ impl CleanTask {
     }
 }
 
-/// Returns the transaction index entries that the new segment needs: the entries of `sources` whose abort
-/// markers are at the offsets in `markers`.
+/// Returns the aborted transactions to list in the new segment's transaction index: those in `sources` whose
+/// abort markers are at the offsets in `markers`.
 ///
-/// These transactions had data in the old segments, which consumers may still be reading. The other aborted
-/// transactions have no data left.
+/// These transactions had data in the old segments, and consumers may still be reading that data. The other
+/// aborted transactions have no data left, so they need no index entry.
 fn aborted_at_markers(
     sources: &[Arc<Segment>],
     markers: &[i64],

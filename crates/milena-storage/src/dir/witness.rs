@@ -5,9 +5,10 @@
 //! outside the volume and survives a process crash, so the next startup can tell the two apart. The witness
 //! is lost in a reboot and when the pod is re-created.
 //!
-//! The file holds a sequence number and then one slot per log. The data directory holds the same number in `witness-sequence`.
-//! The number rises whenever a slot is taken or released, so data from before a log was created, truncated or closed does not
-//! match. Neither file is synced.
+//! The file holds a sequence number, followed by one slot per log with that log's end offset. The data
+//! directory holds the same number in its `witness-sequence` file. The number is incremented whenever a slot
+//! is taken or released, which happens when a log is created, truncated or closed. A volume snapshot from
+//! before such a change therefore has a number that does not match. Neither file is synced.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -59,9 +60,9 @@ pub enum WitnessCheck {
 pub(super) struct Witness {
     dir: PathBuf,
     path: PathBuf,
-    /// The open files, and which entries of the shared-memory file are in use. Appends take the read lock,
-    /// and only changes of the sequence number take the write lock. The files are never synced, so the lock
-    /// is held only briefly.
+    /// The open files, and which slots of the shared-memory file are in use. Appends take the read lock. The
+    /// write lock is taken only to change the sequence number. The lock is held only briefly, because the
+    /// files are never synced.
     state: RwLock<State>,
 }
 
@@ -84,8 +85,8 @@ struct Files {
 }
 
 impl State {
-    /// Increments the sequence number that is stored both in the data directory and in the shared-memory
-    /// witness file, and that shows whether the two belong together. The data directory is written first, so
+    /// Increments the sequence number in both the data directory and the shared-memory witness file. At
+    /// startup, matching numbers show that the two belong together. The data directory is written first, so
     /// its number is ahead by 1 if the process is killed between the two writes.
     fn advance(&mut self) -> io::Result<()> {
         let Some(files) = &self.files else { return Ok(()) };
@@ -135,20 +136,22 @@ impl Witness {
 
     fn start(&self, continues: bool) -> io::Result<()> {
         let mut state = self.state.write();
-        // Do nothing if recording has already started. Also do nothing if the shared-memory file was removed
-        // while open logs still had slots in it, because a new file would not record those logs' appends.
+        // Do nothing if end offsets are already being recorded. Also do nothing if the witness file was
+        // removed while open logs still had slots in it, because those logs would not record their appends in
+        // a new file.
         if state.files.is_some() || state.slots > to_u64(state.free.len()) {
             return Ok(());
         }
-        // Keep the data directory's sequence number only if the startup check found the logs complete.
-        // Otherwise pick a random number, so that no earlier snapshot of the volume has the same number as
-        // the new shared-memory file.
+        // If the startup check found the logs complete, continue with the data directory's sequence number.
+        // Otherwise pick a random number, so that no earlier snapshot of the volume matches the new witness
+        // file.
         state.sequence = self.stored_sequence().filter(|_| continues).unwrap_or_else(rand::random);
         let open = |path: &Path, mode| {
             OpenOptions::new().write(true).create(true).truncate(false).mode(mode).open(path)
         };
-        // Write `witness-sequence` in the data directory first. If creating the shared-memory file then
-        // fails, the next startup reports `WitnessCheck::Missing` rather than `WitnessCheck::NeverUsed`.
+        // Write `witness-sequence` in the data directory before creating the shared-memory file. If the
+        // creation fails, the next startup then knows that a witness file should exist
+        // (`WitnessCheck::Missing`, not `WitnessCheck::NeverUsed`).
         let sequence = open(&self.dir.join(SEQUENCE_FILE), 0o666)?;
         sequence.write_all_at(&state.sequence.to_le_bytes(), 0)?;
         state.files = Some(Files { witness: open(&self.path, 0o600)?, sequence });
@@ -162,8 +165,8 @@ impl Witness {
             .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
     }
 
-    /// Removes the witness file after a failed write, because its outdated end offsets would make incomplete
-    /// data look complete.
+    /// Removes the witness file if a write to it has failed. The file's end offsets would be too low from
+    /// then on, so a log that lost records could pass the next startup check as complete.
     fn remove_on_error(&self, result: io::Result<()>) {
         if let Err(error) = result {
             let removed = self.remove().is_ok();
@@ -198,8 +201,8 @@ fn decode_slot(bytes: &[u8]) -> Option<(TopicPartition, i64)> {
     Some((tp, i64::from_le_bytes(*end)))
 }
 
-/// The place where one log's end offset is recorded in the shared-memory witness file. Only the owner of the
-/// log uses it.
+/// One log's entry in the shared-memory witness file, which records the log's end offset. Only the code that
+/// owns the log writes to it.
 #[derive(Debug)]
 pub(super) struct WitnessSlot {
     witness: Arc<Witness>,
@@ -249,13 +252,15 @@ impl WitnessSlot {
 
 impl LogDir {
     /// Starts recording log end offsets in the shared-memory witness file, so that the next startup can
-    /// detect a rolled-back volume. Pass `continues` as true if [`LogDirs::check_witnesses`] found the logs
-    /// complete at this startup. A second call does nothing.
+    /// detect a volume that was rolled back to a snapshot. `continues` must be true if
+    /// [`LogDirs::check_witnesses`] found the logs complete at this startup. Calling this again has no
+    /// effect.
     pub fn start_witness(&self, continues: bool) {
         self.witness.remove_on_error(self.witness.start(continues));
     }
 
-    /// Removes the shared-memory witness file with the log end offsets. Nothing may be appended afterward.
+    /// Removes the witness file, which records the log end offsets in shared memory. No log may be appended
+    /// to afterward.
     ///
     /// # Errors
     /// The file cannot be removed.
@@ -283,9 +288,9 @@ mod tests {
     };
     use crate::Log;
 
-    /// Writes `before` batches, copies the data directory to simulate a volume snapshot, and then applies
-    /// `change` to the original log. Returns the result of the startup check for rolled-back data, first for
-    /// the original directory and then for the copy.
+    /// Writes `before` batches, and copies the data directory to simulate a volume snapshot. Then applies
+    /// `change` to the original log. Returns what the startup check for a rolled-back volume finds in the
+    /// original directory, and what it finds in the copy.
     fn check_after(before: usize, change: impl FnOnce(&mut Option<Log>)) -> [WitnessCheck; 2] {
         let folder = tempfile::tempdir().unwrap();
         let [live, snapshot] = ["live", "snapshot"].map(|name| folder.path().join(name));

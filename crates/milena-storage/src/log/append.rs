@@ -192,8 +192,9 @@ impl Log {
         noted.map(|()| usize::try_from(end.saturating_sub(position)).unwrap_or(usize::MAX))
     }
 
-    /// Indexes the batches in `run`, which were written at `position` in the active segment, and makes them
-    /// visible to readers. Stops at the first batch that belongs in a new segment.
+    /// Indexes the consecutive batches in `run`, and makes them visible to readers. They have already been
+    /// written at `position` in the active segment. Stops at the first batch before which the segment must
+    /// roll.
     fn index_and_publish_run(
         &mut self,
         run: &[u8],
@@ -313,8 +314,8 @@ impl Log {
         Ok(())
     }
 
-    /// Adds an aborted transaction to the transaction index. If the disk is full, the entry stays pending.
-    /// The marker itself is already in the log.
+    /// Adds an aborted transaction to the transaction index. A full disk is not an error, because the abort
+    /// marker is already in the log. The index entry then stays in memory to be written later.
     fn note_aborted(&self, ended: &EndedTransaction) -> Result<(), StorageError> {
         let Some(aborted) = ended.aborted else { return Ok(()) };
         match self.shared.guard(self.active.add_aborted(aborted)) {
@@ -325,8 +326,9 @@ impl Log {
 
     /// Records the start offset of a leader epoch whose records begin at `position` in the active segment.
     ///
-    /// Writing the checkpoint is deferred as long as the next startup could recover the epoch from the log's
-    /// tail. This keeps it cheap to become the leader of thousands of partitions.
+    /// The leader epoch checkpoint file is not written for as long as recovery could find the epoch by
+    /// scanning the end of the log. That saves a file write per partition when a broker becomes the leader of
+    /// thousands of partitions.
     pub(super) fn note_epoch(
         &mut self,
         epoch: i32,

@@ -27,7 +27,7 @@ pub(crate) fn reaches(dir: &Path, offset: i64) -> Result<bool, StorageError> {
             return Ok(true);
         }
     }
-    // If the scan stopped at records written in the format of a newer Milena version, their offsets are
-    // unknown. Assume that the log extends to `offset`.
+    // The scan may have stopped at records that a newer Milena version wrote in an unknown format. Their
+    // offsets cannot be read, so assume in that case that the log extends to `offset`.
     Ok(scan.check_format().is_err())
 }

@@ -75,8 +75,8 @@ fn replay(
             if !batch.header.is_control() {
                 state.update(&batch.header, batch.header.base_offset);
             } else if let Some(marker) = marker_of(&segment.read_batch(&batch)?) {
-                // For an abort marker, add the transaction index entry again, because a crash may have lost
-                // it.
+                // If the marker aborts a transaction, add that transaction to the transaction index again,
+                // because a crash may have lost the index entry.
                 let ended = state.end(&batch.header, marker);
                 ended
                     .and_then(|ended| ended.aborted)

@@ -15,8 +15,9 @@ pub fn memory_bytes() -> usize {
     ENTRIES.load(Ordering::Relaxed).saturating_mul(ENTRY_BYTES)
 }
 
-/// Counts its own instances. Every producer entry contains one, so that no way of creating or dropping
-/// entries can bypass the count.
+/// A value that increments the global count of producer entries when it is created, and decrements it when it
+/// is dropped. Every producer entry contains one, so the count is right however entries are created or
+/// dropped.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Counted(());
 

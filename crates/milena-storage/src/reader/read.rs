@@ -45,8 +45,9 @@ pub struct FileSlice {
     pub first_batch_base_offset: i64,
     /// The offset after the last batch, or the base offset of the following batch if compaction left a gap.
     pub next_offset: i64,
-    /// The log's truncation counter, incremented before and after each truncation. Only truncation can change
-    /// the bytes of this range, because retention and compaction never modify an open file.
+    /// The log's truncation counter, which is incremented before and after each truncation. It shows whether
+    /// the bytes in this file range may have changed. Only truncation can change them, because retention and
+    /// compaction never modify an open file.
     pub changes: Arc<AtomicU64>,
     /// Value that the log's truncation counter had before this range was looked up. If the counter differs
     /// now, the log was truncated and the bytes in the range may have been replaced.
@@ -237,8 +238,8 @@ fn walk_to_end(
     Ok(end)
 }
 
-/// Verifies the batch checksums in the byte range `from..to`. Skips the leading part of the segment that this
-/// process has written itself or already verified.
+/// Verifies the checksums of the batches in the byte range `from..to`. Skips bytes below
+/// `segment.verified()`, because this process has written them itself or has already verified them.
 fn verify(segment: &Segment, from: u64, to: u64) -> Result<(), StorageError> {
     if to <= segment.verified() {
         return Ok(());

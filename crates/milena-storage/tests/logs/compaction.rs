@@ -133,7 +133,8 @@ impl Model {
         let Some(task) = self.log.clean_task(NOW, self.log.log_end_offset()).unwrap() else { return };
         let _ = task.run(&CleanerLimits::default(), &()).unwrap();
         let cleaned = names(&self.dir, ".log.cleaned");
-        // Segments are installed one at a time, so the later ones still have their `.cleaned` names.
+        // The cleaner swaps in the compacted segments one at a time. Simulate a crash during the first swap,
+        // when the other segments still have their `.cleaned` names.
         let Some(first) = cleaned.first() else { return };
         let base = first.file_name().unwrap().to_str().unwrap()[..20].to_owned();
         fs::rename(first, self.dir.join(format!("{base}.log.swap"))).unwrap();

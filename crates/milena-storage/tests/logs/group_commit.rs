@@ -86,7 +86,8 @@ fn flush_messages_counts_and_flush_ms_waits() {
     assert_eq!(timed.durable_end(), 1, "flush.ms does not delay acknowledgments");
     wait_until("flush.ms elapses", || timed.recovery_point() == 1);
 
-    // Set an interval of one hour, then shorten it.
+    // Set `flush.ms` to one hour. Lowering it again below must also apply to the record that is already
+    // waiting.
     timed.set_config(every(3_600_000));
     append(&mut timed, &batch(NOW, &[b"two"])).unwrap();
     for _ in 0..3 {
@@ -148,8 +149,8 @@ fn reserved_space_is_only_for_internal_writes() {
     let folder = tempfile::tempdir().unwrap();
     let dir = LogDir::open(folder.path(), OWNER).unwrap();
     let mut log = logs(&dir, 1, LogConfig::default()).remove(0);
-    // Set `log.dir.reserved.bytes` to the size of the file system, so that the directory counts as full even
-    // if other programs free space.
+    // Reserve the whole file system (`log.dir.reserved.bytes`), so that the directory counts as full even if
+    // other programs free space during the test.
     dir.measure_free_space(i64::try_from(dir.space().unwrap().total).unwrap());
     let bytes = batch(NOW, &[b"one"]);
     let error = append(&mut log, &bytes).unwrap_err();

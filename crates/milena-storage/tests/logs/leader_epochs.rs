@@ -81,9 +81,9 @@ fn unconfirmed_epoch_causes_no_truncation() {
     }
 }
 
-/// If a batch header spans two sectors, a power loss can zero either part. No checksum covers the leader
-/// epoch, and the checkpoint cannot confirm it for the first batch of an epoch. Recovery must detect the loss
-/// from the other header fields.
+/// If a batch header spans two disk sectors, a power loss can zero the part in either sector. The batch's
+/// checksum does not cover its leader epoch. For the first batch of an epoch, the leader epoch checkpoint
+/// cannot confirm the epoch either. Recovery must therefore detect the damage from the other header fields.
 #[test]
 fn lost_sector_never_corrupts_only_the_leader_epoch() {
     for before in 1..HEADER {
@@ -103,9 +103,8 @@ fn lost_sector_never_corrupts_only_the_leader_epoch() {
             let zeros = fs::read(segment(&path)).unwrap()[gone.clone()].iter().all(|byte| *byte == 0);
             change(&path, gone.start, &vec![0; gone.len()]);
             let (end, reason) = reopened(&path, OpenMode::Recover);
-            // If only the part of the header in the first sector is zeroed and it has fewer than 8 bytes, the
-            // batch is unchanged. Those bytes are the high bytes of a small base offset, so they were already
-            // zero.
+            // Zeroing changes nothing in one case: the first sector is lost, and it held fewer than 8 bytes
+            // of the header. Those are the high bytes of a small base offset, so they were already zero.
             assert_eq!(zeros, lost == 0 && before < 8);
             assert_eq!(
                 (end, reason.is_some()),
@@ -157,7 +156,7 @@ fn checkpoint_drops_epochs_of_deleted_records() {
             } else {
                 log.delete_records(end - 1).unwrap();
             }
-            // Act as if the log start offset had been checkpointed.
+            // Drop the old leader epochs, as the broker does once it has checkpointed the log start offset.
             log.forget_epochs_below(log.log_start_offset());
             assert_eq!(log.epoch_at(log.log_start_offset()), Some(log.log_start_offset() as i32));
         }

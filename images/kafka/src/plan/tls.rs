@@ -101,8 +101,8 @@ fn requires_certificate(
 
 struct Finder<'a> {
     settings: &'a mut Settings,
-    /// An unmodified copy of the container's config. Keys are removed from `settings` as they are read, but
-    /// several listeners may need the same key.
+    /// An unmodified copy of the container's config, from which values are read. `settings` cannot be used
+    /// for that: each key is removed from it when first read, and several listeners may need the same key.
     said: Settings,
     listener: &'a Listener,
     file_system: &'a FileSystem<'a>,

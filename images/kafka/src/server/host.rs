@@ -40,8 +40,8 @@ const GUEST_WAIT: Duration = Duration::from_secs(5);
 
 /// The state of the broker process.
 enum Phase {
-    /// The broker process has not started yet. This container waits until the deadline for other containers
-    /// to join.
+    /// The broker process has not started yet. It is started once the cluster's other containers have joined,
+    /// or at this deadline.
     Gathering(Instant),
     Starting,
     Serving,
@@ -60,8 +60,8 @@ struct Host<'a> {
     guests: Guests,
     broker: Option<Broker>,
     phase: Phase,
-    /// The guest containers whose brokers the broker process was started with. `running` holds the IDs of
-    /// those brokers that are currently running.
+    /// The other containers (guests) for which the broker process was configured with a broker when it
+    /// started. `running` holds the IDs of the brokers among them that are running now.
     started: KnownGuests,
     running: BTreeSet<i32>,
     has_served: bool,
@@ -177,7 +177,8 @@ impl Host<'_> {
         }
     }
 
-    /// Starts and stops brokers so that a broker runs exactly while its container is connected.
+    /// Starts and stops the brokers that this container runs for other containers. Each such broker runs only
+    /// while its own container is connected.
     async fn adjust_brokers(&mut self) -> CliResult {
         match self.phase {
             Phase::Gathering(end)
@@ -220,9 +221,9 @@ impl Host<'_> {
                 port = port.saturating_add(brokers);
             }
         }
-        // The broker process also runs the brokers of other containers (guests). A disconnected guest has
-        // reported no advertised addresses, so its broker gets this container's addresses as placeholders.
-        // Clients never see them, because that broker is stopped before any client is admitted.
+        // The broker process also runs the brokers of other containers (guests). The advertised addresses of
+        // a disconnected guest are unknown, so use this container's addresses as placeholders. Clients never
+        // see them, because a disconnected guest's broker is stopped before any client is admitted.
         let own = self.launch.listeners.iter().map(|one| (one.name.clone(), one.advertised.clone()));
         let away = Guest { advertised: own.collect(), rack: self.plan.rack.clone() };
         let told = |(id, guest): (&i32, &Option<Guest>)| (*id, guest.as_ref().unwrap_or(&away).clone());
@@ -232,8 +233,9 @@ impl Host<'_> {
         Ok(())
     }
 
-    /// Binds the container's listener ports and proxies them to the brokers. This is needed once another
-    /// container joins, because the brokers then listen on loopback ports instead.
+    /// Binds the container's listener ports, and proxies their connections to this container's broker. This
+    /// is needed once another container joins, because the broker process then listens only on loopback
+    /// ports.
     async fn take_over_ports(&self) -> CliResult {
         say!("milena: this container runs the brokers of all containers, and has their data");
         if self.plan.config.contains_key("super.users") {
@@ -269,7 +271,8 @@ impl Host<'_> {
             log_started(self.plan, self.plan.id);
         }
         for order in self.waiting.drain(..) {
-            // Testcontainers for Rust waits for this line after it changes the advertised listeners.
+            // Imitate a Kafka log line. Testcontainers for Rust waits for it after changing the advertised
+            // listeners.
             log_as_kafka(self.plan.id, "Checking need to trigger auto leader balancing");
             order.answer(Ok(String::new()));
         }

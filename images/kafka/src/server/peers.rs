@@ -41,13 +41,13 @@ use crate::{
 /// starts.
 pub type Routes = Option<BTreeMap<i32, BTreeMap<String, u16>>>;
 
-/// Stands in for the address of the host, the container that runs all brokers, if the controller or ZooKeeper
-/// container that is asked for that address is the host itself. That container then rejects the `claim`
-/// requests by which other containers try to become the host.
+/// A special value for the address of the host (the container that runs all brokers). It means that the
+/// controller or ZooKeeper container that stores the address is itself the host. While this value is stored,
+/// other containers cannot become the host: their `claim` requests are rejected.
 pub const HERE: &str = "here";
 
-/// The address of the host container, which runs all brokers, with a version number. Updates use
-/// compare-and-swap on the version, so only one of two competing containers becomes the host.
+/// The address of the container that runs all brokers (the host), and a version number. An update must name
+/// the current version (compare-and-swap), so only one of two competing containers becomes the host.
 #[derive(Default)]
 pub struct HostRecord(Mutex<(i32, String)>);
 
@@ -148,9 +148,9 @@ impl PeerPort {
         }
     }
 
-    /// Returns the `directory.id` of each data directory, which identifies the data that this container has.
-    /// The cluster ID cannot serve for that, because a Compose file gives an empty volume the same cluster
-    /// ID.
+    /// Returns the `directory.id` of each data directory. These IDs identify the data that this container
+    /// has. The cluster ID does not, because a Compose file fixes it, so an empty replacement volume gets the
+    /// same cluster ID.
     fn directory_ids(&self) -> impl Iterator<Item = String> {
         self.data_dirs.iter().filter_map(|dir| {
             let text = fs::read_to_string(format!("{dir}/meta.properties")).ok()?;
@@ -170,8 +170,9 @@ impl PeerPort {
         relay(client, connect(&on_loopback(port)).await?).await
     }
 
-    /// Keeps running a broker on behalf of another container (a guest) while that container sends pings.
-    /// Stopping the guest container stops the broker, so leadership moves as in Kafka.
+    /// Keeps running broker `id` on behalf of another container (a guest) for as long as that container sends
+    /// pings. Stopping the guest container therefore stops its broker, and leadership moves as it would in
+    /// Kafka.
     async fn keep_guest(&self, mut stream: Lines, id: i32) -> Option<()> {
         let mut routes = self.routes.subscribe();
         let runs = |routes: &Routes| routes.as_ref().is_some_and(|routes| routes.contains_key(&id));

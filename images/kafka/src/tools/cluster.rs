@@ -79,8 +79,8 @@ async fn find_quorum(flags: &Flags) -> CliResult<Quorum> {
         wait_for_controller(controllers, DEFAULT_TIMEOUT).await?;
         let mut settings = container_settings();
         // If this container is also a broker, wait for the broker too, because the controller port opens
-        // before it is ready. Only wait for its listener port to open, because this tool cannot authenticate
-        // to it.
+        // before the broker is ready. Only wait for the broker's listener port to open, because this tool
+        // cannot authenticate to that listener.
         if settings.get("process.roles").is_some_and(|roles| list(roles).any(|role| role == "broker")) {
             let (mut listeners, _) = listeners::take_from(&mut settings, &Role::Host)?;
             sasl::select_mechanisms(&mut settings, &mut listeners, &mut Vec::new())?;

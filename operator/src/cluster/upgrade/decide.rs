@@ -19,15 +19,15 @@ pub struct Images {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct FailedUpgrade {
     image: String,
-    /// The value that the annotation `milena.dev/retry-upgrade` had when the upgrade failed. A different
-    /// value requests a retry.
+    /// The value that the annotation `milena.dev/retry-upgrade` had when the upgrade failed. The upgrade is
+    /// retried when a user sets the annotation to a different value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     retry: Option<String>,
 }
 
 impl Images {
-    /// Returns the state of a cluster that runs `image` with no upgrade in progress. If `has_served`, `image`
-    /// also counts as the last working image.
+    /// Returns the state of a cluster that runs `image` with no upgrade in progress. `has_served` is whether
+    /// brokers have become ready with `image`. If so, `image` is also recorded as the last working image.
     pub fn running(image: &str, has_served: bool) -> Self {
         Self { current: image.to_owned(), good: has_served.then(|| image.to_owned()), failed: None }
     }
@@ -45,15 +45,15 @@ pub struct UpgradeTarget<'a> {
     pub image: &'a str,
     /// The annotation `milena.dev/retry-upgrade`.
     pub retry: Option<&'a str>,
-    /// Whether the upgrade has timed out waiting for a broker with the image in the pod templates to catch
-    /// up.
+    /// Whether a broker that got the new image has failed to catch up within the upgrade's timeout.
     pub is_overdue: bool,
-    /// Whether at least one broker is ready and all broker pods use the current pod templates.
+    /// Whether the current image has proven to work: at least one broker is ready, and all broker pods use
+    /// the current pod templates.
     pub has_served: bool,
 }
 
-/// The desired number of brokers, and how many of them are upgraded. The upgraded brokers are only counted
-/// during an upgrade.
+/// The desired number of brokers, and how many of them have the new image. The latter counts are 0 unless an
+/// upgrade is in progress.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct BrokerCounts {
     /// The desired number of brokers.
@@ -82,8 +82,9 @@ pub enum Progress {
     RolledBack,
 }
 
-/// Decides which broker image to run, and returns it with the phase of the upgrade. `must_wait` says whether
-/// the upgrade has to wait. It is only called if brokers have to restart for an image.
+/// Decides which broker image to run, and returns it with the phase of the upgrade. The callback `must_wait`
+/// returns the reason if the upgrade has to wait. It is only called if brokers have to restart to change
+/// their image.
 pub fn decide(
     before: &Images,
     target: &UpgradeTarget<'_>,
@@ -100,8 +101,8 @@ pub fn decide(
         return (before.clone(), Progress::RolledBack);
     }
     let is_current = before.current == target.image;
-    // Switch the image immediately if no broker has ever been ready or no broker should run, because nothing
-    // is at risk. A return to the last working image never waits either.
+    // Switch to the desired image immediately if no broker has ever been ready, or if no broker should run,
+    // because nothing is at risk then. Returning to the last working image is immediate too (see below).
     let Some(good) = before.good.as_deref().filter(|_| brokers.wanted > 0) else {
         return (Images::running(target.image, is_current && target.has_served), Progress::Done);
     };

@@ -61,7 +61,8 @@ pub struct PoolClaims {
 }
 
 impl PoolClaims {
-    /// Inspects the pool's PVCs among `all`. `template` is the claim template of the live StatefulSet.
+    /// Inspects those PVCs in `all` that belong to the pool. `template` is the volume claim template of the
+    /// pool's existing StatefulSet.
     pub fn of(
         pool: &Pool,
         template: Option<&ClaimTemplate>,
@@ -86,9 +87,9 @@ impl PoolClaims {
                 if has < wanted && asks < wanted {
                     survey.resize.push(resize(pool.storage.size.0.clone(), true));
                 } else if has < asks && wanted < asks && asks == in_template {
-                    // The user lowered the size again while the volume's expansion was pending, so lower the
-                    // PVC's request too. No other controller has raised the request, because it still equals
-                    // the size in the claim template.
+                    // The user raised the storage size and then lowered it before the volume was expanded, so
+                    // lower the PVC's request too. The request still equals the size in the volume claim
+                    // template, which shows that no other controller has raised it.
                     let least = wanted.unwrap_or(0).max(bytes.saturating_add(MIN_GROWTH_BYTES));
                     survey.resize.extend((Some(least) < asks).then(|| resize(least.to_string(), false)));
                 } else if has < wanted {

@@ -1,8 +1,11 @@
-//! Simulates three replicas of a partition and a bucket on which half of the requests fail, some after taking
-//! effect. Deposed leaders keep running, upload tasks (`Keeper`) die in the middle of a request, and all
-//! disks are lost.
+//! Simulates tiered storage for one partition with three replicas, under these faults:
 //!
-//! Each seed is one run. `MILENA_SEEDS=17..18` repeats a run, and a wider range tries more.
+//! - Half of the bucket requests fail, some after taking effect.
+//! - Deposed leaders keep running.
+//! - Upload tasks (`Keeper`) die in the middle of a request.
+//! - All disks are lost at once.
+//!
+//! Each seed gives one simulation. `MILENA_SEEDS=17..18` repeats seed 17, and a wider range tries more seeds.
 
 use std::{
     collections::BTreeMap,
@@ -286,8 +289,9 @@ impl World {
     /// Checks that the leader serves every record, or the newest of each key if the topic is compacted.
     async fn check_records(&mut self) {
         let leader = self.leader();
-        // Skip the check while the leader has not learned that its last manifest write succeeded. It then
-        // still reads by the previous manifest, whose objects may be gone once the deletion delay has passed.
+        // Skip the check if the leader does not know yet that its last manifest write succeeded. The leader
+        // then still uses the previous manifest, and the objects listed there may have been deleted after the
+        // deletion delay.
         if leader.manifest().is_none_or(|shown| shown.sequence != self.seen.sequence) {
             return;
         }
@@ -297,9 +301,9 @@ impl World {
             self.written.range(..leader.stable_end()).map(|(_, one)| one.clone()).collect();
         due.retain(|(offset, ..)| *offset >= leader.start());
         if !self.policy.log.cleanup_compact {
-            // Require an exact match only from the highest offset of any DeleteRecords request onward. Below
-            // that offset, an unacknowledged request may have removed records from the disks but not from the
-            // bucket.
+            // `deleted.0` is the highest offset that any DeleteRecords request named. Require an exact match
+            // only from that offset onward. Below it, an unacknowledged request may have removed records from
+            // the disks but not from the bucket.
             let is_sure = |(offset, ..): &&Record| *offset >= self.deleted.0;
             assert!(read.iter().all(|record| due.contains(record)), "{read:?} are not all among {due:?}");
             assert_eq!(

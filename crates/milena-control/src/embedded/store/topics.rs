@@ -114,7 +114,8 @@ impl Store {
         Ok(self.put_topic(object)?)
     }
 
-    /// Deletes the topic with this id if it exists. [`Store::decide`] records the deletion of its data.
+    /// Permanently deletes the topic with this id, if it exists. This removes the KafkaTopic, and the next
+    /// [`Store::decide`] records that the topic's partitions are deleted.
     pub fn delete(&mut self, id: Uuid) -> Result<(), Refusal> {
         let Some(name) = self.object_name_of(id) else { return Ok(()) };
         Ok(self.forget(&name)?)

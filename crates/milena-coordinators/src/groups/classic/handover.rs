@@ -16,8 +16,8 @@ pub(crate) struct Handover {
     /// The client-side assignor, if a leader computed the assignments.
     pub(crate) protocol_name: Option<String>,
     pub(crate) members: Vec<MigratingMember>,
-    /// Whether a rolling restart is in progress in which assignments are reserved for restarting members, or
-    /// new members wait to take over such an assignment. This state is not migrated.
+    /// Whether the group is in a rolling restart: it has reserved the assignment of a restarting member, or a
+    /// new member is waiting to take over such an assignment. The reservations themselves are not migrated.
     pub(crate) has_reservations: bool,
 }
 
@@ -38,8 +38,9 @@ impl<R> Group<R> {
             return None;
         }
         let members = self.members.values().map(|member| {
-            // No protocol is selected before the first generation. Use the member's first protocol, because
-            // the subscription is the same in all its protocols.
+            // Before its first rebalance completes, the group has not selected an assignment protocol. Use
+            // the member's first protocol then, because all of a member's protocols carry the same
+            // subscription.
             let first = member.protocols.first().map(|protocol| protocol.name.as_str());
             let protocol = self.protocol_name.as_deref().or(first);
             let value = member.record(protocol, member.assignment.clone());
@@ -53,7 +54,8 @@ impl<R> Group<R> {
         })
     }
 
-    /// Imports the members of a consumer-protocol group and starts a rebalance with client-side assignment.
+    /// Creates a classic group from the members of a consumer-protocol group, and starts a rebalance with
+    /// client-side assignment.
     pub(crate) fn take_over(
         group_id: Arc<str>,
         handover: Handover,

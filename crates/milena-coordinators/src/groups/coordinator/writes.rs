@@ -73,8 +73,8 @@ impl<R> Writes<R> {
                 Completion::GroupDeleted(Some(token)) => {
                     replies.push((token, Response::DeleteGroup(Err(error))));
                 }
-                // Nothing to do for the other kinds of write. A request that waits for such a write is stored
-                // in its group, and the group sends the error response.
+                // For the other kinds of write, the group itself holds the waiting request and sends the
+                // error response.
                 _ => {}
             }
         }
@@ -145,7 +145,7 @@ impl<R> Coordinator<R> {
         effects.events.extend(out.events);
     }
 
-    /// Withholds a response until all of the group's writes so far are committed.
+    /// Delays a response until every write that the group has submitted so far is committed.
     fn hold(&mut self, group_id: &str, token: R, response: Response, now_ms: i64, effects: &mut Effects<R>) {
         let last = self.groups.get(group_id).and_then(|slot| slot.last_write);
         let Some((id, write)) = last.and_then(|id| Some((id, self.writes.pending.get_mut(&id)?))) else {

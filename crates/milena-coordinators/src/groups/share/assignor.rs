@@ -16,7 +16,7 @@ pub(super) const NAME: &str = "simple";
 
 type Partition = (Uuid, i32);
 
-/// The input of a share group assignment, which can run on any thread.
+/// The input for computing a share group's assignment. The computation can run on any thread.
 #[derive(Debug)]
 pub struct Assigning {
     pub(super) group_id: Arc<str>,
@@ -38,7 +38,7 @@ pub(super) struct Pool {
 #[derive(Debug)]
 pub struct Assigned {
     pub(super) work: Arc<Assigning>,
-    /// The targets, in the member order of the input.
+    /// Each member's new target assignment, in the same order as `work.members`.
     pub(super) targets: Vec<Partitions>,
 }
 
@@ -73,7 +73,8 @@ impl Assigning {
     }
 }
 
-/// Returns the partitions of each member, given their previous assignments.
+/// Distributes `partitions` among members that all subscribe to them. `had` holds each member's previous
+/// assignment. Returns each member's new partitions, in the same order.
 fn assign_pool(had: &[&Partitions], partitions: &[Partition]) -> Vec<Vec<Partition>> {
     let mut shares = vec![Vec::new(); had.len()];
     if had.is_empty() || partitions.is_empty() {
@@ -95,8 +96,8 @@ fn assign_pool(had: &[&Partitions], partitions: &[Partition]) -> Vec<Vec<Partiti
     for share in &mut shares {
         openings.fill(share, least);
     }
-    // Fill the remaining openings by giving one more partition to members that have only `least` partitions.
-    // This always succeeds. Such members outnumber the current members of any partition with an opening, so
+    // Some partitions may still need members. Give one more partition to members that have only `least`
+    // partitions. This always succeeds: those members outnumber the current members of any such partition, so
     // at least one of them does not have that partition yet.
     for share in &mut shares {
         openings.fill(share, least + 1);

@@ -94,9 +94,11 @@ impl<R> Group<R> {
             .then_some("assignment interval")
     }
 
-    /// Returns whether the member has a warm-up task that has restored enough state, so that a new assignment
-    /// should make the task active. Returns false if a new assignment is already pending, or could not be
-    /// computed at once because of a configured delay. Members would be paused during that delay.
+    /// Returns whether to compute a new assignment because one of the member's warm-up tasks has restored
+    /// enough state to become active.
+    ///
+    /// Returns false if a new assignment is already pending. Also returns false while a configured delay
+    /// would postpone the computation, because members would be paused during that delay.
     pub(super) fn has_warmed_up(&self, id: &str, cx: &Context<'_, R>) -> bool {
         let config = cx.config.streams.of(&self.group_id);
         let progress = self.sessions.get(id).and_then(|session| session.progress.as_deref());
@@ -110,8 +112,9 @@ impl<R> Group<R> {
             && self.delay(cx).is_none()
     }
 
-    /// Returns whether the member should have reported the lag of its warm-up tasks by now. It has two task
-    /// offset reporting intervals for that, from when it got a warm-up task.
+    /// Returns whether the member should have reported the lag of its warm-up tasks by now. The deadline is
+    /// twice the interval at which members report task offsets, counted from when the member got a warm-up
+    /// task.
     fn is_overdue(&self, id: &str, cx: &Context<'_, R>) -> bool {
         let interval_ms = i64::from(cx.config.streams.of(&self.group_id).task_offset_interval_ms);
         let since_ms = self.sessions.get(id).map_or(cx.now_ms, |session| session.warming_since_ms);
@@ -150,7 +153,8 @@ impl<R> Group<R> {
         cx.out.events.push(Event::Work(Work::AssignTasks(work)));
     }
 
-    /// Applies the assignor's result. Ignores a result from a discarded job or an earlier instance of the group.
+    /// Applies the assignor's result. The result is ignored if its computation was discarded meanwhile, or
+    /// was started for an earlier instance of the group.
     pub(crate) fn assigned(&mut self, done: Assigned, offsets: &Offsets, cx: &mut Context<'_, R>) {
         if self.assigning.take_if(|work| Arc::ptr_eq(work, &done.work)).is_none() {
             return;

@@ -12,7 +12,8 @@ pub(super) struct Step<'a> {
     pub(super) target: &'a Tasks,
     /// The tasks that the member reports as owned.
     pub(super) owned: Option<&'a Tasks>,
-    /// Whether another member blocks the task in the given role.
+    /// Returns whether this member must wait before it takes a task in a role, because another member still
+    /// holds the task.
     pub(super) is_held: &'a dyn Fn(Role, &Task) -> bool,
 }
 

@@ -1,9 +1,10 @@
-//! Warm-up tasks: a task with large state keeps running on its current member until the new member has
-//! restored that state.
+//! Kafka Streams warm-up tasks. If a task with large state is assigned to a new member, it keeps running on
+//! its current member until the new member has restored that state.
 //!
 //! The size of a task's state is not known in advance, because members do not report the changelog end
-//! offsets of their active tasks. So the number of records that the task has processed decides whether it
-//! needs a warm-up. The offsets that the new member reports then decide when the warm-up is done.
+//! offsets of their active tasks. The number of input records that the task has processed serves as an
+//! estimate, and decides whether the task needs a warm-up. The changelog offsets that the new member reports
+//! then show when the warm-up is done.
 
 use std::collections::BTreeMap;
 
@@ -44,8 +45,8 @@ pub(super) fn is_warm(
     progress.and_then(|progress| progress.lag(task)).map_or(is_overdue, |lag| lag <= config.acceptable_lag)
 }
 
-/// Changes `targets` so that a task stays active on its current member while its new member has too much
-/// state to restore.
+/// Changes the new target assignments (`targets`) so that a task does not move yet if its new member has too
+/// much state to restore. The task stays active on its current member meanwhile.
 pub(super) fn hold_back_moves(
     tasks: &[(Task, bool)],
     members: &[Candidate],
@@ -113,8 +114,8 @@ fn cold_moves(
         for (_, task) in target.iter().filter(|(role, _)| *role == Role::Active) {
             let Some((from, runner)) = runners.get(task).copied() else { continue };
             let has_state = tasks.binary_search(&(task.clone(), true)).is_ok();
-            // If the previous target assignment already made the task active on the new member, do not hold
-            // back the move now.
+            // If the previous target assignment already made the task active on its new member, the task is
+            // already moving. Do not delay it for a warm-up.
             let is_decided = member.target.contains(&(Role::Active, task.clone()));
             if !has_state || is_decided || runner.process_id == member.process_id {
                 continue;
@@ -140,8 +141,8 @@ fn cold_moves(
 fn expected_lag(task: &Task, progress: &Progress, ends: &TaskOffsets, processed: &TaskOffsets) -> i64 {
     let end = known(ends, task).unwrap_or(0);
     progress.lag(task).unwrap_or_else(|| match known(&progress.offsets, task) {
-        // The member has restored part of the changelog. Ignore `processed`, the number of input records that
-        // the task has processed, because it cannot be compared with changelog offsets.
+        // The member has restored part of the changelog, so estimate the lag from changelog offsets alone.
+        // `processed` counts input records, and cannot be compared with changelog offsets.
         Some(reached) if reached > 0 => end.saturating_sub(reached),
         _ => end.max(known(processed, task).unwrap_or(0)),
     })

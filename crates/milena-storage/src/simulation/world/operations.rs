@@ -56,8 +56,8 @@ impl World {
         let own = self.sequences.get(&id).copied().unwrap_or((0, 0));
         let (epoch, next) = match known {
             None => own,
-            // The log knows this producer only from a transaction marker, so it has no last sequence number
-            // and accepts only sequence number 0. Start at 0 in a new epoch.
+            // The log has only a transaction marker from this producer, and no data batch. It therefore knows
+            // no last sequence number and accepts only 0. Start at 0 in a new producer epoch.
             Some(known) if known.last_sequence < 0 => return (known.producer_epoch.max(own.0) + 1, 0),
             Some(known) => (known.producer_epoch, known.last_sequence + 1),
         };
@@ -188,8 +188,9 @@ impl World {
         match self.attempt(|broker| broker.log.truncate_to(offset, NOW)) {
             Outcome::Done(end) => {
                 self.expect.truncated(offset);
-                // The log can end later than the model expects if the truncation removed a batch that spans
-                // the log start offset. The log is then empty, and starts and ends at the log start offset.
+                // If the truncation removed a batch that spans the log start offset, the log is now empty,
+                // and both starts and ends at the log start offset. That can be a higher end offset than the
+                // model expects.
                 if end > self.expect.end() {
                     assert_eq!(end, self.expect.start);
                     self.expect.restarted(end);
@@ -235,7 +236,8 @@ impl World {
     pub(super) fn delete_records(&mut self) {
         let offset = self.offset().min(self.high_watermark).max(self.expect.start);
         let outcome = self.attempt(|broker| broker.log.delete_records(offset));
-        // The deletion may have taken effect even if the process crashed before acknowledging it.
+        // Raise the expected log start offset whatever the outcome, because the deletion may have taken
+        // effect even if the process crashed before acknowledging it.
         self.expect.start = self.expect.start.max(offset);
         self.unchanged(outcome);
     }

@@ -1,11 +1,12 @@
-//! Sends requests to brokers. The operator asks for:
+//! Sends the operator's requests to brokers. It asks them for:
 //!
 //! - log end offsets, for recovery elections (safety rule 8)
 //! - the topics on their disks, before it creates topics (safety rule 12)
-//! - the partition states that they remember, after an etcd restore (safety rule 13)
+//! - their last known partition states, after an etcd restore (safety rule 13)
 //! - disk usage and traffic, for load balancing
 //! - the progress of mirrors (safety rule 15)
-//! - after a broker has died, whether the others run with the log generation in their Leases (safety rule 7)
+//! - their current log generations, after another broker has died, to confirm that their Leases are up to
+//!   date (safety rule 7)
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -33,12 +34,13 @@ use crate::state::{Handle, State};
 const REQUEST_RETRY_DELAY: Duration = Duration::from_millis(300);
 /// Timeout of one request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// After a broker dies, the maximum time that the election waits for the surviving brokers to confirm that
-/// they are running. If a new partition leader has not confirmed in time, the operator leaves the dead broker
-/// in the ISR, and that leader removes it slightly later.
+/// Maximum time that leader elections wait, after a broker has died, for the other brokers to confirm that
+/// they are running. If a partition's new leader has not confirmed by then, the operator leaves the dead
+/// broker in that partition's ISR, and the new leader removes it slightly later.
 const CONFIRM_TIMEOUT: Duration = Duration::from_millis(50);
 
-/// Timeout of a mirror report. It is short because clients may be blocked during a cutover or failback.
+/// Timeout of a request for a broker's mirroring progress. It is short because a cutover or failback may be
+/// blocking clients while the operator waits for the response.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout of a schema registry request. It is long because a broker may have to forward a write to another
 /// broker, and the first write creates the `_schemas` topic.
@@ -117,9 +119,11 @@ impl BrokerClient {
         self.in_flight.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Asks the live brokers to confirm that they are running, if any broker is dead in `now` but was not in
-    /// `before`. Returns the log generation of each broker that responds. Their Leases are not enough
-    /// evidence, because the last renewal may be a second old and the broker may have restarted since.
+    /// If a broker has died between the states `before` and `now`, asks all live brokers to confirm that they
+    /// are running. Returns the log generation of each broker that responds.
+    ///
+    /// A broker's Lease is not enough evidence, because its last renewal may be a second old, and the broker
+    /// may have restarted since.
     pub async fn confirm_live_brokers(
         &self,
         processes: BTreeMap<i32, Process>,
@@ -137,7 +141,8 @@ impl BrokerClient {
         responses.into_iter().flatten().collect()
     }
 
-    /// Returns the mirror reports of the brokers that respond.
+    /// Asks all brokers for the progress of their mirrors. Brokers that do not respond are left out of the
+    /// result.
     pub async fn mirror_reports(&self, processes: &BTreeMap<i32, Process>) -> Reports {
         let brokers: Vec<Broker> =
             processes.iter().filter_map(|(id, process)| self.broker(*id, process)).collect();
@@ -192,9 +197,9 @@ impl Broker {
             });
         }
         if wanted.disk_topics {
-            // Request the topics on the broker's disks first, and its last known partition states afterward.
-            // The controller needs both, and in this order it can act as soon as the last partition state
-            // arrives.
+            // Ask for the topics on the broker's disks before asking for its last known partition states. The
+            // controller needs both to recover a partition. In this order, it can recover each partition as
+            // soon as the state arrives.
             let response = self.disk_topics().await;
             self.apply_response(handle, response, |state, response| {
                 let disk_topics::Response { epoch, generation, topics, .. } = response;
@@ -227,8 +232,8 @@ impl Broker {
         }
     }
 
-    /// Returns all topics in the broker's log directories that it does not serve, or None if it cannot list
-    /// them yet.
+    /// Returns the topics that have logs in the broker's log directories but that the broker does not serve.
+    /// Returns None if the request fails or the broker cannot list them yet.
     async fn disk_topics(&self) -> Option<disk_topics::Response> {
         let (mut request, mut all) = (disk_topics::Request::default(), BTreeMap::new());
         loop {
@@ -244,11 +249,12 @@ impl Broker {
         }
     }
 
-    /// Checks that the broker is running. Returns its id and its log generation, which changes whenever it
-    /// may have lost records, or None if it does not respond within [`CONFIRM_TIMEOUT`].
+    /// Checks that the broker is running, and returns its id and log generation. The generation changes
+    /// whenever the broker may have lost records. Returns None if there is no response within
+    /// [`CONFIRM_TIMEOUT`].
     async fn confirm(&self) -> Option<(i32, Generation)> {
-        // Ask for the last known states of no partitions, only to get the broker id and log generation in the
-        // response.
+        // Send a request for last known partition states with an empty partition list. Only the broker id and
+        // log generation in the response are needed.
         let request = known_states::Request::default().encode();
         let frame = timeout(CONFIRM_TIMEOUT, self.exchange(&request, MAX_FRAME)).await.ok()?.ok()?;
         let response =

@@ -43,9 +43,9 @@ pub struct Brokers {
     /// Whether the operator and all brokers have registered in the membership object, which lists their
     /// public keys and addresses. From then on, keys and addresses in Leases are not trusted.
     are_members_known: bool,
-    /// Number of times the KafkaCluster's `Members` condition disappeared. Used to detect that a second
-    /// operator of version 0.1.0 is running, because that version removes the condition with every status
-    /// write.
+    /// Number of times that the `Members` condition has disappeared from the KafkaCluster's status. This
+    /// reveals that an operator of version 0.1.0 is also running, because that version removes the condition
+    /// whenever it writes the status.
     pub members_condition_removals: u32,
     /// Brokers with an open, authenticated connection.
     connected: ConnectedBrokers,
@@ -62,7 +62,8 @@ struct BrokerState {
     node: Option<String>,
     /// The IP address of the broker's pod.
     address: Option<IpAddr>,
-    /// The broker's pod, if the pod's `reachable` label is wrong.
+    /// The broker's pod, if its `milena.dev/reachable` label must be added or removed. Services route only to
+    /// pods with that label.
     mislabeled: Option<MislabeledPod>,
 }
 
@@ -109,7 +110,8 @@ pub struct UnverifiedBroker {
     pub epoch: i32,
     /// The IP address of the broker's pod.
     pub address: IpAddr,
-    /// The internal port in its Lease. None if the broker claims to run Milena's first release.
+    /// The port for broker and operator traffic, according to the broker's Lease. None if the Lease says that
+    /// the broker runs Milena's first release, which has no such port.
     pub port: Option<u16>,
 }
 
@@ -221,8 +223,7 @@ impl Brokers {
             record.renewed = Some((now, parsed.published.broker.clone()));
         }
         if !is_held {
-            // A Lease without a holder means that the broker released it during a clean shutdown, so the
-            // process is gone.
+            // A broker clears its Lease's holder at the end of a clean shutdown, so this process has exited.
             self.leases.gone(id, epoch);
         }
         let published = parsed.published.clone();
@@ -269,8 +270,9 @@ impl Brokers {
         has_exited_since(pod, acquired) && self.apply_exit(id, epoch, now) || is_changed
     }
 
-    /// Handles a deleted broker pod. The replacement pod cannot have started before the deletion, so the
-    /// broker's current process has exited.
+    /// Records that a broker's pod was deleted, and that the broker process in its Lease has exited. That
+    /// process cannot belong to the replacement pod, which starts only after the deletion. Returns whether
+    /// the broker's liveness changed.
     pub fn remove_pod(&mut self, cluster: &str, name: &str, now: Instant) -> bool {
         let Some(id) = names::broker_of_pod(cluster, name) else { return false };
         let Some(record) = self.records.get_mut(&id) else { return false };
@@ -308,7 +310,8 @@ impl Brokers {
         self.leases.next_overdue(now)
     }
 
-    /// Returns whether a Lease expired before its broker had time to respond to a probe.
+    /// Returns whether the broker's Lease has expired without the broker having had a full probe timeout to
+    /// respond. It should then be probed before it is declared dead.
     pub fn has_expired_unasked(&self, broker: i32, now: Instant) -> bool {
         self.leases.has_expired_unasked(broker, now)
     }
@@ -326,8 +329,9 @@ impl Brokers {
         self.leases.watch_broken(now);
     }
 
-    /// Returns all brokers with their liveness, as input for elections. Liveness is unknown while so many
-    /// Leases have expired together that an API server problem is more likely.
+    /// Returns all brokers with their liveness, as input for leader elections. If many Leases have expired at
+    /// the same time, the likely cause is an API server problem and not dead brokers, so liveness is reported
+    /// as unknown.
     pub fn evaluate(&self, now: Instant) -> broker::Brokers {
         let verdict = self.leases.judge(now);
         let liveness = |id: &i32| match &verdict {
@@ -355,8 +359,9 @@ impl Brokers {
     /// Returns the brokers that are connected to the operator and renewed their Leases recently. They count
     /// as running even if their Leases have since been released or deleted.
     ///
-    /// A broker that shuts down disconnects before it releases its Lease. So if a connected broker's Lease is
-    /// released or deleted, someone else did that. The broker restores its Lease within a second.
+    /// That is safe because a broker that shuts down disconnects before it releases its Lease. If a broker is
+    /// still connected, someone else must have released or deleted the Lease, and the broker restores it
+    /// within a second.
     fn evidently_running(&self, now: Instant) -> impl Iterator<Item = (i32, Instant, &Broker)> {
         self.records.iter().filter_map(move |(id, record)| {
             let (renewed, broker) = record.renewed.as_ref()?;
@@ -435,9 +440,9 @@ impl Brokers {
     pub fn processes(&self) -> BTreeMap<i32, Process> {
         let process =
             |id: i32, PublishedState { epoch, pod_ip, internal, serves_schemas, .. }: &PublishedState| {
-                // Use a broker's registration only if it has the broker's current epoch or the address of its
-                // current pod. If the membership object was restored from a backup, it has the addresses of
-                // the original cluster's pods.
+                // Use the broker's entry in the membership object only if the entry has the broker's current
+                // epoch or its current pod's address. Other entries may be outdated: a membership object that
+                // was restored from a backup has the addresses of the original cluster's pods.
                 let address = self.records.get(&id).and_then(|record| record.address);
                 let is_current =
                     |known: &&Registration| i64::from(known.epoch) == *epoch || known.address == address;
@@ -462,9 +467,9 @@ impl Brokers {
         self.members = object.map(|object| Members::read(object.annotations())).unwrap_or_default();
     }
 
-    /// Records whether the KafkaCluster's status says that the operator and all brokers have registered their
-    /// public keys in the membership object (`<cluster>-members`). While that is true, the operator ignores
-    /// the keys in Leases.
+    /// Sets whether the operator and all brokers have registered their public keys in the membership object
+    /// (`<cluster>-members`), according to the KafkaCluster's status. Once they have, the operator trusts
+    /// only those keys and ignores the keys in Leases.
     pub fn set_members_known(&mut self, are_known: bool) {
         let were_known = std::mem::replace(&mut self.are_members_known, are_known);
         self.members_condition_removals =
@@ -484,7 +489,8 @@ impl Brokers {
         self.members.operator.is_some() && self.unverified().next().is_none()
     }
 
-    /// Returns the changes that the membership object needs for this operator key and these brokers.
+    /// Returns how the membership object (`<cluster>-members`) must change so that it lists the public key
+    /// `operator` and the running brokers, and drops brokers that are gone and not in `brokers`.
     pub fn membership_changes(&self, operator: PublicKey, brokers: &BTreeSet<i32>) -> MembershipChanges {
         let is_gone = |id: &i32| {
             let record = self.records.get(id);
@@ -598,9 +604,10 @@ fn trusted_pod_address(cluster: &str, pod: &Pod) -> Option<IpAddr> {
     (*account == account_name(cluster)).then(|| pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok())?
 }
 
-/// Returns whether the broker container terminated after its process acquired the Lease. Both times come from
-/// the same node's clock. The kubelet only records whole seconds, so a process that exits in the second it
-/// started is left to Lease expiry.
+/// Returns whether the pod's broker container terminated after the broker acquired its Lease, at the time
+/// `acquired`. The two times are comparable, because both come from the same node's clock. The kubelet
+/// records only whole seconds, so an exit within the second of `acquired` is missed here, and is detected
+/// when the Lease expires.
 fn has_exited_since(pod: &Pod, acquired: Option<Timestamp>) -> bool {
     let statuses = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
     // A sidecar can terminate while the broker keeps running.

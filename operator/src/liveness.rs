@@ -1,8 +1,9 @@
 //! Failure detection for brokers.
 //!
-//! [`crate::brokers::Brokers`] derives each broker's liveness from its Lease and its pod. Because a Lease can
-//! be late or inconclusive, [`Liveness`] adds connections and probes, and publishes the result to the other
-//! brokers. A broker's identity comes from the cluster's [`members`], not from its Lease.
+//! [`crate::brokers::Brokers`] derives each broker's liveness from its Lease and its pod. A Lease can reveal
+//! a failure late or not at all, so [`Liveness`] also keeps a connection open to each broker and probes
+//! brokers that are late in renewing. It then tells the other brokers which brokers are dead. It trusts the
+//! addresses and public keys in the cluster's membership object ([`members`]), not those in Leases.
 
 mod connections;
 mod dead;

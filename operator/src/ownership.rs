@@ -23,7 +23,8 @@ use crate::error::Error;
 /// EndpointSlice label that names its controller.
 const SLICE_MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
 
-/// The owner of an object, and the KafkaCluster that the object is for.
+/// The custom resource that should own a Kubernetes object, and the KafkaCluster that the object is created
+/// for.
 #[derive(Clone, Debug)]
 pub struct Owner {
     /// The namespace of the object, its owner and the cluster.
@@ -70,9 +71,9 @@ pub fn is_created_for(object: &ObjectMeta, cluster: &str) -> bool {
         && label(object, SLICE_MANAGED_BY).is_none_or(|program| program == MANAGER)
 }
 
-/// Returns whether an object has the labels and the name of an object that the operator only creates for some
-/// specs, such as the ZooKeeper Service, and deletes when the spec no longer needs it. Labels alone are not
-/// enough: a user's copy of a Service has them too, and must not be deleted.
+/// Returns whether an object is one of a cluster's optional objects, such as the ZooKeeper Service, which the
+/// operator deletes when the spec no longer needs them. Both the labels and the name must match, because a
+/// user's copy of such an object has the same labels and must not be deleted.
 pub fn is_optional_part(plural: &str, object: &ObjectMeta) -> bool {
     let (Some(cluster), Some(name)) = (label(object, names::CLUSTER), object.name.as_deref()) else {
         return false;
@@ -171,8 +172,8 @@ pub async fn release(
             name,
             "removing owner references so that the object outlives its KafkaCluster"
         );
-        // The object is about to lose its owner. Add the annotations that keep Argo CD from pruning it as
-        // removed from Git.
+        // Argo CD would delete the object once it has no owner, because it is not in Git. Add the annotations
+        // that prevent that.
         let annotations =
             Some(names::NOT_FROM_GIT.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
         write(context, &api, &present, ObjectMeta { annotations, ..metadata_with_owners(others) }).await?;
@@ -180,9 +181,11 @@ pub async fn release(
     Ok(())
 }
 
-/// Checks with the API server that the KafkaCluster exists and is not being deleted, before it adopts an
-/// object. The cache is not enough: `kubectl delete --cascade=orphan` removes owner references, and the
-/// watches may deliver that change before the KafkaCluster's deletion.
+/// Checks with the API server that the KafkaCluster exists and is not being deleted. Call this before
+/// adopting an object for the cluster.
+///
+/// The watch cache is not enough. After `kubectl delete --cascade=orphan`, it may already show the objects
+/// without their owner references, but not yet the KafkaCluster's deletion.
 async fn confirm_cluster_exists(context: &Context, owner: &Owner) -> Result<ObjectReference, Error> {
     let api: Api<KafkaCluster> = Api::namespaced(context.client.clone(), &owner.namespace);
     let found = with_timeout(api.get_opt(&owner.cluster)).await?;

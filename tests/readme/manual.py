@@ -22,8 +22,8 @@ class Block:
     # The file and line, for error messages.
     location: str
     language: str
-    # Name of the walk (a sequence of code blocks that a test runs) that includes this block, or an empty
-    # string.
+    # Tests run the manual's code blocks in named sequences, called walks. This is the name of this block's
+    # walk, or an empty string if it is in none.
     walk: str
     # Whether the command keeps running in the background.
     stays: bool

@@ -13,7 +13,8 @@ use milena_protocol::messages::{
 
 use super::{Call, streams_group_heartbeat::check_member, strings::text};
 
-/// The request version in which a topology description is encoded for storage.
+/// A topology description is stored as an encoded StreamsGroupTopologyDescriptionUpdate request. This is the
+/// version of that encoding.
 const STORAGE_VERSION: i16 = 0;
 const MAX_BYTES: usize = 1024 * 1024;
 

@@ -8,9 +8,10 @@ use tracing::error;
 
 use super::open::Opening;
 
-/// Keeps a replica from opening, by clearing its `dir`, if its path differs only in case from the log of a
-/// topic for which `is_in_use` is true. If the colliding log's topic is not in use, the log is renamed to a
-/// stray directory instead.
+/// Handles replicas whose log path differs only in case from the path of an existing log.
+///
+/// If `is_in_use` is true for the existing log's topic, the replica must not open, so its `dir` is cleared.
+/// Otherwise the existing log is renamed to a stray directory, which frees the path.
 pub fn reject_case_collisions(dirs: &LogDirs, openings: &mut [Opening], is_in_use: impl Fn(&str) -> bool) {
     let ignores_case = |opening: &Opening| opening.dir.as_ref().is_some_and(|dir| dir.ignores_case());
     if !openings.iter().any(ignores_case) {

@@ -1,9 +1,9 @@
 //! Stops replicas that were reassigned to other brokers, so that their logs can be deleted (safety rules 12
 //! and 14).
 //!
-//! It is safe to trust a partition state that no longer lists this broker as a replica. The broker saves each
-//! state on disk and ignores older states, so such a state has a higher leader epoch than any state that
-//! listed the broker.
+//! A partition state that no longer lists this broker as a replica cannot be a stale state from before the
+//! broker was added. The broker saves each state on disk and ignores older states. The state that removes it
+//! therefore has a higher leader epoch than any state that listed it.
 
 use std::{collections::BTreeMap, sync::Arc};
 

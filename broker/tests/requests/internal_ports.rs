@@ -72,8 +72,8 @@ fn follower_leaves(partition: &PartitionInfo, follower: i32) -> Vec<u8> {
     [frame(&hello), frame(&asks)].concat()
 }
 
-/// Returns the ports that the process listens on, except two: the HTTP port for probes and metrics, and the
-/// schema registry's default port, which may belong to another test's broker instead.
+/// Returns the ports that the process listens on. Omits the HTTP port for probes and metrics. Also omits the
+/// schema registry's default port, because another test's broker may have bound it.
 fn ports(three: &Three) -> Vec<u16> {
     let pid = three.process.pid();
     let own: Vec<String> = fs::read_dir(format!("/proc/{pid}/fd"))

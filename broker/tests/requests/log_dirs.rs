@@ -39,7 +39,8 @@ fn move_to(client: &mut Client, broker: i32) {
     assert_eq!(answer.responses[0].partitions[0].error_code, 0, "{answer:?}");
 }
 
-/// `kafka-reassign-partitions` requests the directory before it starts the reassignment.
+/// `kafka-reassign-partitions` sends AlterReplicaLogDirs before it starts the reassignment, so the broker
+/// must remember the requested log directory for a replica that it does not have yet.
 #[test]
 fn new_replica_uses_the_requested_directory() {
     let second = tempfile::tempdir().unwrap();

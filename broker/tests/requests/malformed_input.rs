@@ -34,7 +34,8 @@ fn random_request_bodies() {
         }
         let mut body = vec![0; random.random_range(0..400)];
         random.fill(&mut body[..]);
-        // Huge length fields are the most likely to cause trouble.
+        // Set some bytes to high values, so that length fields become huge. Such lengths are the most likely
+        // to crash the broker.
         for byte in &mut body {
             match random.random_range(0..10) {
                 0 => *byte = 0x7f,
@@ -106,9 +107,9 @@ fn more_connections_of_one_address_than_allowed_are_refused() {
 /// Starts a broker limited to 5 connections and checks that the limit is enforced.
 fn too_many(limit: &str) {
     let mut broker = Process::start(&["--config", limit]);
-    // The test harness opened a connection to see whether the broker had started. It must not count toward
-    // the limit later. The broker accepts connections in order, so once it has served this request, it has
-    // also accepted the harness's connection.
+    // Wait until the connection with which the test harness checked the broker's startup is gone, because it
+    // would count toward the limit. Send a request first: the broker accepts connections in order, so the
+    // response proves that the harness's connection was accepted and is counted in the metric.
     still_serves(&mut broker);
     until("no connection is open", || broker.metric("milena_connections") == 0);
     let held: Vec<_> = (0..5).map(|_| broker.connect()).collect();

@@ -24,7 +24,8 @@ pub use state::remote_failure;
 
 use super::{Storage, claim};
 
-/// Uploads and reads may each use `1 / MEMORY_DIVISOR` of the memory limit.
+/// Uploads to the bucket may use `1 / MEMORY_DIVISOR` of the broker's memory limit, and reads from the bucket
+/// may use the same amount.
 const MEMORY_DIVISOR: usize = 16;
 /// Memory per upload in bytes: one part of a multipart upload, and the next chunk read from the log.
 const COPY_BYTES: usize = 3 * CHUNK_BYTES;
@@ -64,8 +65,9 @@ pub fn attach_bucket(node: &Node, topic: &Topic, replica: Partition, is_new: boo
         return replica;
     }
     let recorded = topic.remote.get(&replica.index).copied();
-    // The bucket may hold records of this partition if the local log starts after offset 0. For a compacted
-    // partition, it may hold older values even if the local log starts at 0.
+    // Check whether the local log alone leaves it open that some records are only in the bucket. That is so
+    // if the log starts after offset 0. It is also so for any compacted log, because the bucket may still
+    // have values that were compacted away locally.
     let is_ambiguous = replica.reader().log_start_offset() > 0 || replica.config().log.cleanup_compact;
     let may_be_legacy = recorded.is_none() && is_ambiguous && claim::has_had_bucket(node);
     let replica = replica.with_remote_state(recorded, may_be_legacy);
@@ -78,8 +80,9 @@ pub fn attach_bucket(node: &Node, topic: &Topic, replica: Partition, is_new: boo
     replica
 }
 
-/// If this cluster was restored or copied from another cluster, makes an empty replica start with the records
-/// in the other cluster's bucket. Returns whether this call did so.
+/// Makes an empty replica start with the records in the bucket of the cluster that this cluster was restored
+/// or copied from. Returns false if the replica is not empty, is already set up that way, or has no such
+/// records to start with.
 fn find_origin(storage: &Storage, replica: &Partition) -> bool {
     if replica.reader().log_end_offset() > 0
         || replica.archived().is_none_or(|archived| archived.has_origin())

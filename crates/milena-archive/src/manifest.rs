@@ -29,9 +29,9 @@ pub struct Manifest {
     /// Number of times that the manifest was written. It makes the content of each write unique, because
     /// buckets derive an object's version from its content.
     pub sequence: u64,
-    /// Version of the partition's `RemoteState` when this manifest was written. The control plane stores that
-    /// state, which says whether the partition has records in the bucket. The value is 0 if no state was
-    /// stored, or if an earlier Milena release wrote the manifest.
+    /// The control plane stores a versioned `RemoteState` for each partition, which says whether the
+    /// partition has records in the bucket. This is its version at the time this manifest was written. It is
+    /// 0 if no `RemoteState` was stored, or if an earlier Milena release wrote the manifest.
     #[serde(default)]
     pub remote_version: u32,
     /// When a cluster takes over a bucket prefix from another cluster, each partition leader must verify that
@@ -39,9 +39,9 @@ pub struct Manifest {
     /// this manifest was verified.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) takeover: Option<Uuid>,
-    /// Log end offset at the first upload of a compacted partition. The segments below it are the *baseline*.
-    /// They must all come from one replica, because replicas may have dropped different tombstones there
-    /// (safety rule 18).
+    /// For a compacted partition, the log end offset at the time its initial upload began. The segments below
+    /// this offset are called the *baseline*. One replica must upload all of them, because each replica has
+    /// compacted that range on its own and may have dropped different tombstones (safety rule 18).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) baseline_end: Option<i64>,
     /// The log start offset.
@@ -185,9 +185,11 @@ impl Manifest {
         !self.segments.is_empty() && self.baseline_end.is_some_and(|end| self.end() < end)
     }
 
-    /// Returns the end offset of the segments that had been uploaded by the time `moment_ms`, but at least
-    /// the offset up to which the partition is compacted. A restore must not end inside the compacted range,
-    /// because a key's value may have been removed there in favor of a record that the restore omits.
+    /// Returns the offset at which a restore to the time `moment_ms` ends. That is the end of the last
+    /// segment uploaded by then, or the end of the compacted range if that is higher.
+    ///
+    /// A restore must not end inside the compacted range. Compaction may have removed a key's old value
+    /// because of a newer record, so a restore that omits the newer record would lose the key.
     pub fn end_at(&self, moment_ms: i64) -> i64 {
         let there = self.segments.iter().take_while(|segment| segment.copied_ms <= moment_ms).last();
         there.map_or(self.start, |last| last.end).max(self.cleaned_to).min(self.end())
@@ -292,8 +294,9 @@ impl Manifest {
         manifest
     }
 
-    /// Updates the segments that are read from another cluster's topic at `place`, after that cluster has
-    /// compacted or deleted some. `theirs` is its current manifest.
+    /// Updates the entries of the segments that this partition reads from another cluster's bucket prefix,
+    /// after that cluster has compacted or deleted some of them. `place` is the location of that cluster's
+    /// topic, and `theirs` is that cluster's current manifest.
     pub fn refresh_borrowed(&mut self, theirs: &Manifest, place: &OriginLocation) {
         let origin =
             self.origins.iter().position(|known| known == place).and_then(|at| u16::try_from(at).ok());
@@ -313,8 +316,9 @@ impl Manifest {
         self.segments = segments;
     }
 
-    /// Returns the segments of another cluster's manifest `theirs` within `offsets`, to be read in place, and
-    /// adds their locations to `origins`.
+    /// Returns manifest entries that point to another cluster's segments for the range `offsets`, so that the
+    /// segments can be read without copying them. `theirs` is that cluster's manifest. Also adds the
+    /// segments' locations to `origins`.
     fn borrow(
         &mut self,
         theirs: &Manifest,

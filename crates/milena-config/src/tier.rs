@@ -82,7 +82,8 @@ pub fn check_remote_deletion(
     Ok(())
 }
 
-/// Explains why `remote.log.delete.on.disable` does not apply to a compacted topic.
+/// Returns the error message for setting `remote.log.delete.on.disable` on a compacted topic that has records
+/// in the bucket.
 pub fn compacted_deletion_refusal(topic: &str) -> String {
     format!(
         "remote.log.delete.on.disable does not apply to the compacted topic {topic}, because the bucket may hold the only copy \

@@ -179,7 +179,8 @@ impl Effective<'_> {
     }
 
     fn tier(&self) -> TierConfig {
-        // Each of these configs has a sentinel value that means "use the value of another config".
+        // Reads the config `name`, and returns `other` if it has the special value `stands_for`. For example,
+        // `local.retention.ms=-2` means "same as `retention.ms`".
         let unless = |name: &str, stands_for: i64, other: i64| match self.get(name) {
             value if value == stands_for => other,
             value => value,

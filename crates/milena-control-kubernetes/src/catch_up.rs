@@ -1,8 +1,9 @@
-//! Catches up with the API server: reads the current resourceVersion of some objects, then waits until the watches have
-//! delivered it.
+//! Lets a request wait until the broker's metadata is up to date. It reads the current resourceVersion of the
+//! relevant objects from the API server, then waits until the broker's watches have reached that version.
 //!
-//! A watch delivers the changes of one kind in order, so one resourceVersion per kind says how current the
-//! metadata image is. The reads fetch only object metadata, and the image still comes from the watches alone.
+//! A watch delivers the changes of one resource kind in order, so one resourceVersion per kind says how
+//! current the metadata image is. The reads fetch only object metadata. They never update the image, which is
+//! built from the watches alone.
 
 mod reader;
 
@@ -50,7 +51,7 @@ pub fn version_of(object: &impl Resource) -> u64 {
     object.meta().resource_version.as_deref().and_then(|version| version.parse().ok()).unwrap_or(0)
 }
 
-/// The handle through which requests wait for current metadata.
+/// Lets Kafka request handlers wait until this broker's metadata has caught up with the API server.
 pub struct CatchUp {
     requests: mpsc::UnboundedSender<Request>,
     applied: watch::Receiver<Versions>,
@@ -85,9 +86,11 @@ impl CatchUp {
         }
     }
 
-    /// Waits until the image has all existing topics. A topic exists only if it has partitions, so the
-    /// KafkaPartitions are read first. The KafkaTopics, which may be thousands, are listed only if some
-    /// partitions have no KafkaTopic in the image.
+    /// Waits until the metadata image has every topic that exists in the API server.
+    ///
+    /// Every topic has partitions, so it is usually enough to catch up with the KafkaPartitions objects.
+    /// Listing the KafkaTopics, of which there may be thousands, is necessary only if the image then has
+    /// partitions without a KafkaTopic.
     async fn wait_for_topics(&self) -> Result<(), Refusal> {
         self.reach(Read::Partitions).await?;
         let has_unnamed_topics = self.images.borrow().has_unnamed_topics();
@@ -97,8 +100,8 @@ impl CatchUp {
     async fn wait_for_topic_config(&self, name: &str) -> Result<(), Refusal> {
         let claimant = || self.index.read().claims(name).map(str::to_owned);
         let before = claimant();
-        // Wait for the current KafkaTopic first, and only then for the partitions. In this order, the wait
-        // also covers the new topic's partitions if the KafkaTopic was re-created.
+        // Catch up with the KafkaTopic before catching up with the partitions. If the KafkaTopic was deleted
+        // and re-created, this order ensures that the image also has the new topic's partitions.
         if let Some(object) = before.clone() {
             self.reach(Read::Topic(object)).await?;
         }

@@ -34,8 +34,9 @@ impl Topics {
     }
 }
 
-/// Returns the new elections plus the pending elections of other partitions. Pending entries are copied
-/// verbatim, so that the operator recognizes those it has already run.
+/// Returns the new entries of the KafkaTopic's leader election annotation: the elections in `wishes`,
+/// followed by the existing entries for other partitions. Existing entries are copied verbatim, so that the
+/// operator recognizes the elections that it has already run.
 fn merge_with_pending(topic: &KafkaTopic, wishes: &[ElectionRequest]) -> Vec<String> {
     let annotations = topic.metadata.annotations.as_ref();
     let before = annotations.and_then(|all| all.get(names::ELECT_LEADERS));

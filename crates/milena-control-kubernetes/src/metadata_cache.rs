@@ -3,13 +3,16 @@
 //! The broker starts from the cache while the API server is down (safety rule 10), and uses it to reject
 //! older partition states (safety rule 13).
 //!
-//! Changes are appended to a file, which is rewritten when it has doubled in size. The state of a partition
-//! with a replica on this broker is synced before the broker acts on it; other metadata is written without a
-//! sync. If a write fails, the broker keeps using the states on disk until a retry succeeds. With several log
-//! directories, two of them hold a copy.
+//! Changes are appended to a file, which is rewritten when it has doubled in size. If the broker has several
+//! log directories, two of them hold a copy of the file.
 //!
-//! There is one exception: a leader acts on its own change as soon as the API server accepts it. The change
-//! reaches the disk a few milliseconds later, through the watch.
+//! The state of a partition with a replica on this broker is synced to disk before the broker acts on it.
+//! Other metadata is written without a sync. If a write fails, the broker keeps using the states on disk
+//! until a retry succeeds.
+//!
+//! The only exception to syncing first is a partition state change that this broker made as the leader. It
+//! acts on that change as soon as the API server accepts it. The change reaches the disk a few milliseconds
+//! later, when the watch delivers it.
 
 mod copies;
 mod file;
@@ -41,9 +44,9 @@ pub struct MetadataCache {
     broker: i32,
     /// The cached image, with the newest state ever seen of each partition.
     image: ClusterImage,
-    /// Topics that disappeared without a recorded deletion, and that have replicas on this broker or belonged
-    /// to an earlier KafkaCluster of this name. A new KafkaTopic can take over their ID and records (rule
-    /// 12).
+    /// Topics that disappeared from the cluster metadata although no deletion was recorded. A new KafkaTopic
+    /// can take over such a topic's ID and records (safety rule 12). A topic is kept here only if it has
+    /// replicas on this broker, or belonged to an earlier KafkaCluster of the same name.
     missing: HashMap<Uuid, Missing>,
     broker_epoch: i32,
     resumable: bool,
@@ -56,7 +59,8 @@ pub struct MetadataCache {
     /// Whether the cache files are out of date because a write to them failed.
     behind: Arc<AtomicBool>,
     outage: Outage,
-    /// Partitions for which the API server had an older state than the cache. Each is logged once.
+    /// Partitions whose state from the API server was rejected because the cache has a newer state. Used to
+    /// log each such partition only once.
     refused: BTreeSet<(Uuid, usize)>,
     /// A snapshot of the cache, for responding to the operator's queries.
     shared: Arc<ArcSwap<CachedMetadata>>,
@@ -115,9 +119,9 @@ impl MetadataCache {
             image: ClusterImage::default(),
             missing: HashMap::new(),
             broker_epoch: 0,
-            // A different log generation means that the logs may have lost records since the cache was
-            // written. The broker must then wait for the API server instead of starting from the cache
-            // (safety rule 3).
+            // The broker may start from the cache only if its log generation is the same as when the cache
+            // was written. A changed generation means that the logs may have lost records, so the broker must
+            // wait for the API server (safety rule 3).
             resumable: newest.generation == Some(generation),
             copies,
             rewrite: true,
@@ -137,8 +141,9 @@ impl MetadataCache {
         Ok(memory)
     }
 
-    /// Merges the records of an older cache file, and keeps the newest state of each partition. The older
-    /// file can have newer states if it was written while the other file's log directory was offline.
+    /// Takes from an older copy of the cache file any partition state that is newer than the loaded state.
+    /// The older copy can have such states if it was written while the log directory with the other copy was
+    /// offline.
     fn compare(&mut self, records: &[Record]) {
         for old in records.iter().filter_map(Record::topic) {
             if let Some(known) = self.image.topic_by_id(old.id).cloned() {
@@ -256,9 +261,9 @@ impl MetadataCache {
 
     /// Writes the metadata image `seen` to the cache, and returns the metadata that the broker may act on.
     ///
-    /// The result omits partition states that are older than the cached ones. If the write fails, partitions
-    /// with a replica on this broker keep their cached states. All other changes still take effect, because
-    /// they may free disk space.
+    /// The result never has a partition state that is older than the cached state. If the write fails,
+    /// partitions with a replica on this broker keep their cached states. All other changes take effect
+    /// despite the failure, because they may free the disk space that the write needs.
     ///
     /// Blocks on disk I/O.
     pub fn remember(&mut self, seen: &ClusterImage) -> Arc<ClusterImage> {
@@ -280,9 +285,9 @@ impl MetadataCache {
                 DiffItem::Remove(id, _) => records.push(Record::BrokerGone { id: *id }),
             }
         }
-        // A different cluster ID means that this volume was moved to a new KafkaCluster. In that case keep
-        // every vanished topic as missing, even a topic without a replica here, because the brokers that host
-        // it may not have joined the new cluster yet.
+        // A different cluster ID means that this volume now belongs to a new KafkaCluster, which lacks the
+        // old cluster's topics. Remember all of those topics as missing, even if they have no replica on this
+        // broker, because the brokers that host them may not have joined the new cluster yet.
         let has_moved = !self.image.cluster_id.is_empty() && self.image.cluster_id != seen.cluster_id;
         let (mut topics, mut missing) = (Vec::new(), self.missing.clone());
         for item in self.image.topics.diff(&seen.topics) {
@@ -312,9 +317,10 @@ impl MetadataCache {
             records.push(Record::TopicGone { id });
         }
         for (id, known) in &missing.clone() {
-            // If the volume has moved to a new KafkaCluster, clear the topic's soft-deleted flag, so that the
-            // new cluster can adopt the topic by name. This allows recovery after a namespace was deleted by
-            // mistake, which soft-deletes all its topics.
+            // Update whether the missing topic is soft-deleted. If this volume now belongs to a new
+            // KafkaCluster, forget an earlier soft deletion, so that a KafkaTopic of the same name can adopt
+            // the topic's logs. This allows recovery after a namespace was deleted by mistake, which
+            // soft-deletes all its topics.
             let deleted = seen.away.contains_key(id) || (known.deleted && !has_moved);
             if deleted != known.deleted {
                 missing.insert(*id, Missing { deleted, ..known.clone() });
@@ -325,9 +331,10 @@ impl MetadataCache {
         let mut remembered = seen.clone();
         for (old, mut new) in topics {
             let mut newest = self.newest(old.as_deref(), &new);
-            // The KafkaTopic of a mirrored topic may be replaced or restored without its annotations, and so
-            // lose its origin. If the topic was already cut over to this cluster, keep the cached origin,
-            // which records that fact (safety rule 15).
+            // A mirrored topic's origin (the source cluster and topic) is stored in annotations of its
+            // KafkaTopic. They can be lost when the KafkaTopic is replaced or restored. Keep the cached
+            // origin if the topic was already cut over to this cluster, because the origin is the evidence of
+            // that cutover (safety rule 15).
             if let Some(old) = old.as_ref().filter(|old| old.is_cut_over() && new.origin.is_none())
                 && newest.partitions.iter().flatten().all(|state| state.mirror.is_none())
             {
@@ -343,8 +350,8 @@ impl MetadataCache {
                 shown.put_topic(Arc::new(self.without_stale_states(&newest, &new)));
                 remembered.put_topic(newest.clone());
             }
-            // Also write the topic to the cache file if it was listed as missing and has reappeared, even if
-            // its partition states are unchanged.
+            // Write the topic to the cache file if it has changed. Also write it if it was recorded as
+            // missing and has reappeared, so that the file no longer says that it is missing.
             if old.as_deref() != Some(newest.as_ref()) || self.missing.contains_key(&newest.id) {
                 records.push(Record::of_topic(&newest));
                 if self.hosts(&newest) || old.as_ref().is_some_and(|old| self.hosts(old)) {
@@ -370,7 +377,8 @@ impl MetadataCache {
         Arc::new(shown)
     }
 
-    /// Returns `new` with this broker's own partitions reset to their states in `old`.
+    /// Returns the topic `new`, except that partitions with a replica on this broker have their cached states
+    /// from `old`.
     fn with_cached_local_states(&self, new: &Topic, old: Option<&Topic>) -> Topic {
         let mut topic = new.clone();
         for (index, state) in topic.partitions.iter_mut().enumerate() {
@@ -470,8 +478,9 @@ fn all_records(
     missing: &HashMap<Uuid, Missing>,
     epoch: i32,
 ) -> impl Iterator<Item = Record> {
-    // Write missing topics before live topics. If a live topic has reused a missing topic's name, the later
-    // record wins when the file is read.
+    // Write the topics that have disappeared without a recorded deletion before the existing topics. If an
+    // existing topic has reused the name of such a topic, its record comes later and so wins when the file is
+    // read.
     let missing = missing.values().flat_map(|Missing { topic, deleted }| {
         [Record::of_topic(topic), Record::TopicMissing { id: topic.id, deleted: *deleted }]
     });

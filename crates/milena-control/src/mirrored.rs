@@ -19,7 +19,7 @@ pub struct Origin {
     pub cluster: Arc<str>,
     /// The topic id at the source, or `None` if the source has no topic ids.
     pub id: Option<Uuid>,
-    /// The uid of the KafkaMirror that created or claimed the topic.
+    /// The uid of the KafkaMirror that created the topic, or took over an existing topic.
     pub mirror_uid: Arc<str>,
 }
 
@@ -74,7 +74,8 @@ pub fn user_object(mirror: &str, user: &str) -> String {
     names::object_name(&format!("{USER_PREFIX}{mirror}.{user}"))
 }
 
-/// Returns whether a KafkaUser belongs to a mirror, which would revert clients' changes to it.
+/// Returns whether a mirror maintains the KafkaUser named `object` for the Kafka user `user`. Changes from
+/// Kafka clients must not be stored in such a KafkaUser, because the mirror would revert them.
 pub fn is_user_of_mirror(object: &str, user: &str) -> bool {
     object.starts_with(USER_PREFIX) && !user.to_ascii_lowercase().starts_with(USER_PREFIX)
 }

@@ -57,8 +57,8 @@ impl Controller {
         self.obstacles = DrainBlockers::default();
         let Some(cluster) = &self.cluster else { return };
         let mut settled = cluster.settled.clone().unwrap_or_else(|| cluster.staying().collect());
-        // Remove fully drained brokers from `settled`. If such a broker is put back into service, it then
-        // counts as new and gets its share of partitions again.
+        // `settled` lists the brokers that have already received their share of partitions. Remove fully
+        // drained brokers from it, so that they get a share again if they are put back into service.
         settled.retain(|id| !cluster.is_leaving(*id) || chunks.load().share(*id).replicas > 0);
         // After an etcd restore, the real replica assignments are unknown until all partition states are
         // recovered from the brokers.

@@ -35,8 +35,9 @@ impl Controller {
         self.claims.get(topic).into_iter().flatten().cloned().collect()
     }
 
-    /// Returns whether a Kafka topic belongs to `namespace`: at least one KafkaTopic has this topic name, and
-    /// the operator created every such KafkaTopic on behalf of a KafkaTopic in `namespace`.
+    /// Returns whether a Kafka topic belongs to `namespace`. That requires at least one KafkaTopic with this
+    /// Kafka topic name, and each such KafkaTopic must be a copy that the operator made of a KafkaTopic in
+    /// `namespace`.
     #[must_use]
     pub fn is_topic_of(&self, topic: &str, namespace: &str) -> bool {
         let of =

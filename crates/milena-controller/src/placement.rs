@@ -178,8 +178,9 @@ fn choose_more<'a>(
         let rank = |(id, site): &&(i32, Location<'_>)| {
             let share = load.share(*id);
             let first = if chosen.is_empty() { share.leaders } else { 0 };
-            // Among brokers with equally many replicas, choose the broker with the most leaders as follower.
-            // That leaves the brokers with fewer leaders free to lead the next partitions.
+            // When choosing a follower among brokers with equally many replicas, prefer the broker that leads
+            // the most partitions. That saves the brokers that lead fewer partitions for the leader replicas
+            // of the next partitions.
             (site.shared_with(sites.iter().copied()), first, share.replicas, Reverse(share.leaders), *id)
         };
         let free = candidates.iter().filter(|(id, _)| !chosen.contains(id));

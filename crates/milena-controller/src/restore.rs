@@ -1,12 +1,12 @@
 //! Recovers partition states after etcd was restored from a backup (safety rule 13).
 //!
-//! The stored states may be older than the states that brokers have acted on, so nothing may be decided on
-//! them. The partitions are put on hold in the KafkaPartitions objects, where brokers see it too. Every
-//! replica is asked for its last known state. When all have responded, the latest state is stored with higher
-//! epochs than any that were reported.
+//! The restored partition states may be older than the states that brokers have already acted on, so no
+//! election may be based on them. The operator marks the partitions as *on hold* in their KafkaPartitions
+//! objects, which also stops brokers from serving them. It then asks every replica for its last known state.
+//! When all have responded, it stores the latest state with higher epochs than any that were reported.
 //!
-//! The same process applies to a topic that adopts existing logs, and to a KafkaPartitions object that was
-//! created from a backup copy.
+//! The same process applies to a new topic that adopts the logs of an earlier topic, and to a KafkaPartitions
+//! object that was re-created from a backup of Kubernetes resources.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,12 +32,12 @@ use crate::writes::Writes;
 /// after the backup, which would fence the new leader (safety rule 16).
 const EPOCHS_SINCE_BACKUP: i32 = 10_000;
 
-/// The reason for putting a partition on hold if its topic was created with the id of an earlier topic, to
-/// adopt that topic's logs.
+/// The reason that is stored with a partition that is on hold because its topic adopts existing logs. Such a
+/// topic was created with the id of an earlier topic, whose logs are still on the brokers.
 pub(crate) const ADOPTED: &str = "adopted";
 
-/// Partitions that are on hold (not served) until their latest state is recovered. The outer key is the
-/// number of their KafkaPartitions object.
+/// Partitions that are not served until their latest state is recovered from the brokers, grouped by the
+/// number of the KafkaPartitions object that stores them.
 pub(crate) type Restores = BTreeMap<u32, BTreeMap<PartitionKey, Restore>>;
 
 /// A partition that is on hold until its latest state is recovered, with the states that brokers have
@@ -49,11 +49,11 @@ pub(crate) struct Restore {
     heard: BTreeMap<i32, (Generation, RememberedState)>,
     /// Brokers that have not yet reported the last state that they know of this partition.
     missing: BTreeSet<i32>,
-    /// Whether the KafkaPartitions object was re-created from a backup of Kubernetes resources. That backup
-    /// may be older or newer than the data on the brokers' volumes.
+    /// Whether the partition's KafkaPartitions object was re-created from a backup of Kubernetes resources.
+    /// The stored state may then be either older or newer than the data on the brokers' volumes.
     is_copy: bool,
-    /// Amount by which the recovered leader epoch must exceed the stored epoch. This skips the epochs that
-    /// leaders may have used after the backup was taken, but that no broker remembers.
+    /// Number of leader epochs to skip when the partition's state is recovered. Leaders may have used these
+    /// epochs after the backup was taken, even if no broker remembers them.
     skipped_epochs: i32,
 }
 
@@ -85,20 +85,20 @@ impl Restore {
     fn newest<'a>(&'a self, stored: &'a PartitionState) -> &'a PartitionState {
         let remembered = self.heard.values().filter_map(|(_, heard)| heard.state.as_ref());
         let newest = remembered.max_by_key(|state| state.epochs());
-        // The stored state normally wins over an older state from a broker. The exception is when both the
-        // KafkaPartitions object and the brokers' volumes were restored, and the volume snapshots are the
-        // older of the two. The brokers' state is then right, because it names the replicas that have the
+        // A broker's state that is older than the stored state is normally ignored. There is one exception:
+        // the KafkaPartitions object was restored from a backup, and the brokers' volumes were restored from
+        // even older snapshots. Only the brokers' state then names the replicas that actually have the
         // records.
         //
-        // All of those replicas count as having possibly lost records, because restoring a volume changes its
-        // log generation. The replica with the longest log is therefore elected, and the possible data loss
-        // is reported (safety rule 8).
+        // Restoring a volume changes its log generation, so all of those replicas count as possibly having
+        // lost records. The replica with the longest log is therefore elected, and the possible data loss is
+        // reported (safety rule 8).
         let is_of_volumes = |newest| self.is_copy && self.has_lost_logs(stored) && self.has_lost_logs(newest);
         newest.filter(|newest| !stored.is_successor_of(newest) || is_of_volumes(newest)).unwrap_or(stored)
     }
 
-    /// Returns whether every responding broker's log generation differs from the generation recorded for it
-    /// in `state`, so that all may have lost records.
+    /// Returns whether all ISR and ELR members of `state` that have responded may have lost records. A member
+    /// may have lost records if it reports a different log generation than `state` has for it.
     fn has_lost_logs(&self, state: &PartitionState) -> bool {
         let mut members = state.isr.iter().chain(&state.elr);
         members.all(|member| self.heard.get(&member.broker).is_none_or(|(now, _)| *now != member.generation))
@@ -129,8 +129,9 @@ impl Controller {
     /// Stops partitions from being served (puts them on hold) if their stored state may be outdated, and
     /// recovers their latest states from the brokers.
     ///
-    /// Returns the partitions that leader elections must skip. Returns `None` if all elections in this
-    /// KafkaPartitions object must wait until a broker has reported the last state that it knows.
+    /// Returns the partitions that leader elections must skip. Returns `None` if a broker has reported that a
+    /// state in this KafkaPartitions object is outdated, and has not sent its own state yet. No partition of
+    /// the object may have an election until it has.
     pub(crate) fn hold_restored(
         &mut self,
         chunk: u32,
@@ -155,9 +156,9 @@ impl Controller {
         for name in object.not_settled(declared.as_deref()) {
             let Some((key, state)) = parse(object, name) else { continue };
             held.partitions.insert(key);
-            // Ask brokers for their last known partition state only after the etcd restore is recorded in the
-            // KafkaPartitions object. A broker responds only once it sees there that the partition is on
-            // hold.
+            // If an administrator has declared an etcd restore, do not query the brokers until that is
+            // recorded in the KafkaPartitions object. A broker reports its last known state only after it has
+            // seen in that object that the partition is on hold.
             let next = (is_noted || declared.is_none()).then(|| {
                 let known = before.remove(&key).filter(|restore| restore.stored == state.epochs());
                 let mut restore = known.unwrap_or_else(|| Restore::new(&state));
@@ -196,8 +197,9 @@ impl Controller {
         Some(held)
     }
 
-    /// Records in a KafkaPartitions object that an administrator has declared an etcd restore, or that the
-    /// declaration was removed. A new declaration puts all of the object's partitions on hold.
+    /// Copies the id of the etcd restore that an administrator has declared (with the KafkaCluster's
+    /// `milena.dev/restored` annotation) into a KafkaPartitions object, or clears the id if `declared` is
+    /// `None`. Setting an id also puts all of the object's partitions on hold.
     fn note_declared(
         &self,
         chunk: u32,
@@ -212,7 +214,7 @@ impl Controller {
         if declared.is_some() {
             next.hold_deleted(Some(&now), false);
             for key in object.not_settled(declared) {
-                // Keep the reason of a partition that was already on hold.
+                // If the partition is already on hold, do not overwrite the reason that is stored for that.
                 next.held.entry(key.clone()).or_insert_with(|| "declared".to_owned());
                 tally.declared += 1;
             }
@@ -245,12 +247,13 @@ impl Controller {
         restore.recovered_state(&Election { key, state, brokers: &self.brokers, elected_in: None })
     }
 
-    /// Returns the brokers that still have to report their last known state: the replicas in the latest
-    /// state, and all other live brokers.
+    /// Returns the brokers that must still report their last known state of a partition before it can be
+    /// recovered. Normally the replicas in the latest known state and all other live brokers must report.
     ///
-    /// All brokers in the KafkaCluster's spec must respond if the log could be on any of them. That is the
-    /// case for an adopted partition whose replicas no broker knows, and for a KafkaPartitions object that
-    /// was re-created from a backup of unknown age.
+    /// If the partition's log could be on any broker, every broker in the KafkaCluster's spec must report,
+    /// even if it is down. That is the case if the topic adopts existing logs and no broker knows the
+    /// partition's replicas, or if the KafkaPartitions object was re-created from a backup, whose age is
+    /// unknown.
     fn awaited_brokers(&self, restore: &Restore, newest: &PartitionState, is_unknown: bool) -> BTreeSet<i32> {
         let alive = self.brokers.iter().filter(|(_, broker)| broker.liveness == Liveness::Alive);
         let wanted =
@@ -332,8 +335,9 @@ impl Controller {
     }
 
     /// Cancels the pending deletion of every topic in `copy`, a KafkaPartitions object that was re-created
-    /// from a backup. The controller may have seen the topics' KafkaTopics being deleted, but the same backup
-    /// is about to restore them too.
+    /// from a backup. The controller may have seen these topics' KafkaTopics being deleted before the
+    /// restore. Their data must be kept, because the KafkaTopics are about to be restored from the same
+    /// backup.
     pub fn forget_deletions(&mut self, copy: &KafkaPartitionsSpec) {
         for key in copy.partitions.keys().filter_map(|key| key.parse::<PartitionKey>().ok()) {
             self.pending_deletions.remove(&key.topic_id);

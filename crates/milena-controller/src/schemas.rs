@@ -110,7 +110,8 @@ impl<'a> Registration<'a> {
         Request { method: method.to_owned(), target, body }
     }
 
-    /// Handles the response to [`Self::question`]. Returns `None` if more requests follow.
+    /// Handles the registry's response to the request that [`Self::question`] returned. Returns the final
+    /// outcome, or `None` if another request is needed.
     pub fn on_answer(&mut self, answer: &Response) -> Option<Outcome> {
         let body: Value = serde_json::from_str(&answer.body).unwrap_or_default();
         let text = |field: &str| body.get(field).and_then(Value::as_str);
@@ -157,7 +158,8 @@ impl<'a> Registration<'a> {
                     ),
                 });
             }
-            // Continue even if the schema is invalid, because the registration returns the reason.
+            // The lookup did not find the schema, so register it. Do this even if the lookup failed because
+            // the schema is invalid, since the response to the registration explains what is wrong.
             (Stage::LookUp, _) => Stage::Register,
             (Stage::Register, 409) => {
                 let message = format!("{said}. Change the schema or spec.compatibility");

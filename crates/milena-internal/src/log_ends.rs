@@ -22,7 +22,8 @@ pub const MAX_PARTITIONS: usize = 1000;
 /// A request for the log end offsets of some partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Request {
-    /// By partition: the highest leader epoch that the broker must reject from now on.
+    /// The partitions to report, each with a leader epoch. From now on, the broker must reject that epoch and
+    /// all lower epochs for the partition.
     pub partitions: BTreeMap<PartitionKey, i32>,
 }
 

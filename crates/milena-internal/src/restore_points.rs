@@ -14,24 +14,27 @@ const KEY: i16 = 0x4d70;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Request {
-    /// Checks that the broker can take part. An attempt that is bound to fail then stops before it delays any
-    /// transaction.
+    /// Checks that the broker is ready to help take a restore point. If it is not, the attempt ends here,
+    /// before `Pause` has delayed any transaction.
     Prepare,
-    /// Delays the commit markers of transactions that commit from now on, and waits until the markers of
-    /// earlier commits are written. Returns the group and transaction coordinator partitions that the broker
-    /// leads.
+    /// Pauses transaction commits: the broker holds back new commit markers, and waits until the markers of
+    /// earlier commits are written. The response lists the `__consumer_offsets` and `__transaction_state`
+    /// partitions that the broker leads.
     Pause(u64),
-    /// Records each tiered partition's end offset for the restore point. Returns those partitions.
+    /// Records the current end offset of each tiered partition that the broker leads, as that partition's end
+    /// in the restore point. The response lists those partitions.
     Mark(u64),
-    /// Lets the broker write the commit markers that `Pause` delayed. Returns the group and transaction
-    /// coordinator partitions that it leads. Fails if commits did not stay paused since `Pause`.
+    /// Ends the pause, so that the broker writes the commit markers that it held back. The response lists the
+    /// `__consumer_offsets` and `__transaction_state` partitions that the broker leads. Fails if the pause
+    /// that `Pause` began has already ended.
     Resume(u64),
-    /// Uploads the records below the end offsets from `Mark` that are not in the bucket yet.
+    /// Uploads whatever the bucket still lacks of each partition, up to the end offset that the `Mark` step
+    /// recorded.
     Save(u64),
     /// Abandons a failed attempt. The broker discards the end offsets that it recorded in the `Mark` step.
     Cancel(u64),
-    /// Tells the broker which restore points are still kept, so that it can release the objects of expired
-    /// ones. Holds their sequence numbers in ascending order.
+    /// Lists the sequence numbers of all restore points that have not expired, in ascending order. The broker
+    /// may then delete the objects in the bucket that only expired restore points need.
     Retain(Vec<u64>),
 }
 
@@ -48,9 +51,9 @@ pub struct LedPartition {
     /// The partition's end offset in the restore point. 0 for a partition of `__consumer_offsets` or
     /// `__transaction_state`.
     pub end: i64,
-    /// Whether the records below `end` are transactionally consistent with the restore point's other
-    /// partitions. False if the topic is mirrored, or if `remote.log.copy.disable` kept records from being
-    /// uploaded.
+    /// Whether the restore point captures this partition at the same point as the other partitions, so that
+    /// no transaction is only partly included. False if the topic is mirrored, or if
+    /// `remote.log.copy.disable` prevented the upload of some records.
     pub is_consistent: bool,
 }
 
@@ -62,8 +65,8 @@ pub enum Response {
     Done(Vec<LedPartition>),
     /// The step failed for this reason.
     Failed(String),
-    /// The broker has taken part in another attempt, which has the given sequence number. The sender must
-    /// start over with a higher number.
+    /// The step was rejected, because the broker has already taken part in another attempt to take a restore
+    /// point. Holds that attempt's sequence number. The sender must start over with a higher number.
     Superseded(u64),
 }
 

@@ -8,8 +8,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Maximum number of redirects per partition and period. A well-behaved consumer may return to the leader
-/// once, if it does not know the replica's broker yet.
+/// Number of times that a consumer is redirected to a preferred read replica, per partition and
+/// [`REFERRAL_PERIOD`], before it is assumed to ignore redirects. One is too few, because even a correct
+/// consumer returns to the leader if it does not know the replica's broker yet.
 const MAX_REFERRALS: u8 = 2;
 /// Time after which the counts are reset and the consumer is redirected again.
 const REFERRAL_PERIOD: Duration = Duration::from_secs(30);

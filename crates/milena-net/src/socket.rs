@@ -64,8 +64,9 @@ fn is_same_host(stream: &TcpStream) -> io::Result<bool> {
 /// Returns the limit on unsent bytes (`TCP_NOTSENT_LOWAT`) for a new connection when `open` connections are
 /// open.
 ///
-/// The Kth connection gets 1/K of the shared budget, but at least `MIN_UNSENT_BYTES`. N stalled connections
-/// therefore hold about ln(N) times the budget, plus their minimums.
+/// The limit is the budget for all connections divided by `open`, but at least `MIN_UNSENT_BYTES`. If N
+/// connections are opened one after another and all stall, they hold 1 + 1/2 + … + 1/N times the budget. That
+/// is about ln(N) times the budget, plus what the minimum adds.
 fn unsent(config: &BrokerConfig, open: usize) -> Option<u32> {
     let part = config.queued_unsent_bytes.checked_div(open).unwrap_or(usize::MAX).max(MIN_UNSENT_BYTES);
     let part = u32::try_from(part).unwrap_or(u32::MAX);

@@ -1,7 +1,13 @@
-//! Replication and requests between brokers. Each broker has one connection to each leader that it follows,
-//! shared by all partitions ([`wire`]). The follower sends its fetch offsets (`fetcher`), and the leader
-//! pushes records as they arrive ([`session`]). `isr` changes the in-sync replicas, `health` tracks the other
-//! brokers, and [`probe`] checks them. The decisions themselves are made in `milena-replication`.
+//! Replication and requests between brokers.
+//!
+//! A follower has one connection to each of its leaders, shared by all partitions. It sends its fetch
+//! offsets, and the leader pushes records as they arrive. The replication decisions are made in
+//! `milena-replication`; the submodules here do the I/O:
+//!
+//! - [`wire`] defines the replication messages.
+//! - `fetcher` is the follower's side of a connection, and [`session`] is the leader's side.
+//! - `isr` changes the in-sync replicas.
+//! - `health` tracks the state of the other brokers, and [`probe`] checks whether they are running.
 //!
 //! All traffic uses the internal port, on which both ends prove their [`identity`].
 
@@ -76,13 +82,15 @@ impl Peers {
 
     /// Updates broker health and publishes a new view (metadata image and local replicas).
     pub fn set_view(&self, view: View) {
-        // Update broker health before publishing the view. Otherwise a broker that has just gone down would
-        // be left out of metadata responses for a moment, and then be listed again.
+        // Update broker health before publishing the view. A broker that has just gone down stays listed in
+        // metadata responses for a while, based on its health record. In the other order, it would disappear
+        // from the responses for a moment and then reappear.
         self.replication.health.lock().on_image(&view.image, Instant::now());
         self.node.set_view(view);
     }
 
-    /// Returns the metadata image for clients, in which brokers that just disconnected are down.
+    /// Returns the metadata image to report to clients. Brokers that have just disconnected from this broker
+    /// are marked as down in it, even if the control plane still lists them as alive.
     pub fn shown_image(&self) -> Arc<ClusterImage> {
         let view = self.node.view();
         self.replication.health.lock().shown(&view.image, Instant::now())
@@ -203,25 +211,27 @@ impl Replication {
         self.health.lock().is_listed(broker, Instant::now())
     }
 
-    /// Returns a snapshot of the other brokers' health. The operator gets a grace period to remove a dead
-    /// broker from the ISRs. This call also ends expired grace periods, after which this broker removes the
-    /// dead broker from the ISRs of the partitions that it leads.
+    /// Returns a snapshot of the other brokers' health, after ending any expired grace periods.
+    ///
+    /// When a broker dies, the operator has a grace period in which to remove it from the ISRs. After that,
+    /// this broker removes it from the ISRs of the partitions that it leads.
     fn current_health(&self) -> Health {
         let mut health = self.health.lock();
         health.expire_operator_grace(Instant::now());
         health.clone()
     }
 
-    /// Records a health check interval of length `round`, in which the `expected` followers should have been
-    /// fetching.
+    /// Advances the followers' timeouts by one health check interval, of length `round`, and returns a
+    /// snapshot of the brokers' health. Each follower in `expected` counts as unresponsive once it has sent
+    /// nothing for the duration `silence`.
     fn count_round(&self, expected: &BTreeSet<i32>, round: Duration, silence: Duration) -> Health {
         let mut health = self.health.lock();
         health.on_round(expected, round, silence);
         health.clone()
     }
 
-    /// Sets whether unresponsive followers stay in the ISR for now. They do if this leader may be the
-    /// isolated broker, so that one of them can be elected in its place.
+    /// Sets whether unresponsive followers stay in the ISR for now. They must stay if this leader may itself
+    /// be cut off from the network, because only an ISR member can be elected to replace it.
     fn keep_silent_followers_in_isr(&self, keep: bool) {
         self.health.lock().keeps_silent_followers_in_isr = keep;
     }

@@ -1,7 +1,7 @@
 // Remembers the state of each view, so that a list is unchanged when the user returns to it.
 
-// The saved state of each visited view, by route without its query: the full route, the scroll position and
-// the row link that had focus.
+// Maps each visited route, without its query string, to the state in which the user left that view: the route
+// with its query string, the scroll position, and the link of the table row that had focus.
 const visits = new Map();
 
 history.scrollRestoration = "manual";

@@ -16,7 +16,8 @@ use crate::RecordsError;
 pub struct BatchMemory {
     /// Number of bytes that any thread may hold for a batch without waiting for a permit.
     pub small_bytes: usize,
-    /// Maximum size of one batch's records, in bytes. A conversion holds up to 3 copies.
+    /// Maximum size of one batch's records, in bytes. Converting a batch to another format needs up to 3
+    /// times this much memory.
     pub largest_bytes: usize,
     /// Number of threads that may hold more than `small_bytes` at the same time.
     pub turns: usize,

@@ -29,8 +29,8 @@ pub struct ProduceRules {
     pub max_decompressed_record_bytes: usize,
 }
 
-/// The default of `max.decompressed.message.bytes`, which means unlimited. Only a lower value costs an extra
-/// pass over the records.
+/// The default of `max.decompressed.message.bytes`, which means unlimited. With this value, validation skips
+/// the extra pass over the records that checks their sizes.
 const UNLIMITED_RECORD_BYTES: usize = 2_147_483_639;
 
 impl ProduceRules {
@@ -194,7 +194,8 @@ fn check_records(batch: &Batch<'_>, rules: &ProduceRules) -> Result<RecordSummar
     let mut found = RecordSummary { newest: NO_TIMESTAMP, is_numbered: true };
     let mut refused = RefusedRecords::default();
     let mut index = 0;
-    // Compaction will hold all records of the batch in memory, so check now that they fit.
+    // Keys are required only in compacted topics. The log cleaner will hold all records of such a batch in
+    // memory at once, so check now that they fit.
     let memory = if rules.require_keys { MemoryCheck::Whole } else { MemoryCheck::Decoder };
     batch.each_record_of_batch(rules.max_decompressed_bytes, memory, |record| {
         if rules.require_keys && !record.has_key {

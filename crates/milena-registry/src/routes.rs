@@ -170,8 +170,8 @@ impl Handler<'_> {
         }
     }
 
-    /// Returns the subject `name`. If it is in the default context, also returns the subjects of the same
-    /// name in other contexts, if the client may read them.
+    /// Returns a list of subjects that starts with `name`. If `name` is in the default schema context, the
+    /// list continues with the same name in every other context in which the client may read it.
     fn subjects_across_contexts(&self, name: &str) -> Vec<String> {
         let others =
             self.registry.contexts().skip(1).filter(|_| context_of(name) == subject::DEFAULT_CONTEXT);

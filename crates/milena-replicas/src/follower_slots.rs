@@ -23,7 +23,7 @@ pub struct Signal {
     queue: Mutex<Queue>,
     /// Signals an urgent update.
     notify: Notify,
-    /// Signals a non-urgent update to an idle session.
+    /// Wakes an idle replication session for a non-urgent update, such as a new high watermark.
     stirred: Notify,
 }
 
@@ -46,8 +46,8 @@ impl Signal {
         self.stirred.notified().await;
     }
 
-    /// Returns whether no partition has an update queued. In that case, also arranges for the next non-urgent
-    /// update to wake the task that waits in [`Signal::stirred`].
+    /// Returns whether no partition has an update queued for the follower. If none has, this also marks the
+    /// replication session as idle, so that the next non-urgent update wakes [`Signal::stirred`].
     pub fn is_quiet(&self) -> bool {
         let mut queue = self.queue.lock();
         queue.idle = queue.slots.is_empty();
@@ -73,8 +73,8 @@ pub struct FollowerSlot {
 }
 
 impl FollowerSlot {
-    /// Creates a partition's entry in the replication session with broker `follower`. `slot` is the number
-    /// that identifies the partition in that session.
+    /// Creates the entry for one partition in the replication session between this leader and the broker
+    /// `follower`. `slot` is the number that the follower has assigned to the partition in that session.
     pub fn new(slot: u32, follower: i32, signal: Arc<Signal>) -> FollowerSlot {
         FollowerSlot { slot, follower, log_start: AtomicI64::new(-1), state: AtomicU8::new(IDLE), signal }
     }

@@ -52,8 +52,9 @@ impl Partition {
                 return;
             }
             Learned::Leads => {
-                // If this broker's leader epochs are not consecutive, another broker may have led in between,
-                // so the earlier leadership must end.
+                // If this broker was already the leader but not in the directly preceding epoch, another
+                // broker may have led in between. End the earlier leadership first, so that it does not count
+                // as uninterrupted.
                 self.leadership.end_before(state.leader_epoch);
                 self.durable_end.store(conditions.durable_end, Ordering::Release);
                 self.begin_to_lead(&mut replica, log);
@@ -126,8 +127,9 @@ mod tests {
     #[test]
     fn restarted_leader_in_the_same_epoch_waits_for_all_replicas() {
         assert_eq!(leads(4).high_watermark(), 1);
-        // The broker led in this epoch before its restart, and may have proposed adding the other replica to
-        // the ISR. The high watermark therefore waits for that replica.
+        // The broker already led in epoch 5 before its restart. An ISR expansion that it requested then may
+        // still take effect, so the high watermark must wait for the other replica although it is not in the
+        // ISR.
         assert_eq!(leads(5).high_watermark(), 0);
     }
 

@@ -23,8 +23,8 @@ use tokio::{
     task::block_in_place,
 };
 
-/// Interval between watchdog checks while threads are busy. A waiting thread counts as blocked if two
-/// consecutive checks find it in the same call of [`watched`].
+/// Interval between the watchdog's checks for threads that are blocked on the disk, while threads are busy. A
+/// thread counts as blocked if two consecutive checks find it inside the same call of [`watched`].
 const INTERVAL: Duration = Duration::from_millis(20);
 /// Interval between watchdog checks while threads are idle.
 const IDLE_INTERVAL: Duration = Duration::from_millis(100);

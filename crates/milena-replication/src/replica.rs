@@ -31,7 +31,8 @@ pub struct Replica {
 /// A replica's current role.
 #[derive(Clone, Debug, Default)]
 pub enum Role {
-    /// Neither leader nor follower: the state is unknown, has no leader, or must not be acted on.
+    /// The replica is neither leader nor follower. Its partition state is unknown, names no leader, or cannot
+    /// be trusted yet.
     #[default]
     Idle,
     /// The replica is the leader.
@@ -197,8 +198,9 @@ impl Replica {
         }
         self.role = match state.leader {
             Some(leader) if leader == self.me.broker => {
-                // This broker may already have led in this epoch, for example before a restart. The ISR
-                // changes that it requested then may still take effect (safety rule 10).
+                // Check whether this broker may have led in this epoch before, for example before a restart.
+                // If so, it resumes as the leader, and must allow for ISR changes that it requested then and
+                // that may still take effect (safety rule 10).
                 let former = state.leader_epoch <= self.former && is_enabled(Rule::ResumesWaiting);
                 let how = if former { Leadership::Resumed } else { Leadership::Elected };
                 Leader::new(self.me, state, how, &conditions)
@@ -231,8 +233,9 @@ impl Replica {
     /// Stops leading or following until the replica learns the next partition state. Returns whether the
     /// replica gave up a role.
     ///
-    /// A leader's ISR changes may still be in flight. If it leads again in the same epoch, it therefore
-    /// assumes that they may still take effect, as it does after a restart (safety rule 10).
+    /// If the replica was the leader, ISR changes that it requested may still be in flight. Should it become
+    /// the leader again in the same epoch, it must assume that those changes can still take effect, as after
+    /// a restart (safety rule 10).
     pub fn stand_down(&mut self) -> bool {
         if let Role::Leader(leader) = &self.role {
             self.former = self.former.max(leader.epoch());
@@ -283,13 +286,13 @@ impl Replica {
         moved
     }
 
-    /// Reports where the log ends, for a recovery election (safety rule 8). `stored` is the leader epoch of
-    /// the partition state that the election is based on. From now on, the replica rejects every leader epoch
-    /// up to `stored`.
+    /// Returns the log's end offset and last leader epoch, which the operator compares between replicas in a
+    /// recovery election (safety rule 8). `stored` is the leader epoch of the partition state that the
+    /// election is based on. From now on, the replica rejects every leader epoch up to `stored`.
     ///
-    /// Returns `None` unless the replica's partition state has no leader and has a leader epoch of at least
-    /// `stored`. That state is already on disk, so the replica still rejects the older epochs after a
-    /// restart.
+    /// Returns `None` until the replica has learned a partition state without a leader and with a leader
+    /// epoch of at least `stored`. Such a state is saved on disk, which ensures that the replica still
+    /// rejects the older epochs after a restart.
     pub fn report(&mut self, stored: i32, log: &impl LogView) -> Option<Report> {
         self.state.as_ref().filter(|state| state.leader.is_none() && state.leader_epoch >= stored)?;
         self.lowest = self.lowest.max(stored.saturating_add(1));
@@ -303,13 +306,13 @@ impl Replica {
         })
     }
 
-    /// Fences the replica when it reports its last known partition state to the operator after an etcd
-    /// restore (safety rule 13). From now on it rejects every leader epoch up to `stored`, and every epoch in
-    /// which it may have acted. Returns the highest rejected epoch.
+    /// Makes the replica reject old leader epochs from now on: every epoch up to `stored`, and every epoch in
+    /// which it may have led or followed. Returns the highest rejected epoch. Call this when the replica
+    /// reports its last known partition state to the operator after an etcd restore (safety rule 13).
     ///
-    /// Epochs that the replica has only seen in a message ([`Replica::saw_epoch`]) are not fenced. This
-    /// matters if the call is repeated, by a late request or after a restart. By then the operator may have
-    /// recovered the partition's state with a new epoch, and the replica must still accept that state.
+    /// An epoch that the replica has only seen in a message ([`Replica::saw_epoch`]) stays acceptable. The
+    /// reason is that a delayed request or a restart can cause a second call, after the operator has already
+    /// recovered the partition with a new epoch. The replica must still accept the state with that epoch.
     pub fn freeze(&mut self, stored: i32) -> i32 {
         if !is_enabled(Rule::ReportFreezes) {
             return self.lowest.max(stored);

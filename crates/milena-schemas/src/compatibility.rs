@@ -198,8 +198,8 @@ impl Findings {
         }
     }
 
-    /// Returns the memory that these incompatibilities use, in the units of [`crate::limits::Budget`]. One
-    /// unit is about 32 bytes.
+    /// Returns the memory that these incompatibilities use, in units of about 32 bytes.
+    /// [`crate::limits::Budget`] counts in the same units.
     pub fn weight(&self) -> usize {
         self.0.iter().map(|finding| 2 + (finding.path.len() + finding.detail.len()) / 32).sum()
     }

@@ -36,8 +36,8 @@ pub struct Schema {
     types: HashMap<String, Kind>,
     /// The full names of extensions, and whether each is repeated.
     extensions: HashMap<String, bool>,
-    /// The referenced `.proto` files, each with its import path. The schema's own file may re-export them
-    /// with `import public`.
+    /// The other `.proto` files that this schema references, each with its import path. They are kept because
+    /// the schema can re-export their messages with `import public`.
     others: Vec<(String, File)>,
     /// One codec per entry of `messages`, built when the first record is encoded or decoded.
     codecs: OnceLock<Result<Vec<Codec>, Error>>,
@@ -190,8 +190,9 @@ impl Schema {
         self.declared(self.record_scope()).next().map(|message| message.name.as_str())
     }
 
-    /// Returns the scope in which the message indexes in a record's prefix are looked up. That is the top
-    /// level of this file or, if this file has no messages, of its first public import.
+    /// Returns the scope that has the message types which a Kafka record can use. In Confluent's wire format,
+    /// the record selects one by its index. The scope is the top level of this file or, if this file has no
+    /// messages, of its first public import.
     fn record_scope(&self) -> &Scope {
         let passed_on = || {
             let (path, _) = self.file.imports.iter().find(|(_, is_public)| *is_public)?;
@@ -205,7 +206,8 @@ impl Schema {
     }
 
     /// Returns the messages in `scope` that have a `message` declaration, which excludes map entries and
-    /// groups. The message indexes in a record's prefix count only these messages.
+    /// groups. In Confluent's wire format, a Kafka record selects its message type by an index into this
+    /// list.
     fn declared<'a>(&'a self, scope: &'a Scope) -> impl Iterator<Item = &'a Message> {
         self.messages_of(scope).filter(|message| !message.is_implied)
     }

@@ -70,8 +70,9 @@ pub fn compare(own_ms: i64, other_ms: i64) {
     }
 }
 
-/// Saves the last clock reading and the untrusted clock jumps for the next broker run. An outdated file is
-/// harmless, because it only makes that run trust the clock less.
+/// Saves the last wall-clock reading, and the forward clock jumps that retention still ignores, for the
+/// broker's next startup. It is harmless if the file is outdated by then, because the broker then only trusts
+/// the clock less.
 pub fn persist(dirs: &LogDirs) {
     let text = JUMPS.lock().text();
     for dir in dirs.in_service() {
@@ -83,7 +84,8 @@ pub fn persist(dirs: &LogDirs) {
     }
 }
 
-/// Returns a lower bound of the real time for the clock reading `now_ms`.
+/// Returns the wall-clock time `now_ms`, minus any amount by which the clock is suspected to be ahead. The
+/// result is a lower bound of the real time.
 pub fn trusted_now_ms(now_ms: i64) -> i64 {
     JUMPS.lock().trusted_now_ms(now_ms)
 }
@@ -94,8 +96,9 @@ pub fn lead_ms() -> i64 {
     JUMPS.lock().lead_ms()
 }
 
-/// Returns the clock reading from `age_ms` milliseconds before `now_ms`. This is `now_ms - age_ms`, except
-/// that recent forward jumps of the clock do not count as elapsed time, because they may be errors.
+/// Returns the time that the wall clock showed `age_ms` milliseconds ago, if it shows `now_ms` now. That is
+/// normally `now_ms - age_ms`. It is earlier if the clock has recently jumped forward, because such a jump
+/// may be an error and does not count as elapsed time.
 pub(crate) fn before(now_ms: i64, age_ms: i64) -> i64 {
     JUMPS.lock().before(now_ms, age_ms)
 }

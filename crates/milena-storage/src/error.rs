@@ -108,7 +108,8 @@ pub enum StorageError {
         /// The failure that took the directory offline.
         reason: String,
     },
-    /// The remaining free space is reserved for the broker's own writes.
+    /// The append was rejected because the directory has only the free space left that
+    /// `log.dir.reserved.bytes` reserves for the broker's own writes.
     #[error(
         "log directory {path} is full: {free} bytes were free at the last check, and log.dir.reserved.bytes keeps \
          {reserved} bytes free; delete topics or records, or add disk space"

@@ -23,7 +23,8 @@ const NO_PRODUCER_EPOCH: i16 = -1;
 pub enum Origin {
     /// A Produce request: epoch and sequence are checked.
     Client,
-    /// A coordinator on this broker. Its batches may have a producer epoch, but have no sequence number.
+    /// The batch was written by a coordinator on this broker, as transaction markers and offset commits are.
+    /// Such a batch may have a producer epoch, but has no sequence number to check.
     Coordinator,
     /// The batch is replicated from the leader or replayed from the log. It was validated when it was first
     /// appended, so nothing is checked.
@@ -59,8 +60,8 @@ pub enum ProducerError {
         /// The batch's base sequence.
         got: i32,
     },
-    /// Kafka's `UNKNOWN_PRODUCER_ID`: a transactional batch reuses sequence numbers that different records
-    /// already have, or continues a sequence whose earlier batches are no longer known.
+    /// Kafka's `UNKNOWN_PRODUCER_ID`: a transactional batch has sequence numbers that the producer already
+    /// used for other records, or the log no longer knows the batches that precede it in the sequence.
     #[error(
         "sequence number {got} of producer {producer_id} was already used; the producer must bump its epoch"
     )]
@@ -142,8 +143,8 @@ pub struct ActiveProducer {
     pub current_txn_first_offset: Option<i64>,
 }
 
-/// Identifies a producer's last record in the log, so that compaction keeps the batch that holds the
-/// producer's state. The last record is the producer's newest data record. If it has none, it is a
+/// Identifies the record in the log from which a producer's state can be rebuilt, so that compaction keeps
+/// its batch. That is the producer's newest data record. If the producer has no data record, it is a
 /// transaction marker with the producer's current epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LastRecord {
@@ -227,8 +228,9 @@ impl ProducerState {
         self.producers.get(&producer_id)?.last_marker
     }
 
-    /// Checks that the producer epoch `epoch` of a batch from a coordinator is not stale. If the batch is a
-    /// transaction marker, also checks `marker_epoch`, the epoch of the transaction coordinator.
+    /// Checks a batch that a coordinator writes on behalf of a producer. Fails if the producer epoch `epoch`
+    /// is stale. For a transaction marker, also fails if the transaction coordinator's epoch `marker_epoch`
+    /// is stale.
     pub fn check_epochs(
         &self,
         producer_id: i64,

@@ -15,7 +15,8 @@ use prometheus_client::{
     metrics::{MetricType, TypedMetric},
 };
 
-/// Upper bounds of the buckets in microseconds. They range from a page cache write to a rebalance.
+/// Upper bounds of the histogram's buckets, in microseconds. They cover durations from as short as a write to
+/// the page cache to as long as a group rebalance.
 const BOUNDS_MICROS: [u32; 13] = [
     30, 100, 300, 1_000, 3_000, 10_000, 30_000, 100_000, 300_000, 1_000_000, 3_000_000, 10_000_000,
     30_000_000,

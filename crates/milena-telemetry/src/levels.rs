@@ -62,8 +62,8 @@ pub fn parse(text: &str) -> Result<Levels, ParseError> {
     Ok(root.into_iter().chain(targets).collect())
 }
 
-/// Creates the filter layer for this process's subscriber. A disabled event costs no more than with a static
-/// filter.
+/// Creates the `tracing` layer that filters this process's log events by level. The levels can be changed at
+/// run time, yet a disabled log statement is as cheap as with a fixed filter.
 pub fn filter(levels: Levels) -> reload::Layer<Targets, Registry> {
     filter_with_aliases(levels, &[])
 }

@@ -70,9 +70,9 @@ pub async fn run_image(words: &[String]) -> CliResult {
 
 /// Runs `kafka-server-start FILE --override NAME=VALUE`.
 ///
-/// Environment variables take precedence over FILE if it is one of the files that the Kafka images generate
-/// from those variables. Any other FILE takes precedence over the variables, because Kafka would read only
-/// that file.
+/// Normally the configs in FILE override the container's environment variables, because Kafka would read only
+/// FILE. The exception is a FILE that the Kafka images generate from those variables: in that case the
+/// variables override the file.
 pub async fn start_with_file(words: &[String]) -> CliResult {
     let usage = "USAGE: kafka-server-start.sh server.properties [--override property=value]*";
     let (file, overrides) = words.split_first().ok_or(usage)?;
@@ -151,7 +151,8 @@ pub enum Event {
         /// it.
         answer: oneshot::Sender<Result<i32, String>>,
     },
-    /// A guest container, whose broker runs in this container, has disconnected. Holds that broker's ID.
+    /// Another container of the cluster has disconnected after it had asked this container to run its broker.
+    /// Holds that broker's ID.
     Leaves(i32),
 }
 
@@ -244,9 +245,9 @@ fn write_client_files(plan: &Plan, mounts: &[String]) {
     }
 }
 
-/// Handles control socket requests while no broker runs in this container, and returns on `stop`. If another
-/// container asks to have its broker run here, it gets no response, and searches again for the container that
-/// runs the brokers.
+/// Handles control socket requests while no broker runs in this container, and returns after a `stop`
+/// request. Requests from other containers to run their brokers here are dropped, which makes those
+/// containers search again for the container that runs all brokers.
 async fn handle_requests_without_broker(plan: &Plan, happened: &mut mpsc::UnboundedReceiver<Event>) {
     while let Some(event) = happened.recv().await {
         let Event::ControlRequest(order) = event else { continue };

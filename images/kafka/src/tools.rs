@@ -42,8 +42,9 @@ use flags::Flags;
 
 /// Default wait for a broker that is still starting, as in Kafka's tools.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
-/// The properties file that Confluent's image generates from the container's environment variables. Start
-/// scripts pass it to the tools, which then read the variables themselves.
+/// The properties file that Confluent's image generates from the container's environment variables. If a
+/// start script passes this path to a tool, the tool takes its client config from the environment variables
+/// as well.
 const CONFLUENT_PROPERTIES_FILE: &str = "/etc/kafka/kafka.properties";
 /// Delay between polls.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);

@@ -13,7 +13,8 @@ use super::upgrade::UPGRADED;
 use super::{is_paused, status};
 use crate::state::Summary;
 
-/// Condition type: whether the brokers to drain have no replicas. Only present while the annotation is set.
+/// Type of the condition that says whether the brokers being drained have no replicas left. It is present
+/// only while the KafkaCluster has the `milena.dev/empty-brokers` annotation.
 const EMPTY: &str = "BrokersEmpty";
 
 /// Returns the `BrokersEmpty` condition.

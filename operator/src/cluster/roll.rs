@@ -59,8 +59,8 @@ pub async fn step(
     to_restart: &BTreeMap<i32, Timestamp>,
     waiting: &mut Waiting,
 ) -> Result<RollStatus, Error> {
-    // Look at the StatefulSets as they were just applied, and wait until Kubernetes has observed them. A pod
-    // that is deleted earlier would be re-created from the old template.
+    // Use the StatefulSets as this reconcile has just applied them, and restart nothing until the StatefulSet
+    // controller has observed that version. Otherwise it would re-create a deleted pod from the old template.
     let sets = StatefulSets::among(&handle.state().owned);
     if !sets.are_observed() || !sets.have_old_pods() && to_restart.is_empty() {
         *waiting = None;
@@ -121,8 +121,8 @@ pub async fn step(
     }
 }
 
-/// Returns whether an eviction is still in progress, according to the PodDisruptionBudget's `disruptedPods`.
-/// Such an eviction was allowed before the rolling restart started to block evictions.
+/// Returns whether a broker pod is being evicted, according to the PodDisruptionBudget's `disruptedPods`. A
+/// rolling restart blocks new evictions, but one that was approved before it began may still be in progress.
 fn is_evicting(handle: &Handle, resolved: &ResolvedCluster) -> bool {
     let budget = ("poddisruptionbudgets".to_owned(), resolved.name.clone());
     let state = handle.state();
@@ -130,9 +130,9 @@ fn is_evicting(handle: &Handle, resolved: &ResolvedCluster) -> bool {
     evicted.and_then(Value::as_object).is_some_and(|pods| !pods.is_empty())
 }
 
-/// Removes `updateStrategy.rollingUpdate` from a StatefulSet, because the API server rejects that field
-/// together with the strategy `OnDelete`. This needs a patch, because a server-side apply would keep a value
-/// that another field manager has set.
+/// Removes `updateStrategy.rollingUpdate` from a StatefulSet, because the API server rejects that field if
+/// the strategy is `OnDelete`. Uses a merge patch, because omitting the field from a server-side apply does
+/// not remove it if another field manager has set it.
 pub async fn clear_partition(api: &Api<DynamicObject>, live: &DynamicObject) -> Result<(), Error> {
     if live.data.pointer("/spec/updateStrategy/rollingUpdate").is_none() {
         return Ok(());

@@ -27,7 +27,8 @@ use crate::error::Error;
 
 use claims::{ClaimTemplate, PoolClaims};
 
-/// Condition type: whether the whole spec is or will be applied. Only present while it is false.
+/// Type of the condition that reports parts of the KafkaCluster's spec that the operator cannot apply. The
+/// condition is either false or absent.
 pub const SPEC_APPLIED: &str = "SpecApplied";
 /// Condition type: whether volumes have their requested size. Only present while it is false.
 pub const VOLUMES_RESIZED: &str = "VolumesResized";
@@ -35,7 +36,8 @@ pub const VOLUMES_RESIZED: &str = "VolumesResized";
 const CLAIMS_MAX_AGE: Duration = Duration::from_secs(600);
 const TEMPLATES: &str = "/spec/volumeClaimTemplates";
 
-/// The last listed PVCs, cached while no change is in progress. PVCs are not watched.
+/// A cluster's PVCs as last listed, with the KafkaCluster's generation and the time of the list. The operator
+/// does not watch PVCs, so it reuses this list while no change is in progress.
 #[derive(Default)]
 pub struct ClaimCache(Option<(Option<i64>, Instant, Vec<PersistentVolumeClaim>)>);
 
@@ -77,8 +79,9 @@ pub async fn step(
         let survey = PoolClaims::of(pool, template.as_ref(), &found, Timestamp::now());
         let refused = resize(context, &api, pool, &survey).await?;
         if let Some((live, template)) = live.zip(template) {
-            // Volumes cannot shrink, but the user may undo a size increase until the volumes have grown to
-            // the size in the StatefulSet's volume claim template.
+            // Reject a size below the size in the StatefulSet's volume claim template, because volumes cannot
+            // shrink. Allow it while the volumes have not grown to the template's size yet, so that the user
+            // can undo an increase.
             let is_reached = survey.have_template_size || !stateful_sets::is_observed(live);
             let is_smaller = quantity::bytes(&pool.storage.size.0) < template.bytes();
             if is_smaller && is_reached {

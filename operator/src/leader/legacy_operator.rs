@@ -24,10 +24,12 @@ const PROBE_CONDITION: &str = "OtherOperator";
 /// Interval between checks whether another operator has removed [`PROBE_CONDITION`] from the status.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Returns whether another operator is reconciling the cluster. Adds [`PROBE_CONDITION`] to the cluster's
-/// status and checks whether it disappears within `wait`. This operator must not reconcile the cluster in the
-/// meantime, because that would remove the condition too. If the condition remains, this operator's first
-/// status write removes it.
+/// Returns whether another operator is reconciling the cluster. To find out, adds [`PROBE_CONDITION`] to the
+/// cluster's status and checks whether it is removed within `wait`.
+///
+/// Every operator removes that condition when it writes the status, so the caller must not reconcile the
+/// cluster during this call. If no other operator removes the condition, this operator's next status write
+/// does.
 pub async fn is_reconciled_by_other(
     context: &Context,
     cluster: &KafkaCluster,

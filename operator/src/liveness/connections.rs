@@ -87,9 +87,11 @@ pub async fn probe(address: SocketAddr) -> ProbeOutcome {
     }
 }
 
-/// Keeps a connection open until the process exits. A broker may close an idle connection, so only a refused
-/// reconnect proves an exit. `auth` has the keys for mutual authentication, without which a broker closes
-/// the connection.
+/// Keeps a connection to a broker process open until that process exits, and then reports the exit to
+/// `exits`. A closed connection does not prove an exit, because brokers may close idle connections. Only a
+/// refused reconnect does.
+///
+/// `auth` has the keys for mutual authentication. A broker closes connections that do not authenticate.
 pub async fn keep_connected(
     process: ExitedProcess,
     address: SocketAddr,
@@ -132,9 +134,10 @@ pub async fn keep_connected(
 
 /// Decides how soon to reconnect to a broker: immediately, unless two connections in a row were short-lived.
 ///
-/// One short-lived connection is expected from a dying process. With thousands of open files, it closes its
-/// connections some milliseconds before its listening socket, so it may accept one more. A broker at its
-/// connection limit closes every connection immediately, so further attempts are delayed.
+/// A single short-lived connection is normal while a process is dying. If it has thousands of open files, its
+/// listening socket closes some milliseconds after its connections, so it may accept one last connection.
+/// Repeated short-lived connections instead suggest a broker at its connection limit, and reconnecting
+/// immediately would not help.
 #[derive(Default)]
 pub struct ReconnectPolicy {
     was_brief: bool,

@@ -1,7 +1,9 @@
-//! Marks a dead broker with one annotation on its Lease, so that all partition leaders remove it from their
-//! ISRs (safety rule 7). The annotation is only a hint, because leaders change the ISR by compare-and-swap.
-//! The same write removes the label `milena.dev/renewal`, because brokers only watch Leases without that
-//! label.
+//! Adds the `believed-dead` annotation to a dead broker's Lease. This single write tells all partition
+//! leaders to remove the broker from their ISRs (safety rule 7). The annotation is only a hint: each leader
+//! still changes its ISRs itself, by compare-and-swap.
+//!
+//! The same write removes the label `milena.dev/renewal`, which hides a Lease from the other brokers'
+//! watches.
 
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::Api;

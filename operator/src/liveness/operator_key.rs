@@ -101,9 +101,9 @@ async fn annotate(
     context.may_write()?;
     let (namespace, cluster) = &handle.name;
     let api: Api<Lease> = Api::namespaced(context.client.clone(), namespace);
-    // Also remove the label `milena.dev/renewal`, which hides a Lease from the other brokers' watches. A
-    // broker of an earlier Milena release does not know the label and never removes it. If a newer broker
-    // process had left the label behind, the Lease would stay hidden.
+    // Also remove the label `milena.dev/renewal`, which hides a Lease from the other brokers' watches. This
+    // matters after a downgrade: a broker of an earlier Milena release never removes the label that its newer
+    // predecessor left behind, so its Lease would stay hidden.
     let patch = json!({ "metadata": {
         "labels": { names::RENEWAL: null },
         "annotations": { names::OPERATOR_KEY: operator_annotation(key, epoch) },

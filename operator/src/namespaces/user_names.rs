@@ -35,7 +35,8 @@ enum Holder<'a> {
     /// A KafkaUser of another namespace, represented by its copy in the cluster's namespace. The `bool` is
     /// false if the original KafkaUser is gone and only the copy remains.
     Delegate(&'a Delegate<KafkaUser>, bool),
-    /// A KafkaUser of another namespace that is about to get its copy in the cluster's namespace.
+    /// A KafkaUser of another namespace whose user name was accepted, but whose copy in the cluster's
+    /// namespace has not been created yet.
     New(ObjectName),
 }
 
@@ -49,9 +50,11 @@ pub struct Names<'a> {
 }
 
 impl<'a> Names<'a> {
-    /// Collects the user names that are already in use. `all` holds the KafkaUsers in the cluster's
-    /// namespace, of which the copies of other namespaces' KafkaUsers are skipped. `passwords` holds the
-    /// users whose password was set with Kafka's tools.
+    /// Collects the user names that are already in use in a cluster.
+    ///
+    /// `all` holds the KafkaUsers in the cluster's namespace. Copies of other namespaces' KafkaUsers are
+    /// skipped here; see [`Self::add_delegate`]. `passwords` holds the names of the users whose password was
+    /// set with Kafka's tools.
     pub fn new(
         cluster: &KafkaClusterSpec,
         all: &'a [Arc<KafkaUser>],
@@ -156,16 +159,17 @@ impl<'a> Names<'a> {
 }
 
 impl Holder<'_> {
-    /// Decides a conflict between this holder of a user name and a KafkaUser in `namespace` that wants the
-    /// same name. Returns the namespace and name of the holder's KafkaUser if the holder wins. `delegate` is
-    /// the other KafkaUser's copy in the cluster's namespace, if it already has one.
+    /// Decides who gets a user name that this holder has and that a competing KafkaUser in `namespace` wants.
+    /// Returns the namespace and name of the holder's KafkaUser if the holder keeps the name, and `None` if
+    /// the competitor may use it. `delegate` is the competitor's copy in the cluster's namespace, if it
+    /// already has one.
     fn has_priority(&self, namespace: &str, delegate: Option<&Delegate<KafkaUser>>) -> Option<ObjectName> {
         let age = |one: &Delegate<KafkaUser>| (one.object.creation_timestamp(), one.object.name_any());
         match self {
-            // A KafkaUser in the cluster's namespace wins, with one exception: the other KafkaUser already
-            // has a delegate, and this one has no `spec.authentication`. This one then just grants more ACLs
-            // to the same user. With `spec.authentication`, it would be a different user, whose ACLs the
-            // other namespace must not get.
+            // The holder is a KafkaUser in the cluster's namespace, which normally wins. The exception is if
+            // the competing KafkaUser already has its copy there and the holder has no `spec.authentication`.
+            // The holder then only grants more ACLs to the competitor's user. With `spec.authentication`, the
+            // holder would be a separate user, and the other namespace must not get its ACLs.
             Self::Own(own) => {
                 (delegate.is_none() || own.spec.authentication.is_some()).then(|| name_of(*own))
             }

@@ -42,8 +42,8 @@ async fn listeners_and_users() {
     plane.install().await;
     let legacy_operator = legacy_rbac::start(&plane).await;
     legacy_rbac::operator_works_with_legacy_roles(&plane).await;
-    // Put the brokers on one node before starting the current operator, which checks for shared nodes at
-    // startup.
+    // Put the broker pods on the same node now. The current operator, which replaces the legacy operator
+    // below, checks at startup whether brokers share a node.
     scale::put_brokers_on_one_node(&plane.client).await;
     drop(legacy_operator);
     let _operator = Operator::start(&plane.kubeconfig(), "all");

@@ -21,7 +21,7 @@ SHARED = {
 
 
 class Runner:
-    """Manages the shared servers and the results: {row: {server: [values of a round]}}.
+    """Runs the workloads on shared servers and collects the results: {table row: {server: [values of a round]}}.
 
     Results are saved after each row, so an interrupted run can be completed with `--keep` and `--rows`.
     """
@@ -33,7 +33,8 @@ class Runner:
         self.failures = []
 
     def run(self, rows):
-        # Workloads that start their own servers run first.
+        # Group the workloads by the server setup that they need. Those that start their own servers run
+        # first.
         for needs in ("own", *SHARED):
             chosen = [row for row in rows if row.needs == needs]
             if not chosen:

@@ -61,7 +61,8 @@ impl Fleet {
         self.probed.clone()
     }
 
-    /// Returns a function that yields the first running broker.
+    /// Returns a function that looks up the broker that executes cluster changes, which is the first running
+    /// broker of this process.
     pub fn serving(&self) -> Serving {
         let running = self.probed.clone();
         Arc::new(move || running.0.lock().first().map(|broker| broker.node.clone()))
@@ -113,8 +114,8 @@ impl Fleet {
         Ok(lines.chain(self.stopped.iter().map(|id| line(id, "is stopped"))).collect::<Vec<_>>().join("\n"))
     }
 
-    /// Runs the in-process partition controller. First collects the replicas' log end offsets that it needs
-    /// to elect a leader for a partition under recovery (safety rule 8).
+    /// Runs the in-process partition controller once. Before that, passes it the log end offsets that it has
+    /// asked the brokers for. It compares them to elect a leader in a recovery election (safety rule 8).
     pub fn decide(&self) {
         for (id, asked) in self.embedded.wanted_log_ends() {
             if let Some(running) = self.running.get(&id) {

@@ -105,8 +105,9 @@ fn each_acl_allows_the_same_apis_as_in_kafka() {
         revoke_acls(&mut admin);
         let ((secret, secret_id), (seen, seen_id)) = (topic(&mut admin, "secret"), topic(&mut admin, "seen"));
         assert_eq!(commit(&mut admin, "hidden", &secret), 0);
-        // Kafka applies all ACLs of a request at once, but only after it has responded. To tell when they are
-        // in effect, include an extra ACL for a unique group, and wait until that ACL works.
+        // Kafka applies the ACLs of a CreateAcls request together, but some time after it has responded. To
+        // detect that moment, add an ACL for a group with a unique name to the request, and wait until that
+        // ACL works.
         let mark = format!("mark for {right}");
         broker.allow(&[
             acl(kind, resource, LITERAL, operation, &host),

@@ -52,8 +52,8 @@ impl Cluster {
     ) -> Result<Vec<Change>> {
         let names = [group.to_owned()];
         let mut committed: HashMap<(String, i32), i64> = HashMap::new();
-        // The partitions that the group consumes. They are tracked apart from `committed`, because a share
-        // group can consume a partition that has no start offset yet.
+        // The partitions that the group consumes. For a share group, these can be more than the keys of
+        // `committed`, because it can consume a partition that has no start offset yet.
         let mut read: HashSet<(String, i32)> = HashSet::new();
         if let Some(share) = self.find_share_group(group).await? {
             for Progress { topic, partition, committed: start, .. } in share.progress {

@@ -31,7 +31,7 @@ struct ReachedRow(String, i32, i64, i64, #[serde(default)] i64);
 pub struct GroupWatch {
     still_after_ms: i64,
     assumed_interval_ms: i64,
-    /// The committed offset that the last poll observed, keyed by group, topic and partition.
+    /// The most recently observed committed offsets, keyed by group, topic and partition.
     sightings: HashMap<(String, String, i32), OffsetObservation>,
     next_records: HashMap<CommittedAt, NextRecord>,
 }
@@ -62,12 +62,12 @@ impl Default for GroupWatch {
 }
 
 impl GroupWatch {
-    /// The default stall threshold, in milliseconds. Consumers normally commit, and even restart, in less
-    /// time.
+    /// The default time without progress after which a lagging group counts as stalled, in milliseconds.
+    /// Consumers normally need less time to commit, or even to restart.
     pub const STILL_AFTER_MS: i64 = 60_000;
 
-    /// Creates a watch that reports a group as stalled after `still_after_ms` milliseconds. The threshold is
-    /// longer for a group that has no members and is known to commit rarely.
+    /// Creates a [`GroupWatch`] that reports a lagging group as stalled after `still_after_ms` milliseconds
+    /// without progress. It waits longer for a group that has no members and is known to commit rarely.
     #[must_use]
     pub fn new(still_after_ms: i64) -> GroupWatch {
         GroupWatch {
@@ -186,8 +186,9 @@ impl GroupWatch {
             let spans: Vec<Span> = left.iter().map(|unread| unread.part(is_stable)).collect();
             let mut found = HashMap::new();
             let mut has_failed = false;
-            // If the records need schemas that are not cached, load the schemas and fetch the records again.
-            // The records are too large to keep in the meantime.
+            // Fetch up to twice. If the first fetch finds records whose schemas are not cached, load those
+            // schemas and fetch again. Keeping the records until the schemas are loaded would use too much
+            // memory.
             for is_first in [true, false] {
                 let keep = |span: Span, record: &Record| {
                     let readable = decoder.decode_known(record).readable();
@@ -243,8 +244,8 @@ fn lagging_at(progress: &Progress) -> Option<CommittedAt> {
     Some((progress.topic.clone(), progress.partition, committed))
 }
 
-/// Returns when each lagging group reached its committed offsets and how often it commits, if its
-/// coordinator reports that.
+/// Returns two values for each committed offset of the lagging groups: the time at which the group reached
+/// the offset, and the group's commit interval. Omits groups whose coordinator does not report these values.
 async fn offsets_reached(
     cluster: &Cluster,
     groups: &[GroupDetails],

@@ -1,4 +1,5 @@
-//! Derives topic config defaults that Kafka reports only as broker configs.
+//! Fills in the default values of topic configs for which Kafka reports no default, such as `retention.ms`.
+//! They are derived from the corresponding broker configs, such as `log.retention.hours`.
 
 use crate::{Cluster, Resource, Setting};
 

@@ -23,7 +23,7 @@ pub struct SubjectUses {
     pub versions: Vec<SubjectVersion>,
     /// The schemas that reference one of the versions.
     pub referrers: Vec<Referrer>,
-    /// The topics that the subject is named after.
+    /// The topics whose name the subject's name is derived from, such as `orders` for `orders-value`.
     pub topics: Vec<TopicUse>,
 }
 
@@ -35,7 +35,7 @@ pub struct Referrer {
     pub subject: String,
     /// The version of the referencing schema.
     pub version: i32,
-    /// The version of the referenced subject that this schema refers to.
+    /// The version that this schema references, of the subject whose uses are being listed.
     #[serde(default)]
     pub refers_to: i32,
 }
@@ -105,9 +105,9 @@ impl SubjectUses {
     ) {
         let Some(latest) = self.versions.last() else { return };
         let (context, plain) = split_context(&latest.subject);
-        // Skip a subject in a named schema context if the default context has a subject of the same name.
-        // Each context has its own schema ids, and deserializers look up a record's id in the default context
-        // first.
+        // If the subject is in a named schema context and the default context has a subject of the same name,
+        // do not attribute the topic to it. Each context has its own schema ids, and deserializers look up a
+        // record's id in the default context first.
         if !context.is_empty() && matches!(registry.find_version(plain, None).await, Ok(Some(_))) {
             return;
         }

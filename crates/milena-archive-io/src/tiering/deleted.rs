@@ -37,9 +37,9 @@ pub(super) async fn run(node: &Node, storage: &Storage, archive: &Archive) {
     loop {
         sleep(INTERVAL).await;
         let image = node.view().image.clone();
-        // Keep tracking a deleted topic until its deletion is recorded in the bucket, even if `image.deleted`
-        // no longer lists it. The control plane may drop the topic from that list while the bucket is
-        // unavailable.
+        // Forget a topic only when its deletion is recorded in the bucket and `image.deleted` no longer lists
+        // it. The second condition alone is not enough, because the control plane may drop the topic from
+        // that list during a bucket outage.
         topics.retain(|id, progress| image.deleted.contains(id) || !matches!(progress, Progress::Done));
         if !runs_cluster_tasks(node) {
             continue;
@@ -61,8 +61,8 @@ pub(super) async fn run(node: &Node, storage: &Storage, archive: &Archive) {
 async fn delete_unreferenced(node: &Node, storage: &Storage, archive: &Archive) -> Result<(), TierError> {
     let topics = std::mem::take(&mut *storage.unreferenced_topics.lock());
     for topic_id in topics {
-        // Check that the topic is still deleted. It may exist again if the Kubernetes resources were restored
-        // from a backup (safety rule 13).
+        // Remove the objects only if the topic is still deleted. A restore of the Kubernetes resources from a
+        // backup may have brought the topic back (safety rule 13).
         let image = node.view().image.clone();
         if image.deleted.contains(&topic_id) || !image.known.contains(&topic_id) {
             let objects = archive.delete_topic(topic_id).await?;

@@ -143,8 +143,8 @@ fn walk(folder: &Path, start: &str, deep: bool, page: &mut Page) -> io::Result<(
     Ok(())
 }
 
-/// Removes the temporary files that crashed writers left in `folder`. Only writes call this. A listing must
-/// not, because it may be reading another cluster's directory.
+/// Removes the temporary files that crashed writers left in `folder`. Call this only when writing to the
+/// folder, never when listing it, because a listed folder may belong to another cluster.
 fn remove_abandoned(folder: &Path) {
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
         let age = || entry.metadata().ok()?.modified().ok()?.elapsed().ok();
@@ -200,7 +200,8 @@ impl Store for Folder {
             if !matches!(published, Ok(true)) {
                 let _ = fs::remove_file(&file);
             }
-            // Skip the hash for unconditional writes, which include large segments.
+            // Compute the version, a hash of the content, only for conditional writes. Unconditional writes
+            // do not need it, and they include large segments, which are expensive to hash.
             let version = || if wanted.is_some() { version_of(&pieces.concat()) } else { Version::default() };
             Ok(published?.then(version))
         });

@@ -59,7 +59,8 @@ impl Shortfall {
 }
 
 impl RestorePlan {
-    /// Decides where the records of each topic come from, and fills in `warnings` and `incomplete`.
+    /// Checks that the bucket has the records of each topic in `catalog`, and notes in this plan which
+    /// records to restore. Lists what cannot be restored exactly in `warnings` and `incomplete`.
     ///
     /// # Errors
     /// The bucket of the cluster to restore from does not respond.
@@ -150,9 +151,9 @@ async fn check_cut(
     Ok((!has_all_objects(origin, folder, &contents, end).await?).then_some(Shortfall::MissingObjects))
 }
 
-/// Returns the reason, if any, why a partition cannot be restored in full from its current tiered storage
-/// manifest. A restore uses that manifest if the restore point did not capture all partitions as one
-/// consistent state.
+/// Checks a partition's current tiered storage manifest, and returns the reason if the partition cannot be
+/// restored in full from it. This applies to restore points that did not capture all partitions as one
+/// consistent state, because a restore then takes the segments from the current manifest.
 async fn check_manifest(
     origin: &Bucket,
     folder: PartitionFolder,

@@ -2,10 +2,11 @@
 //! of [`Keeper::run_round`] does the work that is due. The keeper is the only writer of the manifest, the
 //! object that lists the partition's segments in the bucket.
 //!
-//! Every manifest change is a compare-and-swap on the version that the keeper last read or wrote. After a
-//! failed change, the keeper rereads the manifest, and never adds an object to it that was uploaded before
-//! the failure. So if an object is missing from the manifest both before and after a successful change, no
-//! later manifest can list it. That change can safely schedule the object for deletion (safety rule 19).
+//! Every manifest change is a compare-and-swap on the version that the keeper last read or wrote. If a change
+//! fails, the keeper rereads the manifest and abandons the objects that it had uploaded but not yet listed:
+//! it never adds them later. This makes it safe to delete orphaned objects. If the manifest lists an object
+//! neither before nor after a successful change, no later manifest can list it, so that change may schedule
+//! the object's deletion (safety rule 19).
 
 use std::{
     pin::pin,
@@ -28,8 +29,8 @@ use crate::{
     manifest::{Manifest, OriginLocation, Segment},
 };
 
-/// Time in milliseconds for which objects in the bucket are kept for inspection after their records were
-/// found to differ from the leader's log.
+/// Time for which segment objects are kept in the bucket after their records were found to differ from the
+/// leader's log, in milliseconds. It lets an administrator inspect them before they are deleted.
 const SET_ASIDE_MS: i64 = 7 * DAY_MS;
 /// Maximum number of objects deleted in one call of [`Keeper::run_round`], because uploads wait meanwhile.
 const MAX_DELETES_PER_ROUND: usize = 256;
@@ -50,11 +51,13 @@ pub trait LocalLog: Send + Sync {
     /// Deletes the records below `offset` from the disks of all replicas, provided that this replica leads in
     /// `leader_epoch`.
     fn drop_below(&self, leader_epoch: i32, offset: i64);
-    /// Empties the local log and restarts it at `offset`, provided that this replica leads in `leader_epoch`
-    /// and the log still ends at `log_end`. Returns whether the log was restarted.
+    /// Discards all local records and sets the log start and end offsets to `offset`. Does nothing unless
+    /// this replica leads in `leader_epoch` and the log still ends at `log_end`. Returns whether the log was
+    /// reset.
     fn go_on_from(&self, leader_epoch: i32, log_end: i64, offset: i64) -> bool;
-    /// Tells the replica that its log now agrees with the manifest in the bucket. If the log is empty and was
-    /// waiting to learn its start offset, it may accept appends from now on.
+    /// Tells the replica that its log has been reconciled with the manifest in the bucket. An empty log may
+    /// be rejecting appends because it needs the manifest to know its start offset. This call lets it accept
+    /// them.
     fn note_start_known(&self, leader_epoch: i32);
     /// Returns whether the local log is empty and waits to learn its start offset from the manifest.
     fn is_held(&self) -> bool {
@@ -65,15 +68,17 @@ pub trait LocalLog: Send + Sync {
     fn is_mirrored(&self) -> bool {
         false
     }
-    /// Returns this replica's knowledge of whether the partition has records in the bucket.
+    /// Returns the tracker that says whether the partition has records in the bucket, as far as this replica
+    /// knows.
     ///
-    /// The default implementation is for logs without a control plane. With it, uploads start at once, and
-    /// the keeper lists the partition's objects before it concludes that the partition never had a manifest.
+    /// The default implementation is for a log without a control plane to store that information. Uploads
+    /// then start at once. If the keeper finds no manifest, it lists the partition's objects to confirm that
+    /// the manifest was not lost.
     fn remote(&self) -> RemoteTracker {
         RemoteTracker::without_control_plane()
     }
-    /// Asks the control plane to record whether the partition has records in the bucket. The change takes
-    /// effect once the control plane has recorded it.
+    /// Asks the control plane to store `data`, which says whether the partition has records in the bucket.
+    /// [`Self::remote`] returns the new state only after it is stored.
     fn propose_remote(&self, _leader_epoch: i32, _data: RemoteData) {}
 }
 
@@ -91,9 +96,9 @@ pub struct Keeper {
     lost_races: u32,
     /// Earliest time of the next compaction or merge.
     pub(super) clean_at_ms: i64,
-    /// Progress of copying segments from the cluster that this one was restored from, newest first. Only
-    /// segments that start below this offset are still candidates. The others were copied, or were skipped
-    /// after an error.
+    /// A restored cluster copies the original cluster's segments to its own bucket prefix, newest first. This
+    /// is how far that has got: segments that start below this offset still have to be copied. Later segments
+    /// were copied, or were skipped after an error.
     pub(super) borrowed_below: i64,
 }
 
@@ -123,8 +128,8 @@ impl Keeper {
         }
     }
 
-    /// Does the partition's due uploads, expiry and compaction in the bucket, with at most one segment
-    /// upload. Returns whether there may be more work. Cancel safe.
+    /// Runs the work that is due for this partition in the bucket: uploading at most one segment, applying
+    /// retention, and compacting. Returns whether there may be more work. Cancel safe.
     ///
     /// # Errors
     /// The reason why the work ended early. No data is lost.
@@ -169,9 +174,10 @@ impl Keeper {
     async fn take_over(&mut self, policy: &Policy) -> Result<(), TierError> {
         let (found, version) = self.read_manifest(policy).await?;
         if version.is_some() {
-            // Verify that this cluster still owns the bucket prefix. This must happen after the manifest was
-            // read. A clone of this cluster takes ownership of the prefix before it writes a manifest, so in
-            // this order the check fails if a clone wrote the manifest (safety rule 22).
+            // Verify that this cluster still owns the bucket prefix, to make sure that the manifest was not
+            // written by a clone of this cluster (safety rule 22). Do this after reading the manifest. A
+            // clone takes ownership of the prefix before it writes any manifest, so if it wrote this one, the
+            // check fails.
             let verified = self.log.archive.bucket.verify_owner().await;
             verified.inspect_err(|_| self.serve_shared_history(&found))?;
         }
@@ -191,9 +197,11 @@ impl Keeper {
             lineage = self.compare_records(&next, log.clone(), lineage, policy).await?;
         }
         // After this cluster has taken the bucket prefix over from another cluster, the manifest's records
-        // must be compared with the local log. Note in the manifest that this is done. If the log is shorter
-        // than the manifest, wait until the log has been restarted at the manifest's end offset. Before that,
-        // the log can still accept new records at offsets that the manifest already has.
+        // must be compared with the local log once. Record in the manifest that the comparison is done.
+        //
+        // If the log is shorter than the manifest, postpone that until the log has been reset to the
+        // manifest's end offset, below. Until then, the log can still accept new records at offsets that the
+        // manifest already has.
         if lineage != Lineage::Shorter {
             next.takeover = takeover.or(next.takeover);
         }
@@ -217,9 +225,9 @@ impl Keeper {
         }
         let is_new = version.is_none();
         if is_new {
-            // The manifest is new, so search the bucket immediately for objects that it does not list. They
-            // may belong to a previous manifest that was lost. A later search would mistake them for
-            // leftovers of failed uploads.
+            // The bucket has no manifest, so search for orphaned objects immediately. Any that exist may
+            // belong to a manifest that was lost. A later search could not tell them from the leftovers of
+            // failed uploads.
             self.sweep_at_ms = 0;
         }
         let must_write = next != found
@@ -238,9 +246,9 @@ impl Keeper {
         if must_write {
             self.publish(next).await?;
         } else if !is_new {
-            // Wait until this cluster is confirmed as the owner of the bucket prefix. This cluster may be a
-            // clone that runs on a copy of the owner's data directory. The manifest may then list records of
-            // the owner that differ from the local log's.
+            // Do not serve records from the manifest until this cluster is confirmed as the owner of the
+            // bucket prefix. This cluster could be a clone that runs on a copy of the owner's data directory.
+            // In that case the manifest is the owner's, and its records may differ from the local log.
             self.log.archive.bucket.pass_gate().await?;
         }
         if lineage == Lineage::Shorter {
@@ -260,15 +268,16 @@ impl Keeper {
         Ok(())
     }
 
-    /// Keeps serving tiered records after another cluster has taken ownership of the bucket prefix and fenced
-    /// this cluster. Only the records that both clusters have in common are served. `theirs` is the other
-    /// cluster's manifest (safety rule 22).
+    /// Lets consumers keep reading old records from the bucket after another cluster has taken ownership of
+    /// the bucket prefix (safety rule 22). `theirs` is the manifest that the other cluster now maintains.
+    /// Only its records below the local log start offset are served, and only if both clusters have those
+    /// records in common.
     fn serve_shared_history(&self, theirs: &Manifest) {
         let local_start = self.local.reader().log_start_offset();
         let is_shared = self.log.archive.bucket.fenced().is_some_and(|fenced| fenced.shares_history);
-        // Do not use the other cluster's segments if its compaction has gone beyond the records that both
-        // clusters have in common. Compaction may then have removed a key's value because of a newer record
-        // that this cluster does not have.
+        // Serve nothing if the other cluster has compacted beyond the local log start offset. Its compaction
+        // may then have removed a key's old value because of a newer record that only the other cluster has,
+        // and consumers here would miss the key.
         if is_shared && theirs.cleaned_to <= local_start && theirs.end() >= local_start {
             let mut shared = theirs.clone();
             shared.cut(local_start, i64::MAX);
@@ -276,16 +285,16 @@ impl Keeper {
         }
     }
 
-    /// Rejects a manifest that ends before the local log starts. No leader leaves such a gap (safety rule
-    /// 18), so the manifest is an old copy, and consumers would skip the records in between.
+    /// Fails if the manifest ends before the local log starts, because consumers would skip the records in
+    /// between. Leaders delete only local records that the manifest lists (safety rule 18), so such a gap
+    /// means that the manifest is an outdated copy.
     fn check_is_current(&self, manifest: &Manifest, local_start: i64) -> Result<(), TierError> {
         let Some(RemoteState { data: RemoteData::Present { since }, .. }) = self.local.remote().recorded()
         else {
             return Ok(());
         };
-        // A gap between the manifest's end offset and the local log start offset is expected in two cases: an
-        // older Milena version wrote the manifest, or the partition is mirrored. In both cases, local records
-        // are deleted without updating the manifest first.
+        // The gap is normal if an older Milena version wrote the manifest, or if the partition is mirrored.
+        // Both older versions and mirrors can delete local records without updating the manifest first.
         let may_have_gap = manifest.remote_version == 0 || self.local.is_mirrored();
         let end = manifest.end();
         if may_have_gap || manifest.segments.is_empty() || local_start <= end.max(since) {
@@ -298,8 +307,9 @@ impl Keeper {
         format!("{}/{}", self.log.archive.bucket.location(), self.log.folder.manifest())
     }
 
-    /// Returns whether the bucket must be searched for records of this partition. That is the case if the
-    /// control plane has not recorded whether any exist, and reads or compaction need to know.
+    /// Returns whether the keeper must search the bucket to find out if it has records of this partition.
+    /// That is necessary if the control plane does not say so and the answer matters: the local log starts
+    /// above offset 0, or the topic is compacted.
     fn must_verify(&self, policy: &Policy) -> bool {
         self.local.remote().is_unverified()
             && (self.local.reader().log_start_offset() > 0 || policy.log.cleanup_compact)
@@ -422,9 +432,9 @@ impl Keeper {
         }
         let wanted = self.log.wanted_start();
         let deleted_to = wanted.min(reader.log_end_offset());
-        // Retention must not raise the manifest's start offset above the local log start offset. The local
-        // log may still have expired records, because their deletion stops at the high watermark, which can
-        // lag on a new leader.
+        // Apply retention to the manifest only as far as the local log has been deleted. The deletion above
+        // may have stopped short of `start`, because it stops at the high watermark, which can lag on a new
+        // leader.
         let start = start.min(reader.log_start_offset()).max(deleted_to);
         if !policy.tier.enabled && manifest.segments.is_empty() && !self.local.remote().is_present() {
             // There is nothing to remove from the manifest: the partition has no records in the bucket, and
@@ -433,17 +443,18 @@ impl Keeper {
             let last_epoch = reader.epoch_at(start - 1);
             self.change(|next| {
                 next.raise_start(start, delete_at_ms);
-                // If no segment remains, keep the leader epoch of the last deleted record in the manifest.
-                // The next leader's log may still have the deleted records, and it needs the epoch to tell
-                // them from new records at the same offsets.
+                // If no segment remains, keep the leader epoch of the last deleted record in the manifest. A
+                // future leader may still have records at the deleted offsets. It compares leader epochs to
+                // find out whether they are the deleted records or new ones.
                 if let Some(epoch) = last_epoch.filter(|_| next.segments.is_empty()) {
                     next.epochs = vec![(epoch, start)];
                 }
             })
             .await?;
         } else if wanted > 0 && self.held.as_ref().is_some_and(|held| held.version.is_none()) {
-            // Write an empty manifest to fence earlier leaders. One of them may be about to write the
-            // partition's first manifest, which would bring back the records that were just deleted.
+            // A client has deleted records, and the partition has no manifest yet. Write an empty manifest to
+            // fence earlier leaders. Otherwise an earlier leader could still write the first manifest, and
+            // its segments would bring the deleted records back.
             self.publish(Manifest::clone(&manifest)).await?;
             self.log.publish_to_readers(self.leader_epoch, self.manifest()?);
         }
@@ -538,16 +549,17 @@ impl Keeper {
     /// Writes the partition's first manifest, and then asks the control plane to record that the manifest
     /// exists. In this order, the control plane never refers to a manifest that does not exist.
     ///
-    /// No segment is uploaded until the control plane has recorded the manifest. Only from then on does local
-    /// compaction keep tombstones, which are needed to delete older values in the bucket.
+    /// No segment is uploaded until the control plane has recorded the manifest, because that is what tells
+    /// the replicas to keep tombstones when they compact their local logs. A tombstone is needed as long as
+    /// the value that it deletes may be in the bucket.
     async fn begin_tiering(&mut self) -> Result<(), TierError> {
         if self.held.as_ref().is_some_and(|held| held.version.is_none()) {
             self.publish(Manifest::clone(&*self.manifest()?)).await?;
             self.log.publish_to_readers(self.leader_epoch, self.manifest()?);
         }
-        // Check that the bucket is still accessible before asking the control plane to record that the
-        // manifest exists. The volume behind a `file://` bucket may have been unmounted while the manifest
-        // was written.
+        // Check that the bucket is still accessible before telling the control plane that the manifest
+        // exists. If the volume behind a `file://` bucket was unmounted during the write, the manifest may
+        // not have reached it.
         self.log.archive.verify_prefix().await?;
         self.propose(RemoteData::Present { since: self.local.reader().log_end_offset() });
         Ok(())
@@ -591,9 +603,9 @@ impl Keeper {
         let folder = self.log.folder;
         let left =
             listed.iter().filter_map(|entry| folder.segment_of(&entry.name)).filter(|id| !known.contains(id));
-        // If the manifest was only just created, any object below its start offset must come from a previous
-        // manifest that was lost. Delay the deletion of such objects, so that an administrator can inspect
-        // them.
+        // A manifest that was only just created has never listed an object below its start offset. Such an
+        // object must come from a previous manifest that was lost. Delay its deletion, so that an
+        // administrator can inspect it.
         let (manifest, aside_ms) = (self.manifest()?, policy.now_ms.saturating_add(SET_ASIDE_MS));
         let lost_below = if manifest.sequence <= 2 { manifest.start } else { 0 };
         let left: Vec<_> = left
@@ -634,9 +646,9 @@ impl Keeper {
         Ok(true)
     }
 
-    /// Updates the manifest if a read failed because a segment of the original cluster, which this cluster
-    /// was restored or copied from, no longer exists. The current segments are taken from the original
-    /// cluster's manifest.
+    /// A restored or copied cluster reads old segments from the original cluster's bucket prefix. If a read
+    /// has found such a segment missing, this reloads the original cluster's manifest and updates this
+    /// partition's manifest to match it.
     async fn refresh_origin_segments(&mut self) -> Result<(), TierError> {
         if !self.log.misses_borrowed.swap(false, Ordering::AcqRel) {
             return Ok(());

@@ -26,11 +26,11 @@ pub struct Policy {
     pub all_read_bucket: bool,
     /// Delay between the removal of an object from the manifest and its deletion, in milliseconds.
     pub delete_delay_ms: i64,
-    /// Retention of restore points, in milliseconds. Segments younger than this are not merged, because a
-    /// restore to a given time selects segments by their upload times.
+    /// How long restore points are kept, in milliseconds. Segments that were uploaded within this time are
+    /// not merged, because a point-in-time restore selects segments by their individual upload times.
     pub moments_ms: i64,
-    /// Whether objects that this cluster reads from another cluster's bucket prefix are all copied to its own
-    /// prefix. It is true for a restored cluster, and false for a disposable copy (`--copy-of`).
+    /// Whether to copy the segments that this cluster reads from another cluster's bucket prefix into its own
+    /// prefix. A restored cluster does that, but a disposable copy (`--copy-of`) does not.
     pub copies_borrowed: bool,
     /// Resource limits for compaction; `None` if the cleaner is disabled.
     pub cleaner: Option<CleanerLimits>,
@@ -139,9 +139,9 @@ pub(super) fn local_start(
     let gone =
         count_beyond_retention(copied().map(|one| (one.newest_ms, one.bytes)), bytes, limits, policy.now_ms);
     let by_retention = copied().take(gone).last().map_or(0, |last| last.end);
-    // Also delete the local records in the offset range that has been compacted in the bucket, so that
-    // consumers read that range from the bucket. The local segments would still have tombstones that
-    // compaction has removed from the bucket.
+    // Once an offset range has been compacted in the bucket, delete it locally too, regardless of local
+    // retention. Otherwise consumers would read that range from the local segments, which still have the
+    // tombstones that compaction has removed from the bucket.
     by_retention.max(manifest.cleaned_to.min(manifest.end())).max(manifest.start)
 }
 
@@ -180,15 +180,19 @@ pub(super) fn group_to_clean(sources: &[Segment], segment_bytes: u64) -> Vec<Vec
     groups
 }
 
-/// Returns the oldest group of small adjacent segments to merge into one object. All were uploaded in the
-/// same period of `segment.ms`, which is capped at one day. A low-traffic partition gets a new segment every
-/// few minutes, so its manifest would otherwise grow without bound.
+/// Returns the oldest group of small adjacent segments that should be merged into one object. Without
+/// merging, the manifest of a low-traffic partition would grow without bound, because it gets a new segment
+/// every few minutes.
+///
+/// Segments are grouped only if they were uploaded in the same time window. A window lasts `segment.ms`, but
+/// at most one day.
 pub(super) fn segments_to_merge(manifest: &Manifest, policy: &Policy) -> Option<Vec<Segment>> {
     let Policy { log, now_ms, .. } = policy;
     let span_ms = log.segment_ms.clamp(1, DAY_MS);
     let period = |time_ms: i64| time_ms.div_euclid(span_ms);
     let settled = period(now_ms.saturating_sub(policy.moments_ms.max(DAY_MS)));
-    // Segments that expire soon are not worth merging, and compaction does its own merging.
+    // Do not merge segments that retention will delete within 2 days. Also skip compacted topics, because
+    // compaction merges their segments anyway.
     let expiring_ms = match log.cleanup_delete && log.retention_ms >= 0 {
         true => now_ms.saturating_sub(log.retention_ms).saturating_add(2 * DAY_MS),
         false => i64::MIN,
@@ -207,10 +211,12 @@ pub(super) fn segments_to_merge(manifest: &Manifest, policy: &Policy) -> Option<
     groups.find(|group| group.len() >= MIN_SEGMENTS_TO_MERGE)
 }
 
-/// Starts the initial upload of a compacted partition over if an earlier leader did not finish it, by
-/// removing the uploaded segments from the manifest. The whole initial upload must come from one replica,
-/// because replicas may have dropped different tombstones (safety rule 18). `log` is the new leader's offset
-/// range.
+/// Restarts the initial upload of a compacted partition that an earlier leader left unfinished. To do so, it
+/// removes that leader's segments from the manifest, so that the new leader uploads its own. `log` is the new
+/// leader's offset range.
+///
+/// One replica must do the whole initial upload, because replicas may have dropped different tombstones
+/// (safety rule 18).
 pub(super) fn restart_baseline(
     manifest: &mut Manifest,
     log: Range<i64>,
@@ -227,8 +233,9 @@ pub(super) fn restart_baseline(
     let from = log.start.max(manifest.start);
     manifest.cut(from, delete_at_ms);
     if let Some(epoch) = epoch_at(manifest.start - 1).filter(|_| manifest.segments.is_empty()) {
-        // Keep the leader epoch of the last deleted record. If the next leader's log still has the deleted
-        // records, the epoch shows that its log does not diverge from the manifest.
+        // The manifest has no segments left, so store the leader epoch of the last record below its start
+        // offset. A future leader that still has that record compares the epochs to see that its log does not
+        // diverge from the manifest.
         manifest.epochs = vec![(epoch, manifest.start)];
     }
 }
@@ -267,9 +274,9 @@ pub(super) fn lineage(
         if log.start >= manifest.start {
             return Lineage::Same;
         }
-        // The local log has records below the manifest's start offset. They are either deleted records that
-        // reappeared after a crash, or new records that reuse old offsets. Their leader epoch distinguishes
-        // the two cases.
+        // The local log has records below the manifest's start offset. Either they were deleted and
+        // reappeared after a crash, or they are new records that were written at already used offsets. To
+        // tell which, compare their leader epoch with the epoch in the manifest.
         let (last, theirs) = (epoch_at(log.end.min(manifest.start) - 1), manifest.epoch_at(manifest.start));
         return match log.end < manifest.end() {
             true if last <= theirs && last != Some(leader_epoch) => Lineage::Shorter,

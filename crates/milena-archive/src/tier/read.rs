@@ -197,9 +197,10 @@ impl ArchivedLog {
         });
     }
 
-    /// Caches the result of a download from `segment`, and wakes the waiting fetches. If the download failed,
-    /// fetches keep waiting if the error is transient, and otherwise get the error until the download is
-    /// retried.
+    /// Caches the result of a download from `segment`, and wakes the fetches that wait for it.
+    ///
+    /// A failed download is retried after a delay. During the delay, fetches keep waiting if the error is
+    /// transient, and fail with the error if it is not.
     async fn store_loaded<K: Copy + Eq + Hash, V>(
         &self,
         slots: &Slots<K, V>,
@@ -225,9 +226,9 @@ impl ArchivedLog {
         self.wake_readers();
     }
 
-    /// Returns whether `error` means that `segment` is missing from the original cluster's bucket prefix,
-    /// from which a restored or copied cluster reads it. If so, also wakes the partition's tiering task,
-    /// which reloads the original cluster's manifest.
+    /// Handles a segment that has disappeared from the cluster that this cluster was restored or copied from.
+    /// If `error` reports that case, wakes the partition's tiering task, which reloads that cluster's
+    /// manifest, and returns true.
     pub(super) fn note_missing(&self, segment: &Segment, error: &TierError) -> bool {
         let is_gone = matches!(error, TierError::Missing(_)) && segment.origin.is_some();
         if is_gone {
@@ -245,7 +246,8 @@ impl Archive {
         let batches = self.read_chunk(object, chunk).await?;
         let write = || CachedChunk::write(&self.limits.cache_dirs, &batches);
         let written = run_blocking(write).or_else(|_| {
-            // Empty the cache, because the disk may be full.
+            // The write may have failed because the disk is full. Empty the on-disk cache of downloaded
+            // chunks, and try again.
             self.chunks.close_unused_for(Duration::ZERO);
             run_blocking(write)
         });

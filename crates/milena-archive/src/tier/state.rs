@@ -33,8 +33,9 @@ impl RemoteTracker {
     /// Updates the tracker with `shown`, the control plane's current value for whether the partition has
     /// records in the bucket. Returns whether the tracked value changed.
     pub fn observe(&mut self, shown: Option<RemoteState>) -> bool {
-        // Ignore a value that is older than the tracked value. The control plane can go back to an older
-        // value after a restore from a backup, or under an operator of an earlier release.
+        // Once the partition is known to have a manifest in the bucket, ignore a `RemoteState` with a lower
+        // version. The control plane's copy can revert to one after a restore from a backup, or while an
+        // operator of an earlier release runs.
         let is_outdated = self.is_present() && version(shown) < version(self.recorded);
         if is_outdated || shown == self.recorded {
             return false;
@@ -44,14 +45,14 @@ impl RemoteTracker {
         true
     }
 
-    /// Notes that an earlier Milena version may have uploaded the partition's records without recording that
-    /// in the control plane.
+    /// Marks the partition as possibly having records in the bucket although the control plane does not say
+    /// so. Earlier Milena versions uploaded records without telling the control plane.
     pub fn suspect_legacy(&mut self) {
         self.may_be_legacy = true;
     }
 
-    /// Returns the state stored in the control plane, which says whether the partition has records in the
-    /// bucket.
+    /// Returns whether the partition has records in the bucket according to the control plane, or `None` if
+    /// the control plane has stored no [`RemoteState`] for it.
     pub fn recorded(&self) -> Option<RemoteState> {
         self.recorded
     }
@@ -101,9 +102,9 @@ impl RemoteTracker {
             && manifest.remote_version < version
     }
 
-    /// Sets the leader's proposal that the control plane store `data`, which says whether the partition has
-    /// records in the bucket. [`Self::to_record`] then returns the state to write. Does nothing while an
-    /// earlier proposal of the same leader epoch is pending.
+    /// Queues a change of the partition's [`RemoteState`] to `data`, which says whether the partition has
+    /// records in the bucket. The caller gets the change from [`Self::to_record`] and writes it to the
+    /// control plane. Does nothing if a change from the same leader epoch is still pending.
     pub fn propose(&mut self, leader_epoch: i32, data: RemoteData) {
         if self.proposal(leader_epoch).is_none() {
             let version = version(self.recorded).saturating_add(1);
@@ -111,8 +112,9 @@ impl RemoteTracker {
         }
     }
 
-    /// Proposes the changes to the partition's [`RemoteState`] that can be decided without reading the
-    /// bucket: that its records in the bucket are discarded, or that it has none.
+    /// Proposes a new [`RemoteState`] for the partition in the two cases that need no access to the bucket:
+    /// the topic config asks to delete the partition's records from the bucket, or the partition is known to
+    /// have no records there.
     ///
     /// `is_held` is true if the local log is empty and waits for the manifest to be read from the bucket.
     /// `discards` is the result of [`discards_remote_data`].
@@ -128,15 +130,15 @@ impl RemoteTracker {
                 self.propose(leader_epoch, RemoteData::Discarded { leader_epoch });
             }
         } else if self.recorded.is_none() && local_start > 0 {
-            // Tell the control plane that the partition has no records in the bucket. Otherwise, after a
-            // restart, the broker would see a log that starts above offset 0, and suspect that an earlier
-            // Milena version had moved the first records to the bucket.
+            // The log starts above offset 0, but not because of tiering. Store in the control plane that the
+            // bucket has no records of this partition. Otherwise, after a restart, the broker would have to
+            // assume that an earlier Milena version had moved the missing records to the bucket.
             self.propose(leader_epoch, RemoteData::Absent);
         }
     }
 
-    /// Returns the [`RemoteState`] that the leader in `leader_epoch` must write to the control plane. `shown`
-    /// is the value that the control plane has now. Returns `None` if that value is up to date.
+    /// Returns the [`RemoteState`] that the leader in `leader_epoch` must write to the control plane, or
+    /// `None` if no write is needed. `shown` is the state that the control plane currently has.
     pub fn to_record(&self, leader_epoch: i32, shown: Option<RemoteState>) -> Option<RemoteState> {
         self.proposal(leader_epoch).or(self.recorded).filter(|state| state.version > version(shown))
     }

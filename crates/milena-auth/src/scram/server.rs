@@ -108,7 +108,8 @@ impl Challenged {
     /// Fails if the message is invalid, the password is wrong, or the user does not exist.
     pub fn finish(self, message: &[u8]) -> Result<(String, Vec<u8>), Denied> {
         let last = ClientFinal::parse(message)?;
-        // Accept an extra client nonce before the combined nonce, because librdkafka before 2.6.1 sends it.
+        // The message must repeat the combined client and server nonce. librdkafka before 2.6.1 puts the
+        // client nonce in front of that a second time, so accept this form too.
         let is_ours = last
             .nonce
             .strip_suffix(&self.nonce)

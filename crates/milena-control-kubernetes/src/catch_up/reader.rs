@@ -1,5 +1,6 @@
-//! Reads current resourceVersions from the API server, in rounds. All requests that are waiting when a round starts share it, and
-//! rounds are rate limited, so clients cannot raise the load on the API server.
+//! Reads current resourceVersions from the API server. Reads happen in *rounds*: one round serves all callers
+//! that are waiting when it starts. Rounds are rate limited, so Kafka clients cannot overload the API server
+//! through this module.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,8 +28,8 @@ const ROUND_INTERVAL: Duration = Duration::from_millis(100);
 /// Burst allowance of the rate limit: up to this much idle time is saved, so that a short series of reads
 /// runs without pauses.
 const BURST: Duration = Duration::from_secs(2);
-/// Number of listed objects that the rate limit counts as one extra round of API server reads, so that large
-/// lists are repeated less often.
+/// The cost of a list in the rate limit: each time this many objects are listed, the next read from the API
+/// server is delayed by another [`ROUND_INTERVAL`].
 const OBJECTS_PER_ROUND: usize = 200;
 /// Maximum number of KafkaTopics that one round of reads fetches with individual GET requests. If more are
 /// needed, it lists all KafkaTopics instead.
@@ -38,8 +39,8 @@ const PAGE_SIZE: u32 = 500;
 /// Time after which the API server counts as unresponsive.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The objects whose current resourceVersion a caller wants to read from the API server. The broker also
-/// watches these objects, so the caller can then wait until the watch reaches that version.
+/// Selects the objects whose current resourceVersion is read from the API server. The caller then waits until
+/// the broker's watch of these objects has reached that version.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Read {
     /// The KafkaCluster.
@@ -84,8 +85,8 @@ impl Reader {
             if next_round > Instant::now() {
                 sleep_until(next_round).await;
             }
-            // A request that arrives later waits for the next round of reads, because the current reads may
-            // have started before the change that its client expects to see.
+            // Serve only the requests that are queued now. A request that arrives later cannot share these
+            // API server reads, because they may start before a change that its client expects to see.
             let mut requests = vec![first];
             requests.extend(std::iter::from_fn(|| self.queue.try_recv().ok()));
             let listed = self.run_round(requests).await;
@@ -199,8 +200,9 @@ impl Source {
     }
 }
 
-/// Treats a 403 or 404 response as an empty list. In a cluster without authentication, brokers may not read
-/// KafkaUsers and their metadata has no users, so there is nothing to wait for.
+/// Treats a 403 or 404 response as an empty list. If a cluster has no authentication, its brokers lack the
+/// RBAC permission to read KafkaUsers. Their metadata then has no users, so there is nothing to catch up
+/// with.
 fn empty_if_refused(result: kube::Result<Vec<u64>>) -> kube::Result<Vec<u64>> {
     match result {
         Err(kube::Error::Api(status)) if matches!(status.code, 403 | 404) => Ok(Vec::new()),

@@ -1,9 +1,9 @@
 //! The file format of the metadata cache.
 //!
-//! Each line is a record: a CRC-32 in 8 hex digits, a space, and the JSON object that it covers. The first
-//! record is the header, with the format version and the log generation of the data directory. Later records
-//! override earlier ones. Each write ends with its sequence number. Reading stops at a line that a crash has
-//! torn.
+//! Each line is a record: a CRC-32 in 8 hex digits, a space, and the JSON object that the checksum covers.
+//! The first record is the header, with the format version and the log generation of the data directory.
+//! Later records override earlier ones. Each group of records that is written together ends with a record
+//! that holds the write's sequence number. Reading stops at a line that a crash left incomplete.
 
 use std::{
     collections::BTreeMap,
@@ -94,7 +94,7 @@ pub enum Record {
         port: u16,
         /// Failure domain.
         rack: Option<String>,
-        /// The features that the broker supports. Empty for earlier releases.
+        /// The features that the broker supports. Empty if an earlier Milena release wrote the record.
         #[serde(default)]
         features: String,
         /// The IP address of the broker's pod. The cached address is used while the API server is down, and a
@@ -176,13 +176,14 @@ pub struct Content {
     pub records: Vec<Record>,
 }
 
-/// A metadata cache file, and how much this broker process has written to it.
+/// One metadata cache file. Tracks the file's growth to decide when to rewrite it.
 #[derive(Debug)]
 pub struct File {
     path: PathBuf,
     generation: Generation,
     open: Option<fs::File>,
-    /// Size of the file after its last rewrite, in bytes. `length` is its current size.
+    /// Size of the file right after it was last rewritten in full, in bytes. The field `length` is its
+    /// current size.
     whole: u64,
     length: u64,
 }

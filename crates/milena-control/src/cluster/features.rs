@@ -19,14 +19,17 @@ pub const SHARE_VERSION: &str = "share.version";
 /// The feature that enables Streams groups.
 pub const STREAMS_VERSION: &str = "streams.version";
 
-/// The feature that a broker declares if its follower replicas can serve consumers that did not request
-/// follower fetching. It is not listed in ApiVersions responses.
+/// The feature that a broker declares if leaders may redirect consumers to its follower replicas
+/// automatically, even if those consumers have not opted in to follower fetching (KIP-392). It is not listed
+/// in ApiVersions responses.
 pub const NEARBY_READS: &str = "milena.nearby.reads.version";
 
-/// The feature that a broker declares if it can read from its cluster's object storage bucket. Tiered records
-/// are removed from local disks only once every broker has this feature. From level 2 on, the broker also
-/// takes part in consistent restore points, and does not delete the objects that they refer to (safety rule
-/// 23).
+/// The feature that a broker declares if it can read from its cluster's object storage bucket.
+///
+/// - Level 1: the broker can serve tiered records. They are deleted from local disks only once every broker
+///   has this level.
+/// - Level 2: the broker also takes part in creating consistent restore points, and keeps the objects that
+///   restore points need (safety rule 23).
 pub const OBJECT_STORAGE: &str = "milena.object.storage.version";
 static HAS_OBJECT_STORAGE: AtomicBool = AtomicBool::new(false);
 

@@ -165,8 +165,8 @@ impl Document<'_> {
             "KafkaCluster" => {
                 let mut cluster: KafkaCluster = self.object(file, value)?;
                 self.no_unknown_fields(file, value, &cluster)?;
-                // Add the pools' brokers to `spec.brokers`. Broker pools differ only in their nodes and
-                // volumes, which standalone mode does not have.
+                // Replace each entry of `spec.pools` by adding its broker count to `spec.brokers`. Pools
+                // differ only in their Kubernetes nodes and volumes, which standalone mode does not have.
                 for pool in std::mem::take(&mut cluster.spec.pools) {
                     cluster.spec.brokers = cluster.spec.brokers.saturating_add(pool.brokers);
                 }

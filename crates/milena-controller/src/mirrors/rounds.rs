@@ -4,7 +4,12 @@
 //! Following → Draining → Holding → decided: clear `mirror=` → Here → Returning → decided: set `mirror=` → Following
 //! ```
 //!
-//! A round can be aborted until it is decided. Timeouts only ever cause an abort.
+//! Cutover (from `Following` to `Here`) moves the topics from the source cluster to this cluster, and
+//! failback moves them back. `mirror=` is the field of a partition's state that makes the partition follow
+//! the source.
+//!
+//! A round can be aborted until it is *decided*, which is its point of no return. A timeout can abort a
+//! round, but never decides it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,17 +23,17 @@ use super::{IDLE_POLL_INTERVAL, MirrorNote, Now, Obstacle, Switch, blockers, mis
 /// Shortest interval between broker polls while a cutover or failback blocks clients. As a phase goes on, the
 /// interval grows to a tenth of the time spent in that phase.
 pub(super) const MIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// Interval between broker polls while a cutover or failback is waiting to start, and the longest interval
-/// once it runs.
+/// Interval at which the operator asks the brokers for the mirror's progress while a cutover or failback
+/// waits to start. It is also the maximum interval while one is running.
 const WAITING_POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Time after the start of a cutover or failback attempt during which the operator defers status updates,
-/// because clients are waiting for the attempt to finish.
+/// Time for which the operator postpones KafkaMirror status updates once a cutover or failback attempt has
+/// started. Clients are blocked until the attempt finishes, so status writes must not slow it down.
 const STATUS_DELAY: Duration = Duration::from_secs(1);
 /// Timeout of each phase in the first cutover or failback attempt. Each retry adds this amount to the
 /// timeout, up to [`MAX_PHASE_TIMEOUT`].
 const PHASE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum timeout of a cutover or failback phase. Clients time out after 30 s, and a broker may hold a
-/// request for a whole phase.
+/// Maximum timeout of a cutover or failback phase. A broker may delay a client's request for a whole phase,
+/// so this must stay below the clients' request timeout of 30 s.
 const MAX_PHASE_TIMEOUT: Duration = Duration::from_secs(25);
 /// Backoff after the first aborted cutover or failback attempt. It doubles up to [`MAX_BACKOFF`].
 const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
@@ -37,8 +42,8 @@ const MAX_BACKOFF: Duration = Duration::from_secs(60);
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Lag in records that always counts as caught up.
 const FEW_RECORDS: i64 = 1_000;
-/// Maximum lag in records that counts as caught up if the mirror is also at most [`FEW_SECONDS`] seconds
-/// behind.
+/// A mirror with a lag of up to this many records still counts as caught up, provided that it is at most
+/// [`FEW_SECONDS`] seconds behind the source.
 const MANY_RECORDS: i64 = 1_000_000;
 const FEW_SECONDS: i64 = 2;
 
@@ -82,7 +87,7 @@ pub(super) fn is_caught_up(lag: Lag) -> bool {
 }
 
 impl Round<'_> {
-    /// Advances the mirror's record to the next cutover or failback phase if that phase is due.
+    /// Moves the mirror to its next cutover or failback phase if the conditions for that phase are met.
     pub(super) fn advance(mut self) -> Outcome {
         self.update_timers();
         let obstacle = match (self.record.plan.phase, self.record.decided, self.object.spec.serving) {
@@ -133,8 +138,8 @@ impl Round<'_> {
         self.now.monotonic.saturating_sub(self.progress.since)
     }
 
-    /// Returns the partitions that must start or stop following the source, because the `mirror=` field in
-    /// their state does not match the mirror's cutover or failback decision yet.
+    /// Returns the partitions that must start or stop following the source cluster to carry out a decided
+    /// cutover or failback. A partition follows the source while its state has the `mirror=` field.
     fn switches(&self) -> Vec<Switch> {
         let (plan, snapshot) = (&self.record.plan, self.snapshot);
         let name = Arc::from(plan.name.as_str());
@@ -145,9 +150,9 @@ impl Round<'_> {
             // Make no partition follow the source while a broker runs an older release, because that broker
             // could not parse a partition state with `mirror=`.
             _ if !snapshot.too_old.is_empty() => Vec::new(),
-            // Failback: a partition follows the source again only once its current leader reports it ready. A
-            // leader that was elected after the failback was decided may have accepted records before it
-            // learned of the failback.
+            // Failback: switch a partition back to following the source only after its current leader has
+            // reported that it is ready. A report from an earlier leader is not enough, because a newly
+            // elected leader may have accepted more records before it learned of the failback.
             (Phase::Returning, true) => {
                 let ready = snapshot.ready(plan);
                 snapshot
@@ -156,8 +161,9 @@ impl Round<'_> {
                     .map(|one| one.switch(Some(&name)))
                     .collect()
             }
-            // In the other phases, no partition is switched here. If the mirror takes over an existing topic,
-            // the `claims` module makes its partitions follow the source.
+            // In the other phases, no decided cutover or failback is being carried out, so there is nothing
+            // to switch. (When a mirror takes over an existing topic, the `claims` module makes that topic's
+            // partitions follow the source.)
             _ => Vec::new(),
         }
     }
@@ -170,7 +176,8 @@ impl Round<'_> {
             .or_else(|| snapshot.offline_partition(false))
     }
 
-    /// Returns the reason why a cutover or failback attempt cannot succeed now and would only block clients.
+    /// Returns the reason not to start a cutover or failback attempt yet, if there is one. An attempt that
+    /// cannot succeed would block clients for nothing.
     fn start_blocker(&self, with_coordinators: bool) -> Option<Obstacle> {
         let pause = self.progress.given_up.as_ref().filter(|(_, until)| self.now.monotonic < *until);
         let awaited = || {
@@ -191,16 +198,18 @@ impl Round<'_> {
         annotations.and_then(|all| all.get(names::CUT_WITHOUT_SOURCE)).is_some_and(|value| value == "true")
     }
 
-    /// Returns the first failed check that blocks a cutover or failback. A forced cutover ignores failed
-    /// checks, but still fetches the source's last records if it can.
+    /// Returns the first failed safety check that prevents a cutover or failback. Returns `None` if the user
+    /// has allowed a forced cutover, so that the cutover can still fetch the source's last records if the
+    /// source is reachable.
     fn blocker(&self) -> Option<Obstacle> {
         let is_forced = self.object.spec.serving == Serving::Here && self.may_force_cutover();
         let all = blockers::obstacles(self.record, self.snapshot, &self.object.spec.skip_checks);
         all.into_iter().next().filter(|_| !is_forced)
     }
 
-    /// Starts a cutover. Even if an annotation allows a forced cutover, a normal cutover is used whenever it
-    /// can succeed, so that a forgotten annotation does not cause records to be lost.
+    /// Starts a cutover. The annotation `milena.dev/cut-without-source` allows a forced cutover, which can
+    /// lose records. It applies only if a normal cutover cannot start, so that an annotation that someone
+    /// forgot to remove does no harm.
     fn begin_cutover(&mut self) -> Option<Obstacle> {
         let Some(obstacle) = self.start_blocker(true) else {
             return self.blocker().or_else(|| self.begin_round(Phase::Draining));
@@ -304,8 +313,8 @@ impl Round<'_> {
             );
             return self.enter(Phase::Following);
         }
-        // Allow a forced cutover in the middle of a failback, because the source cluster may have become
-        // unavailable.
+        // The user has asked for a forced cutover while the failback is unfinished. Allow it, because the
+        // source cluster may have become unavailable, and the failback could then never finish.
         if self.object.spec.serving == Serving::Here && self.may_force_cutover() {
             return self.begin_forced_cutover();
         }
@@ -351,8 +360,8 @@ impl Round<'_> {
         self.in_progress()
     }
 
-    /// Returns the status that says that a cutover or failback is in progress, or `None` if the cluster that
-    /// `spec.serving` names already serves the topics.
+    /// Returns the "cutover in progress" or "failback in progress" reason for the mirror's status. Returns
+    /// `None` if the cluster named in `spec.serving` already serves the topics.
     fn in_progress(&self) -> Option<Obstacle> {
         match (self.record.plan.phase, self.object.spec.serving) {
             (Phase::Following, Serving::Source) | (Phase::Here, Serving::Here) => None,

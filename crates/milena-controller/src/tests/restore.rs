@@ -127,7 +127,8 @@ fn reported_newer_state_is_verified_first() {
     report(&mut world, 2, true);
     let wanted = world.controller.wanted_known_states();
     assert!(wanted.len() == 1 && !wanted[&2][0].1.refuse, "the request fences no epoch: {wanted:?}");
-    // No election happens until the broker's report of an outdated state is resolved.
+    // Broker 2 has reported that the stored state is outdated. Until it sends its own state, even the
+    // leader's death must not trigger an election.
     world.kill(0);
     world.settle();
     assert_eq!(world.states("a")[0], stored);
@@ -275,8 +276,8 @@ fn topic_soft_deleted_in_old_backup_is_restored_with_latest_state() {
     let id = soft_delete(&mut world);
     restore_old_backup(&mut world);
     assert_eq!(world.controller.summary().deleted, 1);
-    // After the etcd restore, the partition waits for the brokers to report its latest state. It keeps
-    // waiting even if its topic is repeatedly undeleted and soft-deleted meanwhile.
+    // After the etcd restore, the partition is not served until the brokers have reported its latest state.
+    // Undeleting and soft-deleting its topic again and again must not end that wait.
     for _ in 0..3 {
         undelete(&mut world, id);
         assert_eq!(world.reason("a"), "Restoring");

@@ -144,8 +144,8 @@ fn first_topics_stop_waiting_after_timeout() {
     world.now = deadline;
     world.settle();
     assert_eq!(world.reason("a"), "Ready");
-    // Only a new cluster's first topics wait for brokers to start. Later topics do not wait for new or lost
-    // brokers.
+    // Topic creation waits for missing brokers only while a new cluster is starting. A topic that is created
+    // later is placed at once, although a broker is still missing.
     world.create("b", 2);
     world.settle();
     assert_eq!((world.reason("b"), world.controller.next_deadline()), ("Ready".to_owned(), None));
@@ -283,8 +283,8 @@ fn a_missing_topic_is_kept_for_a_day_and_reported() {
     assert_eq!((missing.len(), missing[0].partitions), (1, 2));
     assert_eq!(missing[0].topic_id, id.to_string());
     assert!(world.notes.iter().any(|note| note.reason == "TopicMissing"));
-    // After a restart, the operator reads from the KafkaCluster's status since when the topic has been
-    // missing, so the deadline for deleting its data stays the same.
+    // The KafkaCluster's status stores the time at which the topic went missing. A restarted operator reads
+    // it from there, so the deadline for deleting the topic's data does not move.
     let mut cluster = world.cluster.clone().unwrap();
     cluster.missing.insert(id, missing[0].since.clone());
     world.set_cluster(Some(cluster));
@@ -375,9 +375,9 @@ fn conflict_on_one_object_leaves_no_gap_in_a_new_or_growing_topic() {
             } else {
                 world.create("a", 530);
             }
-            // If the topic is new (`initial == 0`), its partitions start in KafkaPartitions object 1, because
-            // the first 64 do not fit into object 0. The index of the object whose write should fail is then
-            // 1 higher.
+            // Make the write of one KafkaPartitions object fail. For a new topic (`initial == 0`), add 1 to
+            // that object's index: the topic's first 64 partitions do not fit into object 0, so it starts in
+            // object 1.
             world.step_with_conflict(failing + u32::from(initial == 0));
             if restarts {
                 world.restart_controller();

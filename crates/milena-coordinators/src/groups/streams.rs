@@ -5,10 +5,12 @@
 //!   topology + topics --`layout`--> tasks --`assignor`, `warmup`--> targets --`reconcile`--> current assignment
 //! ```
 //!
-//! The epochs are the same as in the consumer protocol: group, target assignment and member. When a heartbeat
-//! finds the assignment outdated, the assignor runs on another thread and the heartbeat waits for it
-//! (`response`). A member gets a task only when no other member runs it and no other thread of its process
-//! holds the task's state directory.
+//! The names in backticks are the submodules that perform each step.
+//!
+//! As in the consumer protocol (KIP-848), there is a group epoch, a target assignment epoch and an epoch per
+//! member. If a heartbeat finds the target assignment outdated, the assignor runs on another thread, and the
+//! response waits for its result (see `response`). A member gets a task only when no other member runs it,
+//! and no other thread of the member's process holds the task's state directory.
 
 mod assignment;
 mod assignor;

@@ -59,9 +59,9 @@ pub(super) async fn watch_end_offsets(mirror: Arc<Mirror>) {
         let work = async {
             match plan.phase {
                 Phase::Holding => read_final_offsets(&mirror, plan.round).await,
-                // After cutover, watch for clients that still write to the source. This is not needed with
-                // `keepSourceInStep`, because the task that writes records back to the source detects such
-                // clients itself.
+                // After the cutover, check the source cluster for records from clients that still write to
+                // it. With `keepSourceInStep`, skip this: the task that replicates records back to the source
+                // notices such records itself.
                 Phase::Here if !plan.keep_source_in_step => watch.run(&mirror).await,
                 _ => std::future::pending().await,
             }
@@ -74,8 +74,9 @@ pub(super) async fn watch_end_offsets(mirror: Arc<Mirror>) {
 }
 
 async fn read_final_offsets(mirror: &Mirror, round: i64) {
-    // Wait until all requests that were proxied to the source have completed. In the `Holding` phase of a
-    // cutover no new request is proxied, so the count can only fall.
+    // Wait until all client requests that this broker proxied to the source cluster have completed, because
+    // they may still append records there. The wait ends, because no new request is proxied in the `Holding`
+    // phase of a cutover.
     while mirror.records.in_flight.load(Ordering::SeqCst) > 0 {
         sleep(CUTOVER_INTERVAL).await;
     }
@@ -97,8 +98,9 @@ async fn read_final_offsets(mirror: &Mirror, round: i64) {
     }
 }
 
-/// Reads the end offsets that one source broker has after proxying stopped for a cutover. Errors are ignored,
-/// because the caller retries and the fetch tasks report the cause.
+/// Reads the final end offsets for a cutover from one broker of the source cluster, after this broker has
+/// stopped proxying requests there. Errors are ignored, because the caller retries and the mirror's fetch
+/// tasks report the cause.
 async fn read_final_offsets_from_leader(link: &FetchLink, slots: &[(Arc<Slot>, u64, i32)], round: i64) {
     let asked: Vec<_> = slots.iter().map(|(slot, _, epoch)| (key_of(&slot.replica), *epoch)).collect();
     let Ok(connection) = link.cluster.broker(link.broker).await else { return };

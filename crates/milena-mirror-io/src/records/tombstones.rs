@@ -12,12 +12,12 @@ use super::{
 };
 
 impl Slot {
-    /// Marks a compacted partition as having missed tombstones if the fetched batches, which continue the
-    /// local log at `log_end`, have an offset gap that may hide one. Call this before the fetch response
-    /// updates the partition's lag.
+    /// Checks whether the source cluster may have compacted away tombstones before they were mirrored, and if
+    /// so marks the partition. `records` are the fetched batches, which continue the local log at `log_end`.
+    /// Call this before the fetch response updates the partition's lag.
     ///
-    /// The source keeps a tombstone for `delete.retention.ms`. An offset gap can therefore hide a removed
-    /// tombstone only if the mirror has been behind for longer than that.
+    /// A removed tombstone leaves a gap in the offsets. The source keeps tombstones for
+    /// `delete.retention.ms`, so a gap is suspicious only if the mirror has been behind for longer than that.
     pub fn check_tombstones(&self, records: &[u8], log_end: i64) {
         let config = self.replica.config();
         if !config.log.cleanup_compact {
@@ -40,8 +40,8 @@ impl Slot {
         }
     }
 
-    /// Estimates when the local log last had all of the source's records, using the timestamp of its newest
-    /// batch. A newly elected leader has no lag history to use instead.
+    /// Estimates when this partition was last caught up with the source, from the timestamp of the newest
+    /// local batch. This is for a newly elected leader, which has not measured the lag itself yet.
     fn estimate_complete_at(&self, log_end: i64) -> i64 {
         let log = ReplicaLog(&self.replica);
         let newest = (log_end > log.start()).then(|| log.batch_at(log_end.saturating_sub(1)).ok()).flatten();

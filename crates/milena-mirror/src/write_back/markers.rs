@@ -1,5 +1,7 @@
-//! Inspects the transaction markers that reach the source's log without being written back by the mirror.
-//! Also inspects placeholder batches, which reserve the offsets of such markers in the local log.
+//! Inspects transaction markers while a mirror replicates records back to its source cluster after a cutover.
+//!
+//! The source cluster may write markers of its own, which do not come from the local log. A *placeholder* is
+//! a batch in the local log that reserves the offset for such a marker.
 
 use milena_coordinators::transactions::Placeholder;
 use milena_records::{Batch, Batches};
@@ -20,8 +22,9 @@ pub fn is_commit_marker(batch: &Batch<'_>) -> Option<bool> {
     }
 }
 
-/// Decodes a placeholder batch, which reserves a local offset for the source's marker of a transaction that
-/// was open at cutover. Returns `None` for any other batch.
+/// Decodes a placeholder batch, and returns `None` for any other batch. If a transaction is open at cutover,
+/// the source cluster later writes a marker for it. The placeholder reserves an offset for that marker in the
+/// local log.
 #[must_use]
 pub fn placeholder_in(batch: &Batch<'_>) -> Option<Placeholder> {
     let is_placeholder = batch.header.is_control() && batch.header.producer_id == Placeholder::PRODUCER.id;
@@ -30,9 +33,11 @@ pub fn placeholder_in(batch: &Batch<'_>) -> Option<Placeholder> {
     Placeholder::decode(record.headers.find(|header| header.key == Placeholder::HEADER)?.value?)
 }
 
-/// Returns the offset of the first transaction marker in the source's batches (`theirs`) that contradicts the
-/// local log (`ours`). A marker contradicts it if, at the same offset, the local log has a record that was
-/// not aborted, or a marker of the same producer with the opposite outcome.
+/// Returns the offset of the first transaction marker in the source's batches (`theirs`) that conflicts with
+/// the local log (`ours`). A marker conflicts if the local log has one of these at the same offset:
+///
+/// - a record that was not aborted
+/// - a marker of the same producer with the opposite outcome
 #[must_use]
 pub fn first_conflicting_marker(ours: LogSlice<'_>, theirs: &[u8]) -> Option<i64> {
     let conflicts = |marker: &Batch<'_>| {

@@ -141,8 +141,8 @@ impl Authorizer {
         }
         static NUMBERS: AtomicU64 = AtomicU64::new(1);
         let kubernetes = self.kubernetes.load();
-        // Apply RBAC only if Kubernetes authenticated the principal, which is the case exactly if it has
-        // groups. A Kafka user thus gains nothing by having the name of a Kubernetes identity.
+        // Apply Kubernetes RBAC only to principals that Kubernetes authenticated. Only those have groups. A
+        // Kafka user therefore gains no permissions by having the same name as a Kubernetes identity.
         let is_known = !principal.groups().is_empty();
         let limited = Arc::new(ClientPermissions {
             number: NUMBERS.fetch_add(1, Ordering::Relaxed),
@@ -217,8 +217,8 @@ impl Permissions {
     /// Returns whether an operation is allowed on at least one resource of this type.
     pub fn allow_on_any(&self, operation: AclOperation, kind: AclResourceType) -> bool {
         let Some(limited) = self.0.as_ref().filter(|limited| !limited.is_super) else { return true };
-        // Every Kubernetes identity passes this check, because Kubernetes has no API to ask whether RBAC
-        // allows an operation on at least one resource.
+        // Always return true for a principal that Kubernetes authenticated. Kubernetes has no API to ask
+        // whether RBAC allows an operation on at least one resource, so this cannot be checked.
         limited.granted.is_some()
             || limited.rules.allows_any(limited.host(), kind, operation)
             || limited.is_open(kind, ANY_NAME)

@@ -38,8 +38,8 @@ pub async fn follow<M: HostedMachine>(coordinators: Arc<Coordinators>, mut stop:
 
 struct Follower {
     image: Arc<ClusterImage>,
-    /// Names, by id, of the topics that have disappeared from the metadata image but are not marked as
-    /// deleted in it (yet).
+    /// The names of the topics, by topic id, that have disappeared from the metadata image without a recorded
+    /// deletion. The deletion may still be recorded later.
     missing: HashMap<Uuid, Arc<str>>,
 }
 

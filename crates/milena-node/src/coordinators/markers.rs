@@ -72,8 +72,9 @@ pub async fn send(coordinators: Arc<Coordinators>, shard: Arc<Shard<TransactionC
     }
 }
 
-/// Tells the coordinator about transaction markers that got no response, and that a leader may still write
-/// later. The coordinator resends them with a higher coordinator epoch, which fences the late markers.
+/// Tells the transaction coordinator about markers whose requests got no response. A leader could still write
+/// such a marker later. The coordinator therefore resends the marker with a higher coordinator epoch, so that
+/// leaders reject the original if it arrives afterward.
 fn mark_markers_lost(shard: &Shard<TransactionCoordinator>, lost: &[PendingMarkers]) {
     if lost.is_empty() {
         return;
@@ -118,9 +119,9 @@ struct MarkerRoutes {
     by_leader: BTreeMap<i32, Vec<PendingMarkers>>,
     /// Transaction markers whose partitions were deleted, so that they need not be sent.
     gone: Vec<PendingMarkers>,
-    /// Transaction markers that are still in flight to a partition's former leader. They are dangerous: if
-    /// that broker is the leader again when the request arrives, the late marker would end the producer's
-    /// next transaction.
+    /// Transaction markers that were sent to a broker that has since lost leadership of the partition, and
+    /// that have no response yet. If that broker is the leader again when the delayed request arrives, the
+    /// marker would wrongly end the producer's next transaction.
     overtaken: Vec<PendingMarkers>,
 }
 
@@ -193,9 +194,12 @@ enum Leader {
 
 fn leader(image: &ClusterImage, topic: &str, index: i32) -> Leader {
     let Some(topic) = image.topic(topic) else {
-        // The topic is not in the metadata image. That proves its deletion only if the image is complete: if
-        // the image has a topic whose name is not known yet, it could be this topic. A soft-deleted topic
-        // needs no marker either, because it has no open transactions if it is restored.
+        // The topic is not in the metadata image. Treat it as deleted only if the image is complete and does
+        // not come from the on-disk cache. If the image has partitions whose topic name is not known yet,
+        // they could belong to this topic.
+        //
+        // A soft-deleted topic also counts as deleted. It needs no marker, because it has no open
+        // transactions if it is restored.
         let all_have_names = !image.has_unnamed_topics() && !image.from_memory;
         return if all_have_names { Leader::NoSuchPartition } else { Leader::Unknown };
     };

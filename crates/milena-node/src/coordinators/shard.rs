@@ -351,9 +351,9 @@ impl<M: HostedMachine> Shard<M> {
         }
     }
 
-    /// Completes when the high watermark has passed the append `waits_for`. Never completes if `waits_for` is
-    /// `None`, or if leadership may have moved since the append. In the second case, only the next
-    /// coordinator can tell whether the appended records survived.
+    /// Waits until the append `waits_for` is replicated, that is, below the high watermark. Waits forever if
+    /// `waits_for` is `None`. Also waits forever if this broker may have lost leadership since the append,
+    /// because only the partition's next coordinator can then tell whether the records survived.
     async fn replicated(&self, waits_for: Option<Produced>) {
         let Some(produced) = waits_for else { return std::future::pending().await };
         if self.partition.replicated(&produced).await.is_err() {

@@ -22,7 +22,7 @@ use prometheus_client::{
 
 /// Label value for applications and topics that have no traffic counters of their own.
 pub const OTHERS: &str = "(others)";
-/// Maximum number of applications with their own traffic counters.
+/// Maximum number of applications (principals or client ids) that get their own traffic counters.
 const MAX_APPLICATIONS: usize = 200;
 /// Maximum number of (application, topic) pairs with their own traffic counters.
 const MAX_TOPIC_ACCOUNTS: usize = 500;
@@ -38,7 +38,8 @@ pub enum Direction {
     Out,
 }
 
-/// Whether records cross zones between a client and this broker.
+/// Whether a client and this broker are in different availability zones, so that traffic between them crosses
+/// zones.
 #[derive(Clone, Copy, Debug)]
 pub enum Crossing {
     /// The client and the broker are in the same zone.
@@ -200,15 +201,16 @@ impl Account {
         self.bytes.each_ref().map(|counts| counts.each_ref().map(|count| count.load(Relaxed)))
     }
 
-    /// Returns the total bytes, and whether the total is unchanged since the last call.
+    /// Returns the sum of this account's byte counters, and whether it has had no traffic since the last
+    /// call.
     fn review(&self) -> (u64, bool) {
         let sum = self.read().into_iter().flatten().fold(0, u64::saturating_add);
         (sum, self.reviewed.swap(sum, Relaxed) == sum)
     }
 }
 
-/// Returns how many traffic counters may be removed if `open` exist and the maximum is `most`. That is none
-/// until the table is 3/4 full, and then enough to leave it half full.
+/// Returns how many traffic counters may be removed from a table that has `open` entries and room for `most`.
+/// If the table is more than 3/4 full, that is as many as leave it half full. Otherwise it is 0.
 fn removable_count(open: usize, most: usize) -> usize {
     if open > most / 4 * 3 { open - most / 2 } else { 0 }
 }

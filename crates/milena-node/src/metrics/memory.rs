@@ -40,7 +40,8 @@ impl MemoryMetrics {
         if let Some(bytes) = limit_bytes {
             self.limit.get_or_create(&label).set(value(bytes));
         }
-        // An alert on the counter's increase needs a sample from before the first refusal.
+        // Export the refusal counter with the value 0 from the start. Otherwise an alert on the counter's
+        // increase would miss the first refusal.
         self.refusals.get_or_create(&label).inc_by(0);
     }
 

@@ -39,8 +39,8 @@ pub struct OriginTopic {
     /// The time up to which records are restored, in milliseconds since the Unix epoch; `None` for all
     /// records.
     pub moment_ms: Option<i64>,
-    /// Sequence number of the restore point that determines which records are restored. Set only if that
-    /// restore point is a consistent snapshot of the cluster. It takes precedence over `moment_ms`.
+    /// Sequence number of the restore point to restore, if that restore point is a consistent snapshot of the
+    /// cluster. If it is set, it determines which records are restored, instead of `moment_ms`.
     pub sequence: Option<u64>,
 }
 

@@ -17,9 +17,10 @@ pub struct FileRange {
 impl FileRange {
     /// Creates a range of `len` bytes at `position`.
     ///
-    /// `changes` is a counter that the partition log increments before and after it modifies existing bytes
-    /// of the file. `seen` is the counter's value from before the range was looked up. If the two differ
-    /// later, the range may no longer hold the same records.
+    /// `changes` and `seen` detect whether the bytes are modified before they are sent. The partition log
+    /// increments the counter `changes` before and after it modifies existing bytes of the file. `seen` must
+    /// be the counter's value from before the caller looked up `position`. Once the counter differs from
+    /// `seen`, the range may hold other records.
     pub fn new(file: Arc<File>, position: u64, len: usize, changes: &Arc<AtomicU64>, seen: u64) -> Self {
         Self { file, position, len, changes: changes.clone(), seen }
     }

@@ -17,9 +17,9 @@ pub(super) struct Walk<'a> {
     version: i16,
     flexible: bool,
     elements_left: usize,
-    /// Total bytes of the strings in the structures around the current field, such as the topic name around a
-    /// partition list. They count toward the memory estimate once per element, because each element's error
-    /// message may repeat them.
+    /// Total size of the strings in the structures that contain the current field, in bytes. For a partition
+    /// list, that is the topic name. The memory estimate adds this size for every array element, because the
+    /// response may repeat the strings in each element's error message.
     enclosing_text: usize,
     /// Estimated memory for the fields visited so far, in bytes.
     memory: usize,

@@ -17,14 +17,15 @@ use crate::{Change, Conditions, Follower, FollowerFetch, Leader, Learned, LogVie
 pub struct Disk {
     /// The disk id and the number of unclean starts.
     pub generation: Generation,
-    /// The value of [`Node::boot`] when the disk was last opened. A different value means that the machine
-    /// has rebooted since.
+    /// The machine's boot counter ([`Node::boot`]) at the time the broker last opened this disk. If the
+    /// counter has changed since, the machine has rebooted.
     pub opened_in: u32,
     /// Whether the clean shutdown marker exists.
     pub marker: bool,
     pub logs: Vec<Log>,
-    /// The last known state of each partition. `memory_of` is the disk's `generation` at the time these
-    /// states were saved, which shows whether records may have been lost since (safety rules 10 and 13).
+    /// The last known state of each partition. The field `memory_of` holds the disk's log generation at the
+    /// time these states were saved. If the generation has changed since, records may have been lost (safety
+    /// rules 10 and 13).
     pub memory: Vec<Option<PartitionState>>,
     pub memory_of: Generation,
     /// The periodically checkpointed high watermarks.
@@ -70,8 +71,8 @@ pub struct Process {
     /// Partitions whose state is still being recovered after an etcd restore, according to the last
     /// KafkaPartitions version that this broker received. No broker may serve them.
     pub held: BTreeSet<usize>,
-    /// For each partition, whether the broker knows a newer state from the response to its own write than the
-    /// watch has delivered so far.
+    /// For each partition, whether the broker has written a new state to the API server that its watch has
+    /// not delivered back yet.
     pub ahead: Vec<bool>,
 }
 
@@ -94,7 +95,8 @@ pub struct HostedReplica {
     pub waiting: Vec<(i64, Record)>,
     /// Deadline of the fetch in flight, in milliseconds.
     pub fetching_until: i64,
-    /// Follower positions in the last epoch that this replica led. Used only with [`Broken::ThisEpoch`].
+    /// The followers' log end offsets in the last epoch in which this replica led. Used only to violate a
+    /// safety rule on purpose ([`Broken::ThisEpoch`]).
     pub former: Vec<(Member, i64)>,
 }
 
@@ -237,9 +239,9 @@ impl World {
         }
         let process = self.nodes[broker].process.as_mut().unwrap();
         if process.seen.is_none() {
-            // Do not register in the Lease before the watch has delivered the partition states. The operator
-            // can elect a broker as soon as it is registered. By then, the broker must have been able to
-            // report in its Lease that the API server's states are outdated.
+            // Do not register in the Lease until the watch has delivered the partition states. The operator
+            // may elect a broker as soon as it is registered, so the registration must already say whether
+            // the broker found those states outdated.
             return;
         }
         let (generation, draining, older) = (process.me.generation, process.draining, process.older.clone());
@@ -283,11 +285,12 @@ impl World {
         let version = match process.seen {
             Some(seen) if seen == newest => newest,
             Some(seen) => seen + 1 + self.rng.below(newest - seen),
-            // This is the watch's initial list. A real broker bypasses caches for it, but the simulation is
-            // harsher and may return a stale version. After an etcd restore, however, it never returns a
-            // version from before this process started. Such a version could show an already recovered
-            // partition as waiting for recovery, and the broker would then respond to delayed recovery
-            // requests.
+            // This is the watch's initial list. A real broker reads it uncached, but the simulation is
+            // stricter and may deliver a stale version.
+            //
+            // The exception is after an etcd restore, when the version is never older than this process. An
+            // older version could show a partition as still waiting for recovery although it was recovered,
+            // and the broker would then wrongly respond to delayed recovery requests.
             None => {
                 let floor = self.store.floor;
                 let oldest = if floor > 0 { floor.max(process.born) } else { floor };

@@ -58,8 +58,9 @@ impl World {
         let key = PartitionKey { topic_id: TOPIC, partition: i32::try_from(partition).unwrap() };
         let broker = i32::try_from(broker).unwrap();
         if self.broken == Some(Broken::RecoveryWaits) {
-            // The test has disabled the rule that a recovery election waits for every broker's response.
-            // Break the rule by pretending that all other brokers have reported an empty log.
+            // This run violates on purpose the rule that a recovery election waits for all brokers to report
+            // their logs. Pretend that all other brokers have reported an empty log, so that the election
+            // happens at once.
             let others = self.operators[at].facts.clone();
             for (other, lease) in others.into_iter().filter(|(other, _)| *other != broker) {
                 let generation = lease.generation;

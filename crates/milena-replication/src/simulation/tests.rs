@@ -54,9 +54,10 @@ fn replay() {
     }
 }
 
-/// The only in-sync replica loses a record in a power loss, and an earlier leader that restarts without the
-/// API server still serves it. The guarantee does not cover this loss, and serving the record is not a
-/// separate violation.
+/// In this run, the only in-sync replica loses a record in a power loss. A former leader still has the
+/// record, restarts while the API server is unreachable, and serves it. The simulation must not report a
+/// violation: durability is not guaranteed if the whole ISR loses a record, and serving that record is no
+/// additional fault.
 #[test]
 fn deposed_leader_may_serve_record_that_whole_isr_lost() {
     must_hold(1_798_258_483_573);

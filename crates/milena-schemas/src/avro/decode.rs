@@ -91,16 +91,18 @@ impl<'a> Decoder<'a> {
         if matches!(this.kind, Kind::Null | Kind::Boolean | Kind::Array(_)) {
             return false;
         }
-        // If the work budget is used up, wrap the value in its type name. That is always correct, only more
-        // verbose.
+        // If deciding this would exceed the work budget, name the branch anyway, as in `{"string": "a"}`.
+        // That form is always correct, only more verbose.
         if self.budget.spend(branches.len() / 16).is_err() {
             return true;
         }
         let mut others = branches.iter().filter(|other| **other != branch).map(|other| schema.get(*other));
         if this.is_object() {
-            // Wrap an object in its type name if another branch of the union is also an object, because
-            // edited JSON could match that branch. Also wrap it if its first field has the name of a branch,
-            // because the encoder would mistake the object for a wrapped value.
+            // The value is a JSON object. Wrap it as `{"TypeName": {…}}` in two cases:
+            // - Another branch of the union is also an object, so that the JSON could match that branch after
+            //   a user edits it.
+            // - The object's first field has the name of a branch, so that the encoder would mistake the
+            //   object for such a wrapper.
             let first_name = json.split('"').nth(1).unwrap_or_default();
             return this.has_label(first_name)
                 || others.any(|other| other.is_object() || other.has_label(first_name));

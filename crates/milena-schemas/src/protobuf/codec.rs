@@ -19,7 +19,8 @@ use super::{Field, Kind, Label, Message, Schema, qualify, short_name};
 use crate::Error;
 use crate::limits::shorten;
 
-/// The descriptor and the fields of one message.
+/// What is needed to encode and decode one Protobuf message type: its `prost-reflect` descriptor and its
+/// fields.
 #[derive(Debug)]
 pub(super) struct Codec {
     pub descriptor: MessageDescriptor,

@@ -114,8 +114,8 @@ pub(crate) fn adopt_swaps(
         // The file was synced before it was renamed to `.swap`, so it should be complete. If the scan fails
         // anyway, return the error before deleting any of the segments that the file replaces.
         let mut scan = Segment::scan_file(&swap, base, size)?;
-        // The swap file replaces the segments with base offsets in `base..end`. Even an empty one replaces
-        // the segment at `base`.
+        // Find the `.swap` file's end offset. The file replaces all segments with base offsets in
+        // `base..end`. Start at `base + 1`, because even an empty file replaces the segment at `base`.
         let mut end = base.saturating_add(1);
         while let Some(batch) = scan.next_header()? {
             end = batch.header.next_offset();

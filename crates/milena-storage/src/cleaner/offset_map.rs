@@ -22,8 +22,8 @@ pub(super) struct OffsetMap {
 pub(super) struct Full;
 
 impl OffsetMap {
-    /// Creates a map of at most `bytes` bytes that counts as full at a load of `load_percent`. The map is
-    /// smaller if that suffices for the number of keys in `keys`.
+    /// Creates a map that uses at most `bytes` bytes, or less if that is enough for `keys` keys. The map
+    /// counts as full when `load_percent` percent of its slots are in use.
     pub(super) fn new(bytes: usize, load_percent: usize, keys: usize) -> OffsetMap {
         let slots = bytes.div_euclid(SLOT_BYTES).min(keys.saturating_add(keys / 2).saturating_add(2));
         let max_keys = (slots.saturating_mul(load_percent) / 100).min(slots.saturating_sub(1));

@@ -97,7 +97,7 @@ impl Disk {
         }
     }
 
-    /// Queues a log for the next group commit round.
+    /// Queues a log to be synced to disk with the next group commit, which syncs all waiting logs together.
     pub(crate) fn flush(self: &Arc<Disk>, log: &Arc<Shared>) {
         self.flusher.flush(self, log);
     }
@@ -199,8 +199,8 @@ impl Disk {
         }
     }
 
-    /// Returns whether records were written to this directory since the counter in its `log-mark` file, which
-    /// reveals restores from volume snapshots, was last raised.
+    /// Returns whether records were written to this directory since the counter in its `log-mark` file was
+    /// last incremented. The broker uses that counter to detect that a volume was restored from a snapshot.
     pub(super) fn has_written(&self) -> bool {
         self.written.load(Ordering::Relaxed)
     }
@@ -235,8 +235,8 @@ impl Disk {
         self.free_space.is_full()
     }
 
-    /// Returns whether the space left for produce requests is smaller than the reserved space
-    /// (`log.dir.reserved.bytes`).
+    /// Returns whether the disk is about to fill up: produce requests can write fewer than
+    /// `log.dir.reserved.bytes` more bytes before they are rejected.
     pub(crate) fn is_low_on_space(&self) -> bool {
         self.free_space.is_low()
     }

@@ -20,8 +20,8 @@ pub struct LogDirs {
     restored: bool,
 }
 
-/// The values that the broker's counters had reached before its data was rolled back to a volume snapshot.
-/// The restored files have older values.
+/// Describes a restore of the broker's volumes from a snapshot. The restored files have outdated counters, so
+/// this holds the values that the counters had reached before the restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotRestore {
     /// Broker epoch of the latest incarnation.
@@ -29,7 +29,8 @@ pub struct SnapshotRestore {
     /// Last value of the counter in the broker's `log-mark` file. The counter increases while records are
     /// written, so the file in a restored snapshot has a lower value.
     pub mark: u64,
-    /// Upper bound of [`Generation::unclean_starts`] in all earlier runs of the broker.
+    /// An upper bound of the unclean start count ([`Generation::unclean_starts`]) that the broker had reached
+    /// before the restore.
     pub unclean_starts: u32,
 }
 
@@ -152,9 +153,9 @@ impl LogDirs {
             self.dirs.iter().for_each(|other| boot.note_failure(other.directory_id()));
             boot.note_restored(since.unclean_starts);
             boot.store(dir.path())?;
-            // Write the broker epoch and the `log-mark` counter last. Startup detects a restored snapshot by
-            // their outdated values, so if the process crashes before this point, the next startup detects
-            // the restore again.
+            // Update the broker epoch and the `log-mark` counter last, because their outdated values are what
+            // reveals the restored snapshot at startup. If the process crashes before this point, the next
+            // startup still detects the restore.
             broker_epoch::write(dir.path(), since.epoch)?;
             dir.write_mark(since.mark)?;
         }

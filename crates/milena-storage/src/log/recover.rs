@@ -103,9 +103,10 @@ pub(super) fn recover_segment(
     };
     let mut pass = Pass { segment, depth, start, interval };
     let mut result = pass.run(index, confirmed.clone())?;
-    // If the scan found invalid data, rescan the whole segment with checksums before truncating it, in two
-    // cases. Either the scan failed at the index entry where it started, so that entry may be wrong. Or it
-    // read only headers, so it may have missed earlier corruption.
+    // If the scan found invalid data, its position may be wrong in two cases. Before truncating, rescan the
+    // whole segment with checksums if:
+    // - the scan started at an index entry and failed right there, because the entry itself may be corrupt
+    // - the scan read only batch headers, because it may have missed earlier corruption
     let doubtful = result.good == start && start > 0 || depth == ScanDepth::Headers;
     if result.bad.is_some() && doubtful {
         pass = Pass { depth: ScanDepth::Whole, start: 0, ..pass };
@@ -177,8 +178,8 @@ struct Pass<'a> {
 struct EpochStart {
     epoch: i32,
     offset: i64,
-    /// Offset after the previous batch. If it is less than `offset`, compaction removed the records in
-    /// between.
+    /// The end offset of the batch before this one. If it is less than `offset`, compaction removed the
+    /// records in between.
     after: i64,
 }
 
@@ -255,8 +256,9 @@ impl Pass<'_> {
         let mut recovered = epochs.clone();
         recovered.truncate_from_end(result.epochs.first().map_or(segment.base_offset, |first| first.offset));
         for EpochStart { epoch, offset, after } in &result.epochs {
-            // Keep checkpointed epochs that start in an offset gap left by compaction, because no batch shows
-            // them anymore.
+            // Compaction may have removed the batches with which a leader epoch started, so that the scan
+            // cannot find that start. Keep the checkpoint's entries for epochs that start in such an offset
+            // gap.
             let between = stored
                 .entries()
                 .iter()

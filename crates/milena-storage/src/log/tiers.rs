@@ -33,9 +33,9 @@ pub struct ActiveSegment {
 impl LogReader {
     /// Returns the sealed segments with records at or after `offset`, oldest first.
     ///
-    /// Filling in `written_ms` and `newest_ms` requires opening a segment. They are therefore filled in only
-    /// up to and including the first segment whose `newest_ms` is at least `timed_to_ms`. Later segments have
-    /// `i64::MAX` in both fields.
+    /// The timestamps `written_ms` and `newest_ms` are expensive, because reading them opens the segment.
+    /// They are read only until a segment's `newest_ms` reaches `timed_to_ms`. All segments after that one
+    /// have `i64::MAX` in both fields.
     ///
     /// # Errors
     /// A file or an index cannot be read.

@@ -5,12 +5,13 @@ use std::{
     sync::{Arc, Weak},
 };
 
-/// The single file descriptor shared by all users of a segment. Tracks whether any of them still holds it.
+/// A segment's open file. All readers and the writer share one file descriptor, which stays open as long as
+/// any of them uses it.
 #[derive(Debug, Default)]
 pub(super) struct Handle {
     kept: Option<Arc<File>>,
-    /// Weak reference to the file in `kept`. After `kept` is dropped, it still finds the file as long as a
-    /// reader has it open.
+    /// Weak reference to the same file as `kept`. If `kept` was dropped while a reader still has the file
+    /// open, this lets the next user share that descriptor instead of opening another.
     shared: Weak<File>,
 }
 

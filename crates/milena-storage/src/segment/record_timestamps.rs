@@ -29,9 +29,9 @@ impl Segment {
         Ok(newest)
     }
 
-    /// Returns whether the end of the segment, which the time index may not cover, has a record with a
-    /// timestamp of at least `timestamp`. Scans only the records after the last offset index entry. Returns
-    /// false without a scan if the file was last modified before `timestamp`.
+    /// Returns whether a record after the last offset index entry has a timestamp of at least `timestamp`.
+    /// These records must be scanned, because the time index may not cover them. Skips the scan and returns
+    /// false if the file was last modified before `timestamp`.
     pub(crate) fn has_unindexed_records_from(&self, timestamp: i64) -> Result<bool, StorageError> {
         if self.modified_ms()? < timestamp {
             return Ok(false);

@@ -12,15 +12,15 @@ pub(super) struct Model {
     /// Offset at which the log restarted when it was last emptied. It is the log end offset while `batches`
     /// is empty.
     pub(super) origin: i64,
-    /// Offset below which records must survive a process crash. It is the log end offset, or lower after a
-    /// truncation whose outcome is unknown.
+    /// Offset below which records must survive a process crash. It equals the log end offset, unless a
+    /// truncation was attempted and may or may not have taken effect. It is lower then.
     pub(super) floor: i64,
     /// Offset below which records survive a power loss.
     pub(super) durable: i64,
     /// Log start offset.
     pub(super) start: i64,
-    /// Highest log start offset so far. The log may have forgotten producers that wrote only below it, even
-    /// if a crash has since lowered the log start offset again.
+    /// The highest log start offset that the log has ever had. A crash can lower the log start offset again,
+    /// but the log may still have forgotten the producers whose records were all below this offset.
     pub(super) seen_start: i64,
     /// Checkpointed log start offset.
     pub(super) kept_start: i64,

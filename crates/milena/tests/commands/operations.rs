@@ -41,8 +41,9 @@ fn with_stalled_group() -> Broker {
 #[test]
 fn stalled_group_shows_its_record_and_a_skip_command() {
     let broker = with_stalled_group();
-    // The group is not stalled yet: its next record is old, but it has just committed an offset, like a Flink
-    // job that works through a backlog.
+    // With the default threshold, the group does not count as stalled, because it has only just committed an
+    // offset. It does not matter that its next record is old: that is normal for a consumer that works
+    // through a backlog, such as a Flink job.
     assert!(run(&broker, "health").starts_with("Healthy"));
     assert!(!run(&broker, "groups describe billing").contains("To skip"));
     let health = run(&broker, "health --stalled-after 0s");

@@ -202,7 +202,8 @@ fn protobuf_json_schema_and_schemas_in_headers() {
 
     let shown: Value = serde_json::from_str(&run(&broker, "schemas show orders-value -o json", "")).unwrap();
     let guid = u128::from_str_radix(&shown["guid"].as_str().unwrap().replace('-', ""), 16).unwrap();
-    // The header's magic byte, the GUID, and the indexes of the second message type.
+    // Build a `__value_schema_id` record header: the magic byte, the schema's GUID, and the message indexes
+    // that select the schema's second Protobuf message type.
     let header = [&[1][..], &guid.to_be_bytes(), &[2, 2]].concat();
     let header = base64::Engine::encode(&base64::prelude::BASE64_STANDARD, header);
     let line =

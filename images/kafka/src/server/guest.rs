@@ -1,5 +1,6 @@
 //! The guest role. In a cluster of several containers, one container (the *host*) runs all brokers, and the
-//! others are *guests*. A guest keeps its broker alive in the host and proxies client connections to it.
+//! others are *guests*. A guest pings the host so that the host keeps the guest's broker running, and proxies
+//! its own client connections to that broker.
 
 use std::{fs, path::Path, time::Duration};
 
@@ -75,8 +76,8 @@ pub async fn serve_unless_host(plan: &Plan, point: &Rendezvous, election: &mut H
                     log_started(plan, id);
                 }
             }
-            // Ping the container that runs all brokers until it exits. It sends nothing unasked, so a read
-            // that completes between two pings means that it has closed the connection.
+            // Keep pinging the container that runs all brokers until it exits. That container only ever
+            // responds to pings, so if a read completes between two pings, it has closed the connection.
             while timeout(PING_INTERVAL, read_line(&mut stream)).await.is_err()
                 && ask(&mut stream, "ping").await.is_some()
             {}

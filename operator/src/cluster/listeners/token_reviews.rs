@@ -77,7 +77,8 @@ fn binding(cluster: &ResolvedCluster) -> ClusterRoleBinding {
     let mut metadata = crate::cluster::build::metadata(cluster, name_of(&cluster.namespace, &cluster.name));
     // A cluster-scoped object cannot have a namespaced owner.
     (metadata.namespace, metadata.owner_references) = (None, None);
-    // Argo CD would prune an object that has the instance label and no owner.
+    // Remove the label `app.kubernetes.io/instance`, because Argo CD would delete an object that has this
+    // label, has no owner, and is not in Git.
     metadata.labels.get_or_insert_default().remove(names::APP_INSTANCE);
     ClusterRoleBinding {
         metadata,

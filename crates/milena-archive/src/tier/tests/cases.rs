@@ -346,7 +346,8 @@ async fn a_deleted_key_stays_deleted_if_the_leader_fails_during_the_first_upload
             (b"kept", Some(b"1")),
             (b"kept", Some(b"2")),
         ];
-        // Before tiering is enabled, only the follower compacts its log.
+        // Before the first upload, let only the follower compact its log, so that it drops a tombstone that
+        // the leader still has.
         for (now_ms, (key, value)) in (0..).zip(records) {
             leader.append(&batch(now_ms, key, value, None));
             leader.roll();

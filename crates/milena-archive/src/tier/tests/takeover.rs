@@ -12,8 +12,8 @@ use crate::{
     tier::{LocalLog as _, Policy, TierError},
 };
 
-/// A [`TokenStore`] that saves nothing. The tokens prove ownership of a bucket prefix, so a cluster with this
-/// store recognizes only the tokens that it wrote in this process.
+/// A [`TokenStore`] that saves nothing. A cluster proves that it owns a bucket prefix with tokens that it
+/// writes there. With this store, it does not recognize any token from before its process started.
 struct Volatile;
 
 impl TokenStore for Volatile {

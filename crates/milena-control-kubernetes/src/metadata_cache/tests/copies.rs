@@ -111,8 +111,8 @@ fn copies_are_merged_by_newest_state() {
         memory.remember(&seen(&[(epoch, epoch), (1, 1)]));
     }
     drop((dirs, memory));
-    // Replace the second directory's cache file. The new file has had fewer writes than the first
-    // directory's, so it counts as older, but it has a newer state of the second partition.
+    // Give the second directory a new cache file that has a newer state of the second partition. The file
+    // still counts as the older copy, because it has had fewer writes than the first directory's file.
     fs::remove_file(disks.file(1)).unwrap();
     let mut alone = at(disks.file(1)).unwrap();
     alone.remember(&seen(&[(5, 5), (4, 4)]));

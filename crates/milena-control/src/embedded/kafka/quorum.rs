@@ -44,8 +44,8 @@ pub struct QuorumPartition {
     pub leader_epoch: i32,
 }
 
-/// Returns the base offset and size of the metadata log's newest segment. A later change shows that Kafka has
-/// run again.
+/// Returns the base offset and size of the metadata log's newest segment, as text. If the result differs from
+/// that of an earlier call, Kafka has run on this directory in between.
 ///
 /// # Errors
 /// The folder cannot be read.
@@ -108,7 +108,8 @@ impl Files {
 #[derive(Default)]
 struct Reading {
     quorum: Quorum,
-    /// Configs by topic name, because their records may precede the topic's.
+    /// Topic configs by topic name. They are collected separately, because a config record may come before
+    /// the record that creates its topic.
     configs: HashMap<String, BTreeMap<String, String>>,
 }
 

@@ -9,8 +9,8 @@ use crate::groups::log::{GroupValue, MemberValue};
 /// mirror's source cluster coordinates the group, and the record is only a local copy.
 const COPIED: i64 = -2;
 
-/// The newest generation of a classic group in a mirror's source cluster, built from the responses that this
-/// cluster proxied to members.
+/// This cluster's copy of the current generation of a classic group that is coordinated by a mirror's source
+/// cluster. It is built from the JoinGroup and SyncGroup responses that this cluster proxies to the members.
 ///
 /// A member with an empty assignment has not completed SyncGroup in this generation. A member without a
 /// session timeout has not joined through this cluster: it only appeared in the leader's JoinGroup response.
@@ -35,8 +35,8 @@ impl Default for CopiedGeneration {
 }
 
 impl CopiedGeneration {
-    /// Reads the generation from a `__consumer_offsets` group record. Returns `None` unless the record is the
-    /// local copy of a group in a mirror's source cluster.
+    /// Restores this copy from a group record in `__consumer_offsets`. Returns `None` if the record describes
+    /// an ordinary group, not a copy of a group that a mirror's source cluster coordinates.
     pub(crate) fn from_record(value: &GroupValue) -> Option<Self> {
         (value.current_state_timestamp_ms == COPIED).then(|| Self(value.clone()))
     }
@@ -51,8 +51,9 @@ impl CopiedGeneration {
         let group = &mut self.0;
         if group.generation != response.generation_id {
             group.generation = response.generation_id;
-            // A new generation began. Keep the members that connect through this cluster, because this
-            // cluster is about to proxy their JoinGroup responses for the new generation too.
+            // A new generation has begun. Forget the members that connect directly to the source cluster.
+            // Keep the members whose requests this cluster proxies, because their JoinGroup responses for the
+            // new generation are about to arrive too.
             group.members.retain(is_local);
             group.members.iter_mut().for_each(|member| member.assignment.clear());
         }
@@ -119,9 +120,9 @@ impl CopiedGeneration {
             && self.0.members.iter().all(|member| !member.assignment.is_empty())
     }
 
-    /// Returns the `__consumer_offsets` record that stores this copy of the group. If no member connects to
-    /// the mirror's source cluster through this cluster, the record describes an ordinary empty group
-    /// instead.
+    /// Returns the `__consumer_offsets` record that stores this copy of the group. If this cluster proxies
+    /// the requests of none of the members, the copy is not needed, and the record describes an ordinary
+    /// empty group.
     pub(crate) fn record(&self, wall_clock_ms: i64) -> GroupValue {
         let group = self.0.clone();
         if self.members().next().is_some() {

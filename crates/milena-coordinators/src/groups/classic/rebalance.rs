@@ -134,7 +134,8 @@ impl<R> Group<R> {
             cx.out.events.push(self.removed_event(&member_id, "did not rejoin in time"));
         }
         if !self.elect_joined_leader() && !self.members.is_empty() {
-            // Only absent static members remain. Wait until one rejoins or their sessions expire.
+            // No member has rejoined, but the group still has static members, which are not removed for
+            // missing a rebalance. Extend the join phase until one of them rejoins or their sessions expire.
             let delay_ms = self.rebalance_timeout_ms().max(MIN_RETRY_MS);
             return self.set_join_timer(delay_ms, None, cx);
         }

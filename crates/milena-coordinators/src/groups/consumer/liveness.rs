@@ -75,8 +75,9 @@ impl<R> Group<R> {
         self.arm(deadline_ms);
     }
 
-    /// Gives a member its rebalance timeout to revoke partitions. Classic members have a join deadline
-    /// instead, and static members that left temporarily have none.
+    /// Sets the deadline by which a member must revoke its partitions, which is one rebalance timeout from
+    /// now. Sets no deadline for a member that uses the classic protocol, because its deadline to rejoin
+    /// applies instead, or for a static member that has left temporarily.
     pub(super) fn expect_revocation(&mut self, id: &Arc<str>, cx: &Context<'_, R>) {
         let Some(member) = self.state.members.get(id) else { return };
         let is_revoking = member.current.state == MemberState::UnrevokedPartitions

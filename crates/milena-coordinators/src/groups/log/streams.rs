@@ -123,7 +123,8 @@ impl GroupEpoch {
         Ok(out)
     }
 
-    /// Decodes the value. Skips the tags of Kafka's topology description plugin, which Milena does not have.
+    /// Decodes the record's value. Ignores the tagged fields that Kafka writes for its topology description
+    /// plugin, because Milena has no such plugin.
     fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = versioned_reader(bytes, VERSION)?;
         let (epoch, metadata_hash) = (reader.i32()?, reader.i64()?);

@@ -9,8 +9,8 @@ use crate::groups::log::{
 };
 use crate::groups::memory::{MEMBER_BYTES, TOPIC_BYTES};
 
-/// The initial group and target epoch. It is 1 because epoch 0 means joining, so even a member without a
-/// target assignment needs a higher epoch.
+/// The initial group epoch and target assignment epoch. It cannot be 0, because a member that sends epoch 0
+/// asks to join. A member that has joined needs a higher epoch even before the first assignment is computed.
 const FIRST_EPOCH: i32 = 1;
 
 /// Names of topics.
@@ -21,7 +21,8 @@ pub(crate) struct State {
     /// The group epoch, or `None` if the log has no such group.
     pub(super) epoch: Option<GroupEpoch>,
     target_epoch: Option<TargetEpoch>,
-    /// The members by id. They are boxed because a B-tree node allocates 11 entries.
+    /// The members by id. Boxing them saves memory in small groups, because a `BTreeMap` always allocates
+    /// room for 11 entries at a time.
     pub(super) members: BTreeMap<Arc<str>, Box<Member>>,
     targets: BTreeMap<Arc<str>, Arc<Partitions>>,
     /// The distinct subscriptions, with the number of members that use each.
@@ -95,8 +96,9 @@ impl State {
         }
     }
 
-    /// Returns whether the log has no state for this group. Checks every record type, because the records of
-    /// a compacted log can come in any order.
+    /// Returns whether nothing is left of this group in `__consumer_offsets`. Checking the group epoch alone
+    /// is not enough, because after compaction a group's other records can be replayed before its epoch
+    /// record.
     pub(crate) fn is_gone(&self) -> bool {
         self.epoch.is_none()
             && self.target_epoch.is_none()

@@ -98,8 +98,8 @@ impl<R> Group<R> {
         if self.assigning.take_if(|assigning| Arc::ptr_eq(assigning, &done.work)).is_none() {
             return;
         }
-        // The minimum interval until the next assignment applies only if this one gave partitions to a
-        // member. If no member has partitions, the next assignment cannot disrupt anyone and may run at once.
+        // Start the minimum interval between assignments only if this assignment gave some member partitions.
+        // Otherwise the next assignment cannot take partitions away from anyone, so it may run at once.
         if done.targets.iter().any(|target| !target.is_empty()) {
             self.assigned_at_ms = Some(cx.now_ms);
         }

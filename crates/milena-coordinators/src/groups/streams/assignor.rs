@@ -13,10 +13,10 @@ use crate::groups::log::streams::{Role, Task, Tasks};
 pub(super) fn assign(tasks: &[(Task, bool)], members: &[Candidate], standby_replicas: usize) -> Vec<Tasks> {
     let mut table = AssignmentTable::new(members);
     let mut jobs = jobs(tasks, members);
-    // Choose the order in which tasks are placed. The order matters because a member with more tasks than its
-    // quota loses those that are placed last. Tasks whose state a new member already has come last, because
-    // they are cheap to move. Otherwise sort by partition number, so that an overloaded member loses some
-    // tasks of each subtopology.
+    // Choose the order in which tasks are placed. If a member has more than its fair share of tasks, those
+    // that are placed last move to other members. Tasks therefore come last if a new member already has their
+    // state, because they are cheap to move. Apart from that, sort by partition number, so that the tasks
+    // that move are spread over all subtopologies.
     let is_new = |slot: usize| members.get(slot).is_some_and(|member| member.target.is_empty());
     let rank =
         |job: &TaskPlacement<'_>| (job.holders.iter().any(|(.., slot)| is_new(*slot)), job.task.partition);
@@ -51,7 +51,8 @@ pub(super) fn assign(tasks: &[(Task, bool)], members: &[Candidate], standby_repl
 struct TaskPlacement<'a> {
     task: &'a Task,
     has_state: bool,
-    /// The members that have the task's state, best candidate first.
+    /// The members that have the task's state, best candidate first. Each entry holds the way in which the
+    /// member has the state, the offset that it reported for the task, and the member's index.
     holders: Vec<(Claim, Reverse<i64>, usize)>,
     /// The Kafka Streams processes that already have this task in any role, so must not get it again.
     processes: Vec<usize>,
@@ -140,8 +141,9 @@ impl AssignmentTable {
         self.spare = total.checked_rem(self.loads.len()).unwrap_or(0).saturating_sub(above);
     }
 
-    /// Assigns a task to the best member that has the task's state and is below its task quota. Members with
-    /// only a standby replica or state on disk are candidates only if `allows_standby_state` is true.
+    /// Assigns a task to the best member that already has the task's state and does not have its full share
+    /// of tasks yet. If `allows_standby_state` is false, considers only members that run the task or are
+    /// warming it up. If it is true, also considers members that have a standby replica or state on disk.
     fn place_with_state(
         &mut self,
         job: &mut TaskPlacement<'_>,

@@ -42,8 +42,8 @@ type Key = (Uuid, i32);
 struct Tasks {
     deletions: Deletions,
     guard: DeletionGuard,
-    /// The result of the last comparison of topics, with the mirror phase and attempt number that it was made
-    /// for.
+    /// The result of the last comparison between the local topics and the source's topics, with the mirror's
+    /// phase and cutover attempt number at that time.
     compared: Option<((Phase, i64), MirrorFindings)>,
     blocked: BTreeSet<Key>,
     claim_round: i64,
@@ -55,8 +55,8 @@ pub struct Broker {
     image: ClusterImage,
     logs: HashMap<Key, Log>,
     tasks: BTreeMap<String, Tasks>,
-    /// Names of the topics that this broker has fetched from the source, or has reported as candidates for a
-    /// mirror to take over.
+    /// Names of the topics that a mirror has started to work on. Either this broker has fetched the topic
+    /// from the source, or it has reported it as an existing local topic that the mirror could take over.
     seen: BTreeSet<String>,
 }
 
@@ -116,8 +116,8 @@ impl Broker {
         }
     }
 
-    /// Loads the latest topic metadata. Like a real broker, this one remembers which source a cut-over topic
-    /// came from, even if the new metadata no longer says so.
+    /// Loads the latest topic metadata. If a topic was cut over to this cluster and the new metadata no
+    /// longer names its source, the previously known source is kept, as in a real broker.
     pub fn see_topics(&mut self, store: &Store) {
         let mut image =
             ClusterImage { mirrors: self.image.mirrors.clone(), ..store.image().as_ref().clone() };
@@ -158,8 +158,9 @@ impl Broker {
         compare_logs(&ours, &source_log(source, topic, index))
     }
 
-    /// Returns whether the leader fetches the partition from the source. Like a real broker (see `Cursor`),
-    /// it keeps fetching unless the local log is proven to differ from the source's.
+    /// Returns whether this broker mirrors the partition from the source. It stops only if the local log is
+    /// proven to differ from the source's log, not if the comparison is inconclusive. A real broker does the
+    /// same (see `Cursor`).
     fn is_fetching(&self, source: &Source, topic: &Topic, index: i32) -> bool {
         let mirror = topic.partition(index).and_then(|state| state.mirror.as_deref());
         let origin_id = topic.origin.as_ref().and_then(|origin| origin.id);

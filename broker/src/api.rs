@@ -320,10 +320,12 @@ const SMALL_RESPONSES: &[(ApiKey, i16)] = &[
     (ApiKey::WriteShareGroupState, 0),
 ];
 
-/// Length in bytes above which a request can have enough entries for a large response, whatever its API.
+/// Request size in bytes above which the response is assumed to need a lot of memory, even for an API in
+/// `SMALL_RESPONSES`, because the request can list many entries. Fetch is exempt.
 const LARGE_REQUEST_BYTES: usize = 16 << 10;
 
-/// Returns whether a frame is a Produce request. Its records are appended before its response is awaited.
+/// Returns whether a frame is a Produce request. Produce has its own code path ([`begin_produce`]), which
+/// appends the records first and lets the caller await the response later.
 pub fn is_produce(frame: &[u8]) -> bool {
     frame.starts_with(&(ApiKey::Produce as i16).to_be_bytes())
 }

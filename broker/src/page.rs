@@ -26,7 +26,7 @@ const TRAFFIC_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum size in bytes of the response from another broker's `/traffic` endpoint.
 const MAX_TRAFFIC_BYTES: usize = 64 * 1024;
 
-/// The console's [`Host`], backed by the brokers of this process.
+/// The web console's access to the brokers of this process. It implements the console's [`Host`] trait.
 pub struct ConsoleHost {
     process: Arc<dyn BrokerProcess>,
     recorder: Arc<Recorder>,

@@ -64,11 +64,13 @@ pub fn mirror_reports(broker: &Broker) -> Vec<MirrorReport> {
     reports
 }
 
-/// Reports log end offsets to the operator for a recovery election. `asked` maps each partition to the leader
-/// epoch that the election is for.
+/// Reports log end offsets to the operator for a recovery election, which is held if all of a partition's ISR
+/// and ELR members may have lost records. `asked` maps each partition to the leader epoch that the election
+/// is for.
 ///
-/// A partition is reported only if its log is open on this broker, and its latest state has no leader and at
-/// least that leader epoch. Afterward, the replica rejects all leader epochs up to the requested epoch.
+/// A partition is reported only if its log is open on this broker, it has no leader, and this broker has seen
+/// the requested leader epoch or a later one. After reporting, the replica rejects all leader epochs up to
+/// the requested epoch.
 pub fn log_ends(node: &Node, asked: &BTreeMap<PartitionKey, i32>) -> BTreeMap<PartitionKey, Report> {
     let view = node.view();
     if view.image.unkept {
@@ -89,9 +91,9 @@ pub fn log_ends(node: &Node, asked: &BTreeMap<PartitionKey, i32>) -> BTreeMap<Pa
     asked.iter().filter_map(report).collect()
 }
 
-/// Returns the topics that this broker does not serve, but has logs for or remembers from its saved cluster
-/// state. Only topic IDs above `after` are included. Returns `None` if the metadata is not loaded yet, or a
-/// directory cannot be read.
+/// Returns the topics that this broker does not serve although it knows of them, either from logs on its
+/// disks or from the cluster state that it saved. Only topic IDs above `after` are included. Returns `None`
+/// if the metadata is not loaded yet, or a directory cannot be read.
 fn disk_topics(node: &Node, after: Option<Uuid>) -> Option<BTreeMap<Uuid, DiskTopic>> {
     let view = node.view();
     if !node.is_ready() || view.image.from_memory {

@@ -15,10 +15,12 @@ use uuid::Uuid;
 
 /// Size of the busy client's requests, in bytes. One such request makes its connection yield to other tasks.
 const LARGE: usize = 300_000;
-/// Number of warm-up requests, which grow the broker's socket buffer to several megabytes.
+/// Number of requests sent before the test begins, so that the kernel grows the broker's socket buffer to
+/// several megabytes.
 const BEFORE: usize = 100;
-/// The other clients must be served within this many requests, counted over all clients. Without fair
-/// scheduling, the broker would first handle all of the busy client's queued requests (about 12).
+/// Latest position, in the order in which the broker handles all clients' requests, at which another client's
+/// request may be handled. Without fair scheduling, the broker would first handle all of the busy client's
+/// queued requests (about 12).
 const SOON: i64 = 8;
 
 fn signal(broker: &Process, signal: &str) {

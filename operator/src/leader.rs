@@ -96,7 +96,8 @@ impl Candidate {
             }
             tokio::select! {
                 () = self.renew() => {}
-                // At shutdown, do not wait for a Lease update that hangs.
+                // If the operator is asked to stop during the renewal, wait for it only briefly, because the
+                // Lease update may hang.
                 () = stopped(&mut stop, PERIOD) => break,
             }
             if self.restored {

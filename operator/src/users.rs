@@ -49,8 +49,8 @@ const CONCURRENT_USERS: usize = 16;
 const BATCH_SIZE: usize = 64;
 /// Longest wait for the initial list of Secrets.
 const SECRETS_LIST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Interval at which a KafkaUser is reconciled again after a failure. Polling is needed because no watch may
-/// report that the cause was fixed.
+/// Interval at which a KafkaUser is reconciled again after a failure. Polling is needed because fixing the
+/// cause does not always trigger a watch event.
 const BLOCKED_POLL_INTERVAL: Duration = Duration::from_secs(15);
 /// Polling interval for user-provided passwords and certificate renewals.
 const POLL_INTERVAL: Duration = Duration::from_secs(300);
@@ -98,8 +98,8 @@ struct UsersReconciler {
     /// While this guard exists, the operator keeps renewing the Lease with which it claims this namespace
     /// against other operator installations.
     _claim: Arc<()>,
-    /// The namespaces whose Secrets have been listed. The first reconcile waits for its namespace and sets
-    /// this to None.
+    /// The namespaces in which the initial list of Secrets is complete. The first reconcile waits until the
+    /// cluster's namespace is among them, and then sets this field to None.
     secrets_listed: Option<Receiver<BTreeSet<String>>>,
     saved: UsersState,
 }

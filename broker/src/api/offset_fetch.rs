@@ -137,7 +137,8 @@ async fn fetch(
     let hidden = failed(hidden.collect(), Error::TopicAuthorizationFailed);
     let topics = topics.map(|topics| {
         let shown = topics.iter().filter(|(name, _)| is_shown(name));
-        // A partition is fetched once however often it is named, because its metadata can take kilobytes.
+        // If the request lists a partition several times, return its offset only once, because the metadata
+        // committed with an offset can take kilobytes.
         let mut seen = HashSet::new();
         let distinct = shown.map(|asked| {
             let mut topic = with_id(&view, asked);

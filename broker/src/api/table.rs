@@ -35,7 +35,8 @@ pub struct Row {
 }
 
 impl Row {
-    /// Returns the highest supported version, with or without the unstable one.
+    /// Returns the highest supported version of the API. If `with_unstable` is set, that includes a version
+    /// that Kafka still marks as unstable.
     pub fn last(&self, with_unstable: bool) -> i16 {
         self.max + i16::from(self.is_next_unstable && with_unstable)
     }

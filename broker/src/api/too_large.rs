@@ -16,9 +16,11 @@ const DESCRIBE_GROUPS_MESSAGE: i16 = 6;
 /// First version of OffsetFetch with several groups.
 const OFFSET_FETCH_BATCHED: i16 = 8;
 
-/// Rejects a request that needs too much memory. For APIs whose responses can be many times larger than their
-/// requests, the response has one error per distinct entry of the request. For other APIs, or if the client
-/// should retry, the connection is closed instead.
+/// Rejects a request that needs too much memory.
+///
+/// APIs whose responses can be many times larger than their requests get an error response, with one error
+/// for each distinct entry of the request. For all other APIs, the connection is closed. It is also closed if
+/// the memory is only busy for now, so that the client retries.
 pub fn refuse(call: &Call, body: Bytes, error: MemoryError) -> Answer {
     let close = Err(call.record_too_large(error));
     if matches!(error, MemoryError::Busy { .. }) {

@@ -122,8 +122,9 @@ pub async fn handle(
     response(answers)
 }
 
-/// Ensures that the group's partition of `__consumer_offsets` is part of the transaction. Returns the check
-/// ([`Guard`]) that the log must make when it appends the offsets, or Kafka's error code.
+/// Ensures that the group's partition of `__consumer_offsets` is part of the transaction. Returns a
+/// [`Guard`], which tells the log what to check about the producer when it appends the offsets. On failure,
+/// returns a Kafka error code.
 async fn join_transaction(
     call: &Call,
     coordinators: &Coordinators,
@@ -177,8 +178,9 @@ async fn commit_for(
 ) -> Result<Vec<CommittedTopic>, Error> {
     let groups = &coordinators.groups;
     let group_id = commit.group_id.clone();
-    // Check the producer epoch before the offsets reach the group coordinator. Otherwise the log could reject
-    // the offsets, and a rejected write also discards all of the coordinator's later changes.
+    // Check the producer epoch here, before the offsets reach the group coordinator. Otherwise the log could
+    // reject the coordinator's write, and the coordinator would then have to discard every change that it
+    // made after that write too.
     if let Some(partition) = groups.replica_of(&group_id).filter(|partition| partition.is_leader())
         && partition.check_producer(producer, None).is_err()
     {

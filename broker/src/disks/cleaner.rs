@@ -96,7 +96,8 @@ impl Cleaner {
             }
             return;
         }
-        // The first thread has filled the queue. Start more threads to drain it.
+        // The first cleaner thread has queued the logs that are due for compaction. Start more threads to
+        // compact them.
         for _ in running..config.cleaner_threads.min(running.saturating_add(queued)) {
             self.start(config, metrics, |_, _| ());
         }

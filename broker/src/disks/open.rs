@@ -29,7 +29,7 @@ pub struct Opening {
 
 /// Opens logs for this broker.
 pub struct Opener<'a> {
-    /// This broker, and the generation of its logs.
+    /// This broker's ID and log generation. The generation changes whenever the broker may have lost records.
     pub me: Member,
     /// Callback that returns the last leader epoch in which an earlier process of this broker led a
     /// partition. The partition's log is not a reliable source, because it may contain no trace of that
@@ -38,8 +38,8 @@ pub struct Opener<'a> {
     /// The log directories.
     pub dirs: &'a LogDirs,
     /// Callback that returns whether the disks may hold unopened logs with this topic ID, possibly under
-    /// another topic name. If so, a log that is not at its expected path must be searched for before it is
-    /// created.
+    /// another topic name. If so, and a log is not at its expected path, the broker must search the disks for
+    /// it before creating a new log.
     pub may_have_closed_logs: &'a (dyn Fn(Uuid) -> bool + Sync),
     /// Callback that connects a replica to object storage. Its `bool` argument is true if the replica's log
     /// was just created.

@@ -15,8 +15,8 @@ const MAX_ROUNDS: usize = 5;
 
 type Need = (AclOperation, AclResourceType, String);
 
-/// Evaluates a registry request by calling `answer` with the requester's permissions. Without a requester,
-/// everything is allowed.
+/// Handles a schema registry request by calling `answer`, which gets a function that checks the requester's
+/// permissions. If `requester` is `None`, everything is allowed.
 pub async fn decide(
     node: &Node,
     requester: Option<&Requester>,

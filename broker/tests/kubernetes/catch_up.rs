@@ -1,4 +1,5 @@
-//! A broker whose connection to the API server lags behind changes that other brokers have confirmed.
+//! Tests a broker whose responses from the API server are delayed, so that it has not yet seen changes that
+//! other brokers have already confirmed to clients.
 
 use std::{collections::BTreeMap, net::SocketAddr};
 

@@ -62,7 +62,8 @@ struct Broker {
     topic: Uuid,
     epoch: i32,
     generation: String,
-    /// All log generations that the broker has had.
+    /// All log generations that the broker has had. It must take a new generation whenever it may have lost
+    /// records.
     generations: BTreeSet<String>,
 }
 
@@ -186,8 +187,8 @@ async fn a_rollback_that_the_lease_cannot_show_gets_a_new_generation() {
     produce(&mut broker.process.connect(), broker.topic, 0, batch(10));
     broker.process.kill_change_restart(|data| {
         // The broker detects a rollback by comparing the counter in its `log-mark` file with the counter in
-        // its Lease. Copy the current file into the snapshot, so that this comparison cannot reveal the
-        // rollback.
+        // its Lease. Copy the current `log-mark` file into the snapshot, so that the counters match and the
+        // broker has to detect the rollback in another way.
         fs::copy(data.join("log-mark"), before.path().join("log-mark")).unwrap();
         mirror(before.path(), data);
     });

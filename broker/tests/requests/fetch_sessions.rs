@@ -234,8 +234,9 @@ fn a_newer_request_takes_over() {
         let superseded = while_it_waits(&broker, first, || {
             newer = Some(scope.spawn(|| {
                 let request = second.request(topic, &[], &[]);
-                // `while_it_waits` sees the first fetch in the broker's metrics slightly before that fetch
-                // advances the session's epoch. The second fetch fails until then, so retry it.
+                // This code runs as soon as the broker's metrics count the first fetch, which is slightly
+                // before that fetch advances the session's epoch. The second fetch fails until the epoch has
+                // advanced, so retry it.
                 wait_for("the first is in the session", || match second.client.ask(VERSION, &request) {
                     answer if answer.error_code == 0 => Ok(answer.responses),
                     answer => Err(answer.error_code),

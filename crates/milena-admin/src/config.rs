@@ -237,8 +237,8 @@ const TRUSTSTORE_ADVICE: &str = "convert it with `keytool -exportcert -rfc -keys
 const KEYSTORE_ADVICE: &str = "convert it with `openssl pkcs12 -in FILE -nodes`; for JKS, first run \
     `keytool -importkeystore -srckeystore FILE -destkeystore NEW -deststoretype PKCS12`";
 
-/// Reads the PEM file that `setting` names. Rejects Java stores, which Kafka assumes when no store type is
-/// set.
+/// Reads the PEM file that the property `setting` names. Rejects JKS and PKCS#12 files, which a config
+/// written for Kafka's Java client can name without setting a store type.
 fn pem_file(properties: &Properties, setting: &str, advice: &str) -> Result<Option<Vec<u8>>> {
     let bytes = properties.file(setting)?;
     // The JKS magic number, and the ASN.1 sequence that starts a PKCS#12 file.

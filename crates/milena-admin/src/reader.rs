@@ -323,7 +323,8 @@ impl Reader {
             let partition = data.partition_index;
             let Some(position) = self.positions.get_mut(&partition) else { continue };
             if data.error_code == ResponseError::OffsetOutOfRange.code() {
-                // Retention deleted the offset, or the log was truncated.
+                // Either retention deleted the offset or the log was truncated. Continue at the log start
+                // offset in the first case, and at the high watermark in the second.
                 let there = data.log_start_offset..=data.high_watermark;
                 position.next = if position.next < *there.start() { *there.start() } else { *there.end() };
                 continue;

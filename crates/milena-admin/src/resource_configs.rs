@@ -231,8 +231,8 @@ impl Cluster {
                 .with_resource_name(resource.name())
                 .with_configuration_keys(Some(vec![StrBytes::from_static_str(setting)]))
         };
-        // Milena reuses the `include_synonyms` flag for its JSON list configs, which have no synonyms: the
-        // flag makes the broker add the optional fields to each list entry.
+        // Configs that hold a JSON list have no synonyms, so Milena gives `include_synonyms` another meaning
+        // for them: it asks the broker to add the optional fields to each list entry.
         let request = DescribeConfigsRequest::default()
             .with_resources(resources.into_iter().map(wanted).collect())
             .with_include_synonyms(true);

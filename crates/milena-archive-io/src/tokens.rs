@@ -52,8 +52,9 @@ pub(super) fn has_tokens(dirs: &LogDirs) -> bool {
     dirs.in_service().any(|dir| dir.path().join(FILE).exists())
 }
 
-/// Returns whether any data directory has a bucket ownership token file that was written in another
-/// directory. Such a directory is a copy of a bucket owner's, and has not used the bucket itself yet.
+/// Returns whether any data directory was copied from a broker that owned a bucket prefix, and has not used
+/// the bucket itself yet. Such a copy is recognized by its ownership token file, which was written in another
+/// directory.
 pub fn is_copy_of_bucket_owner(dirs: &LogDirs) -> bool {
     dirs.in_service().any(|dir| read_copied_file(dir.path()).is_some())
 }
@@ -62,12 +63,12 @@ pub fn is_copy_of_bucket_owner(dirs: &LogDirs) -> bool {
 pub(super) struct ClusterTokens {
     url: Location,
     dirs: Vec<PathBuf>,
-    /// The earliest time at which this broker may take the bucket prefix. Set only if its data directory was
-    /// copied from a running broker (see [`COPY_DELAY`]).
+    /// The earliest time at which this broker may take ownership of the bucket prefix. Set only if its data
+    /// directory was copied from a running broker (see [`COPY_DELAY`]).
     not_before: Option<Instant>,
     control: Arc<dyn ControlPlane>,
-    /// The cluster's Kubernetes identity, through which tokens are shared in Leases. `None` in standalone
-    /// mode.
+    /// The KafkaCluster's name, resource UIDs and Lease tokens, with which the cluster proves that it owns
+    /// the bucket prefix. `None` in standalone mode.
     claimant: Option<Arc<Claimant>>,
 }
 
@@ -84,9 +85,9 @@ impl ClusterTokens {
         }
     }
 
-    /// Returns the path of the data directory that this broker's directory was copied from. Returns `None`
-    /// unless that original still exists and also has the ownership token `token`, with which it could take
-    /// the bucket prefix.
+    /// Returns the path of the original data directory, if this broker's directory is a copy. Returns `None`
+    /// unless the original still exists and holds `token`, which would let it take ownership of the bucket
+    /// prefix too.
     fn find_original(&self, token: Token) -> Option<String> {
         let is_original = |path: &String| {
             let path = Path::new(path);

@@ -139,10 +139,11 @@ pub trait ControlPlane: Send + Sync {
     /// `answered` with each change's index and outcome as soon as it is known.
     fn change_isr<'a>(&'a self, changes: Vec<IsrChange>, answered: OutcomeCallback<'a>) -> BoxFuture<'a, ()>;
 
-    /// Stores, for partitions that this broker leads, whether they have records in the bucket (safety rule
-    /// 18). The control plane ignores changes from a former leader, so the caller must wait until the
-    /// metadata image shows a change. The default implementation fails, so no segment is uploaded or moved
-    /// off the local disks.
+    /// Records whether partitions that this broker leads have records in the bucket (safety rule 18).
+    ///
+    /// The control plane ignores a change if this broker is no longer the partition's leader. So the caller
+    /// must wait until the metadata image shows the change. The default implementation always fails, so that
+    /// no segment is uploaded or moved off the local disks.
     fn change_remote(&self, _changes: Vec<RemoteChange>) -> BoxFuture<'_, Result<(), Refusal>> {
         let message = "This control plane cannot record which partitions have records in object storage.";
         Box::pin(std::future::ready(Err(Refusal::new(ResponseError::PolicyViolation, message))))
@@ -194,8 +195,8 @@ pub trait ControlPlane: Send + Sync {
         -1
     }
 
-    /// Returns whether the newest metadata is saved on disk for the next start. If not, a shutdown is not
-    /// clean (safety rule 13).
+    /// Returns whether this broker has saved the newest cluster metadata to disk for its next start. If it
+    /// has not, it must not mark its shutdown as clean (safety rule 13).
     fn is_remembered(&self) -> bool {
         true
     }
@@ -214,7 +215,7 @@ pub trait ControlPlane: Send + Sync {
 /// The part of the metadata that [`ControlPlane::catch_up`] brings up to date.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope<'a> {
-    /// Which topics exist, and the states of their partitions.
+    /// The list of topics, and the states of their partitions.
     Topics,
     /// Everything in `Topics`, plus the config of the topic with this name.
     TopicConfig(&'a str),
@@ -265,8 +266,8 @@ pub struct TopicRestore {
     pub id: Uuid,
     /// Id of the existing topic that the restored topic replaces, if any.
     pub replaces: Option<Uuid>,
-    /// Object name of the deleted KafkaTopic, which the new KafkaTopic reuses. `None` if the topic is
-    /// restored under another name.
+    /// `metadata.name` of the deleted KafkaTopic, which the new KafkaTopic reuses. `None` if the topic is
+    /// restored under a different topic name.
     pub object: Option<String>,
     /// Annotations to put on the restored topic's KafkaTopic. They include the annotation that holds the
     /// topic id.

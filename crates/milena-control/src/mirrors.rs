@@ -1,4 +1,5 @@
-//! Helpers that both control planes use to present KafkaMirrors to Kafka clients.
+//! Helpers for presenting KafkaMirrors to Kafka clients. The Kubernetes and the standalone control plane
+//! share them.
 
 use kafka_protocol::ResponseError;
 use milena_crds::{KafkaMirror, names};

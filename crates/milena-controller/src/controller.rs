@@ -30,8 +30,9 @@ use crate::restore::Restores;
 use crate::stale_states::StaleStateReports;
 use crate::startup::StartupWait;
 
-/// Maximum number of deleted KafkaTopics whose topic ids are remembered. If their partitions show up later,
-/// those are deleted too instead of being reported as missing.
+/// Maximum number of deleted KafkaTopics whose topic ids are remembered. If a KafkaPartitions object arrives
+/// later with partitions of such a topic, the partitions are deleted. Without the id, the topic would be
+/// reported as missing.
 const MAX_OBSERVED_DELETIONS: usize = 16_384;
 
 /// The controller for the topics and partitions of one KafkaCluster.
@@ -54,8 +55,9 @@ pub struct Controller {
     pub(crate) min_in_sync: MinInSync,
     pub(crate) chunks: Chunks,
     pub(crate) brokers: Brokers,
-    /// Brokers that have just confirmed that they are running, each with its log generation, which shows
-    /// whether it may have lost records. Cleared after the next elections.
+    /// The brokers that have just confirmed that they are running, each with its log generation. A changed
+    /// generation means that the broker may have lost records. Cleared after the next round of leader
+    /// elections.
     pub(crate) confirmed: BTreeMap<i32, Generation>,
     pub(crate) dirty: BTreeSet<String>,
     pub(crate) dirty_chunks: BTreeSet<u32>,
@@ -72,13 +74,15 @@ pub struct Controller {
     pub(crate) startup_wait: StartupWait,
     /// Pending recovery elections, for partitions in which every ISR and ELR member may have lost data.
     pub(crate) recoveries: Recoveries,
-    /// Partitions on hold after an etcd restore, with the last known states that brokers have reported.
+    /// Partitions that stay without a leader after an etcd restore until their state is recovered, and the
+    /// last known states that brokers have reported for them.
     pub(crate) restores: Restores,
-    /// Partitions for which a broker reports a newer state than the stored state.
+    /// Partitions whose state in the API server is older than the state that a broker reports.
     pub(crate) reported: StaleStateReports,
-    /// Topics that are on the brokers' disks but not served.
+    /// Topics that have logs on the brokers' disks but no KafkaTopic.
     pub(crate) disks: DiskTopics,
-    /// The known mirrors, and the partitions to switch for a cutover or failback.
+    /// Which cluster serves each KafkaMirror's topics, and the partitions that must start or stop being
+    /// mirrored.
     pub(crate) mirrored: Mirrored,
     /// The schedule of preferred leader elections.
     pub(crate) rebalance: Rebalance,
@@ -86,8 +90,8 @@ pub struct Controller {
     pub(crate) obstacles: DrainBlockers,
     /// The state of load-based balancing.
     pub(crate) load_balancer: LoadBalancer,
-    /// Brokers that are no longer new, because their share of the partitions has been moved onto them, as of
-    /// the last call to [`Controller::plan`].
+    /// Brokers that have received their share of the partitions since they joined the cluster, as of the last
+    /// call to [`Controller::plan`].
     pub(crate) settled: BTreeSet<i32>,
     /// Number of reassignments completed since the last time that none was running or pending.
     pub(crate) moved: usize,
@@ -169,7 +173,7 @@ impl Controller {
             return;
         }
         let paused = |cluster: &Option<Cluster>| cluster.as_ref().map(|cluster| cluster.paused);
-        // The cluster was created, deleted, paused or resumed.
+        // If the KafkaCluster was created, deleted, paused or resumed, reconcile all topics and partitions.
         if paused(&self.cluster) != paused(&cluster) {
             self.dirty.extend(self.topics.keys().cloned());
             self.dirty_chunks.extend(self.chunks.objects().keys());
@@ -190,8 +194,8 @@ impl Controller {
         self.update_default_min_in_sync();
         if self.cluster.is_none() {
             self.disks = DiskTopics::default();
-            // KafkaPartitions objects that have disappeared were deleted together with the KafkaCluster, so
-            // forget them instead of re-creating them.
+            // The KafkaCluster is gone. Assume that the missing KafkaPartitions objects were deleted with it,
+            // and forget them instead of re-creating them.
             for chunk in std::mem::take(&mut self.absent) {
                 self.forget_chunk(chunk);
             }
@@ -212,8 +216,9 @@ impl Controller {
         self.moved = moved;
         self.chunks.take_completed_moves();
         self.load_balancer = LoadBalancer::default();
-        // Forget which unserved topics the brokers have reported on their disks. The reports may be outdated,
-        // because the previous operator may have adopted and then deleted some of those topics.
+        // Forget the brokers' reports of topics that have logs on disk but no KafkaTopic. The reports may be
+        // outdated: the previous operator may have given such logs to a new KafkaTopic, and then deleted that
+        // topic.
         self.disks = DiskTopics::default();
     }
 
@@ -224,8 +229,8 @@ impl Controller {
         if known == broker.as_ref() {
             return;
         }
-        // Skip the election check below if only the broker's list of topics to delete permanently has
-        // changed.
+        // A change that affects only the broker's list of topics to delete permanently cannot cause an
+        // election, so it skips the check below.
         let is_minor = known.zip(broker.as_ref()).is_some_and(|(known, broker)| {
             *known == Broker { deleted_for_good: known.deleted_for_good.clone(), ..broker.clone() }
         });
@@ -236,8 +241,8 @@ impl Controller {
         if is_minor {
             return;
         }
-        // Check every KafkaPartitions object for elections. Searching for the objects that involve this
-        // broker would take as long as checking all of them.
+        // Check the partitions of every KafkaPartitions object for needed leader elections. Finding only the
+        // objects that involve this broker would take just as long.
         self.dirty_chunks.extend(self.chunks.objects().keys());
         self.dirty.extend(self.waiting.iter().cloned());
     }
@@ -301,8 +306,8 @@ impl Controller {
         let Some(entry) = self.forget(name) else { return };
         self.dirty.remove(name);
         self.waiting.remove(name);
-        // Reconcile the other KafkaTopics that ask for the same topic name or id. The removed KafkaTopic no
-        // longer conflicts with them, so one of them may now get the name or id.
+        // Other KafkaTopics may specify the same Kafka topic name or topic id as the removed KafkaTopic.
+        // Reconcile them, because that conflict is now gone.
         let heirs = self.claims.get(entry.object.topic_name()).cloned().unwrap_or_default();
         self.dirty.extend(heirs);
         let Some(id) = entry.object.topic_id() else { return };
@@ -342,16 +347,16 @@ impl Controller {
             self.dirty.extend(self.ids.get(&id).into_iter().flatten().cloned());
             self.find_owner(id);
         }
-        // Reconcile the topics that share a name with a changed soft-deleted topic, because their status
-        // mentions it.
+        // If a soft-deleted topic changed, reconcile the KafkaTopics with the same topic name, because their
+        // status mentions the soft-deleted topic.
         for name in self.chunks.take_touched_names() {
             self.dirty.extend(self.claims.get(&name).into_iter().flatten().cloned());
         }
     }
 
-    /// Handles a change of a KafkaTopic's topic id, which leaves the topic with the old id without a
-    /// KafkaTopic. The old topic is soft-deleted if possible. Otherwise its data is kept and it is reported
-    /// as having no KafkaTopic.
+    /// Handles a KafkaTopic whose topic id has changed. `former` is the KafkaTopic before the change. No
+    /// KafkaTopic refers to the old id any longer, so that topic is soft-deleted if possible. Otherwise its
+    /// data is kept and it is reported as having no KafkaTopic.
     fn leave(&mut self, former: &Arc<KafkaTopic>) {
         let Some(id) = former.topic_id() else { return };
         let has_data = self.chunks.chunks_of(id).next().is_some();
@@ -457,7 +462,7 @@ impl Controller {
         self.gone.contains(&id)
     }
 
-    /// Marks every KafkaTopic that claims this id for reconciliation.
+    /// Schedules a reconcile of every KafkaTopic that has this topic id.
     fn touch_claims_of(&mut self, id: Uuid) {
         self.dirty.extend(self.ids.get(&id).into_iter().flatten().cloned());
     }
@@ -469,9 +474,9 @@ impl Controller {
         }
     }
 
-    /// Checks whether a topic's partitions have a KafkaTopic. If they have none and its deletion was
-    /// observed, schedules their deletion. If they have none for an unknown reason, marks the topic as
-    /// missing.
+    /// Checks whether the partitions with this topic id still have a KafkaTopic. If a watch reported the
+    /// KafkaTopic as deleted, schedules the deletion of the partitions. If it is absent for an unknown
+    /// reason, marks the topic as missing.
     fn find_owner(&mut self, id: Uuid) {
         let has_data = self.chunks.chunks_of(id).next().is_some();
         if !has_data {
@@ -479,9 +484,9 @@ impl Controller {
             self.pending_deletions.remove(&id);
             self.deleted_objects.remove(&id);
         } else if self.ids.contains_key(&id) {
-            // A KafkaTopic has this topic id. If the deletion of an earlier KafkaTopic with the same id is
-            // still pending, that deletion goes ahead. Otherwise the current KafkaTopic has restored the
-            // topic, so forget any earlier deletion.
+            // A KafkaTopic has this topic id, but an earlier KafkaTopic with the same id may have been
+            // deleted. If that deletion is still pending, let it go ahead. Otherwise the current KafkaTopic
+            // has restored the topic, so forget the deletion.
             self.orphans.remove(&id);
             if !self.pending_deletions.contains(&id) {
                 self.forget_deletion(id);

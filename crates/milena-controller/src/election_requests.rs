@@ -41,7 +41,8 @@ pub(crate) struct ElectionRequests {
 }
 
 impl ElectionRequests {
-    /// Runs the requested or automatic election for a partition, if it is possible.
+    /// Runs the election that was requested for a partition, or else an automatic preferred leader election.
+    /// Returns the new partition state and the reason, or `None` if no election is possible.
     pub(crate) fn hold(&self, ballot: &Election<'_>) -> Option<(PartitionState, ElectionReason)> {
         let wish = self.wishes.get(&ballot.key);
         let wish =
@@ -122,9 +123,9 @@ impl Controller {
         asked
     }
 
-    /// Schedules the removal of each election annotation that has nothing left to do. That is the case if
-    /// this call to [`Controller::plan`] changed none of the partitions that the annotation names, because
-    /// their elections are then complete or impossible.
+    /// Schedules the removal of the KafkaTopic annotations whose requested elections are finished. They are
+    /// finished if this call to [`Controller::plan`] changed none of the partitions that the annotation
+    /// names, because each election is then either complete or impossible.
     pub(crate) fn finish_election_requests(
         &mut self,
         asked: &ElectionRequests,

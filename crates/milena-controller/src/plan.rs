@@ -42,8 +42,8 @@ const MAX_STUCK: usize = 10;
 pub struct Plan {
     /// Complete KafkaPartitions objects to create, or to update with the last seen `resourceVersion`.
     pub chunks: Vec<ChunkWrite>,
-    /// The ranges of new partitions that go into each KafkaPartitions object, in partition order. Lists only
-    /// topics whose new partitions span several objects.
+    /// For each topic whose new partitions span several KafkaPartitions objects, the range of new partitions
+    /// in each object, in partition order.
     ///
     /// A failed write must not leave a gap in a topic's partition numbers. So unless the caller stores all
     /// objects atomically, it must write these objects one at a time, and call
@@ -53,8 +53,9 @@ pub struct Plan {
     pub topics: Vec<StatusWrite>,
     /// Election request annotations to remove.
     pub wishes: Vec<HandledElectionRequest>,
-    /// The value of the KafkaCluster's `milena.dev/restored` annotation, once all partition states have been
-    /// recovered after that etcd restore. The caller must remove the annotation if it still has this value.
+    /// The value of the KafkaCluster's `milena.dev/restored` annotation, which declares an etcd restore. Set
+    /// once all partition states have been recovered. The caller must then remove the annotation if it still
+    /// has this value.
     pub restored: Option<String>,
     /// Number of unclean elections in this plan.
     pub unclean_elections: u64,
@@ -99,13 +100,13 @@ pub struct StatusWrite {
     pub uid: Option<String>,
     /// The complete status.
     pub status: KafkaTopicStatus,
-    /// The topic id, if the KafkaTopic's topic id annotation does not have it yet. The caller must write the
-    /// annotation before it writes the status.
+    /// The topic id to write to the KafkaTopic's topic id annotation, or `None` if the annotation needs no
+    /// update. The caller must write the annotation before the status.
     pub id: Option<Uuid>,
     /// The `resourceVersion` that this write is based on.
     pub version: Option<String>,
-    /// Whether only the count of under-replicated partitions changed. Such a write can be delayed, because
-    /// the change is usually transient.
+    /// Whether the number of under-replicated partitions is the only change in the status. The caller may
+    /// delay such a write, because under-replication is usually transient.
     pub minor: bool,
 }
 
@@ -163,8 +164,7 @@ pub struct Summary {
     pub to_move: usize,
     /// Number of reassignments completed so far. Reset to 0 when nothing is left to move.
     pub moved: usize,
-    /// By broker id: the number of replicas that remain on each broker that is being drained but keeps
-    /// running.
+    /// Number of replicas left on each broker that is being drained but will keep running, by broker id.
     pub emptying: BTreeMap<i32, usize>,
     /// Number of brokers that should host partitions.
     pub staying: usize,
@@ -326,9 +326,12 @@ impl Controller {
         }
     }
 
-    /// Returns when [`Controller::plan`] must be called even if nothing changes: when a missing or
-    /// soft-deleted topic expires, new topics stop waiting for brokers, a preferred leader election is due,
-    /// or brokers must be polled for their load.
+    /// Returns the next time at which [`Controller::plan`] must be called even without new input. That is the
+    /// earliest of these:
+    /// - A missing or soft-deleted topic expires.
+    /// - New topics stop waiting for brokers.
+    /// - A preferred leader election is due.
+    /// - Brokers must be polled for their load.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Timestamp> {
         let is_paused = self.cluster.as_ref().is_some_and(|cluster| cluster.paused);
@@ -379,9 +382,9 @@ impl Controller {
             if new {
                 notes.push(missing_note(*id));
             }
-            // After an etcd restore, `since` comes from the backup and may be so old that the missing topic's
-            // data would be deleted at once. Reset it to the current time. Do so at most once per hour,
-            // because each reset causes a status write.
+            // `since` is the time at which the topic went missing. After an etcd restore it comes from the
+            // backup, and may be so old that the topic's data would be deleted at once. Reset it to the
+            // current time, but at most once per hour, because each reset causes a status write.
             if cluster.restored.is_some() && now.duration_since(since.0).as_hours() > 0 {
                 *since = Time(now);
             }

@@ -41,8 +41,8 @@ pub struct Pods {
     pub by_broker: BTreeMap<i32, Pod>,
     /// Whether all ready pods have been ready long enough for clients to discover them.
     pub settled: bool,
-    /// Whether the rolling restart has been blocked by the same cause for so long that waiting is unlikely to
-    /// help.
+    /// Whether the rolling restart is stuck: the same cause has blocked it for so long that more waiting is
+    /// unlikely to help.
     pub stuck: bool,
 }
 
@@ -92,9 +92,9 @@ impl Controller {
             return Next::Nothing;
         }
         let (unready, ready) = (old(Stage::Unready), old(Stage::Ready));
-        // If a broker is down, restart it right away, because that costs no availability and may fix the
-        // broker. This does not affect a broker that has only stalled briefly, because its pod is still
-        // ready.
+        // If an outdated pod is unready and its broker is down, restart it right away. That costs no
+        // availability and may fix the broker. A broker that has only stalled briefly is not restarted here,
+        // because its pod is still ready.
         if let Some(id) = unready.iter().find(|id| self.is_down(**id)) {
             return Next::Restart(*id);
         }

@@ -1,5 +1,6 @@
-//! Reads the source's limits and reports those that this broker would not honor after a cutover. Every broker runs this task,
-//! because broker configs can differ.
+//! Reads the limits that the source cluster's configs set, and reports where this broker would reject
+//! something after a cutover that the source accepts. Every broker runs this task, because broker configs can
+//! differ.
 
 use std::{sync::Arc, time::Duration};
 
@@ -35,7 +36,7 @@ use super::{
     },
 };
 
-/// Name of this task in the mirror's report.
+/// Name under which this task adds its findings to the broker's status report for the mirror.
 const PART: &str = "preflight";
 /// Interval between comparisons of the cached source limits with this broker's config.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
@@ -88,8 +89,8 @@ impl Preflight {
             self.mirror.note(PART, plan, MirrorFindings::default());
             return std::future::pending().await;
         }
-        // Do not trust the cached source configs once a cutover has reached the `Holding` phase, because a
-        // config may have changed just before the cutover.
+        // In the last phase of a cutover (`Holding`), read the source's configs again instead of trusting the
+        // cache, because a config may have changed just before the cutover.
         let mut is_current = self.limits.is_some() && plan.phase != Phase::Holding;
         loop {
             self.report(plan, is_current);
@@ -149,7 +150,8 @@ impl Preflight {
         }
         let failure = failure.filter(|_| limits.brokers.is_empty());
         if failure.as_ref().is_some_and(is_transient) {
-            // Keep the last known configs, because an outage of the source must not clear a cutover blocker.
+            // Keep the source's last known configs. Otherwise a check that blocks the cutover would stop
+            // failing merely because the source is down.
             limits.brokers = self.limits.as_ref().map(|known| known.brokers.clone()).unwrap_or_default();
         }
         let mut interval = READ_INTERVAL;
@@ -197,8 +199,9 @@ async fn find_longest_transaction(source: &Cluster, plan: &MirrorPlan) -> Result
     Ok(longest)
 }
 
-/// Returns whether a probe request proves that the source denies access to resources without ACLs. A
-/// successful probe proves nothing, because the mirror's principal may be a super user.
+/// Returns true if the source is known to deny access to resources that have no ACLs. It tests that with a
+/// request for such a resource. If the request is allowed, the answer is unknown, because the mirror's
+/// principal may be a super user.
 async fn requires_acls(source: &Cluster) -> Result<bool> {
     let acls = list_acls(source, &mut Vec::new()).await?;
     let (code, denied) = match type_to_probe(&acls) {

@@ -19,8 +19,8 @@ use super::{Connection, Limits};
 
 /// Minimum size of the first read of a request, in bytes. Most requests are smaller.
 const FIRST_READ: usize = 4 * 1024;
-/// Maximum size of the first read, in bytes. The read is sized like the previous request, because a
-/// producer's requests tend to have similar sizes.
+/// Maximum size in bytes of the first socket read of a request. Up to this limit, the read is as large as the
+/// previous request, because a producer's requests tend to have similar sizes.
 const LARGEST_FIRST_READ: usize = 64 * 1024;
 /// Maximum number of bytes to allocate based on the declared frame length alone. The rest is allocated after
 /// this many have arrived.

@@ -77,7 +77,7 @@ pub struct Node {
     /// The first fatal error.
     fatal: watch::Sender<Option<String>>,
     config: ArcSwap<BrokerConfig>,
-    /// The cluster-wide settings, from the metadata image, from which `config` was built.
+    /// The cluster-wide config from which `config` was last built. It comes from the metadata image.
     applied_settings: ArcSwapOption<Settings>,
     view: ArcSwap<View>,
     geography: ArcSwap<ZoneLayout>,

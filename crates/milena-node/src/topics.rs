@@ -53,8 +53,9 @@ pub fn check_new(node: &Node, asked: TopicRequest) -> Result<NewTopic, Refusal> 
         None => (asked.partitions.unwrap_or(config.num_partitions), asked.replicas),
     };
     check_partitions(partitions)?;
-    // Check the replication factor only if the request or the broker config sets it. Otherwise the control
-    // plane waits until there are enough brokers for the default.
+    // Check the replication factor against the number of brokers only if the request or the broker config
+    // sets it explicitly. With the built-in default, the control plane instead waits until there are enough
+    // brokers.
     let is_set = config.values.all().contains_key("default.replication.factor");
     if let Some(replicas) = replicas.or(is_set.then_some(config.default_replication_factor)) {
         check_replicas(&view, replicas)?;
@@ -153,8 +154,8 @@ fn check_free(node: &Node, view: &View, name: &str) -> Result<(), Refusal> {
     if !name.contains(['.', '_']) {
         return Ok(());
     }
-    // Kafka's metric names replace `.` with `_`, so it rejects a topic name that differs from an existing
-    // name only in those characters.
+    // Like Kafka, reject a topic name that differs from an existing name only in `.` and `_`. Kafka's metric
+    // names replace `.` with `_`, so the two topics' metrics would collide.
     let metric = names::metric_name(name);
     match view.image.topics.keys().find(|other| names::metric_name(other) == metric) {
         None => Ok(()),
@@ -187,8 +188,9 @@ fn check_replicas(view: &View, replicas: i16) -> Result<(), Refusal> {
 pub async fn create(node: &Node, topic: NewTopic, wait: Duration) -> Result<Arc<Topic>, Refusal> {
     node.control.create_topic(topic.clone()).await?;
     let ready = |view: &View| {
-        // Find the new topic by name, because its id cannot be predicted. A topic that adopts logs already on
-        // disk gets the id of those logs instead of the id of its KafkaTopic.
+        // Find the new topic by name, because its id cannot be predicted. The id normally comes from the new
+        // KafkaTopic. But if the topic takes over logs that are already on the brokers' disks, it gets the id
+        // of those logs.
         let is_it = |found: &&Arc<Topic>| topic.earlier.as_ref().is_none_or(|earlier| earlier.id == found.id);
         let topic = view.image.topic(&topic.name).filter(is_it)?;
         let has_leader = |index| topic.partition(index).is_some_and(|state| state.leader.is_some());
@@ -238,8 +240,8 @@ pub async fn ensure(node: &Node, name: &str) -> Result<Arc<Topic>, Refusal> {
         names::SHARE_STATE_TOPIC => {
             let replicas = cap_replication_factor(&node.view(), config.share_state_topic_replicas);
             let least = config.share_state_topic_min_isr.min(replicas.into());
-            // Retention is disabled, because the share coordinator itself deletes the records that snapshots
-            // have replaced.
+            // Disable retention, because the share coordinator itself deletes old records once a newer
+            // snapshot of the share partition's state has replaced them.
             let settings = [
                 ("cleanup.policy", "delete".to_owned()),
                 ("compression.type", "producer".to_owned()),

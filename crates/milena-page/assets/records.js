@@ -71,7 +71,8 @@ function tools({ partitions }, topic, query, session) {
     if (given.from === "time" && given.at) given.at = new Date(given.at).getTime();
     go(changed({ at: null, ...given, past: null, seen: null, open: null }));
   };
-  // Clear the position, because a time and an offset are not interchangeable.
+  // When the user picks another kind of start position, clear its value (`at`), because a time cannot be used
+  // as an offset or the reverse.
   const chooseBeginning = ({ target }) => {
     const given = Object.fromEntries(new FormData(target.form));
     go(changed({ ...given, from: target.value === "newest" ? null : target.value, at: null, past: null, seen: null, open: null, live: null }));

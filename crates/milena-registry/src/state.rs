@@ -32,9 +32,9 @@ pub struct Registry {
     contexts: Arc<BTreeSet<String>>,
     /// The highest schema ID ever assigned in each context.
     highest_ids: Arc<BTreeMap<String, i32>>,
-    /// Record keys in `_schemas` that another registry serialized differently, as pairs of Milena's form and
-    /// the other form. Compaction compares keys byte by byte, so each form needs its own tombstone, or
-    /// deleted entries would reappear.
+    /// The record keys in `_schemas` that another registry serialized differently than Milena does, as pairs
+    /// of Milena's key and the other registry's key. Compaction compares keys byte by byte. So a deletion
+    /// must write a tombstone for both keys, or the deleted entry would reappear.
     key_variants: Arc<BTreeSet<(String, String)>>,
     /// Estimated memory of all schema versions, in bytes.
     version_bytes: usize,
@@ -218,8 +218,9 @@ impl Registry {
         self.by_id.0.len()
     }
 
-    /// Rejects a new version if all versions together would exceed half of [`milena_schemas::memory_limit`]. Records that are
-    /// already in the topic are always applied.
+    /// Rejects a new schema version if all versions together would exceed half of
+    /// [`milena_schemas::memory_limit`]. The limit does not apply to versions that are loaded from
+    /// `_schemas`.
     pub(crate) fn check_capacity(&self, new: &Version) -> crate::error::Result<()> {
         let limit = milena_schemas::memory_limit() / 2;
         if self.version_bytes + new.estimate_memory() <= limit {

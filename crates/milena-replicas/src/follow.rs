@@ -49,8 +49,8 @@ impl Partition {
     /// Processes a follower's fetch and records its position.
     pub fn serve_follower(&self, fetch: &FollowerFetch) -> Served {
         if self.is_held() && self.leads_in(fetch.leader_epoch) {
-            // Reject the fetch, because this leader's log stays empty until it learns its start offset from
-            // the bucket. The follower would wrongly conclude that the partition has no records.
+            // This leader's log is empty until it learns its start offset from the bucket. Reject the fetch
+            // until then, or the follower would wrongly conclude that the partition has no records.
             return Served {
                 answer: LeaderResponse::Refused(Refusal::NotLeader),
                 moved: false,
@@ -204,8 +204,8 @@ impl Partition {
         if done.is_ok() {
             self.release_hold(log);
         }
-        // The replica may have stopped following, but it cannot follow a different leader yet, because
-        // changing leaders needs the log's lock, which this thread holds.
+        // Since the response arrived, the replica may have stopped being a follower. It cannot have started
+        // to follow another leader, because that needs the log's lock, which this thread holds.
         let mut replica = self.replica.lock();
         let Some(follower) = replica.follower_mut() else { return Taken::Nothing };
         let watermark = match *answer {
@@ -220,8 +220,9 @@ impl Partition {
             self.watchers.mark();
         }
         match done {
-            // Fetch again at once if the log start offset changed, even without new records, because
-            // DeleteRecords waits for followers to report their new log start offset.
+            // An empty response needs no immediate fetch, unless it changed the log start offset.
+            // DeleteRecords waits for followers to report their new log start offset, and they report it in a
+            // fetch.
             Ok(())
                 if matches!(answer, LeaderResponse::Records { .. })
                     && records.is_empty()
@@ -257,13 +258,14 @@ impl Partition {
         self.publish(&replica, moved);
     }
 
-    /// Returns whether the passage of time alone may make [`Partition::propose`] return a change.
+    /// Returns whether [`Partition::propose`] must be called periodically, because an ISR change may become
+    /// due without any further event.
     pub fn needs_isr_check(&self) -> bool {
         self.is_leader() && self.replica.lock().leader().is_some_and(|leader| leader.needs_isr_check())
     }
 
-    /// Marks the partition as queued for an ISR check until [`Partition::propose`]. Returns false if it
-    /// already was.
+    /// Marks the partition as queued for an ISR check. The next call to [`Partition::propose`] clears the
+    /// mark. Returns false if the partition was already queued.
     pub fn queue_for_isr(&self) -> bool {
         !self.isr_queued.swap(true, Ordering::AcqRel)
     }

@@ -1,5 +1,6 @@
-//! Replicas of mirrored topics. While a partition's state names a KafkaMirror, its leader appends only
-//! records that it fetched from the source. During a failback, client writes are paused.
+//! Replicas of mirrored topics. While a KafkaMirror is named in a partition's state, the partition's leader
+//! appends only records that it fetched from the mirror's source cluster. During a failback to the source,
+//! client writes are paused.
 
 use std::sync::{
     Arc,
@@ -29,7 +30,8 @@ pub enum Hold {
     All = 2,
 }
 
-/// A replica's mirror state. It changes only under the log's lock, so it is stable during an append.
+/// Whether and how a replica is being mirrored. The values change only under the log's lock, so they are
+/// stable during an append.
 pub(super) struct Mirroring {
     follows: AtomicBool,
     hold: AtomicU8,
@@ -37,7 +39,8 @@ pub(super) struct Mirroring {
     /// process was running.
     cut_at: AtomicI64,
     /// The transactions that were open in the mirror's source cluster at the last check. At the cutover, a
-    /// placeholder marker is appended for each of them.
+    /// placeholder is appended for each, to reserve the offset at which the source will write its commit or
+    /// abort marker.
     pub(super) placeholders: Mutex<Vec<Placeholder>>,
 }
 
@@ -87,7 +90,8 @@ impl Partition {
         self.is_mirrored() || self.mirroring.hold.load(Ordering::Acquire) != Hold::Nothing as u8
     }
 
-    /// Starts or stops mirroring according to a new partition state.
+    /// Applies a new partition state: mirroring starts if the state names a KafkaMirror, and stops if it no
+    /// longer does.
     pub(super) fn update_mirroring(&self, log: &mut Log, state: &PartitionState) {
         let follows = state.mirror.is_some();
         if self.mirroring.follows.swap(follows, Ordering::AcqRel) == follows {
@@ -120,8 +124,8 @@ impl Partition {
         self.with_log(|log| self.mirroring.holds(batch, log.producers())).unwrap_or(false)
     }
 
-    /// During a failback, returns the log end offset once it can no longer change: all writes are paused and
-    /// no transaction is open.
+    /// Returns the final log end offset for a failback to a mirror's source cluster. Returns `None` while the
+    /// offset can still change, that is, until all writes are paused and no transaction is open.
     pub fn held_end(&self) -> Option<i64> {
         self.with_log(|log| {
             let is_held = self.mirroring.hold.load(Ordering::Acquire) == Hold::All as u8;
@@ -129,25 +133,27 @@ impl Partition {
         })?
     }
 
-    /// Returns whether the batch's sequence number is above 0 although the log has no state for its producer.
+    /// Returns whether the batch is from a producer that this log does not know, and does not start at
+    /// sequence number 0.
     pub fn begins_later(&self, batch: &BatchHeader) -> bool {
         batch.base_sequence > 0
             && self.with_log(|log| !log.producers().knows(batch.producer_id)) == Some(true)
     }
 
-    /// Returns whether to reject a batch with a retriable error, because it may have overtaken its producer's
-    /// first batch. Call this only if [`Partition::begins_later`] is true for the batch.
+    /// Returns whether to reject a batch from an unknown producer with a retriable error, because it may have
+    /// arrived before that producer's first batch. Call this only if [`Partition::begins_later`] is true for
+    /// the batch.
     pub fn sends_back(&self, batch: &BatchHeader) -> bool {
         self.early.sends_back(batch)
     }
 
     /// Appends batches that were fetched from a mirror's source cluster and are stamped with `leader_epoch`.
-    /// `end` is the log end offset that the caller expects. If the log is empty, the first batch may start
-    /// below the log start offset.
+    /// `end` is the log end offset that the caller expects before the append. If the log is empty, the first
+    /// batch may start below the log start offset.
     ///
     /// # Errors
-    /// Fails if this broker does not lead in `leader_epoch`, the partition is not mirrored, the log does not
-    /// end at `end`, or on a storage error.
+    /// Fails if this broker is not the leader in `leader_epoch`, the partition is not mirrored, the log does
+    /// not end at `end`, or a storage error occurs.
     pub fn store_mirrored(&self, batches: &[u8], end: i64, leader_epoch: i32) -> Result<(), PartitionError> {
         self.change_mirrored(end, leader_epoch, |log, now_ms| {
             match log.append_as_follower(batches, now_ms) {
@@ -222,7 +228,8 @@ impl Partition {
     }
 }
 
-/// Restarts the log at `start`. Truncation also drops the leader epoch, so it is assigned again.
+/// Deletes all records and makes `start` the next offset. That also clears the log's leader epochs, so
+/// `leader_epoch` is assigned again.
 fn restart_log(log: &mut Log, start: i64, leader_epoch: i32, now_ms: i64) -> Result<(), StorageError> {
     log.truncate_fully_and_start_at(start, now_ms)?;
     log.assign_epoch(leader_epoch)

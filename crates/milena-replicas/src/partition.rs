@@ -64,12 +64,13 @@ pub struct Partition {
     /// replica becomes leader.
     pub(super) replica: Mutex<Replica>,
     pub(super) high_watermark: AtomicI64,
-    /// The leader epochs in which this broker has led without interruption. Changed only under the `replica`
-    /// lock.
+    /// The leader epochs that this broker's current, uninterrupted leadership of the partition spans. Changed
+    /// only under the `replica` lock.
     pub(super) leadership: LeadershipEpochs,
     /// Offset below which records are flushed as `flush.messages` requires.
     pub(super) durable_end: AtomicI64,
-    /// Time at which a storage error was last logged. Clients retry many times per second.
+    /// Time at which a storage error was last logged. Logging is rate-limited, because clients retry a failed
+    /// request many times per second.
     error_logged_at_ms: AtomicI64,
     /// Whether corrupt records were found on disk.
     damaged: AtomicBool,
@@ -84,14 +85,15 @@ pub struct Partition {
     pub(super) isr_queued: AtomicBool,
     /// Whether the file exists that marks this replica as being rebuilt from an empty log.
     pub(super) has_rebuild_marker: AtomicBool,
-    /// Batches that were rejected because their producer is unknown and their sequence number is not 0. Such
-    /// a batch may have overtaken the producer's first batch, so it is accepted only when it is retried.
+    /// The batches that were rejected because their producer is unknown and their sequence number is not 0.
+    /// Such a batch may have arrived before the producer's first batch, so it is rejected the first time and
+    /// accepted only when the producer retries it.
     pub(super) early: EarlyBatches,
     /// The mirror state, which restricts appends.
     pub(super) mirroring: Mirroring,
     /// The partition's records in the bucket, or `None` if the broker has no bucket.
     pub(super) archived: Option<Arc<ArchivedLog>>,
-    /// Whether the partition has records in the bucket.
+    /// What this replica knows about whether the partition has tiered records in the bucket.
     pub(super) remote: Remote,
 }
 
@@ -111,7 +113,8 @@ impl Partition {
             log.set_config(mirroring.log_config(&config));
         }
         let reader = log.reader();
-        // This broker may have been the leader in the log's latest epoch (safety rule 10).
+        // Assume that this broker was the leader in the log's latest leader epoch, because it may have been
+        // before it restarted (safety rule 10).
         let remembered = log.latest_epoch().map_or(-1, |latest| latest.epoch);
         Partition {
             topic,
@@ -338,8 +341,8 @@ impl Partition {
     /// the election is for. Returns `None` if this replica has not seen that epoch yet, or if the partition
     /// has a leader.
     pub fn report(&self, stored: i32) -> Option<Report> {
-        // Take the log and replica locks to wait for any append in progress. No append can follow the report,
-        // because the log end offset is reported only while the partition has no leader.
+        // Take the log and replica locks to wait for any append in progress. The reported log end offset is
+        // then final: it is reported only while the partition has no leader, so nothing can append afterward.
         let log = self.log.lock();
         log.as_ref()?;
         self.replica.lock().report(stored, &DiskLogView(&self.reader()))
@@ -362,8 +365,9 @@ impl Partition {
         self.announce_change();
     }
 
-    /// Fences this replica after an etcd restore: from now on it rejects all leader epochs up to `known`, and
-    /// all in which it may have acted. Returns the highest rejected epoch (safety rule 13).
+    /// Fences this replica after an etcd restore. From now on it rejects all leader epochs up to `known`, and
+    /// all epochs in which it may already have been a leader or follower. Returns the highest rejected epoch
+    /// (safety rule 13).
     pub fn freeze(&self, known: i32) -> i32 {
         let refuses = {
             let _log = self.log.lock();
@@ -428,7 +432,8 @@ impl Partition {
     pub(super) fn storage_error(&self, error: &StorageError) -> PartitionError {
         let refused = PartitionError::storage(self.index, error);
         if matches!(error, StorageError::Reserved { .. } | StorageError::DirOffline { .. }) {
-            // A full or offline log directory is logged once, not for each of its partitions.
+            // Do not log the error here. It is logged once for the full or offline log directory, not for
+            // each of its partitions.
             return refused;
         }
         let now_ms = clock::now_ms();

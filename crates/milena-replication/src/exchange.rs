@@ -61,13 +61,14 @@ pub enum LeaderResponse {
         /// End offset of `epoch` in the leader's log.
         end_offset: i64,
     },
-    /// The follower's log has no overlap with the leader's log from which the leader could tell whether they
-    /// diverge. The follower discards its log and starts at the leader's log start offset.
+    /// The two logs do not overlap, so the leader cannot tell whether they diverge. The follower discards its
+    /// log and starts again at the leader's log start offset.
     StartsLater {
         /// The leader's log start offset.
         log_start: i64,
     },
-    /// The fetch was accepted. Zero or more batches follow, starting at the fetch offset.
+    /// The leader accepted the fetch. The response carries zero or more batches, starting at the fetch
+    /// offset.
     Records {
         /// The leader's high watermark.
         high_watermark: i64,

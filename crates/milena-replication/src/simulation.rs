@@ -38,8 +38,8 @@ struct RunResult {
     cuts: u64,
     /// Number of partition states recovered after an etcd restore.
     put_back: u32,
-    /// Number of times that a broker changed an outdated partition state after an etcd restore, before any
-    /// operator could detect the restore.
+    /// Number of times that an etcd restore rolled back a partition's state, and a broker then changed that
+    /// outdated state before any operator could detect the restore.
     undetected_restores: u32,
 }
 
@@ -49,8 +49,9 @@ fn run(seed: u64, case: Option<&Case>, trace: bool) -> RunResult {
     let broken = case.map(|case| case.broken);
     let rule = match broken {
         Some(Broken::Machine(rule)) => Some(rule),
-        // This run never clears the ELR. Also disable the rule that the high watermark waits for ELR members,
-        // because that rule would hide the resulting failures.
+        // This test case never clears the ELR, to check that the simulation detects the resulting failures.
+        // Also disable the rule that the high watermark waits for ELR members, because that rule would hide
+        // them.
         Some(Broken::ElrCleared) => Some(crate::rules::Rule::WaitsForElr),
         _ => None,
     };

@@ -69,8 +69,8 @@ async fn persist_state(queues: &Queues, queue: &Queue) -> Refusal {
                 || inner.records.iter().flat_map(SharePartition::dead_letters).next().is_some();
             let is_unused = change.is_none() && inner.sessions == 0 && !has_dead_letters();
             if is_unused && (has_lingered || !inner.is_start_unwritten) {
-                // Unload while still holding the lock, so that no session can join after the check for
-                // sessions.
+                // Unload the share partition while still holding its lock, so that no share session can join
+                // between the check above and the unloading.
                 queue.end(inner, not_leader());
                 return not_leader();
             }
@@ -144,8 +144,9 @@ async fn reset_offset(queue: &Queue, reset: OffsetReset) -> Result<i64, Partitio
         OffsetReset::Earliest => replica.earliest_offset().map(|found| found.offset),
         OffsetReset::Latest => latest(),
         OffsetReset::ByDuration(age_ms) => {
-            // Read the log end before searching by timestamp. Records that arrive during the search are
-            // recent enough, so the fallback to the log end must not skip them.
+            // The log end offset is the fallback if no record is recent enough. Read it before the search by
+            // timestamp. If it were read afterward, the group would skip records that arrived during the
+            // search.
             let end = latest()?;
             let since_ms = clock::now_ms().saturating_sub(age_ms).max(0);
             let found = replica.search_time(Reach::HighWatermark, since_ms).await?;

@@ -61,8 +61,8 @@ pub struct Log {
     set_aside: CutFiles,
     clock: RollClock,
     preallocation: Preallocation,
-    /// Byte position in the active segment at which new leader epochs, so far kept only in memory, must be
-    /// written to `leader-epoch-checkpoint`.
+    /// Byte position in the active segment up to which the write of `leader-epoch-checkpoint` may be put off.
+    /// Until the segment reaches this position, new leader epochs may be kept only in memory.
     epochs_due: u64,
     /// Time of the last append, or of opening the log, in milliseconds.
     busy_at_ms: i64,

@@ -15,8 +15,8 @@ pub use events::{Event, Events, SyntaxError};
 
 /// Bytes of memory that any YAML file may expand to, regardless of its length.
 const BASE_ALLOWANCE: usize = 32 << 20;
-/// Additional bytes of memory that a file may expand to per byte of its text. This is enough for any YAML
-/// without aliases.
+/// Bytes of memory that parsing may use per byte of YAML text, in addition to `BASE_ALLOWANCE`. This is
+/// enough for any YAML without aliases.
 const ALLOWANCE_PER_BYTE: usize = 256;
 /// Estimated bytes per node for the parser's events and the deserialized value.
 const BYTES_PER_NODE: usize = 256;
@@ -58,8 +58,9 @@ impl Budget {
         Budget::within(text, memory_limit())
     }
 
-    /// Creates a memory budget that depends only on the file's length and ignores [`limit_memory`]. It is for
-    /// files that are already stored, which must stay readable under any memory limit.
+    /// Creates a memory budget that depends only on the file's length and ignores [`limit_memory`]. Use it
+    /// for files that Milena has already stored, because they must stay readable even if the memory limit is
+    /// lowered.
     pub fn for_stored_file(text: &str) -> Budget {
         Budget::within(text, usize::MAX)
     }

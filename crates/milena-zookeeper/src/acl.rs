@@ -61,7 +61,8 @@ impl Acl {
     }
 }
 
-/// Maximum number of entries in an ACL. Each `auth` entry expands to all of the client's identities.
+/// Maximum number of entries in a znode's ACL, counted after each `auth` entry is expanded to one entry per
+/// identity of the client.
 const MAX_ENTRIES: usize = 256;
 /// Maximum length of a user name in bytes.
 const MAX_USER_BYTES: usize = 1024;

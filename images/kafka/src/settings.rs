@@ -26,8 +26,9 @@ pub struct Settings {
     pub for_bitnami: bool,
 }
 
-/// Normalizes a key. The images encode `.`, `_` and `-` differently, and no two keys differ only in these
-/// characters.
+/// Normalizes a config key by lowercasing it and treating `.`, `_` and `-` alike. The Apache, Confluent and
+/// Bitnami images encode these characters differently in variable names. This is safe because no two keys
+/// differ only in them.
 fn normalize_key(name: &str) -> String {
     let parts = name.split(['.', '_', '-']).filter(|part| !part.is_empty());
     parts.collect::<Vec<_>>().join(".").to_ascii_lowercase()

@@ -22,8 +22,8 @@ use crate::state::backup_ledger::{Name, Owned, OwnerPolicy};
 
 /// The change to make to an object's owners.
 enum OwnerChange {
-    /// Set two owners: this one, and the first Secret that holds the backup of the cluster's custom
-    /// resources.
+    /// Give the object two owners: the given owner, and the first of the Secrets that hold the backup of the
+    /// cluster's custom resources.
     SetBoth(OwnerReference),
     /// Set only this owner.
     Adopt(OwnerReference),

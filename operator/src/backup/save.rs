@@ -68,9 +68,9 @@ pub async fn write(context: &Context, handle: &Handle) -> Result<(), Error> {
         let opened = open_ledger(context, handle, &api).await;
         opened.inspect_err(|_| handle.state().backup.close())?;
     }
-    // The backup Secrets normally own the brokers' StatefulSets. If they do not, they are new or a backup
-    // tool has restored them. The CRD UIDs that they record may then come from another Kubernetes cluster, so
-    // a changed UID does not mean that a CRD was deleted.
+    // A changed CRD UID normally means that the CRD was deleted and re-created. That conclusion is valid only
+    // if the backup Secrets own the brokers' StatefulSets. If they do not, the Secrets are new or a backup
+    // tool has restored them, and the CRD UIDs in them may come from another Kubernetes cluster.
     let owns_brokers = handle.state().backup.owns_brokers(&first.uid);
     if !owns_brokers || handle.state().backup.has_due() {
         let now = CrdUids::read(&context.client).await?;
@@ -134,7 +134,8 @@ async fn first_secret(
 
 fn empty_secret(handle: &Handle, number: u32) -> Secret {
     let (namespace, cluster) = &handle.name;
-    // Omit the instance label: Argo CD would prune a Secret that has it and no owner.
+    // Omit the `app.kubernetes.io/instance` label, because Argo CD would prune a Secret that has this label
+    // and no owner.
     let labels = [
         (names::CLUSTER, cluster.as_str()),
         (names::COMPONENT, COMPONENT),
@@ -190,8 +191,8 @@ async fn open_ledger(context: &Context, handle: &Handle, api: &Api<Secret>) -> R
         let keys = secret.data.iter().flat_map(BTreeMap::keys);
         there.extend(keys.filter_map(|key| Some((number, key.clone(), text(&secret, key)?))));
     }
-    // Start tracking watch events as changes to back up. Then list the resources that already exist, because
-    // they may produce no event.
+    // From now on, back up each resource that a watch reports as changed. Then list the existing resources
+    // and back them up too, because a resource that does not change may produce no watch event.
     handle.state().backup.open(there);
     let ((namespace, cluster), pages) = (&handle.name, ListParams::default().limit(PAGE_SIZE));
     let topics = Api::<KafkaTopic>::namespaced(context.client.clone(), namespace);

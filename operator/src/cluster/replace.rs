@@ -22,7 +22,8 @@ use crate::error::Error;
 use crate::requests::{HandledRequest, finish};
 use crate::state::Handle;
 
-/// Condition type for broker replacements. Only present while the annotation lists brokers or a node is lost.
+/// Type of the condition that reports the replacement of brokers' volumes. The condition is present only
+/// while the `milena.dev/replace-brokers` annotation lists brokers, or a broker's node is lost.
 pub const REPLACED: &str = "BrokersReplaced";
 
 /// The state of the replacement of a broker's volumes, for the status.
@@ -35,8 +36,9 @@ pub struct Replacement {
 }
 
 impl Replacement {
-    /// Returns the state of the volume replacement from the KafkaCluster's status, for a reconcile that
-    /// cannot advance it. If a replacement is pending, reports it as blocked with the message `why`.
+    /// Returns the volume replacement as stored in the KafkaCluster's status. Use this if the current
+    /// reconcile cannot advance the replacement. A pending replacement is then reported as blocked, with the
+    /// message `why`.
     pub fn before(cluster: &KafkaCluster, why: &str) -> Self {
         let is_lost = stored_replacement(cluster).is_some_and(|known| known.lost_node.is_some());
         let asked = is_lost || cluster.annotations().contains_key(names::REPLACE_BROKERS);
@@ -92,8 +94,9 @@ pub async fn step(
     };
     let lost_node = lost.iter().find(|(lost, _)| *lost == broker).map(|(_, node)| node.as_str());
     let claims = claims(context, resolved, pod).await?;
-    // Abandon the replacement in progress if the node of the new volumes is lost too. Also abandon it if the
-    // lost node has returned, the old PVCs still exist, and no user asked for the replacement.
+    // Abandon the replacement in progress in two cases:
+    // - The node that holds the new volumes is lost too.
+    // - The lost node is back and the old PVCs still exist, unless a user asked for the replacement.
     let has_old_claims = |known: &Replacing| claims.iter().any(|claim| known.claims.contains(&claim.uid));
     let known =
         known.filter(|known| known.broker == broker && (lost_node.is_none() || has_old_claims(known)));

@@ -24,7 +24,8 @@ use decide::{BrokerCounts, Progress, UpgradeTarget};
 pub use decide::Images;
 pub use windows::Windows;
 
-/// Condition type: whether brokers run the desired image. Only present while they do not.
+/// Type of the condition that reports the progress of an upgrade. The condition is present only while some
+/// brokers do not run the desired image.
 pub const UPGRADED: &str = "Upgraded";
 /// Polling interval outside the maintenance windows.
 const WINDOW_CHECK_INTERVAL: Duration = Duration::from_secs(30);
@@ -111,8 +112,8 @@ fn count_brokers(cluster: &ResolvedCluster, pods: &[Pod], image: &str) -> Broker
         cluster.pools.wanted.iter().flat_map(|pool| pool.ids.clone().map(|id| names::pod(&pool.set, id)))
     {
         let pod = pods.iter().find(|pod| pod.name_any() == name);
-        // Count a missing pod as upgraded, because it will be created with the new image unless an admission
-        // controller rejects the pod.
+        // Count a pod that does not exist as having the new image. It will be created with that image, unless
+        // an admission controller rejects it.
         let has_it =
             pod.is_none_or(|pod| pod.annotations().get(build::IMAGE).is_some_and(|has| has == image));
         brokers.wanted += 1;

@@ -36,7 +36,8 @@ const DEFAULTS: [(&str, &str); 9] = [
 ];
 /// Prefixes of the config keys by which the operator and other workers reach a worker.
 const RESERVED: [&str; 3] = ["listeners", "rest.advertised.", "admin.listeners"];
-/// Prefixes of the config keys that are also copied to the connectors' clients.
+/// Prefixes of the worker config keys that are also set for the connectors' Kafka clients, as `producer.KEY`,
+/// `consumer.KEY` and `admin.KEY`.
 const SHARED_CLIENT_PREFIXES: [&str; 3] = ["security.", "ssl.", "sasl."];
 const LEVELS: [&str; 7] = ["TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL", "OFF"];
 /// Default log levels. `RestServer` would otherwise log every probe and every poll by the operator.

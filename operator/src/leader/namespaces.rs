@@ -42,7 +42,8 @@ const DETECTION_TIME: Duration = Duration::from_secs(3);
 /// another operator is overwriting the status. It is 3 because restoring the KafkaCluster from a backup can
 /// also remove the condition once or twice.
 const CONTESTED_REMOVALS: u32 = 3;
-/// Interval for repeating the Event, because Events expire after an hour.
+/// Interval for repeating the Event that says that another operator manages the namespace. It is repeated
+/// because Events expire after an hour.
 const EVENT_REPEAT_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The namespaces that this operator installation wants to manage. It may only write in a namespace while it
@@ -114,7 +115,7 @@ impl NamespaceClaims {
         NamespaceEntry { is_active, clusters: Vec::new(), claim: Arc::new(()), wake }
     }
 
-    /// Returns the clusters of a namespace whose tasks are running.
+    /// Returns the clusters in the namespace `name` for which this operator is running tasks.
     fn clusters(&self, name: &str) -> Vec<Arc<Handle>> {
         let all = self.wanted();
         all.get(name).into_iter().flat_map(|wanted| &wanted.clusters).filter_map(Weak::upgrade).collect()
@@ -125,8 +126,8 @@ impl NamespaceClaims {
         let mut all = self.wanted();
         let Some(wanted) = all.get_mut(name) else { return true };
         wanted.clusters.retain(|handle| handle.strong_count() > 0);
-        // If this operator manages the namespace, a deleted KafkaCluster still counts as work, so that the
-        // Lease is kept until its tasks have finished cleaning up.
+        // If this operator manages the namespace, keep its Lease even for a deleted KafkaCluster, until that
+        // cluster's tasks have finished cleaning up.
         let has_work =
             wanted.clusters.iter().filter_map(Weak::upgrade).any(|one| is_ours || !one.is_closed());
         let has_work = has_work || Arc::strong_count(&wanted.claim) > 1;
@@ -210,11 +211,12 @@ impl Claimant {
     /// Makes one attempt to acquire or renew the namespace's Lease. A standby replica only reads the Lease,
     /// so that it can start work immediately when it becomes the leader.
     async fn claim(&mut self, leads: bool) -> Result<(), Error> {
-        // `self.seen` records how long another installation's Lease has been unchanged. Clear it now, so that
-        // the wait for that Lease to expire starts over if this attempt fails.
+        // `self.seen` tracks since when another installation's Lease has gone without renewal. Clear it now.
+        // If this attempt fails, the wait for that Lease to expire then starts over.
         let seen = self.seen.take();
-        // Report every failed read as a timeout, so that the caller retries. If the caller got a "forbidden"
-        // error, it would manage the namespace without the Lease, even though another operator may hold it.
+        // Report every failed read as a timeout, which makes the caller retry. A "forbidden" error would
+        // instead make the caller manage the namespace without the Lease, even though another operator may
+        // hold it.
         let lease = with_timeout(self.api.get_opt(LEASE)).await.map_err(|_| Error::Timeout)?;
         let spec = lease.as_ref().and_then(|lease| lease.spec.clone()).unwrap_or_default();
         let is_contested = self.is_contested(leads);
@@ -236,8 +238,9 @@ impl Claimant {
         }
         if (is_beginning || is_contested) && self.detects_legacy_operator().await? {
             self.yield_to(OtherOperator::Legacy).await;
-            // If this installation held the namespace's Lease, release it. Whichever of its replicas is the
-            // leader must then acquire the Lease again, and checks for a 0.1.0 operator before doing so.
+            // If this installation held the namespace's Lease, release it. The installation's leader must
+            // then acquire the Lease again, which makes it check for a 0.1.0 operator first, even if another
+            // replica is the leader by then.
             let Some(lease) = lease.filter(|_| !is_new) else { return Ok(()) };
             return self.write(Lease { spec: None, ..lease }).await;
         }
@@ -292,9 +295,9 @@ impl Claimant {
         first.is_some_and(|first| name_of(first) != context.lease)
     }
 
-    /// Returns whether an operator of version 0.1.0 also manages the namespace. Returns false if there is no
-    /// KafkaCluster that has been reconciled before, because the check needs one. This operator's reconciles
-    /// in the namespace are suspended during the check.
+    /// Returns whether an operator of version 0.1.0 also manages the namespace. The check needs a
+    /// KafkaCluster that has been reconciled before, and returns false if there is none. This operator
+    /// suspends its own reconciles in the namespace during the check.
     async fn detects_legacy_operator(&self) -> Result<bool, Error> {
         if !self.context().wait_until_active().await {
             return Err(Error::NotLeader);
@@ -307,8 +310,8 @@ impl Claimant {
         };
         let Some(cluster) = self.kafka_clusters().into_iter().find(is_probeable) else { return Ok(false) };
         self.ours.send_replace(false);
-        // If a 0.1.0 operator was detected before, wait longer before concluding that it is gone, because it
-        // may only be restarting.
+        // If an operator of version 0.1.0 was detected before, it may only be restarting. So wait longer for
+        // a sign of it before concluding that it is gone.
         let patience = if self.other == Some(OtherOperator::Legacy) { DURATION } else { DETECTION_TIME };
         legacy_operator::is_reconciled_by_other(self.context(), &cluster, patience).await
     }
@@ -368,7 +371,8 @@ impl Claimant {
     }
 }
 
-/// Sets `gate` to the logical AND of the two input channels, until either channel closes.
+/// Keeps the channel `gate` true exactly while the channels `one` and `other` are both true. Returns when
+/// either of those two closes.
 async fn open_while_both(
     gate: &watch::Sender<bool>,
     mut one: watch::Receiver<bool>,

@@ -108,8 +108,8 @@ async fn verify(context: &Context, unverified: &UnverifiedBroker) -> Option<(i32
                 key.inspect_err(|error| tracing::debug!(broker, %error, "cannot verify a broker's key"));
             Some(Endpoint { port: at.port(), key: key.ok()? })
         }
-        // Brokers of Milena's first release do not listen on the internal port, so a refused connection is
-        // expected. Register them without a port and key.
+        // Brokers of Milena's first release (0.1.0) have no internal port and no key, so a refused connection
+        // is expected. Register such a broker with only its address.
         ProbeOutcome::Refused if port.is_none() => None,
         ProbeOutcome::Refused | ProbeOutcome::Unreachable => return None,
     };

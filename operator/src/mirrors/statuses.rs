@@ -40,7 +40,8 @@ impl Statuses {
             };
             let written = write(context, object, status).await?;
             let mut state = handle.state();
-            // Do not bring back a mirror that was deleted in the meantime.
+            // Cache the updated KafkaMirror only if it is still in the cache, because it may have been
+            // deleted or re-created during the write.
             if state.mirrors.get(&name).is_some_and(|known| known.uid() == written.uid()) {
                 state.apply_mirror(written);
             }
@@ -71,8 +72,8 @@ async fn write(
         .map(crate::watch::trim)
 }
 
-/// Logs the mirrors' Events and publishes them in the background. Events of a deleted mirror are attached to
-/// its cluster.
+/// Logs the mirrors' Events and publishes them in the background. If the KafkaMirror has been deleted, its
+/// Event is attached to the KafkaCluster instead.
 pub fn publish_events(context: &Context, handle: &Handle, notes: Vec<MirrorNote>) {
     for MirrorNote { mirror, warning, reason, message } in notes {
         let (namespace, name) = &handle.name;

@@ -80,16 +80,16 @@ struct Planner<'a> {
 }
 
 impl Planner<'_> {
-    /// Returns the write for a KafkaUser copy in the cluster's namespace (a delegate) whose original in the
-    /// application's namespace is missing.
+    /// Plans the API server write for an orphaned delegate. A delegate is the operator's copy of a KafkaUser
+    /// in the cluster's namespace. It is orphaned if its original in the application's namespace is missing.
     fn plan_orphan(&self, delegate: &Delegate<KafkaUser>) -> Option<Write> {
         let namespace = &delegate.of.0;
         if delegate.is_bound() {
             return remove_user(delegate, self.names.is_shared(&delegate.object));
         }
-        // This copy of the KafkaUser was restored from a backup or after a CRD deletion. The original in the
-        // application's namespace may still be restored later, so keep the copy. The application then keeps
-        // its access in the meantime.
+        // This copy of the KafkaUser was restored from a backup or after a CRD deletion, so its original in
+        // the application's namespace may simply not be restored yet. Keep the copy, so that the application
+        // keeps its access in the meantime.
         match self.inputs.permit(namespace) {
             Permit::Allowed
                 if self.names.check_name(namespace, &delegate.object, Some(delegate)).is_none() =>
@@ -113,8 +113,8 @@ impl Planner<'_> {
         let mut spec = user.spec.clone();
         spec.cluster.clone_from(&self.inputs.policy.name.1);
         spec.user_name = Some(user.user_name());
-        // Drop the reference to a password Secret, because in the KafkaUser's copy it would refer to a Secret
-        // in the cluster's namespace.
+        // Drop the reference to a password Secret. The spec is copied to the cluster's namespace, where the
+        // same Secret name would refer to a different Secret.
         spec.authentication.iter_mut().for_each(|how| how.password = None);
         let none = BTreeSet::new();
         let topics = self.topics.get(namespace).unwrap_or(&none);

@@ -7,7 +7,8 @@ use serde_json::{Map, Value};
 
 use crate::api::MANAGER;
 
-/// The top-level fields that the operator takes over, because their content depends on the KafkaCluster.
+/// The top-level fields of a restored object for which the operator becomes the field manager. Their content
+/// is derived from the KafkaCluster.
 const CONTENT: [&str; 2] = ["f:spec", "f:data"];
 /// Fields of a Service's `spec` that Kubernetes and cloud controllers fill in, and that an apply must not
 /// remove.

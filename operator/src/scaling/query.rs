@@ -10,7 +10,8 @@ use super::{ErrorResponse, GROUP, VERSION};
 
 /// The labels that a selector may use.
 const LABELS: [&str; 6] = ["group", "group-sha256", "cluster", "cluster-namespace", "topic", "uncommitted"];
-/// Minimum length of a group hash, to avoid collisions. A label value has at most 63 characters.
+/// Minimum number of hex digits in the `group-sha256` label, to avoid collisions. The label holds only a
+/// prefix of the group id's SHA-256, because a label value has at most 63 characters.
 const MIN_HASH_DIGITS: usize = 16;
 
 /// A supported metric.

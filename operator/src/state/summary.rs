@@ -37,7 +37,7 @@ pub struct Summary {
     /// Number of replicas that still have to move off drained brokers or onto new brokers, excluding running
     /// reassignments.
     pub to_move: i32,
-    /// Brokers that have received their share of partitions.
+    /// Brokers that have received their share of the partitions since they joined the cluster.
     pub settled: BTreeSet<i32>,
     /// Bytes that new replicas still have to copy.
     pub bytes: i64,

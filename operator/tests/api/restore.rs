@@ -35,8 +35,8 @@ async fn clusters_are_restored_and_recreated() {
     let (early, late) =
         objects.split_at(objects.iter().position(|one| one["kind"] == "KafkaCluster").unwrap());
 
-    // While no operator runs, delete two KafkaClusters. Also restore, into a new namespace, the objects that
-    // come before the KafkaCluster in the backup.
+    // While no operator runs, delete two KafkaClusters. Also begin a restore into a new namespace, but stop
+    // just before the KafkaCluster in the backup.
     drop(operator);
     give_owners_of_earlier_releases(&again).await;
     again.delete("KafkaCluster", "demo", DeleteParams::background()).await;
@@ -115,8 +115,8 @@ async fn recreated_cluster_keeps_its_identity(space: &TestNamespace, before: &Id
         Value::Null,
         "the partitions are not restored copies, so they must not be held"
     );
-    // Objects that outlived a deleted KafkaCluster become owned by the re-created KafkaCluster if it sets
-    // `deleteWithCluster`.
+    // The Secrets and KafkaPartitions outlived the deleted KafkaCluster. Once the re-created KafkaCluster
+    // sets `deleteWithCluster`, it becomes their owner.
     space.apply("KafkaCluster", "demo", cluster(true)).await;
     space.wait_until_owned(&[RETAINED_SECRETS[0], RETAINED_SECRETS[1], ("KafkaPartitions", "demo-0")]).await;
 }
@@ -165,8 +165,8 @@ async fn cluster_is_restored_by_velero(space: &TestNamespace, rest: &[Value], be
     assert_eq!(space.wait("Pod", "demo-0", |pod| owners(pod) == set).await["metadata"]["uid"], pod);
     assert_eq!(space.uid("Service", "demo-bootstrap").await, service);
     partitions_wait_for_brokers(space).await;
-    // Unneeded objects are pruned, so that none routes to a pod of the original cluster. A user's Service is
-    // kept.
+    // The operator deletes the restored Services and EndpointSlices that it does not need, so that none
+    // routes to a pod of the original cluster. It keeps a Service that a user created.
     space.wait_until_gone("Service", "demo-broker-7").await;
     space.wait_until_gone("EndpointSlice", "demo-outside-0").await;
     assert_eq!(space.get("Service", "demo-by-hand").await.as_ref().map(owners), Some(Vec::new()));
@@ -211,7 +211,8 @@ async fn cluster_is_restored_from_git(client: &Client, objects: &[Value], before
     space
         .wait("RoleBinding", "demo-broker", |binding| binding["subjects"][0]["namespace"] == space.name)
         .await;
-    // The operator can remove fields that the restore tool set.
+    // The restore tool created the Service with all its ports. The operator must still be able to remove a
+    // port when its listener is removed.
     let has_port =
         |service: &Value| service["spec"]["ports"].as_array().unwrap().iter().any(|one| one["port"] == 9094);
     space.wait("Service", "demo-bootstrap", has_port).await;

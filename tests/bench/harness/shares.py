@@ -16,7 +16,7 @@ from confluent_kafka import Producer
 from .servers import KAFKA_TOOLS, REPOSITORY, Kafka, Milena
 
 RECORD = bytes(1024)
-# Maximum allowed ratio of Milena's CPU time and memory to Kafka's.
+# Milena may use at most this fraction of Kafka's CPU time, and of Kafka's memory.
 BOUND = 0.5
 # Seconds to wait for every consumer to receive a record.
 JOINING = 240

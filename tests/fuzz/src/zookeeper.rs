@@ -53,8 +53,8 @@ impl Cluster for Small {
 }
 
 /// Splits the input into frames, and sends the first as the handshake and the others as requests. The input
-/// has an extra byte per frame. If that byte is nonzero, any change that the request makes to the Kafka
-/// cluster fails.
+/// also has one control byte per frame. If it is nonzero and the request asks for a change to the Kafka
+/// cluster, that change is made to fail.
 pub fn conversation(input: &[u8]) {
     let now = Now { unix_ms: 1_800_000_000_000, uptime: Duration::ZERO };
     let mut server = Server::new(Small, Limits { nodes: 100, bytes: 1 << 20 }, 2, now);

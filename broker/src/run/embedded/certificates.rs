@@ -33,7 +33,7 @@ pub struct Certificates {
 
 impl Certificates {
     /// Selects the server certificate: the files given by `--tls-cert` or `keystore`, or else a certificate
-    /// issued by the CA in the data directory that holds the cluster metadata.
+    /// issued by a generated CA. That CA is stored in the same data directory as the cluster metadata.
     ///
     /// # Errors
     /// `--data-dir` names no directory.

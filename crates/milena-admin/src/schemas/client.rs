@@ -93,8 +93,8 @@ impl Registry {
         }))
     }
 
-    /// Returns true if any request of this client has got no response from the registry. The caller then
-    /// looks up the registry's address again.
+    /// Returns true if the registry has ever failed to respond to this client. The caller then looks up the
+    /// registry's address again.
     pub(super) fn is_lost(&self) -> bool {
         self.0.is_lost.load(Ordering::Relaxed)
     }

@@ -2,8 +2,8 @@
 
 use serde::Serialize;
 
-/// Maximum number of line pairs to compare. In longer texts, everything between the first and last change
-/// counts as changed.
+/// Maximum number of comparisons between an old and a new line. If a diff would need more, all lines between
+/// the first and the last change are shown as changed.
 const MAX_COMPARED_PAIRS: usize = 1 << 20;
 
 /// One row of a side-by-side diff.

@@ -53,10 +53,10 @@ pub async fn check_prefix(bucket: &Bucket, node: &Node) -> Result<(), BucketErro
     )))
 }
 
-/// Rejects a changed bucket URL if the previous prefix has records that the new prefix lacks.
+/// Rejects a changed bucket URL if the previous URL has tiered records that the new URL lacks.
 ///
-/// It searches the previous prefix itself, because older Milena versions did not record in the control plane
-/// which partitions they had tiered.
+/// The check lists the objects at the previous URL, because older Milena versions did not record in the
+/// control plane which partitions they had tiered.
 async fn check_previous_prefix(bucket: &Bucket, node: &Node) -> Result<(), BucketError> {
     let url = bucket.location();
     let Some(previous_url) = block_in_place(|| claim::previous_url(node, url)) else { return Ok(()) };
@@ -75,8 +75,9 @@ async fn check_previous_prefix(bucket: &Bucket, node: &Node) -> Result<(), Bucke
             ))),
             found => found.map(drop),
         },
-        // The previous bucket URL cannot be read. If the new URL already has a `cluster.json`, assume that
-        // the user moved the objects there, and accept the new URL.
+        // The previous bucket URL cannot be read. If the new URL already has `cluster.json`, the object that
+        // names the cluster that owns a prefix, assume that the user moved the objects there. Accept the new
+        // URL.
         Err(_) if Claim::read(bucket).await?.is_some() => Ok(()),
         Err(error) => {
             let (config, view) = (node.config(), node.view());
@@ -99,8 +100,9 @@ async fn check_previous_prefix(bucket: &Bucket, node: &Node) -> Result<(), Bucke
     }
 }
 
-/// Searches `bucket` for a partition that has tiered segments there, although its KafkaPartitions object has
-/// no `spec.remote` entry for it. Returns the topic name and the partition's folder in the bucket.
+/// Searches `bucket` for a partition that has tiered segments although the control plane does not list it as
+/// tiered (in `spec.remote` of its KafkaPartitions object). Returns the topic name and the partition's folder
+/// in the bucket.
 async fn find_unrecorded_partition(
     bucket: &Bucket,
     image: &ClusterImage,

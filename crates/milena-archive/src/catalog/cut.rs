@@ -36,7 +36,7 @@ pub struct ClusterMetadata {
     pub brokers: Vec<i32>,
     /// Topics, configuration and users.
     pub catalog: Catalog,
-    /// The partitions of the group and transaction coordinators, by topic id and number.
+    /// The partitions of `__consumer_offsets` and `__transaction_state`, as topic id and partition number.
     pub coordinators: BTreeSet<(Uuid, i32)>,
     /// Partitions that have no replicas yet, and therefore no records.
     pub unplaced: BTreeSet<(Uuid, i32)>,
@@ -49,7 +49,8 @@ pub enum CutError {
     /// the highest number known to be used.
     #[error("another broker is taking a restore point")]
     Superseded(u64),
-    /// A broker or the bucket failed, or the cluster changed.
+    /// A request to a broker or to the bucket failed, or the cluster changed while the restore point was
+    /// being taken. The string gives the cause.
     #[error("{0}")]
     Failed(String),
 }

@@ -46,7 +46,8 @@ pub struct Filter<'a> {
 pub struct Target<'a> {
     /// The desired number of brokers.
     pub brokers: i32,
-    /// The broker configs that the new cluster sets itself.
+    /// The broker configs that are already set in the new cluster, as opposed to those from the restore
+    /// point.
     pub settings: &'a Config,
     /// Whether to also restore broker configs that take effect only after a restart. If false, only dynamic
     /// configs are restored.

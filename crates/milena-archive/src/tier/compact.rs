@@ -1,7 +1,8 @@
 //! Compaction in the bucket. The leader reads objects chunk by chunk and uploads the retained records as new
 //! objects, without using disk space.
 //!
-//! Local logs are compacted too, but keep their tombstones, because the deleted values may be in the bucket.
+//! Local logs are compacted too, but they keep their tombstones, because the older records that a tombstone
+//! deletes may still be in the bucket.
 
 use milena_storage::Compaction;
 use tokio::sync::SemaphorePermit;
@@ -134,8 +135,9 @@ impl Keeper {
         let (mut writer, mut aborted) = ((group.len() > 1 || compaction.is_none()).then(begin), Vec::new());
         for segment in group {
             let (object, index) = log.open(manifest, segment).await?;
-            // If the segments are only merged or copied, the new object needs their list of aborted
-            // transactions. A compacted object does not, because compaction removes all aborted records.
+            // Without compaction, the segments' aborted records are copied too, so the new object needs their
+            // lists of aborted transactions. A compacted object needs no list, because compaction removes all
+            // aborted records.
             if compaction.is_none() {
                 aborted.extend_from_slice(&index.aborted);
             }
@@ -177,8 +179,9 @@ impl Keeper {
     }
 }
 
-/// Waits for the permit that lets one partition per broker compact or merge segments at a time. Returns
-/// `None` if the partition gets other work first, so that uploads are not delayed.
+/// Waits for this partition's turn to compact or merge segments, which only one partition per broker may do
+/// at a time. Returns `None` if other tiering work comes up for the partition first, so that its uploads are
+/// not delayed.
 async fn acquire_rewrite_permit(log: &ArchivedLog) -> Option<SemaphorePermit<'_>> {
     tokio::select! {
         biased;

@@ -24,7 +24,8 @@ pub enum TierError {
     /// The partition has, or may have, records in the bucket, but its manifest is not there.
     #[error("manifest {0} is missing; check the bucket's URL and endpoint, and that its volume is mounted")]
     ManifestMissing(String),
-    /// The manifest ends before the local log starts, so the records in between are in neither place.
+    /// The partition's manifest ends before its local log starts, so the records in between are neither in
+    /// the bucket nor on disk.
     #[error(
         "manifest {name} ends at offset {end}, but the local log starts at {local_start}; check whether the URL names an \
          outdated copy of the bucket"
@@ -45,7 +46,7 @@ pub enum TierError {
         /// A description of the damage.
         reason: String,
     },
-    /// A failure other than a bucket request, such as a disk error. The string describes it.
+    /// A failure that was not caused by a bucket request, such as a disk error. The string describes it.
     #[error("{0}")]
     Local(String),
 }

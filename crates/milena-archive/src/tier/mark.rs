@@ -52,19 +52,19 @@ impl Bounds {
     }
 }
 
-/// The records of a partition that go into restore points.
+/// Selects which of a partition's records a restore point includes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
     /// All committed records.
     Committed,
     /// Only the records that are already in the bucket, because `remote.log.copy.disable` forbids uploads.
     Copied,
-    /// Restore points get none of the partition's records, because the topic is not tiered.
+    /// No records, because the topic does not use tiered storage.
     Nothing,
 }
 
-/// The values that determine which of a partition's records a restore point contains. If they are equal for
-/// two restore points, both contain the same records.
+/// The state of a partition that determines which of its records a restore point contains. Two restore points
+/// with an equal `Position` contain the same records of the partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Position {
     leader_epoch: i32,
@@ -108,7 +108,8 @@ pub struct Mark {
     local: Arc<dyn LocalLog>,
     manifest: Arc<Manifest>,
     position: Position,
-    /// The offsets that the manifest does not have yet, and that must be uploaded from the local log.
+    /// The offsets that are not tiered yet, whose records must be uploaded from the local log for the restore
+    /// point.
     tail: Range<i64>,
 }
 
@@ -146,34 +147,35 @@ impl Mark {
         self.position.leader_epoch
     }
 
-    /// Returns the partition's end offset in the restore point.
+    /// Returns the offset after the partition's last record that the restore point includes.
     pub fn end(&self) -> i64 {
         let start = self.position.bounds.offsets.start;
         if self.tail.is_empty() { self.manifest.end().max(start) } else { self.tail.end }
     }
 
-    /// Returns whether the restore point includes this partition's records all the way up to the high
-    /// watermark.
+    /// Returns whether the restore point includes all records below the high watermark that the partition had
+    /// when the restore point was taken.
     pub fn is_complete(&self) -> bool {
         self.end() >= self.position.bounds.offsets.end
     }
 
-    /// Returns whether the partition is unchanged since the last restore point. An idle partition costs no request.
+    /// Returns whether the partition is unchanged since the last restore point. If so, saving it again needs
+    /// no bucket request.
     pub fn is_saved(&self) -> bool {
         self.hold.log.pins.saved.lock().as_ref().is_some_and(|saved| saved.position == self.position)
     }
 
-    /// Uploads the records that the manifest does not have yet, and records the partition's contents for the
-    /// restore point `sequence`.
+    /// Uploads the records that are not tiered yet, and stores what the restore point with the number
+    /// `sequence` contains of this partition.
     ///
     /// # Errors
-    /// The bucket failed, or the partition's log or leader changed after its end was noted.
+    /// A bucket request failed, or the partition's log or leader changed after this `Mark` was created.
     pub async fn save(mut self, sequence: u64, now_ms: i64) -> Result<(), CutError> {
         let log = self.hold.log.clone();
         let failed = |error: TierError| CutError::Failed(error.to_string());
-        // Forget what the previous restore point saved until this save succeeds. A failure can leave it
-        // unknown whether `restore-points.json` has changed, and the next restore point must then reuse
-        // nothing.
+        // Clear the cached result of the previous save until this save succeeds. After a failure it may be
+        // unknown whether `restore-points.json` was changed, so the next restore point must not reuse any
+        // uploaded object.
         let previous = log.pins.saved.lock().take();
         let (aborted, emptied) = self.transactions().map_err(failed)?;
         let reused = previous.map(|saved| self.reusable_tails(&saved, &emptied)).unwrap_or_default();
@@ -234,8 +236,9 @@ impl Mark {
     /// Returns the objects that were uploaded for earlier restore points and that this restore point can
     /// reuse.
     ///
-    /// Those objects lack the records of transactions that were open during the upload. If such a transaction
-    /// has ended since, its records are now needed, so only the offsets before its first record are reused.
+    /// The objects omit the records of transactions that were open when they were uploaded. If such a
+    /// transaction has ended since, this restore point needs its records. The objects are then reused only up
+    /// to the transaction's first offset.
     fn reusable_tails(&self, saved: &Saved, open: &OpenTransactions) -> Vec<Segment> {
         let (before, now) = (&saved.position, &self.position);
         let is_same_log = (before.leader_epoch, before.truncations) == (now.leader_epoch, now.truncations);

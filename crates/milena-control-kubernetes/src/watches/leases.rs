@@ -1,12 +1,13 @@
 //! Watches the brokers' Leases, but skips routine renewals. If every broker received every renewal, the
 //! traffic would grow with the square of the broker count.
 //!
-//! A broker labels its Lease when a write changes only the renewal time, and this watch excludes that label.
-//! The operator sees all writes. When a broker dies, the operator marks its Lease as dead and removes the
-//! label, so the other brokers see that.
+//! A broker adds a *renewal label* to its Lease when a write changes only the renewal time. This watch's
+//! selector excludes Leases with that label, whereas the operator watches all Leases. When a broker dies, the
+//! operator marks its Lease as dead and removes the label, so the other brokers see the change.
 //!
-//! Operator 0.1.0 does not remove the label, so all writes are watched until the KafkaCluster shows that a
-//! later operator is running. Brokers of version 0.1.0 set no label and watch all writes.
+//! An operator of version 0.1.0 does not remove the label. So a broker watches all Lease writes until the
+//! KafkaCluster's status shows that a newer operator is running. Brokers of version 0.1.0 set no label and
+//! watch all writes.
 
 use std::time::Duration;
 
@@ -58,8 +59,9 @@ impl Leases {
         }
     }
 
-    /// Decides, from a change of the KafkaCluster, whether this broker must also watch the other brokers'
-    /// routine Lease renewals. See [`operator_detects_failures`].
+    /// Handles a change of the KafkaCluster. Its status shows whether the operator is too old to tell brokers
+    /// about each other's failures (see [`operator_detects_failures`]). If so, this broker must also watch
+    /// the other brokers' routine Lease renewals.
     pub fn note_cluster(&self, change: &ObjectChange<KafkaCluster>) {
         self.operator_detects_failures.send_if_modified(|before| {
             let now = match change {
@@ -104,8 +106,8 @@ impl Leases {
         match event {
             Ok(Event::Init | Event::InitApply(_)) => Vec::new(),
             // The watch's label selector excludes Leases whose last write was a routine renewal, so its
-            // initial list is incomplete. Replace that list with a list of all Leases. The watch still
-            // continues from its own, earlier list, so no later change is missed.
+            // initial list is incomplete. Deliver a new list of all Leases instead. The watch continues from
+            // the `resourceVersion` of its own list, which is older, so no change is missed.
             Ok(Event::InitDone) => {
                 let all = self.list_all().await.into_iter().map(Event::InitApply);
                 [Event::Init].into_iter().chain(all).chain([Event::InitDone]).map(Ok).collect()

@@ -1,5 +1,6 @@
-//! Identifies the cluster's processes from their Leases. A peer normally authenticates with a key. Brokers of
-//! the first release have none, so the address in their Lease identifies them until they are replaced.
+//! Identifies the cluster's brokers and the operator from the brokers' Leases. They normally authenticate
+//! with a key. Brokers of Milena's first release (0.1.0) have no key, so they are identified by the pod IP
+//! address in their Lease until they are upgraded.
 
 use std::net::IpAddr;
 
@@ -28,8 +29,8 @@ impl ClusterImage {
     }
 
     /// Returns whether the operator appears to run Milena's first release (0.1.0), which does not
-    /// authenticate with a key. This is assumed if a broker of that release has no operator key in its Lease,
-    /// as after a rollback.
+    /// authenticate with a key. That is assumed if any broker runs 0.1.0 and no operator has written a public
+    /// key into that broker's Lease. This happens after a rollback to 0.1.0, for example.
     pub fn has_first_operator(&self) -> bool {
         self.brokers.values().any(|broker| broker.is_first_release() && broker.operator.is_none())
     }

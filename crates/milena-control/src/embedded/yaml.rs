@@ -99,8 +99,8 @@ pub fn unknown<T: DeserializeOwned>(given: &Value, kept: &Value, path: &str) -> 
     }
 }
 
-/// Returns whether `T` ignores the field at the JSON pointer `place`. It does if the object still parses with
-/// a boolean, a string and an array in that field.
+/// Returns whether deserializing `T` ignores the field at the JSON pointer `place`. It sets the field to a
+/// boolean, a string and an array in turn. If the object parses with all three, the field counts as ignored.
 fn ignores_field<T: DeserializeOwned>(value: &Value, place: &str) -> bool {
     [Value::Bool(true), Value::from("?"), Value::Array(Vec::new())].into_iter().all(|other| {
         let mut changed = value.clone();

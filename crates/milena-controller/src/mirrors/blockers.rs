@@ -9,12 +9,13 @@ use super::snapshot::MirrorSnapshot;
 
 /// Maximum number of failed checks stored in a mirror's persisted record.
 const MAX_STORED: usize = 200;
-/// Length in bytes after which a message lists no further failed checks, so that the advice still fits in a
-/// condition.
+/// Length in bytes after which a condition's message stops listing failed checks. The limit leaves room for
+/// the advice at the end of the message.
 const MAX_LISTED: usize = 1_500;
 
-/// Persists the failed cutover checks that concern a topic's data, because the broker that reported them
-/// forgets them when it restarts. A stored failure is removed when its topic is deleted or cut over.
+/// Stores the failed cutover checks that concern a topic's data in the mirror's persisted state. They must be
+/// stored because the broker that reported them forgets them when it restarts. A stored failure is removed
+/// when its topic is deleted or the cutover is complete.
 pub(super) fn store_topic_blockers(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) {
     let MirrorRecord { plan, topic_blockers: stored, .. } = record;
     for blocker in snapshot.blockers(plan).filter(|blocker| blocker.topic_id.is_some()) {

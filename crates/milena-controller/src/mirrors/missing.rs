@@ -13,8 +13,8 @@ use super::status::furthest_behind;
 /// bytes. The lists are stored in a Secret and in the KafkaMirror's status.
 const MAX_OFFSETS_TEXT: usize = 64 * 1024;
 
-/// Returns the topics with the highest lag, with the end offsets that their leaders reported in this cutover
-/// attempt.
+/// Lists the records that a forced cutover may leave behind, for the topics with the highest lag. They start
+/// at the local log end offsets that the partition leaders reported in cutover attempt number `round`.
 pub(super) fn list(snapshot: &MirrorSnapshot<'_>, round: i64, now: Timestamp) -> Vec<MissingRecords> {
     let reported = snapshot.reports().filter(|report| report.round == round).flat_map(|report| &report.ends);
     let ends: HashMap<_, _> = reported.map(|(id, partition, end)| ((*id, *partition), *end)).collect();
@@ -33,8 +33,8 @@ pub(super) fn list(snapshot: &MirrorSnapshot<'_>, round: i64, now: Timestamp) ->
         let offsets = by_topic.get(topic).into_iter().flatten().map(offset).collect::<Vec<_>>().join(",");
         let from_offsets = if offsets.len() <= room { offsets } else { String::new() };
         room = room.saturating_sub(from_offsets.len());
-        // Estimate the time after which source records may be missing. Go back 2 s more than the lag, because
-        // the lag is rounded down and the broker's report is slightly out of date.
+        // Estimate the time from which on records may not have been mirrored: now minus the lag. Subtract
+        // another 2 s, because the lag is rounded down and the broker's report is slightly out of date.
         let since = lag.and_then(|lag| {
             Timestamp::from_second(now.as_second().saturating_sub(lag.seconds).saturating_sub(2))
                 .ok()

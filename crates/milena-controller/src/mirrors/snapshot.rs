@@ -27,7 +27,8 @@ pub(super) struct Partition<'a> {
     leader: Option<i32>,
     leader_epoch: i32,
     partition_epoch: i32,
-    /// Whether the `mirror=` field of the partition's state names this mirror.
+    /// Whether this mirror is copying the partition from the source cluster, that is, whether the `mirror=`
+    /// field of the partition's state names this mirror.
     pub(super) follows: bool,
 }
 
@@ -36,8 +37,9 @@ impl Partition<'_> {
         Switch { key: self.key, partition_epoch: self.partition_epoch, mirror: mirror.cloned() }
     }
 
-    /// Returns the leader's broker id and a key for the partition, or `None` if there is no leader. The
-    /// leader uses this key when it reports whether its log matches the source cluster's log.
+    /// Returns the leader's broker id, and the partition's identity including its partition epoch. The leader
+    /// uses that identity when it reports whether its log matches the source cluster's log. Returns `None` if
+    /// there is no leader.
     pub(super) fn leadership(&self) -> Option<(i32, ComparedPartition)> {
         Some((self.leader?, ComparedPartition(self.key.topic_id, self.key.partition, self.partition_epoch)))
     }
@@ -53,19 +55,21 @@ pub(super) struct MirrorSnapshot<'a> {
     pub(super) partitions: Vec<Partition<'a>>,
     /// Partitions of the existing topics that the mirror is about to take over.
     pub(super) claimed: Vec<Partition<'a>>,
-    /// Topics with at least one partition that this mirror does not copy from the source cluster.
+    /// Ids of the topics in which at least one partition is not being copied from the source cluster by this
+    /// mirror.
     local_topics: BTreeSet<Uuid>,
     /// Partitions of `__consumer_offsets` and `__transaction_state`.
     coordinators: Vec<Partition<'a>>,
-    /// Brokers that are not known to be dead, with their reports.
+    /// The brokers that are not known to be dead, each with its progress report for this mirror if it has
+    /// sent one.
     brokers: BTreeMap<i32, Option<&'a MirrorReport>>,
     /// Brokers whose release does not support mirrors.
     pub(super) too_old: Vec<i32>,
     pub(super) has_cluster: bool,
 }
 
-/// The partitions that are ready for the next phase of a cutover or failback, each with the id of the broker
-/// that reported it as ready.
+/// The partitions that brokers have reported as ready for the next phase of a cutover or failback, as pairs
+/// of the reporting broker's id and the partition.
 pub(super) struct Ready(BTreeSet<(i32, ReadyPartition)>);
 
 impl Ready {
@@ -86,9 +90,8 @@ impl<'a> MirrorSnapshot<'a> {
     ) -> Self {
         let live = controller.brokers.iter().filter(|(_, broker)| broker.liveness != Liveness::Dead);
         let report = |id: &i32| reports.get(id)?.iter().find(|report| report.name == name);
-        // Check the brokers that are alive, and also those that are down but still in the KafkaCluster's
-        // spec. A broker that is down will come back with the same Milena version, which may not support
-        // mirrors.
+        // When looking for brokers that are too old to support mirrors, include brokers that are down but
+        // still in the KafkaCluster's spec. They will come back with the same Milena version.
         let counts =
             |id: i32| controller.is_alive(id) || controller.cluster.iter().any(|cluster| cluster.wants(id));
         let too_old =
@@ -151,12 +154,12 @@ impl<'a> MirrorSnapshot<'a> {
         self.partitions.iter().filter(|partition| partition.follows)
     }
 
-    /// Returns the mirror's partitions that do not follow the source.
+    /// Returns the mirror's partitions that are not being copied from the source cluster.
     pub(super) fn not_following(&self) -> impl Iterator<Item = &Partition<'a>> {
         self.partitions.iter().filter(|partition| !partition.follows)
     }
 
-    /// Returns the ids of the topics whose partitions all follow the mirror.
+    /// Returns the ids of the topics in which this mirror copies every partition from the source cluster.
     pub(super) fn fully_following_topics(&self) -> BTreeSet<Uuid> {
         self.following().map(|one| one.key.topic_id).filter(|id| !self.local_topics.contains(id)).collect()
     }
@@ -179,7 +182,8 @@ impl<'a> MirrorSnapshot<'a> {
         self.brokers.values().all(|report| report.is_some_and(|report| report.round == plan.round))
     }
 
-    /// Returns the problems that brokers report. After the cutover, reports from earlier phases are ignored.
+    /// Returns the problems with the mirror that brokers report. Once the cutover is complete, ignores
+    /// reports that brokers made in an earlier phase.
     pub(super) fn troubles(&self, plan: &MirrorPlan) -> impl Iterator<Item = &'a MirrorIssue> {
         let counts = move |report: &&MirrorReport| plan.phase != Phase::Here || is_current(report, plan);
         self.reports().filter(counts).flat_map(|report| &report.found.troubles)
@@ -198,8 +202,9 @@ impl<'a> MirrorSnapshot<'a> {
         Some(Obstacle::new(&trouble.reason, trouble.message.as_str()))
     }
 
-    /// Returns the reason to wait if a broker has not yet reported that it has applied `plan`. This includes
-    /// brokers that lead no mirrored partition, because any broker may become a leader (safety rule 15).
+    /// Returns a `WaitingForBrokers` obstacle unless every broker has reported that it has applied `plan`.
+    /// Brokers that lead no mirrored partition must report too, because any broker may become a leader
+    /// (safety rule 15).
     pub(super) fn unreported_broker(&self, plan: &MirrorPlan) -> Option<Obstacle> {
         let mut brokers = self.brokers.iter();
         let message = match brokers.find(|(_, report)| !report.is_some_and(|report| is_current(report, plan)))
@@ -211,15 +216,16 @@ impl<'a> MirrorSnapshot<'a> {
         Some(Obstacle::new("WaitingForBrokers", message))
     }
 
-    /// Returns a message that says what a cutover or failback is waiting for before its next phase. That is
-    /// either a step that a broker reports as pending, or existing local topics that the mirror has yet to
-    /// take over.
+    /// Returns a message that says why a cutover or failback cannot enter its next phase yet. Either a broker
+    /// reports a pending step, or the mirror is still taking over topics that already existed in this
+    /// cluster.
     pub(super) fn awaited(&self) -> Option<&'a str> {
         let claims = (!self.claimed.is_empty()).then_some("the mirror is still taking over existing topics");
         self.reports().find_map(|report| report.found.waits_for.first()).map(String::as_str).or(claims)
     }
 
-    /// Returns an obstacle if a partition has no leader, because no broker could report it ready.
+    /// Returns a `PartitionsOffline` obstacle if a partition has no leader. A cutover or failback must then
+    /// wait, because only a partition's leader can report it as ready.
     pub(super) fn offline_partition(&self, with_coordinators: bool) -> Option<Obstacle> {
         let mut all = self.partitions.iter().chain(self.coordinators.iter().filter(|_| with_coordinators));
         let offline = all.find(|partition| partition.leader.is_none())?;
@@ -249,8 +255,8 @@ impl<'a> MirrorSnapshot<'a> {
             return Some(awaited.to_owned());
         }
         let ready = self.ready(plan);
-        // A cutover waits only for partitions that still follow the source, not for those that an earlier
-        // cutover already switched to this cluster.
+        // A cutover waits only for the partitions that are still being copied from the source. An earlier
+        // cutover may already have switched the others to this cluster.
         let mirrored = self.partitions.iter().filter(|partition| match plan.phase {
             Phase::Draining => false,
             Phase::Holding => partition.follows,

@@ -15,7 +15,8 @@ fn a_restarted_leader_leads_again_in_a_new_epoch() {
     for state in world.states("a") {
         assert_eq!((state.leader, state.leader_epoch, state.partition_epoch), (Some(0), 1, 1));
     }
-    // A leader's restart raises the leader epoch even if no operator was running at the time.
+    // Restarting a partition's leader raises the leader epoch, even if the broker restarted while no operator
+    // was running.
     world.start(0, true);
     world.restart_controller();
     world.settle();

@@ -50,8 +50,8 @@ fn a_topic_of_an_older_release_is_given_the_annotation() {
 fn a_restored_object_has_its_partitions() {
     let mut world = world();
     let (id, states) = (world.id("a"), world.states("a"));
-    // The KafkaPartitions are restored too. A new operator finds the KafkaTopic with a new uid and without a
-    // status.
+    // Simulate a restore from a backup that includes the KafkaPartitions objects. The restored KafkaTopic has
+    // a new uid and no status, and a new operator starts.
     world.create_with("a", wide(), Some(id));
     world.restart_controller();
     world.settle();

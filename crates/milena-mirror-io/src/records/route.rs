@@ -179,7 +179,7 @@ impl SourceTopics {
         })
     }
 
-    /// Returns the source's leader for a replica's partition.
+    /// Returns the leader and topic id that this replica's partition has in the source cluster.
     pub fn place(&self, view: &View, replica: &Partition) -> Result<SourcePartition, Fault> {
         let origin = view.image.topic_by_id(replica.topic_id).and_then(|topic| topic.origin.as_ref());
         if let Some((origin, now)) = origin.zip(self.cluster_id.as_ref())

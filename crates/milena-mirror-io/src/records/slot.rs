@@ -1,4 +1,5 @@
-//! The state of a mirrored partition during one uninterrupted leadership of this broker.
+//! The state that this broker keeps for a mirrored partition, for as long as it leads the partition without
+//! interruption.
 
 use std::sync::Arc;
 
@@ -38,8 +39,8 @@ pub(super) struct Route {
 /// The mirroring status of a partition, shared by the tasks.
 pub(super) struct Status {
     pub route: Option<Route>,
-    /// A counter that increases whenever the partition is removed from its fetch task. A fetch task may fetch
-    /// the partition only while it holds the current value.
+    /// A counter that fences outdated fetch tasks. It increases whenever the partition is removed from its
+    /// fetch task. A task may fetch the partition only if the value that it was given is still current.
     pub ticket: u64,
     /// The time at which to look up the partition's leader at the source again, if the partition is not being
     /// fetched.
@@ -58,8 +59,8 @@ pub(super) struct Status {
     pub missed: Option<(Fault, i64)>,
     /// Whether the source may have removed tombstones before they were fetched.
     pub has_missed_tombstones: bool,
-    /// Estimated time at which the local log was last caught up with the source. It is used to compute the
-    /// lag until this broker, as the new leader, has its own measurement.
+    /// Estimated time at which the local log was last caught up with the source. After this broker becomes
+    /// the partition's leader, it computes the lag from this time until it has measured the lag itself.
     pub resumed_from: Option<i64>,
     pub lag: LagClock,
     /// The source's log start offset and last stable offset, or -1 if it does not report them.
@@ -70,14 +71,14 @@ pub(super) struct Status {
     pub undecided: Option<(i64, i64)>,
     /// Batches that were proxied to the source and that the mirror has not fetched back yet.
     pub proxied: Vec<Fingerprint>,
-    /// The end offset and arrival time of the last batch fetched from the source that this broker had not
-    /// proxied there itself. Such a batch may come from a client that writes directly to the source.
+    /// The end offset and arrival time of the last mirrored batch that did not reach the source through this
+    /// broker's proxy. Such a batch may come from a client that still writes directly to the source.
     pub of_others: Option<(i64, i64)>,
-    /// The number of a cutover attempt, and the source's log end offset as read after that attempt had
-    /// stopped proxying writes to the source.
+    /// The number of a cutover attempt, and the source's final log end offset in that attempt. The offset is
+    /// read after proxying of writes to the source has stopped.
     pub asked_end: Option<(i64, i64)>,
-    /// The number of a cutover attempt, and the log end offset up to which that attempt verified that all
-    /// open transactions can stay open across the cutover.
+    /// The number of a cutover attempt, and the offset up to which the attempt has checked the log. All
+    /// transactions that are open below that offset can stay open across the cutover.
     pub checked_end: Option<(i64, i64)>,
 }
 
@@ -107,9 +108,9 @@ impl Slot {
         Slot { leader_epoch: replica.state().leader_epoch, replica, status: Mutex::new(status) }
     }
 
-    /// Marks the local log as diverged from the source's, because an earlier leader of the partition found
-    /// that the source lacks some of its records. The fault clears only when a comparison finds equal records
-    /// in both logs.
+    /// Marks the local log as diverged from the source's log. This is used if an earlier leader of the
+    /// partition found that the source lacks records that the local log has. The fault clears only when a
+    /// comparison finds equal records in both logs.
     pub fn assume_diverged(&self) {
         let log = ReplicaLog(&self.replica);
         if log.start() < log.end() {
@@ -117,14 +118,13 @@ impl Slot {
         }
     }
 
-    /// Returns whether this broker has been the partition's only leader since it began to mirror the
-    /// partition.
+    /// Returns whether this broker has led the partition without interruption since this `Slot` was created.
     pub fn is_current(&self) -> bool {
         self.replica.committed_end(self.leader_epoch).is_some()
     }
 
-    /// Records that cutover attempt number `round` has checked the log up to offset `end`, and found that all
-    /// its open transactions can stay open across the cutover.
+    /// Records that all transactions that are open below offset `end` can stay open across the cutover.
+    /// `round` is the number of the cutover attempt that checked them.
     pub fn note_transactions_checked(&self, round: i64, end: i64) {
         self.status.lock().checked_end = Some((round, end));
     }
@@ -155,7 +155,8 @@ impl Slot {
         status.fault = Some(fault);
     }
 
-    /// Records that the log is verified as a prefix of the source's.
+    /// Records that the local log is verified to be a prefix of the source's log, and clears the faults that
+    /// had stopped mirroring.
     pub(super) fn note_following(&self, status: &mut Status) {
         (status.unverified_since, status.fault) = (None, None);
         if status.loss.take().is_some() {
@@ -171,7 +172,8 @@ impl Slot {
 }
 
 impl Status {
-    /// Removes the partition from the task that fetches it.
+    /// Stops fetching the partition from the source by removing it from its fetch task. Its log must then be
+    /// compared with the source's log again.
     pub fn unroute(&mut self) {
         if let Some(heard) = self.heard() {
             self.lag.on_break(heard);

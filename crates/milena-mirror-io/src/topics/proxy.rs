@@ -55,8 +55,8 @@ pub struct TopicProxy {
     _delays_cutover: OwnedRwLockReadGuard<()>,
 }
 
-/// Returns the mirror through which changes to this topic must be proxied, because the topic belongs to the
-/// mirror's source cluster or is being failed back to it.
+/// Returns the mirror whose source cluster must handle changes to this topic, if there is one. That is the
+/// case while the source serves the topic, and during a failback to the source.
 fn owning_mirror<'a>(image: &'a ClusterImage, name: &str) -> Option<&'a MirrorPlan> {
     let is_its = |plan: &MirrorPlan| {
         image.topic(name).is_none_or(|it| {
@@ -102,8 +102,9 @@ impl TopicProxy {
             let Some(wanted) = owning_mirror(&view.image, name) else { return Ok(None) };
             if let Some(mirror) = mirrors.get(&wanted.name) {
                 // Take the lock before reading the mirror's phase, so that a cutover cannot miss this topic
-                // change. Either the cutover waits for the lock before its final sync of topics, or the phase
-                // read here shows the cutover and the change is not proxied.
+                // change. If the lock is taken first, the cutover waits for it before syncing topics from the
+                // source a last time. If the cutover comes first, the phase shows that, and the change is not
+                // proxied.
                 let _delays_cutover = mirror.proxied_topic_changes.clone().read_owned().await;
                 let plan = mirror.plan();
                 if matches!(plan.phase, Phase::Following | Phase::Draining) {
@@ -147,7 +148,8 @@ impl TopicProxy {
         Ok(listing)
     }
 
-    /// Mirrors the topic now, and waits until it has at least `partitions` partitions, all with leaders.
+    /// Syncs the topic from the source cluster right away. Then waits until the local topic has at least
+    /// `partitions` partitions, all with leaders.
     async fn follow(&self, partitions: i32) -> Result<Arc<Topic>, Refusal> {
         let is_served = |topic: &&Arc<Topic>| {
             let is_led = |index| topic.partition(index).is_some_and(|state| state.leader.is_some());

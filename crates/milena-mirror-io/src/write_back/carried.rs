@@ -37,7 +37,7 @@ use crate::topics::{
 const SCAN_INTERVAL: Duration = Duration::from_millis(50);
 /// Interval between checks whether the source has ended a transaction on its own.
 const SOURCE_INTERVAL: Duration = Duration::from_secs(1);
-/// The last version of ListOffsets that is used.
+/// The highest version of ListOffsets to send to the source cluster.
 const LIST_OFFSETS_VERSION: i16 = 6;
 const LATEST: i64 = -1;
 const READ_COMMITTED: i8 = 1;
@@ -54,14 +54,15 @@ struct Carried {
     placeholder: Placeholder,
     /// Whether this cluster committed or aborted the transaction, or `None` until that is known.
     is_commit: Option<bool>,
-    /// Whether the source has ended the transaction or has been asked to, so that no further request is
-    /// needed.
+    /// Whether the transaction needs no EndTxn request at the source, because the source has already ended it
+    /// or has already been asked to.
     is_ended: bool,
 }
 
 impl ReservedOffsets {
-    /// Finds the placeholder batches in the local log that lie at, or right before, `source_end`, the
-    /// source's log end offset. Returns `None` if there are none.
+    /// Finds the local log's run of consecutive placeholder batches that contains offset `source_end` or ends
+    /// just before it. `source_end` is the source's log end offset. Returns `None` if there are no such
+    /// batches.
     pub async fn around(replica: &Partition, source_end: i64) -> Result<Option<ReservedOffsets>> {
         let (mut offsets, mut placeholders) = (source_end..source_end, Vec::new());
         while let Some(placeholder) = placeholder_at(replica, offsets.start - 1).await? {
@@ -185,8 +186,9 @@ async fn markers_in(log: Log<'_>, offsets: Range<i64>) -> Result<Vec<(i64, bool)
 
 /// Asks the source to commit or abort a transaction, and waits until the source has written its markers.
 ///
-/// Two failures also return `Ok`, because later checks of the source's log detect them:
-/// - The source has already ended the transaction with the other outcome.
+/// In two cases the request fails but this function returns `Ok`, because later checks of the source's log
+/// detect the problem:
+/// - The source has already aborted a transaction that was to be committed, or the reverse.
 /// - The transaction has records, and the mirror's principal is not authorized to end it.
 async fn end_transaction(source: &Cluster, placeholder: &Placeholder, is_commit: bool) -> Result<()> {
     use ResponseError::{

@@ -1,6 +1,6 @@
-//! Writes aborted transactions to the source cluster, so that records written back there get the same offsets
-//! as in this cluster. A client can use up an offset without consumers seeing a record only by aborting a
-//! transaction.
+//! Skips offsets in the source cluster by writing aborted transactions there. After a cutover, new records
+//! can be copied back to the source, and they must get the same offsets as in this cluster. Aborting a
+//! transaction is the only way for a client to use up an offset without consumers seeing a record.
 
 use std::time::Duration;
 

@@ -1,11 +1,11 @@
-//! Converts the source's batches for the local log. Only the leader and coordinator epochs and legacy message
-//! formats change.
+//! Prepares batches from the source cluster for the local log. It replaces their leader epochs and
+//! coordinator epochs, and converts legacy message formats. Nothing else is changed.
 
 use milena_records::{Batch, BatchBuilder, Batches, HEAD_LEN, RecordsError, TimestampType, head_with};
 
 use super::compare::MAX_DECOMPRESSED;
 
-/// A marker's value: version 0, coordinator epoch 0.
+/// The record value of a transaction marker, with version 0 and coordinator epoch 0.
 const MARKER_VALUE: [u8; 6] = [0; 6];
 /// Approximate size in bytes of the batches into which uncompressed legacy messages are combined.
 const LEGACY_BATCH_BYTES: usize = 16 << 10;

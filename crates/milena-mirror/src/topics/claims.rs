@@ -15,7 +15,7 @@ pub struct LogEnds {
     pub our_end: i64,
     /// The source's log end offset.
     pub their_end: i64,
-    /// Whether both logs have the same last records before the lower of `our_end` and `their_end`.
+    /// Whether the two logs have equal records just below the lower of their two end offsets.
     pub likeness: LogMatch,
 }
 
@@ -27,7 +27,7 @@ impl LogEnds {
     }
 }
 
-/// The result of comparing one partition with the source's.
+/// The result of comparing a local partition's log with the same partition's log in the source cluster.
 #[derive(Clone, Copy, Debug)]
 pub struct Comparison {
     /// The log end offsets, and whether the last common records are equal.
@@ -38,8 +38,8 @@ pub struct Comparison {
     pub their_start: i64,
 }
 
-/// Returns whether a mirror may take over (claim) an existing local topic, judging only by the metadata. The
-/// caller must also check that the topic's logs match the source's.
+/// Returns whether the metadata allows a mirror to take over a topic that already exists in this cluster. The
+/// caller must also check that the topic's logs match the source's logs.
 #[must_use]
 pub fn may_claim(plan: &MirrorPlan, image: &ClusterImage, topic: &Topic) -> bool {
     selects_topic(plan, &topic.name)
@@ -57,7 +57,8 @@ pub fn may_fetch(mirror: &str, topic: &Topic) -> bool {
     topic.mirror.as_deref() == Some(mirror) && topic.origin.is_some()
 }
 
-/// Checks that following the source drops no record of a topic. `comparisons` is in partition order.
+/// Checks that mirroring an existing local topic from the source would not delete any of its records.
+/// `comparisons` is in partition order.
 ///
 /// # Errors
 /// Returns an issue that explains why the topic stays local and what to do.
@@ -82,16 +83,16 @@ pub fn check_topic(here: &Topic, there: &SourceTopic, comparisons: &[Comparison]
 #[must_use]
 pub fn partition_matches(here: &Topic, there: &SourceTopic, index: i32, found: &Comparison) -> bool {
     let logs = logs_at_risk(here, index, found);
-    // If the local log ends before the source's log starts, mirroring would delete all local records. That is
-    // safe only if they all came from the source.
+    // If the local log ends before the source's log starts, mirroring has to skip ahead, which deletes all
+    // local records. That is safe only if they were all mirrored from the source.
     let would_be_emptied = logs.our_end > 0 && logs.our_end <= found.their_start;
     let is_copy = here.origin.is_some() && is_mirrored(here, index);
     (is_copy || !would_be_emptied) && check_claim(here, there, &[logs]).is_ok()
 }
 
-/// Returns the log end offsets to use when checking whether mirroring a partition would lose local records.
-/// If the partition is already mirrored and the source's retention has emptied it, nothing can be lost, so
-/// the local end offset is returned as 0.
+/// Returns the log end offsets for checking whether mirroring a partition would lose local records. The local
+/// end offset is returned as 0 if there is nothing to lose: the partition is already mirrored, and its local
+/// log is empty because the source's retention deleted the records.
 fn logs_at_risk(here: &Topic, index: i32, found: &Comparison) -> LogEnds {
     let logs = found.logs;
     let is_emptied = is_mirrored(here, index) && found.our_start == logs.our_end && logs.may_be_prefix();
@@ -102,8 +103,8 @@ fn is_mirrored(topic: &Topic, index: i32) -> bool {
     topic.partition(index).is_some_and(|state| state.mirror.is_some())
 }
 
-/// Checks whether a mirror may take over a local topic, given the logs of the partitions that exist in both
-/// clusters.
+/// Checks whether a mirror may take over an existing local topic. `logs` has an entry for each partition that
+/// exists in both clusters.
 ///
 /// # Errors
 /// Returns an issue that explains why the topic stays local and what to do.

@@ -80,7 +80,8 @@ impl SourceConfigs {
         own.map(|(name, setting)| (name.clone(), setting.value.as_str().into())).collect()
     }
 
-    /// Returns the configs under the keys that this cluster uses.
+    /// Returns the source's configs, with the old key `message.timestamp.difference.max.ms` translated to the
+    /// keys that replaced it.
     fn renamed(&self) -> impl Iterator<Item = (&str, &SourceConfig)> {
         let old = self.0.get(TIMESTAMP_DIFFERENCE);
         let bounds = TIMESTAMP_BOUNDS.into_iter().filter(|name| !self.0.contains_key(*name));
@@ -97,8 +98,9 @@ impl SourceConfigs {
         for (name, SourceConfig { value, is_own }) in self.renamed() {
             let known = topic_setting(name).filter(|_| !is_cluster_specific(name));
             let Some(row) = known.filter(|row| row.check(value).is_ok()) else {
-                // This cluster cannot apply the config. Do not report an unsupported config key that only has
-                // its default value at the source: there are many such keys, and no user set them.
+                // This cluster cannot apply the config, so report it as not mirrored. Make an exception for
+                // an unsupported key that the source's topic does not override, because there are many such
+                // keys and no user set them.
                 if (*is_own || known.is_some()) && !name.ends_with(".throttled.replicas") {
                     lacking.push(format!("{name}={value}"));
                 }
@@ -128,9 +130,9 @@ impl SourceConfigs {
             let wanted = ours.get(name).map(|value| value.as_str());
             let differs = match wanted {
                 Some(value) => !row.kind.same(value, &there.value),
-                // The local topic has no override, so delete the source's override. The exception is a value
-                // that this cluster rejects: it is absent here because it was never mirrored, not because a
-                // user deleted it.
+                // The local topic has no override, so delete the source's override. Keep it if this cluster
+                // would reject its value: the local topic then lacks the override because it could not be
+                // mirrored, not because a user deleted it.
                 None => there.is_own && row.check(&there.value).is_ok(),
             };
             differs.then(|| (name.clone(), wanted.map(str::to_owned)))

@@ -21,9 +21,9 @@ pub fn ahead_ms() -> i64 {
     milena_replicas::clock::now_ms().saturating_sub(now_ms())
 }
 
-/// Returns the size of a suspected forward jump of the wall clock, in milliseconds. Coordinators ignore that
-/// much time, so that the jump does not expire state early. `ahead_ms` is how far the wall clock is ahead of
-/// [`now_ms`].
+/// Returns by how many milliseconds the wall clock may be wrong after a recent forward jump. Coordinators
+/// ignore that much time, so that the jump does not expire their state early. `ahead_ms` is how far the wall
+/// clock is ahead of [`now_ms`].
 pub fn doubted_ms(ahead_ms: i64) -> i64 {
     let day_ms = now_ms().saturating_add(ahead_ms);
     day_ms.saturating_sub(milena_storage::clock::trusted_now_ms(day_ms))

@@ -45,9 +45,9 @@ async fn committed<M: HostedMachine>(shard: &Shard<M>, end: i64) -> bool {
         // between.
         shard.partition.wake_on_advance(&waiter);
         let is_reached = shard.partition.high_watermark() >= end;
-        // Check leadership after reading the high watermark, not before. If this broker had lost leadership
-        // before the read, the high watermark could refer to the next leader's records instead of those that
-        // this broker replayed.
+        // Check leadership after reading the high watermark, not before. If this broker lost leadership
+        // between the check and the read, the high watermark could count the next leader's records, not the
+        // records that this broker replayed.
         if !shard.is_current() {
             return false;
         }
@@ -136,9 +136,11 @@ mod tests {
         Record::Offset { key, value: Some(value) }
     }
 
-    /// Replays a log and returns the group's resulting committed offset. The log commits offset 5, commits
-    /// offset 9 in a transaction, commits offset `later` if given, and ends with the transaction marker
-    /// `marker` if given.
+    /// Replays a log and returns the group's resulting committed offset. The log contains, in order:
+    /// - a commit of offset 5
+    /// - a commit of offset 9 in a transaction
+    /// - a commit of offset `later`, if given
+    /// - the transaction marker `marker`, if given
     fn committed(marker: Option<u8>, later: Option<i64>) -> i64 {
         let mut replay = Replay::default();
         let mut take = |builder: BatchBuilder, key: &[u8], value: Option<&[u8]>| {

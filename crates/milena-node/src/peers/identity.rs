@@ -37,7 +37,8 @@ impl Identity {
 
 /// A connection whose other end has proven its identity.
 pub struct Proven {
-    /// The connection, which stays encrypted if either end requests it.
+    /// The authenticated connection. After the TLS handshake it continues in plaintext, unless either end
+    /// requests encryption.
     pub connection: Connection,
     /// The broker or operator at the other end.
     pub member: Member,

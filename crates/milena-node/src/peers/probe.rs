@@ -104,8 +104,8 @@ pub async fn wait_for_next_leader(peers: &Peers, leads: impl Fn(&ClusterImage, i
 }
 
 async fn wait_while(health: &Mutex<Health>, mut changes: watch::Receiver<u64>, leads: impl Fn(i32) -> bool) {
-    // When another broker dies, its clients ask this broker for metadata at the same moment that this
-    // broker's connection to it breaks. Yield, so that the broken connection is noticed before the check
+    // When another broker dies, two things happen at once: this broker's connection to it breaks, and its
+    // clients ask this broker for metadata. Yield, so that the broken connection is noticed before the check
     // below.
     yield_now().await;
     loop {
@@ -175,7 +175,7 @@ mod tests {
         assert!(begun.elapsed().is_zero(), "that one has not gone");
         let elected = async {
             sleep(wait / 5).await;
-            // A metadata change that does not elect a new leader must not end the wait.
+            // Send a metadata change in which the leader stays the same. The request must keep waiting.
             changes.send_replace(1);
             sleep(wait / 5).await;
             leads.set(false);

@@ -22,14 +22,16 @@ use uuid::Uuid;
 /// API key in the first frame of a replication session. It is far above Kafka's API keys, so it cannot be
 /// mistaken for a Kafka request.
 const KEY: i16 = 0x4d49;
-/// Version of the replication protocol, which must be equal on both sides. Changing it would break rolling
-/// upgrades, so a new request kind raises `LEVEL` instead.
+/// Version of the replication protocol. Leader and follower must have the same version, so changing it would
+/// break rolling upgrades. To add a request kind, raise `LEVEL` instead, which may differ between brokers.
 const VERSION: i16 = 1;
 /// Highest protocol level that this broker supports. Each level adds a request kind.
 const LEVEL: i16 = 2;
-/// Lowest protocol level at which a follower may tell its former leader who the partition's new leader is.
+/// First protocol level (see `LEVEL`) with the request by which a follower tells its former leader who leads
+/// the partition now.
 const SUCCESSOR_LEVEL: i16 = 1;
-/// First protocol level at which followers report that they are copying the whole log.
+/// First protocol level (see `LEVEL`) with the request by which a follower reports that it is copying the
+/// whole log.
 const FULL_COPY_LEVEL: i16 = 2;
 /// Maximum number of partitions per session.
 pub const MAX_SLOTS: usize = 1_000_000;
@@ -166,7 +168,7 @@ pub enum PartitionRequest {
     Leave,
     /// The follower failed to append the records that it last received for this partition.
     CannotAppend,
-    /// Stop sending this partition, because another broker leads it.
+    /// The follower asks the former leader to stop sending this partition, and names the new leader.
     Replaced(Successor),
     /// The follower is rebuilding this replica: its log started empty and has not been in sync since. The
     /// leader may throttle the partition.

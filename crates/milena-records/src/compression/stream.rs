@@ -59,13 +59,13 @@ pub(super) enum StreamError {
     BeyondMemory(RecordsError),
 }
 
-/// Selects which size is checked against the per-batch memory limit.
+/// Selects what must fit in the per-batch memory limit while a batch is decompressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MemoryCheck {
     /// No memory limit applies. Batches that are already in a log must be readable at any size, because a
     /// failure to read them would look like corruption.
     Unchecked,
-    /// Checks the memory that the decoder holds at one time against the per-batch memory limit.
+    /// Only the memory that the decoder holds at any one time must fit in the per-batch memory limit.
     Decoder,
     /// Checks the total decompressed size against the per-batch memory limit. Used for batches whose records
     /// must later be in memory all at once.
@@ -73,8 +73,9 @@ pub(crate) enum MemoryCheck {
 }
 
 impl MemoryCheck {
-    /// Checks the per-batch memory limit, then waits until `held` bytes of memory are available for the
-    /// decoder. `total` is the number of bytes decompressed so far.
+    /// Fails if the batch exceeds the per-batch memory limit, and otherwise waits until `held` bytes of
+    /// memory are available. `held` is the memory that the decoder holds, and `total` is the number of bytes
+    /// decompressed so far.
     fn claim(self, claim: &Claim, held: usize, total: usize) -> Result<(), StreamError> {
         let checked = match self {
             MemoryCheck::Unchecked => 0,
@@ -155,7 +156,8 @@ impl<'a> Decompressor<'a> {
         Ok(pieces)
     }
 
-    /// Selects the memory check. It applies only in a process with a memory limit.
+    /// Sets what must fit in the per-batch memory limit. This has no effect if the process has no memory
+    /// limit.
     pub(crate) fn within_memory(mut self, memory: MemoryCheck) -> Self {
         self.memory = memory;
         self

@@ -38,18 +38,18 @@ pub enum PeerHealth {
     /// The leader has not heard from the broker for some time. If the broker also lags, it can be removed
     /// from the ISR sooner than `replica.lag.time.max.ms` allows.
     Silent {
-        /// Time in milliseconds for which the unresponsive broker may lag before it is removed from the ISR.
+        /// How long the unresponsive broker may lag before it is removed from the ISR, in milliseconds.
         patience_ms: i64,
-        /// Time in milliseconds that replaces `patience_ms` if the broker has not fetched the partition since
-        /// this replica became its leader. It can be shorter than `patience_ms` if the broker was connected
-        /// before it stopped responding.
+        /// How long the broker may lag if it has not fetched the partition since this replica became the
+        /// leader, in milliseconds. It then applies instead of `patience_ms`. It can be shorter than
+        /// `patience_ms` if the broker was connected before it stopped responding.
         unheard_ms: i64,
     },
     /// The broker is down, or cannot serve its replica.
     Dead,
 }
 
-/// A proposed ISR change whose outcome is unknown.
+/// An ISR change that the leader has proposed, but of which it does not know yet whether it was stored.
 #[derive(Clone, Debug)]
 pub(super) struct Pending {
     pub(super) change: Change,
@@ -203,9 +203,11 @@ impl Leader {
             && (log_end >= self.start || !is_enabled(Rule::JoinsAtStart))
     }
 
-    /// Returns the ISR entry for a follower that may join the ISR. The follower must have fetched in this
-    /// leader epoch, up to both the high watermark and the epoch's start offset (safety rule 5). Returns
-    /// `None` if the ISR already lists the follower with the current generation of its data directory.
+    /// Returns the ISR entry for a follower, if it may join the ISR. It must have fetched in this leader
+    /// epoch, and have reached both the high watermark and the epoch's start offset (safety rule 5).
+    ///
+    /// Returns `None` if the follower is already in the ISR, unless its log generation has changed since it
+    /// joined, which means that it may have lost records.
     pub(super) fn may_join(&self, broker: i32) -> Option<Member> {
         let position = self.follower(broker).filter(|position| position.fresh && !position.stuck)?;
         let reached = self.has_reached(position.log_end);

@@ -24,7 +24,7 @@ pub struct Odds {
     pub moves: u32,
     /// Rate at which a disk fills up, or has free space again.
     pub fill: u32,
-    /// Rate at which etcd is restored from a backup.
+    /// Rate at which etcd is restored from a backup, per 10,000 simulation steps.
     pub restore: u32,
     /// Rate at which the topic is soft-deleted and then undeleted.
     pub deletion: u32,
@@ -33,11 +33,12 @@ pub struct Odds {
 /// How etcd is restored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Restores {
-    /// The documented procedure: brokers and operators are stopped, and an annotation on the KafkaCluster
-    /// declares the restore before they start.
+    /// The documented procedure. Brokers and operators are stopped for the etcd restore. Before they start
+    /// again, an annotation on the KafkaCluster tells them that etcd was restored.
     #[default]
     Stopped,
-    /// An annotation on the KafkaCluster declares the etcd restore, but brokers keep running.
+    /// Brokers keep running during the etcd restore. An annotation on the KafkaCluster says that etcd was
+    /// restored.
     Running,
     /// No annotation declares the etcd restore. Brokers may or may not be stopped.
     Undeclared,
@@ -65,8 +66,8 @@ pub struct Profile {
     pub retention: bool,
     /// How etcd is restored.
     pub restores: Restores,
-    /// Whether a message arrives in the simulation step in which it was sent, unless it is picked to be
-    /// delayed.
+    /// Whether messages normally arrive in the same simulation step in which they were sent. Messages that
+    /// are randomly picked for a delay still arrive later.
     pub prompt: bool,
     /// Maximum number of records in a fetch response.
     pub records: i64,
@@ -128,8 +129,9 @@ impl Profile {
         profile
     }
 
-    /// Enables one or two etcd restores per run. Disables disk and power loss, because no guarantee holds if
-    /// brokers also lose their last known states.
+    /// Enables one or two etcd restores per simulation run. Disables disk loss and power loss, because
+    /// recovery from a restore relies on the partition states that brokers saved on disk, and nothing is
+    /// guaranteed without them.
     fn restore(&mut self, rng: &mut Rng) {
         self.odds.restore = u32::try_from(rng.within(10, 60)).unwrap();
         (self.odds.disk, self.odds.power, self.odds.power_all) = (0, 0, 0);

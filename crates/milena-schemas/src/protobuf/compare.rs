@@ -227,9 +227,8 @@ impl<'a> Comparison<'a> {
 
 /// Checks that the fields of each oneof in the reader are also mutually exclusive in the writer.
 fn check_oneofs(reader: &Message, written: &BTreeMap<i32, &Field>, found: &mut Findings) {
-    // For each oneof in the reader schema, find where its fields are in the writer schema. Each entry holds
-    // the number of those fields that are outside any oneof, and the writer's oneofs that contain the other
-    // fields.
+    // For each oneof of the reader schema, look up its fields in the writer schema. Record how many of them
+    // the writer has outside any oneof, and which of the writer's oneofs contain the rest.
     let mut origins = vec![(0, HashSet::new()); reader.oneofs.len()];
     for field in &reader.fields {
         if let Some((loose, oneofs)) = field.oneof.and_then(|index| origins.get_mut(index))

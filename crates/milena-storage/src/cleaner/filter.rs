@@ -54,21 +54,23 @@ pub(super) struct Filter<'a> {
     /// First offset that the cleaner has not added to its key-to-offset `map`. Records at or after it are
     /// retained.
     pub(super) end: i64,
-    /// End offset of the new segment, which is the base offset of the next one.
+    /// End offset of the segment that the cleaner is writing, which is the base offset of the following
+    /// segment.
     pub(super) upper_bound: i64,
     pub(super) now_ms: i64,
     /// The current time, minus any suspected forward jump of the system clock. Tombstones and markers expire
     /// by this time, so that a wrong clock does not remove them early.
     pub(super) trusted_now_ms: i64,
-    /// `delete.retention.ms`. `None` retains all tombstones and markers, because they may apply to records in
-    /// object storage.
+    /// The topic's `delete.retention.ms`. `None` keeps all tombstones and transaction markers, because the
+    /// records that they apply to may be in object storage.
     pub(super) delete_retention_ms: Option<i64>,
     /// Aborted transactions. `None` until the first transactional batch is seen.
     pub(super) aborted: Option<AbortedRanges>,
     /// Last record of each producer. Its batch header is retained so that producer state can be rebuilt.
     pub(super) last_records: &'a HashMap<i64, LastRecord>,
-    /// Last offset of each producer's newest batch in the cleaned range. That batch restores the producer's
-    /// state if later batches are lost.
+    /// For each producer ID, the last offset of its newest batch in the range being compacted. At least the
+    /// header of that batch is retained, so that the producer's state can be rebuilt even if later batches
+    /// are lost.
     pub(super) last_batches: &'a HashMap<i64, i64>,
     pub(super) seen_transactions: SeenTransactions,
     /// Offsets of the transaction markers that must be kept, because this pass has seen data batches of their
@@ -115,8 +117,9 @@ impl Filter<'_> {
         }
         let records = match batch.records(MAX_DECOMPRESSED) {
             Ok(records) => records,
-            // The batch needs more memory than the broker allows for one batch, so fail the cleaner run.
-            // Keeping the batch unfiltered could bring deleted values back once their tombstones are removed.
+            // The batch exceeds the broker's per-batch memory limit, so abort this compaction. Keeping the
+            // batch unfiltered is unsafe: it may hold deleted values, which would come back once their
+            // tombstones are removed.
             Err(error @ RecordsError::BeyondMemory { .. }) => return Err(error),
             Err(_) => return Ok(Retained::All),
         };

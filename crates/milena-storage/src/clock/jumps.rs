@@ -6,13 +6,15 @@
 
 use std::fmt::Write as _;
 
-/// Largest difference between two readings that is not a jump, in milliseconds.
+/// Largest difference between two consecutive readings of the wall clock that does not count as a clock jump,
+/// in milliseconds.
 const TOLERANCE_MS: i64 = 15 * 60_000;
-/// Broker uptime in milliseconds after which retention stops ignoring a forward clock jump. Time during which
-/// the clock is ahead of another machine's does not count. Setting the clock back undoes the jump.
+/// Broker uptime in milliseconds after which a forward clock jump is trusted, so that retention stops
+/// ignoring it. Uptime does not count while the local clock is ahead of another machine's clock. If the clock
+/// is set back, the jump is forgotten.
 const TRUST_AFTER_MS: i64 = 24 * 3_600_000;
-/// Maximum number of clock jumps that retention ignores at a time. Beyond that, the oldest jump is trusted.
-/// Jumps can pile up on a laptop, where each wake-up from sleep is a jump.
+/// Maximum number of clock jumps that retention ignores at a time. If there are more, it stops ignoring the
+/// oldest. Jumps can pile up on a laptop, where each wake-up from sleep is a jump.
 const MAX_JUMPS: usize = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,8 +33,8 @@ pub(super) struct Jumps {
     seen_ms: Option<i64>,
     /// Jumps that are not trusted yet, oldest first.
     untrusted: Vec<Jump>,
-    /// Milliseconds by which the local clock was ahead of another machine's clock at the last comparison, or
-    /// 0 if it was ahead by at most [`TOLERANCE_MS`].
+    /// How far the local clock was ahead of another machine's clock when they were last compared, in
+    /// milliseconds. A lead of at most [`TOLERANCE_MS`] is stored as 0.
     lead_ms: i64,
 }
 
@@ -97,22 +99,23 @@ impl Jumps {
         self.lead_ms
     }
 
-    /// Returns `now_ms`, unless it is more than [`TOLERANCE_MS`] ahead of the last recorded reading, in which
-    /// case it returns that reading. `now_ms` can be that far ahead if it was read after a jump that is not
-    /// recorded yet, or just before the clock was set back.
+    /// Returns `now_ms`, or the last recorded clock reading if `now_ms` is more than [`TOLERANCE_MS`] ahead
+    /// of it. That happens if the caller read the clock after a forward jump that is not recorded yet, or
+    /// just before the clock was set back.
     fn seen(&self, now_ms: i64) -> i64 {
         self.seen_ms.filter(|seen_ms| now_ms.saturating_sub(*seen_ms) > TOLERANCE_MS).unwrap_or(now_ms)
     }
 
-    /// Returns a lower bound of the real time: the clock reading minus the untrusted jumps, or minus the
-    /// clock's lead over another machine if that is larger.
+    /// Returns a lower bound of the real time. It is the clock reading minus the larger of two amounts: the
+    /// sum of the forward jumps that are not trusted yet, and how far the clock is ahead of another machine's
+    /// clock.
     pub(super) fn trusted_now_ms(&self, now_ms: i64) -> i64 {
         let jumped_ms = self.untrusted.iter().fold(0, |sum: i64, jump| sum.saturating_add(jump.size_ms));
         self.seen(now_ms).saturating_sub(jumped_ms.max(self.lead_ms))
     }
 
-    /// Returns what the clock showed `age_ms` ago. The time that untrusted jumps skipped does not count as
-    /// elapsed.
+    /// Returns what the wall clock showed `age_ms` ago. Forward jumps that may be errors (untrusted jumps) do
+    /// not count as elapsed time.
     pub(super) fn before(&self, now_ms: i64, age_ms: i64) -> i64 {
         self.untrusted.iter().rev().fold(self.seen(now_ms).saturating_sub(age_ms), |then_ms, jump| {
             if then_ms < jump.to_ms { then_ms.saturating_sub(jump.size_ms) } else { then_ms }

@@ -93,8 +93,8 @@ impl FreeSpace {
         self.left.fetch_sub(i64::try_from(bytes).unwrap_or(i64::MAX), Ordering::Relaxed);
     }
 
-    /// Returns whether `bytes` can be written without using the reserved space. If not, the directory counts
-    /// as full from the next measurement until a write of that size would fit.
+    /// Returns whether `bytes` can be written without using the reserved space. If not, the next measurement
+    /// of free space marks the directory as full, and it stays full until a write of that size would fit.
     pub(super) fn fits(&self, bytes: usize) -> bool {
         let fits = u64::try_from(self.left.load(Ordering::Relaxed)).is_ok_and(|left| to_u64(bytes) <= left);
         if !fits {

@@ -9,8 +9,9 @@ use crate::fs;
 /// The kubelet's default eviction thresholds in percent: `nodefs.available` and `imagefs.available`.
 const NODE_PERCENT: u64 = 10;
 const IMAGES_PERCENT: u64 = 15;
-/// Number of consecutive measurements (one per second) with free space below the kubelet's default eviction
-/// threshold. If the pod is still running after that many, the kubelet must be using another threshold.
+/// Number of consecutive measurements (one per second) for which free space may be below the kubelet's
+/// default eviction threshold. If the pod has not been evicted by then, the broker concludes that the kubelet
+/// uses another threshold.
 const MAX_MEASUREMENTS_BELOW: u32 = 300;
 
 /// Infers whether the kubelet evicts pods at its default free-space threshold. A pod cannot query the
@@ -38,9 +39,9 @@ impl Eviction {
         let in_force = match self.in_force {
             None => !is_below,
             Some(true) => self.measurements_below <= MAX_MEASUREMENTS_BELOW,
-            // The kubelet's eviction threshold is currently ignored. Apply it again only once free space is
-            // well above it. Otherwise, freeing a little space would put the threshold back in force, and the
-            // broker would reject writes that it accepted with less free space.
+            // The broker has concluded that the kubelet does not enforce the eviction threshold. Start to
+            // respect the threshold again only once free space is well above it. Otherwise, freeing a little
+            // space would make the broker reject writes that it accepted with less free space.
             Some(false) => space.free >= threshold.saturating_add(reserve.saturating_mul(2)),
         };
         self.in_force = Some(in_force);

@@ -248,8 +248,8 @@ impl<E: IndexEntry> IndexTable<E> {
         Ok(Self::read(&file, &path, next, 1)?.first().copied())
     }
 
-    /// Keeps only the leading index entries for which the predicate `holds` is true. The file is unchanged
-    /// until [`IndexTable::truncate_stale_entries`].
+    /// Drops index entries from the end, keeping only the leading entries for which the predicate `holds` is
+    /// true. The dropped entries stay in the file until [`IndexTable::truncate_stale_entries`] is called.
     pub(crate) fn forget(
         &mut self,
         dir: &Path,

@@ -93,8 +93,8 @@ impl CutFiles {
 pub(super) struct CutFileWriter<'a> {
     dir: &'a Path,
     now_ms: i64,
-    /// The log's recovery point. Invalid data at or after this offset may be a write that a crash
-    /// interrupted. `None` after a clean shutdown.
+    /// The offset from which the log may not have been synced (its recovery point), so that invalid data may
+    /// just be a write that a crash interrupted. `None` after a clean shutdown.
     unfinished_from: Option<i64>,
     /// The files written so far.
     pub(super) files: Vec<CutFile>,

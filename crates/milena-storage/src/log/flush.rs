@@ -210,11 +210,10 @@ impl Log {
         self.log_end_offset().saturating_sub(self.recovery_point())
     }
 
-    /// Closes the log for writing, and writes the state that lets the next startup skip recovery. Returns the
-    /// unchanged recovery point.
+    /// Closes the log for writing, and writes the state that lets the next startup skip recovery.
     ///
-    /// Nothing is synced here. [`LogDir::mark_clean_shutdown`](crate::LogDir::mark_clean_shutdown) syncs all
-    /// logs together.
+    /// Returns the recovery point, which does not advance because nothing is synced here.
+    /// [`LogDir::mark_clean_shutdown`](crate::LogDir::mark_clean_shutdown) syncs all logs together.
     ///
     /// # Errors
     /// A file cannot be written. The data directory must then not be marked as cleanly shut down.

@@ -9,9 +9,11 @@ impl Log {
     /// Deletes the segments that exceed `retention.ms` or `retention.bytes` or lie below the log start
     /// offset. Also deletes expired `.cut` files, which hold data that recovery truncated.
     ///
-    /// Segments that the high watermark has not passed are kept. Nothing is deleted while the log is being
-    /// compacted. If a segment were deleted then, compaction would skip the other segments that it had merged
-    /// with that segment, and no later compaction would remove their superseded records.
+    /// Segments that the high watermark has not passed are kept.
+    ///
+    /// Nothing is deleted while the log is being compacted. Compaction merges several segments into one, and
+    /// would discard the result if one of them were deleted meanwhile. No later compaction would then remove
+    /// the superseded records of the other merged segments.
     ///
     /// # Errors
     /// Files cannot be renamed, or the log is not writable.
@@ -85,9 +87,10 @@ impl Log {
         let trusted_now_ms = clock::trusted_now_ms(now_ms);
         let mut count = count_older(&segments, trusted_now_ms, age_ms)?;
         if trusted_now_ms < now_ms {
-            // The clock recently jumped ahead and may be wrong, so `count` ignores the jump. To keep the disk
-            // from filling up meanwhile, also delete segments that have expired by the new time, if their
-            // files have been on disk for the full retention time without counting the jump.
+            // The clock recently jumped ahead and may be wrong, so `count` was computed as if it had not
+            // jumped. That could fill the disk. So also delete a segment if both of these hold: its records
+            // have expired by the current clock, and its file has been on disk for the full retention time,
+            // not counting the jump.
             let written_before_ms = clock::before(now_ms, age_ms);
             for segment in segments.iter().take(count_older(&segments, now_ms, age_ms)?).skip(count) {
                 if segment.modified_ms()? >= written_before_ms {
@@ -134,8 +137,9 @@ impl Log {
         Ok(garbage)
     }
 
-    /// Detaches the files of all segments below `first`, including those whose deletion failed earlier. Goes
-    /// oldest first, because recovery would truncate the log at a gap between the remaining segments.
+    /// Moves the files of all segments below offset `first` to `garbage`, including files whose deletion
+    /// failed earlier. Takes the oldest segment first, so that a crash leaves no gap between segments, at
+    /// which recovery would truncate the log.
     fn take_below(&self, first: i64, garbage: &mut Garbage) -> Result<(), StorageError> {
         let files = self.shared.guard(Listing::read(&self.shared.dir))?;
         let mut below = files.logs.into_keys().take_while(|base_offset| *base_offset < first);
@@ -156,9 +160,9 @@ fn count_older(segments: &[Arc<Segment>], now_ms: i64, age_ms: i64) -> Result<us
     for (count, segment) in segments.iter().enumerate() {
         let all_are = match segment.max_timestamp()?.timestamp {
             -1 => is_older(segment.modified_ms()?),
-            // The time index may understate the newest timestamp, because older Milena releases did not
-            // validate batch headers. So also check the records' own timestamps, unless the file was last
-            // modified more than `age_ms` ago.
+            // The time index may understate the segment's newest timestamp, because older Milena releases did
+            // not validate the timestamps in batch headers. So if the file was modified within the last
+            // `age_ms`, check the records' own timestamps too.
             newest => {
                 is_older(newest) && (is_older(segment.modified_ms()?) || is_older(segment.newest_record()?))
             }

@@ -58,8 +58,9 @@ impl Log {
         let Some(active) = kept.last().cloned() else { return Ok(self.log_end_offset()) };
         let log_start = self.log_start_offset();
         if end < log_start {
-            // Truncation removes the whole batch that contains `offset`. That batch begins below the log
-            // start offset, so no readable record is left.
+            // Truncation removes the whole batch that contains `offset`, and here that batch begins below the
+            // log start offset. No readable record would be left, so start an empty log at the log start
+            // offset.
             self.restart_at(log_start, now_ms)?;
             return Ok(log_start);
         }

@@ -128,8 +128,8 @@ mod tests {
         }
     }
 
-    /// If the process crashes while it erases a partly written batch, or erasing fails, a later power loss
-    /// must not bring back data that the restarted log no longer had.
+    /// An append fails partway, and the process then crashes or fails while erasing the partly written batch.
+    /// The log is then reopened. A later power loss must not bring back data that the reopened log lacked.
     #[test]
     fn recovered_log_is_stable_after_a_crash_during_the_wipe() {
         for (seed, errno) in (0..DISKS).flat_map(|seed| [(seed, Errno::NOSPC), (seed, Errno::IO)]) {
@@ -139,8 +139,8 @@ mod tests {
             let mut log = Log::create(&root.path().join("log"), None, config.clone(), 0).unwrap();
             append(&mut log, "flushed");
             log.flush().unwrap();
-            // The process crashes after 1 to 7 system calls. With the highest counts, the append finishes
-            // first.
+            // Make the process crash after 1 to 7 system calls. With the highest of these counts, the append
+            // call returns before the crash.
             refused(&mut log, &disk, errno, Some(1 + seed % 7));
             drop(log);
             disk.disk(|disk| disk.process_death());
@@ -177,8 +177,9 @@ mod tests {
         }
     }
 
-    /// A follower writes a whole fetch response at once. If the segment must roll partway through it, the
-    /// batches that go to the new segment must not remain in the old one too.
+    /// A follower appends all batches of a fetch response with one write. If the log must roll to a new
+    /// segment partway through these batches, the batches that go to the new segment must not also remain in
+    /// the old segment.
     #[test]
     fn roll_within_a_fetch_stores_no_batch_twice() {
         for seed in 0..DISKS {

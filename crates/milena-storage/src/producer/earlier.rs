@@ -1,11 +1,12 @@
-//! Merges in the state of producers that wrote before the log's first local segment.
+//! Extends a log's producer state with the producers and batches that were written before its first segment
+//! on local disk.
 
 use std::collections::hash_map::Entry;
 
 use super::ProducerState;
 
 impl ProducerState {
-    /// Keeps only the producers whose last batch is below `offset`, and treats their transactions as ended.
+    /// Keeps only the producers whose last batch is below `offset`. Also forgets all open transactions.
     pub(crate) fn retain_producers_before(mut self, offset: i64) -> ProducerState {
         self.ongoing.clear();
         self.producers.retain(|_, entry| {

@@ -101,7 +101,8 @@ fn find_in(segment: &Segment, offset: i64) -> Result<Option<Scanned>, StorageErr
         }
         WalkResult::Lost { .. } => {}
     }
-    // Either the index or the log is corrupt. Rebuilding the index shows which.
+    // Either the index or the log is corrupt. Rebuild the index and search again. If that fails too, the log
+    // is corrupt.
     tracing::warn!(segment = %segment.path().display(), "an index entry does not point to a valid batch; rebuilding the segment's indexes");
     segment.repair_index()?;
     match walk(segment, segment.position_before(offset)?, size, offset)? {

@@ -67,8 +67,9 @@ impl LogReader {
         Ok(None)
     }
 
-    /// Returns the base offsets of the segments that have no record newer than `time_ms`, newest first
-    /// (ListOffsets version 0). The list starts with the log end offset if `time_ms` is at least `now_ms`.
+    /// Implements ListOffsets version 0. Returns the base offsets of the segments that have no record newer
+    /// than `time_ms`, newest first. If `time_ms` is at least `now_ms`, the log end offset comes first in the
+    /// list.
     ///
     /// # Errors
     /// The log cannot be read.

@@ -111,7 +111,7 @@ fn newest_of_every_key(held: &[SentBatch], expect: &Model) {
 }
 
 enum RecordOutcome {
-    /// The record supersedes older records with its key.
+    /// The record is committed or not transactional, so compaction may remove older records with its key.
     Committed,
     /// The record was aborted, or is a transaction marker.
     Aborted,
@@ -184,14 +184,14 @@ fn times(log: &Log, held: &[SentBatch], expect: &Model) {
 /// the batches that have since been deleted. The log may forget a producer only if none of its records
 /// remain.
 fn producers(log: &Log, held: &[SentBatch], expect: &Model, compacts: bool) {
-    // Collect the producers that still have records in the log, so their state must not be lost. In a
-    // compacted log, a transaction marker does not count, because compaction may remove it.
+    // Collect the producers that still have records in the log. The log must not have forgotten any of them.
+    // In a compacted log, a transaction marker does not count as a record, because compaction may remove it.
     let never_deleted = held
         .iter()
         .filter(|batch| batch.end() > expect.seen_start && !(compacts && batch.header.is_control()));
     let holds: HashSet<i64> = never_deleted.map(|batch| batch.header.producer_id).collect();
-    // Leave the last timestamp out of the comparison, and the coordinator epoch too in a compacted log.
-    // Compaction can remove the record or transaction marker that they come from.
+    // Compare producer states without their last timestamp. In a compacted log, also ignore the coordinator
+    // epoch. These values come from a record or a transaction marker that compaction can remove.
     let by_id = |state: &ProducerState| -> BTreeMap<i64, ActiveProducer> {
         let without_unstable_fields = |mut producer: ActiveProducer| {
             producer.last_timestamp = 0;

@@ -139,8 +139,9 @@ impl Model {
         value
     }
 
-    /// Returns a producer's next sequence number, and checks that the log agrees with the model. The log may
-    /// also remember deleted batches.
+    /// Returns a producer's next sequence number according to the log. If the producer has batches that are
+    /// not deleted, checks that the model has the same number. Otherwise there is no check, because the log
+    /// may still remember deleted batches.
     fn next_sequence(&self, producer: i64) -> i32 {
         let known = self.log.producers().active().find(|active| active.producer_id == producer);
         let known = known.map(|active| active.last_sequence);
@@ -231,8 +232,9 @@ impl Model {
         logs.filter(|path| path.extension().is_some_and(|suffix| suffix == "log")).max().unwrap()
     }
 
-    /// Damages the last segment at or after offset `safe`. Returns the first lost offset, and whether the
-    /// damage is detectable in the file.
+    /// Applies `fault` to the last segment, unless it would damage a batch below offset `safe`. Returns the
+    /// first lost offset, and whether the file shows a sign of the damage. Returns `None` if no batch is
+    /// lost.
     fn damage(&self, fault: &Fault, safe: i64) -> Option<(i64, bool)> {
         let path = self.last_segment();
         let base: i64 = path.file_stem().unwrap().to_str().unwrap().parse().unwrap();

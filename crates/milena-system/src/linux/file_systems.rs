@@ -61,8 +61,9 @@ pub fn subvolume_id(dir: &File) -> u64 {
 /// Locks a file until it is closed. The lock conflicts with Java's file locks and with other calls of this
 /// function, even in the same process.
 ///
-/// Takes a single open file description lock. NFS, SMB and 9p map `flock` and `fcntl` locks to the same
-/// mechanism, so a process that took both would conflict with itself.
+/// It takes only one lock, an open file description lock (`F_OFD_SETLK`), and not both a `flock` and an
+/// `fcntl` lock. NFS, SMB and 9p implement those two with the same mechanism, so a process that took both
+/// would conflict with itself.
 ///
 /// # Errors
 /// Returns `WOULDBLOCK` or `ACCESS` if the file is already locked, or the file system's error.

@@ -38,8 +38,8 @@ struct HealthReport {
 pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
     let health = cluster.health().await?;
     let topics_hidden = health.partitions == 0 && cluster.hides_topics().await;
-    // If a partition is offline, group coordinators may be offline too, and the report must not wait for
-    // them.
+    // Skip the consumer groups if any partition is offline. Their coordinators may then be offline too, and
+    // the health report must not hang waiting for them.
     let is_offline = health.ailing.iter().any(|ailing| ailing.condition == Condition::Offline);
     let groups = if is_offline { Vec::new() } else { cluster.groups().await.unwrap_or_default() };
     let mut standing_still = with_lag_summary(groups, args.still_after, cluster).await;

@@ -33,8 +33,8 @@ impl Guest {
     }
 }
 
-/// Guest containers by broker ID. The value is `None` if the host container has the broker's data but the
-/// guest has not connected yet.
+/// The guest containers by broker ID. A guest's broker runs in another container, the host. The value is
+/// `None` if the host has the broker's data but the guest has not connected yet.
 pub type KnownGuests = BTreeMap<i32, Option<Guest>>;
 
 /// The guest containers whose brokers this container runs.
@@ -67,7 +67,8 @@ impl Guests {
         self.connections.contains_key(&id)
     }
 
-    /// Returns whether at least `brokers` brokers are present, including every broker that has data.
+    /// Returns whether the cluster is complete: at least `brokers` containers are present, counting the host,
+    /// and so is every guest container whose broker has data.
     pub fn are_complete(&self, brokers: usize) -> bool {
         self.connections.len() >= self.known.len().max(brokers.saturating_sub(1))
     }

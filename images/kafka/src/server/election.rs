@@ -29,11 +29,11 @@ const UNRESPONSIVE_ZOOKEEPER_TIMEOUT: Duration = Duration::from_secs(60);
 /// Interval at which the host container checks that the controller or ZooKeeper, which may have been
 /// re-created, still stores its address.
 const RECORD_CHECK_INTERVAL: Duration = Duration::from_millis(400);
-/// Longer interval for checking the stored host address at a real Kafka controller, which logs a warning on
-/// every check.
+/// Interval between checks of the stored host address if the controller does not respond. It is longer than
+/// `RECORD_CHECK_INTERVAL` because that may be a real Kafka controller, which logs a warning on every check.
 const UNRESPONSIVE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// How long a container without data waits before it tries to become the host, which runs all brokers. The
-/// delay gives priority to a container with data and to broker 1.
+/// How long a container without data waits before it tries to become the host, the container that runs all
+/// brokers. Broker 1 does not wait. The delay lets a container with data, or broker 1, become the host first.
 pub const CLAIM_DELAY: Duration = RECORD_CHECK_INTERVAL.saturating_mul(3);
 
 /// A connection to the controller or ZooKeeper that stores the host container's address.
@@ -138,8 +138,8 @@ impl HostElection {
                     )
                     .into();
                 }
-                // Rewriting the stored host address once is harmless. Repeated rewrites mean that another
-                // container also acts as the host and keeps overwriting the address.
+                // The stored address is not this container's, so overwrite it. That is harmless once. If it
+                // keeps happening, another container also acts as the host and stores its own address.
                 RecordState::Vacant(version) if self.claim(version).await == Some(true) && version > 0 => {
                     replaced += 1_u64;
                     if replaced == 3 {

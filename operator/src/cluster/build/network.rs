@@ -64,8 +64,8 @@ pub fn broker_service(cluster: &ResolvedCluster, broker: i32, pod: &str) -> Serv
     }
 }
 
-/// Builds the Service for legacy tools that need ZooKeeper. It routes only to the first broker, because the
-/// ZooKeeper nodes that clients create live in one broker's memory.
+/// Builds the Service for legacy tools that need ZooKeeper, which brokers emulate. It routes only to the
+/// first broker, because the znodes that clients create are kept in one broker's memory.
 pub fn zookeeper_service(cluster: &ResolvedCluster, asked: &ZooKeeper) -> Service {
     let first = cluster.pools.pods.values().next().cloned().unwrap_or_else(|| names::pod(&cluster.name, 0));
     Service {

@@ -234,8 +234,9 @@ fn host_names(cluster: &ResolvedCluster, inputs: &PlanInputs<'_>) -> BTreeSet<St
         let found = external.flat_map(|external| external.bootstrap.iter().chain(external.brokers.values()));
         all.extend(found.filter_map(|found| found.host.clone()));
     }
-    // Spell IP addresses as they are read back from a certificate. Otherwise an IPv6 address could seem to be
-    // missing from the certificate, and every reconcile would issue a new one.
+    // Convert IP addresses to their canonical text form, which is also how they are parsed from a
+    // certificate. Otherwise an IPv6 address could seem to be missing from the certificate, and every
+    // reconcile would issue a new certificate.
     all.into_iter().map(|name| name.parse::<std::net::IpAddr>().map_or(name, |ip| ip.to_string())).collect()
 }
 
@@ -308,8 +309,8 @@ fn tls(
     Some((ServerCertificate { certificate, key, client_authorities }, authorities))
 }
 
-/// Returns the certificates of `tlsTrustedCertificates`. If one is invalid, adds a problem to `plan` and
-/// returns `Err`.
+/// Reads the CA certificates from the Secrets that the listener's `tlsTrustedCertificates` refers to. If any
+/// is missing or invalid, adds a problem to `plan` and returns `Err`.
 fn trusted_certificates(
     listener: &Listener,
     inputs: &PlanInputs<'_>,

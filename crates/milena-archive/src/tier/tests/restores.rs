@@ -90,12 +90,13 @@ struct Pipeline {
     /// Set while a transaction is ending: whether it commits, and the partitions that still need its commit
     /// or abort marker.
     ending: Option<(bool, Vec<usize>)>,
-    /// Whether the transaction's commit markers are held back, because commits are paused for a restore
-    /// point.
+    /// Whether the transaction waits to write its commit markers, because all commits are paused while a
+    /// restore point is taken.
     is_held: bool,
 }
 
-/// The minimum that a restore point must contain: the state of the cluster just before it was taken.
+/// The cluster's offsets just before a restore point was taken. The restore point must contain at least this
+/// much.
 struct Floor {
     input_end: i64,
     committed: Vec<i64>,
@@ -115,7 +116,7 @@ struct World {
     coordinator_epoch: i32,
     pause: Option<u64>,
     marks: Vec<(i32, Mark)>,
-    /// The time at which each input was written.
+    /// The time at which each record of the `input` topic was written.
     inputs: Vec<i64>,
     input_start: i64,
     /// How often each event occurred that the simulation must cover.

@@ -45,8 +45,7 @@ struct StoredMirror {
     written: Option<(KafkaMirrorStatus, Instant)>,
 }
 
-/// The values that the most recently applied manifests gave a mirror: its client properties and its cutover
-/// settings.
+/// A mirror's client properties and cutover settings, as specified by the manifests that were last applied.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Applied {
@@ -78,8 +77,9 @@ impl Store {
         self.mirrors.all.values().map(|mirror| mirror.object.as_ref())
     }
 
-    /// Creates or updates a KafkaMirror, and returns "created" or "configured" if it changed. A cutover that
-    /// a client requested is kept unless the manifest's own cutover fields have changed.
+    /// Creates or updates a KafkaMirror from a manifest, and returns "created" or "configured" if it changed.
+    /// If a client has requested a cutover, re-applying the manifest does not undo it, unless the manifest's
+    /// cutover fields have changed since it was last applied.
     pub fn apply_mirror(
         &mut self,
         given: &KafkaMirror,
@@ -112,8 +112,9 @@ impl Store {
             Some(_) => "configured",
             None => "created",
         };
-        // Write the KafkaMirror first, and then the file that records which manifest values were applied. If
-        // the process stops in between, the manifest still differs from that file and is applied again.
+        // Write the KafkaMirror first, and then the `APPLIED` file, which records the manifest's values. If
+        // the process stops in between, the manifest still differs from the `APPLIED` file, so it is applied
+        // again.
         self.files.put_secret(OBJECTS, &name, &object)?;
         self.files.put_secret(APPLIED, &name, &applied)?;
         self.mirrors.all.insert(name, StoredMirror { object: Arc::new(object), applied, written: None });
@@ -193,8 +194,8 @@ fn desired_serving(object: &KafkaMirror) -> (Serving, bool) {
     (object.spec.serving, note.is_some_and(|value| value == "true"))
 }
 
-/// Sets the spec and the annotation for a cutover without the source. A change of either raises
-/// `metadata.generation`, which marks the existing status as outdated.
+/// Sets the spec, and the annotation that lets a cutover proceed without the source cluster. If either
+/// changes, raises `metadata.generation`, which marks the existing status as outdated.
 fn set_spec(object: &mut KafkaMirror, spec: KafkaMirrorSpec, without_source: bool) {
     let is_new = spec != object.spec || without_source != desired_serving(object).1;
     object.metadata.generation = object.metadata.generation.map(|generation| generation + i64::from(is_new));

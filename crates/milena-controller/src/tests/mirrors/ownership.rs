@@ -1,5 +1,5 @@
-//! Tests a mirror's takeover of existing topics, and what happens if a mirror's stored progress
-//! (`MirrorRecord`) is older than its partitions' states.
+//! Tests how a mirror takes over topics that already exist in this cluster. Also tests a mirror whose stored
+//! progress (`MirrorRecord`) is older than the states of its partitions.
 
 use std::time::Duration;
 

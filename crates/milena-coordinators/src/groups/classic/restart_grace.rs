@@ -28,8 +28,8 @@ const SPARE_IN_LOG: &[u8] = b"\0\0\0\0\0\0\0\0\0\x05spare";
 /// The sentinel session timeout that marks a departed member's reserved assignment (a vacancy) in a group
 /// record. A coordinator without vacancy support expires it immediately.
 const VACANT_IN_LOG: i32 = -1;
-/// Interval between checks for new partitions in the subscribed topics. The coordinator performs them after
-/// the group leader has left.
+/// Interval between the coordinator's checks for new partitions in the subscribed topics. The checks stand in
+/// for the group leader, which normally detects new partitions but may have left without a rebalance.
 const PARTITIONS_CHECK_INTERVAL_MS: i64 = 5_000;
 
 /// The vacancies (assignments reserved after their member left) and spares (new members waiting for a
@@ -38,9 +38,9 @@ const PARTITIONS_CHECK_INTERVAL_MS: i64 = 5_000;
 pub(super) struct Reservations {
     /// The assignments that are reserved after their member left, oldest first.
     vacancies: Vec<Vacancy>,
-    /// The times at which the spares (new members waiting to replace another) stop waiting, in ascending
-    /// order. There is one per spare, but none is tied to a particular spare: when any spare gets an
-    /// assignment, the earliest is removed.
+    /// The deadlines of the spares (new members that wait for a departing member's assignment), in ascending
+    /// order. There are as many deadlines as spares, but they are not tied to particular spares: whichever
+    /// spare gets an assignment, the earliest deadline is removed.
     spares_until_ms: VecDeque<i64>,
     /// Time of the next check for new partitions.
     check_at_ms: Option<i64>,
@@ -117,8 +117,9 @@ impl<R> Group<R> {
         } else {
             let topics = self.topics_of(member);
             let left_ms = cx.config.restart_grace_ms(&self.group_id).saturating_sub(silent_ms);
-            // A new member that waits for this assignment learns of it only with its next heartbeat. So
-            // reserve the assignment for at least that member's session timeout.
+            // A new member may already be waiting for this assignment, but it learns that the assignment is
+            // free only with its next heartbeat. So reserve the assignment for at least the waiting member's
+            // session timeout.
             let spares = self.members.values().filter(|one| one.is_spare && self.topics_of(one) == topics);
             let wait_ms = spares.map(|spare| i64::from(spare.session_timeout_ms)).fold(left_ms, i64::max);
             if wait_ms <= 0 {
@@ -147,8 +148,9 @@ impl<R> Group<R> {
             return false;
         }
         let active = self.members.values().filter(|member| !member.is_spare);
-        // In a rolling restart, the new members that wait to replace others never outnumber the current
-        // members. More new members mean a scale-up, which needs a rebalance.
+        // In a rolling restart, each waiting new member replaces a current member, so there are never more
+        // waiting members than current members. If there would be more, the group is scaling up and needs a
+        // rebalance.
         let is_roll = self.reservations.spares_until_ms.len() < active.clone().count();
         let is_like_a_member = || active.into_iter().any(|member| self.topics_of(member) == topics);
         self.reservations.vacancies.iter().any(|vacancy| vacancy.topics == topics)
@@ -181,8 +183,9 @@ impl<R> Group<R> {
         spare.is_some_and(|spare| self.topics_of(spare) == self.topics_in(request))
     }
 
-    /// Returns whether a static member rejoins with different topics. Kafka defers that change to the next
-    /// rebalance, but a group with `milena.restart.grace.ms` may never rebalance.
+    /// Returns whether a static member rejoins a group with `milena.restart.grace.ms` and subscribes to
+    /// different topics than before. Kafka applies the new subscription only at the next rebalance, but such
+    /// a group may never rebalance on its own.
     pub(super) fn wants_other_topics(
         &self,
         member_id: &str,
@@ -244,9 +247,9 @@ impl<R> Group<R> {
         self.members.values_mut().for_each(|member| member.is_spare = false);
     }
 
-    /// Restarts the grace period (`milena.restart.grace.ms`) after the coordinator has loaded the group from
-    /// the log. This applies to the reserved assignments of departed members, and to the new members that
-    /// wait for an assignment.
+    /// Starts the `milena.restart.grace.ms` timers again after the coordinator has loaded the group from the
+    /// log. There is a timer for each assignment that is reserved for a departed member's replacement, and
+    /// for each new member that waits for an assignment.
     pub(super) fn restart_grace_periods(&mut self, cx: &Context<'_, R>) {
         let grace_ms = cx.config.restart_grace_ms(&self.group_id);
         let until_ms = cx.now_ms.saturating_add(grace_ms);
@@ -261,7 +264,8 @@ impl<R> Group<R> {
         self.arm(self.reservations.deadline_ms());
     }
 
-    /// Rebalances if a `milena.restart.grace.ms` period has expired or new partitions are unassigned.
+    /// Starts a rebalance if a reserved assignment or a waiting new member has outlasted
+    /// `milena.restart.grace.ms`, or if a subscribed topic has new partitions that are not assigned.
     pub(super) fn tick_reservations(&mut self, cx: &mut Context<'_, R>) {
         if self.reservations.waiting_until_ms() <= cx.now_ms {
             return self.prepare_rebalance("milena.restart.grace.ms expired", "", cx);
@@ -290,8 +294,9 @@ impl<R> Group<R> {
         cx.out.write(self.group_id.clone(), vec![record], Completion::None);
     }
 
-    /// Returns whether members may be replaced without a rebalance. They may not between the two rounds of a
-    /// cooperative rebalance, because the members that revoked partitions must trigger the second round.
+    /// Returns whether a new member may replace a departed member without a rebalance. That is not allowed
+    /// between the two rounds of a cooperative rebalance, because the members that revoked partitions in the
+    /// first round must trigger the second.
     fn can_replace_members(&self, cx: &Context<'_, R>) -> bool {
         self.state == State::Stable
             && cx.config.restart_grace_ms(&self.group_id) > 0

@@ -12,8 +12,9 @@ pub(crate) struct StaticMemberWrite {
     generation_id: i32,
     new_member_id: String,
     supports_skip_assignment: bool,
-    /// The leader's member id before this rejoin. If a rejoining leader lacks KIP-814, the response names
-    /// this old id as the leader, so the client acts as a follower and computes no assignment.
+    /// The group leader's member id before this rejoin. If the leader itself rejoins and its client does not
+    /// support KIP-814, the response names this old id as the leader. The client then believes that another
+    /// member leads, and computes no assignment.
     old_leader: Option<String>,
 }
 
@@ -72,7 +73,8 @@ impl<R> Group<R> {
         if let Some(instance_id) = &member.group_instance_id {
             self.static_members.insert(instance_id.clone(), new_member_id.to_owned());
         }
-        // The normal session timeout applies from now on.
+        // The member no longer counts as joining for the first time, so the normal session timeout applies to
+        // it.
         member.is_new = false;
         self.members.insert(new_member_id.to_owned(), member);
     }

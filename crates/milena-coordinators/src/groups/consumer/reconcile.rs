@@ -85,7 +85,8 @@ impl Step<'_> {
                 if holds(&assigned, *topic_id, *partition) {
                     continue;
                 }
-                // The member can take back a partition that it has just revoked itself.
+                // Wait if the partition still has an owner, unless that owner is this member, which has just
+                // revoked the partition and may take it back.
                 if (self.is_held)(*topic_id, *partition) && !holds(&member.revoking, *topic_id, *partition) {
                     state = MemberState::UnreleasedPartitions;
                 } else {
@@ -117,7 +118,8 @@ impl Step<'_> {
         next
     }
 
-    /// Returns whether the member may still own any of `partitions`. It owns them until it reports otherwise.
+    /// Returns whether the member may still own any of `partitions`. If its request omits the owned
+    /// partitions, assume that it does.
     fn may_own(&self, partitions: &HeldPartitions) -> bool {
         self.owned.is_none_or(|owned| {
             let mut owned = owned.iter().flat_map(|(id, list)| list.iter().map(move |index| (*id, *index)));

@@ -42,7 +42,8 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// Validates a commit, and creates the group for a client that is not a member.
+    /// Validates an offset commit. If the group does not exist and the client commits without being a group
+    /// member, creates the group.
     pub(super) fn admit_commit(
         &mut self,
         request: &CommitRequest,
@@ -95,8 +96,8 @@ impl<R> Coordinator<R> {
         self.groups.get(group_id).map(|slot| slot.offsets.fetch_all(require_stable)).unwrap_or_default()
     }
 
-    /// Returns the topic, partition and offset of each committed offset, and the time when it was first
-    /// committed.
+    /// Returns a row for each committed offset of a group: topic, partition, offset, and the time when the
+    /// group first committed that offset.
     #[must_use]
     pub fn offsets_reached(&self, group_id: &str) -> Vec<(String, i32, i64, i64)> {
         let rows = self.offsets_with_intervals(group_id).into_iter();
@@ -122,8 +123,8 @@ impl<R> Coordinator<R> {
     #[must_use]
     pub fn may_read(&self, group_id: &str, topic: &str) -> bool {
         let group = self.groups.get(group_id).map(|slot| &slot.group);
-        // A classic group that is waiting for its members to join may read any topic, because their
-        // subscriptions are unknown until its first generation starts.
+        // Treat a classic group that is waiting for its members to join as subscribed to every topic, because
+        // the members' subscriptions are unknown until the group's first generation starts.
         let is_forming =
             |group: &Group<R>| matches!(group, Group::Classic(it) if it.state() == State::PreparingRebalance);
         group.is_some_and(|group| {

@@ -40,7 +40,8 @@ impl Session {
         }
     }
 
-    /// Returns true once, for the member's first response after the log was loaded.
+    /// Returns whether this is the first response to the member since the coordinator loaded the member from
+    /// the log. Later calls return false.
     pub(super) fn take_is_first_response(&mut self) -> bool {
         std::mem::take(&mut self.is_loaded)
     }

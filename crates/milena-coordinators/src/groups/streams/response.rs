@@ -39,8 +39,8 @@ struct RequestContext {
     member_epoch: i32,
     endpoints_epoch: i32,
     owned: Option<Tasks>,
-    /// Whether the heartbeat includes the member's task offsets. Kafka Streams sends them again after a
-    /// failed heartbeat, so their presence suggests that the member may have missed the response with its
+    /// Whether the heartbeat includes the member's task offsets. Kafka Streams resends them after a failed
+    /// heartbeat. So if they are present, the member may have missed the response that carried its
     /// assignment.
     has_offsets: bool,
     /// Whether this request created the group.

@@ -311,8 +311,8 @@ proptest! {
             for op in ops {
                 sim.apply(match (op, all_classic) {
                     (Op::Restart { client, in_order, .. }, Some(classic)) => Op::Restart { client, in_order, classic },
-                    // Do not add partitions if the group may have classic members, because a simulated
-                    // classic group leader does not watch for new partitions.
+                    // Do not add partitions if the group may use the classic protocol. Unlike a real group
+                    // leader, the simulated one does not notice new partitions.
                     (Op::Grow(_), None | Some(true)) => Op::Work,
                     (op, _) => op,
                 });

@@ -52,7 +52,8 @@ impl Classic {
         self.is_lost
     }
 
-    /// Sends the next request. Returns whether the response comes later.
+    /// Sends the consumer's next request. Returns true if the response will be delivered later, through
+    /// `answered`.
     pub fn act(&mut self, client: Client<'_>, token: u64, world: &mut World<u64>) -> bool {
         let (group_id, member_id) = ("g".to_owned(), client.member_id.to_owned());
         let group_instance_id = client.instance.map(str::to_owned);
@@ -95,8 +96,8 @@ impl Classic {
                 let request = HeartbeatRequest { group_id, generation_id, member_id, group_instance_id };
                 match world.act(|coordinator, now_ms, _| coordinator.heartbeat(&request, now_ms)) {
                     Ok(()) => {}
-                    // A real leader rejoins when it sees new partitions. This one rejoins only after an
-                    // error.
+                    // A real group leader also rejoins when it sees new partitions. This simulated consumer
+                    // rejoins only after these errors.
                     Err(Error::RebalanceInProgress | Error::CoordinatorNotAvailable) => self.join_again(),
                     Err(_) => self.is_lost = true,
                 }

@@ -1,4 +1,4 @@
-//! The API server and the operator of the simulation.
+//! A simulated API server and operator, for the simulation of topic mirroring.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -17,8 +17,8 @@ use uuid::Uuid;
 
 use super::{Ledger, PARTITIONS};
 
-/// The resources at an earlier time. Partition states are not included, because the newest ones are recovered
-/// from the brokers (safety rule 13).
+/// A simulated etcd backup of the KafkaTopics and KafkaMirrors. It omits partition states, because after a
+/// restore the newest states are recovered from the brokers (safety rule 13).
 pub struct Backup {
     topics: BTreeMap<String, KafkaTopic>,
     mirrors: BTreeMap<String, Arc<KafkaMirror>>,
@@ -33,8 +33,8 @@ pub struct Store {
     controller: Controller,
     rounds: Mirrors,
     assembler: Assembler,
-    /// Pending changes that start or stop the mirroring of partitions, grouped by the operator decision that
-    /// made them. They may come from an operator that has since restarted.
+    /// Pending writes that start or stop the mirroring of partitions, with one inner list for each time that
+    /// the operator decided on such writes. The operator may have restarted since.
     switches: Vec<Vec<Switch>>,
     keeps_source_in_step: bool,
     counter: u32,
@@ -69,7 +69,8 @@ impl Store {
         self.counter
     }
 
-    /// Starts the broker in a new broker epoch, which raises its leader epochs.
+    /// Simulates a broker restart. The broker gets a new broker epoch, which raises the leader epochs of its
+    /// partitions.
     pub fn restart_broker(&mut self) {
         let broker = Broker {
             liveness: Liveness::Alive,
@@ -166,8 +167,8 @@ impl Store {
         Backup { topics: self.topics.clone(), mirrors: self.mirrors.clone(), records: self.records.clone() }
     }
 
-    /// Restores the KafkaMirrors, their stored state and the KafkaTopics' annotations from a backup. Pending
-    /// writes are dropped, because they were addressed to the former API server.
+    /// Restores the KafkaMirrors, their stored state and the KafkaTopics' annotations from a backup. Drops
+    /// the operator's pending writes, because they were sent to the API server as it was before the restore.
     pub fn restore(&mut self, backup: &Backup) {
         (self.mirrors, self.records) = (backup.mirrors.clone(), backup.records.clone());
         for old in backup.topics.values() {
@@ -196,9 +197,9 @@ impl Store {
         self.show_records();
     }
 
-    /// Applies pending changes that start or stop the mirroring of partitions. If `is_prompt` is set, applies
-    /// all changes of the operator's newest decision. Otherwise applies a single change of its oldest
-    /// decision.
+    /// Applies pending writes that start or stop the mirroring of partitions. If `is_prompt` is set, applies
+    /// all writes that the operator decided on most recently. Otherwise simulates a delayed write, by
+    /// applying just one of the oldest.
     pub fn write_switches(&mut self, is_prompt: bool) {
         let switches = if is_prompt {
             self.switches.pop().unwrap_or_default()

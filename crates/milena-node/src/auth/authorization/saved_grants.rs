@@ -38,7 +38,7 @@ impl SavedGrantsFile {
         SavedGrantsFile { file, answers, is_new: AtomicBool::new(false) }
     }
 
-    /// Returns whether the last review allowed this access.
+    /// Returns whether the last Kubernetes access review for `user` and `question` allowed the access.
     pub fn allows(&self, user: &str, question: &AccessReview) -> bool {
         self.answers.lock().allows(user, question)
     }

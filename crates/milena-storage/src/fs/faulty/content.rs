@@ -91,7 +91,8 @@ impl Content {
         }
     }
 
-    /// Returns the content that reads see after the page cache has dropped the lost writes.
+    /// Returns the file's content without the writes whose sync failed. Reads see this content once the page
+    /// cache has evicted those writes.
     pub(super) fn without_lost(&self) -> Vec<u8> {
         self.survivors(|_| true, usize::MAX)
     }

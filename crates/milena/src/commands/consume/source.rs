@@ -16,8 +16,9 @@ pub enum RecordSource {
 }
 
 impl RecordSource {
-    /// Opens one reader per query. Even with `in_order`, records that arrive while following a topic are not
-    /// sorted by timestamp, because other partitions may yet receive older records.
+    /// Opens one reader per query. `in_order` sorts the existing records by timestamp. It does not sort
+    /// records that arrive later while following a topic, because another partition could still receive an
+    /// older record.
     pub async fn open(cluster: &Cluster, queries: Vec<Query>, in_order: bool) -> Result<RecordSource> {
         let follows = queries.iter().any(|query| query.follow);
         let mut readers = Vec::with_capacity(queries.len());

@@ -121,8 +121,9 @@ impl<'a> Encoding<'a> {
                     format!("Select a schema with --{}-schema.", part.name()),
                 ));
             };
-            // The encoder defaults to the first message type of a Protobuf schema. Check that the bytes from
-            // before the edit used that type too, which is the case if the byte after the schema id is 0.
+            // Without a message type option, the encoder uses the first message type of a Protobuf schema. If
+            // the user edited a consumed record, check that the original bytes used that type too. They did
+            // if the byte after the schema id is 0.
             let was_first = old_payload
                 .is_none_or(|old| wire::split(&old).is_some_and(|(_, rest)| rest.starts_with(&[0])));
             if encoder.is_protobuf() && message.is_none() && !was_first {
@@ -144,7 +145,8 @@ impl<'a> Encoding<'a> {
         Ok(record)
     }
 
-    /// Returns true if the JSON of a key or value differs from the base64 bytes in the same line.
+    /// Returns true if the user edited the JSON of a key or value, so that it no longer matches the original
+    /// bytes in the input line's `keyBase64` or `valueBase64`.
     async fn is_edited(&mut self, record: &mut NewRecord, part: Part, text: Option<&[u8]>) -> bool {
         let read = record_with_only(record, part);
         let decoded = self.decoder.decode(&read).await;

@@ -234,7 +234,8 @@ fn serve_http(listener: Option<Listener>, process: Arc<dyn BrokerProcess>) {
     }
 }
 
-/// The shutdown signals. They are installed first, so that a signal during startup is not lost.
+/// Handlers for SIGTERM and SIGINT. They are installed before the broker starts, so that a signal during
+/// startup is not lost.
 struct StopSignals {
     terminate: Signal,
     interrupt: Signal,

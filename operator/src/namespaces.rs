@@ -119,8 +119,8 @@ struct Task {
     labels: Arc<LabelWatch>,
     user_secrets: UserSecrets,
     writer: Writer,
-    /// The cached names of the users whose passwords were set with Kafka's tools, with the resourceVersion of
-    /// the credentials Secret that they were read from.
+    /// A cache of the names of the users whose passwords were set with Kafka's tools. The first element is
+    /// the resourceVersion of the credentials Secret that the names were read from.
     passwords: Option<(Option<String>, HashSet<String>)>,
 }
 
@@ -169,8 +169,8 @@ impl Task {
         let topics = self.delegate_cache.of_kind::<KafkaTopic>();
         self.writer.expire_delays();
 
-        // Reconcile users before topics. Another namespace may take over a topic name only after the users of
-        // the previous namespace have lost their ACLs for that topic.
+        // Reconcile users before topics. When a topic name passes from one namespace to another, the old
+        // namespace's users must lose their ACLs for it before the new namespace gets the topic.
         let mut outcome = Outcome::Done;
         if knows_users {
             outcome = self.reconcile_users(&inputs, handle.as_deref(), &topics).await;

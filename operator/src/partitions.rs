@@ -49,7 +49,7 @@ const TERMINATING_NAMESPACE_BACKOFF: ExponentialBuilder = ExponentialBuilder::ne
     .with_min_delay(Duration::from_millis(250))
     .with_max_delay(Duration::from_secs(4))
     .without_max_times();
-/// Minimum sleep before the next deadline is checked.
+/// Minimum time that the reconcile loop sleeps before it checks its deadlines again.
 const SHORTEST_WAIT: Duration = Duration::from_millis(1);
 /// Maximum sleep before deadlines are checked again.
 const LONGEST_WAIT: Duration = Duration::from_secs(60);
@@ -140,8 +140,8 @@ impl Task {
         self.liveness.disconnect();
     }
 
-    /// Asks the controller for its next writes, performs them, and passes the responses back to it. Returns
-    /// false if another reconcile is needed immediately.
+    /// Asks the partition controller which writes to make, sends them to the API server, and passes the
+    /// responses back to the controller. Returns false if another reconcile is needed immediately.
     async fn reconcile(&mut self) -> bool {
         let begun = std::time::Instant::now();
         let (processes, brokers) = {
@@ -228,14 +228,15 @@ impl Task {
             let (namespace, name) = &self.handle.name;
             tracing::warn!(namespace, name, %error, "failed to remove the annotation {}; retrying", names::RESTORED);
         }
-        // Schedule another reconcile, which retries removing the annotation after the returned delay.
+        // Schedule another reconcile to retry removing the annotation. It starts after the delay that this
+        // function returns.
         self.handle.wake_partitions.notify_one();
         PARTITIONS_WRITE_RETRY_DELAY
     }
 
-    /// Runs the controller. Returns its next writes and the state that they are based on, or None if the
-    /// cluster is being deleted. `confirmed` maps each broker that has just confirmed that it is running to
-    /// its log generation.
+    /// Runs the partition controller. Returns its next writes and the state that they are based on, or None
+    /// if the cluster is being deleted. `confirmed` has the brokers that have just confirmed that they are
+    /// running, each with its log generation.
     fn plan(&mut self, confirmed: BTreeMap<i32, Generation>) -> Option<(Plan, PlanBasis)> {
         let now = self.clock.now();
         let handle = Arc::clone(&self.handle);
@@ -298,8 +299,8 @@ impl Task {
         }
     }
 
-    /// Returns the time until the next deadline, and whether the controller must then run even if nothing
-    /// changed.
+    /// Returns how long to sleep until the next deadline. The flag says whether that deadline requires a
+    /// reconcile even if no watched object has changed.
     fn until_next_check(&self) -> (Duration, bool) {
         let now = self.clock.now();
         let state = self.handle.state();

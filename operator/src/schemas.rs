@@ -91,7 +91,7 @@ struct ScheduledCheck {
 /// The UID and generation of an object.
 type Generation = (Option<String>, Option<i64>);
 
-/// The cached result of checking whether a cluster accepts a namespace.
+/// The cached result of checking whether a KafkaCluster allows KafkaSchemas from one namespace.
 struct Permit {
     of_cluster: Generation,
     until: Instant,
@@ -104,10 +104,10 @@ struct SchemasReconciler {
     schemas: Arc<Cache<KafkaSchema>>,
     clusters: Arc<Clusters>,
     claimed: NamespaceClaims,
-    /// A context that allows writes while this replica is the leader.
+    /// A context that allows API server writes while this operator replica is the leader.
     operator: Context,
-    /// Like `operator`, but allows writes only while this operator also holds the Lease on the namespace of
-    /// the cluster that `handle` refers to.
+    /// Like the `operator` context, but it allows writes only while this operator also holds its Lease on the
+    /// KafkaCluster's namespace.
     context: Context,
     handle: Weak<Handle>,
     clock: Clock,
@@ -202,7 +202,8 @@ impl SchemasReconciler {
         schemas.into_iter().map(|schema| (name_of(&*schema), schema)).collect()
     }
 
-    /// Checks whether the cluster accepts the namespaces of `schemas`, unless a recent result is cached.
+    /// Checks whether the KafkaCluster allows KafkaSchemas from the namespaces of `schemas`, and caches the
+    /// results in `permits`. Skips a namespace that has a recent result.
     async fn refresh_permits(
         &mut self,
         schemas: &[&KafkaSchema],

@@ -23,13 +23,14 @@ os.environ |= {
 
 @pytest.fixture(scope="session", autouse=True)
 def engine() -> Iterator[docker.DockerClient]:
-    # Remove the containers when the run is terminated.
+    # Treat these signals like Ctrl-C, so that pytest runs its teardown and removes the containers.
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="milena-engine-")))
         patch = stack.enter_context(pytest.MonkeyPatch.context())
-        # Testcontainers prefers an engine in the user's configuration to DOCKER_HOST.
+        # Ignore the user's Testcontainers configuration, because a Docker engine set there would override
+        # DOCKER_HOST.
         patch.setattr("testcontainers.core.config.testcontainers_config.tc_properties", {})
         # Hides the user's registry credentials.
         patch.setenv("DOCKER_CONFIG", str(folder))

@@ -35,7 +35,7 @@ class Site:
     def url(self, place: str = "") -> str:
         return f"http://localhost:{self.port}/{place}"
 
-    # Cached, because pending futures fail when the client is garbage collected.
+    # Keep one client, because its pending futures would fail if it were garbage collected.
     @cached_property
     def admin(self) -> AdminClient:
         return AdminClient({"bootstrap.servers": self.broker.bootstrap})

@@ -1,4 +1,4 @@
-"""Runs a walk (a named sequence of the manual's code blocks) as a reader would: in order, in one directory."""
+"""Runs a named sequence of the manual's code blocks (a walk) as a reader would: in order, in one directory."""
 
 import os
 import re
@@ -57,7 +57,8 @@ class Walk:
 
     def __init__(self, folder, python_prefix=(), brokers=1):
         self.folder, self.python_prefix, self.brokers = folder, list(python_prefix), brokers
-        # The background steps, and the output of the steps that have finished since the last `text` block.
+        # `running` has the processes that run in the background. `recent` has the output of the steps that
+        # have finished since the last `text` block, which is a block of expected output.
         self.running, self.recent = [], []
         self.environment = {
             **tools.environment(),
@@ -104,7 +105,7 @@ class Walk:
         return len(set(FETCHES.findall(log))) >= self.brokers
 
     def start(self, block, command, stdin=subprocess.DEVNULL, stderr=subprocess.STDOUT):
-        """Starts a process that is stopped at the end of the walk, if it still runs."""
+        """Starts a background process. If it is still running after the last code block, it is stopped."""
         output = Output()
         process = subprocess.Popen(
             command,

@@ -39,7 +39,8 @@ const KNOWS_LEVEL_0: i16 = 4;
 /// Kafka's feature for the format of its metadata log. Milena has no such log, but tools such as Kafbat UI derive the
 /// Kafka version from it.
 pub const METADATA_VERSION: &str = "metadata.version";
-/// The reported level of [`METADATA_VERSION`]: 4.3-IV0, the highest level that Kafbat UI recognizes.
+/// The level that the broker reports for the feature [`METADATA_VERSION`]. It stands for Kafka 4.3
+/// (`4.3-IV0`), the newest version that Kafbat UI recognizes.
 pub const METADATA_LEVEL: i16 = 30;
 
 /// Node ID that a client sends if it does not know which broker it is connecting to.
@@ -86,8 +87,9 @@ pub async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResp
             .with_max_version_level(level)
     });
     // Clients keep the feature levels from the response with the highest `finalized_features_epoch`, so that
-    // epoch must never decrease. It is computed as the sum of the feature levels that all brokers support. A
-    // config that lowers a level is left out of the sum, because it would decrease the epoch.
+    // epoch must never decrease. It is computed as the sum of the feature levels that all brokers support.
+    // The sum ignores config keys that cap a feature's level, because lowering a cap would decrease the
+    // epoch.
     let epoch = levels().map(|(_, level)| i64::from(level)).sum();
     ApiVersionsResponse::default()
         .with_api_keys(served(call).to_vec())

@@ -185,7 +185,8 @@ async fn create_missing(
             }
             Err(refusal) => refusal,
         };
-        // The topic is still being created, so return an error that clients retry.
+        // A timeout means that the topic is still being created, so replace it with an error that clients
+        // retry.
         let code = match refusal.code {
             ResponseError::RequestTimedOut => ResponseError::LeaderNotAvailable,
             code => code,

@@ -121,8 +121,8 @@ fn check_names(topology: &Topology) -> Result<(), Refusal> {
 async fn beat(call: &Call, coordinators: &Coordinators, request: HeartbeatRequest) -> HeartbeatResponse {
     let group_id = request.group_id.clone();
     let (token, answer) = oneshot::channel();
-    // Use `with` rather than `ask`, so that heartbeats are processed even while `__consumer_offsets` is not
-    // writable. Otherwise the members' sessions would expire.
+    // Use `groups.with`, because `groups.ask` fails while `__consumer_offsets` has too few in-sync replicas.
+    // Heartbeats must be processed even then, or the members' sessions would expire.
     let heard = coordinators.groups.with(&group_id, |coordinator, now_ms, effects| {
         show_topics(coordinator, &call.node);
         coordinator.streams_heartbeat(request, token, now_ms, effects);

@@ -85,7 +85,7 @@ pub fn milliseconds(wait: Duration) -> i32 {
 
 /// Converts a byte count to the floating point type that quotas use.
 pub fn bytes(count: usize) -> f64 {
-    // Exact up to 4 GiB, which is more than any request.
+    // Counts are capped at 4 GiB, which is larger than any request.
     u32::try_from(count).map_or(f64::from(u32::MAX), f64::from)
 }
 

@@ -62,7 +62,8 @@ pub async fn authenticate(
     }
 }
 
-/// Re-authenticates a client, starting with the request `first`. Returns false if the client disconnected.
+/// Re-authenticates a client on an open connection. `first` is the first request of the SASL exchange, which
+/// the caller has already read. Returns false if the client disconnected.
 ///
 /// # Errors
 /// Authentication failed or timed out.

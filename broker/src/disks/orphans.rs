@@ -15,13 +15,13 @@ use uuid::Uuid;
 /// Result of a scan for orphaned logs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OrphanScan {
-    /// Logs removed because their topic's deletion is recorded.
+    /// Number of logs removed because the cluster metadata lists their topic as deleted.
     pub deleted: usize,
     /// Logs removed because they were reassigned to other brokers.
     pub moved: usize,
     /// Logs kept although no KafkaTopic matches them.
     pub unknown: usize,
-    /// IDs of the topics that still have closed logs on disk.
+    /// IDs of the topics that still have logs on disk that this broker has not opened.
     pub closed_topics: HashSet<Uuid>,
 }
 
@@ -67,7 +67,8 @@ fn scan_dir(
     for PartitionDir { topic_partition, topic_id, path } in dir.closed(is_open(image, hosted))? {
         let Some(id) = topic_id else { continue };
         if path != dir.partition_path(&topic_partition) {
-            // This log's directory was renamed when another topic was created with the same topic name.
+            // The log is not at its partition's usual path. Its directory was renamed to make way for a new
+            // topic with the same name.
             if image.deleted.contains(&id) && !image.known.contains(&id) {
                 info!(partition = %topic_partition, topic_id = %id, path = %path.display(), "log of a deleted topic removed");
                 remove_later(Garbage::directory(path));
@@ -84,8 +85,8 @@ fn scan_dir(
             leftovers.moved += 1;
             continue;
         }
-        // Save this closed log's offsets from the checkpoint files now. The next rewrite of those files drops
-        // all logs that are not open.
+        // This log is not open, so the next rewrite of the checkpoint files will omit it. Save its
+        // checkpointed offsets separately now, as for a soft-deleted log.
         dir.mark_unopened_soft_deleted(&topic_partition)?;
         if image.known.contains(&id) {
             leftovers.closed_topics.insert(id);

@@ -18,10 +18,12 @@ const MAX_DECOMPRESSED_BYTES: usize = 64 * 1024 * 1024;
 /// that serves no network I/O, so that connections do not stall.
 const LONG_READ: usize = 64 * 1024;
 
-/// State for reading `_schemas`, which one task holds at a time. Canceling a read loses nothing.
+/// The progress of reading the `_schemas` topic. Only one task uses it at a time. If that task is canceled,
+/// the next task continues where it stopped.
 #[derive(Default)]
 pub struct Reader {
-    /// The registry snapshot being built. It is published once it reaches the high watermark.
+    /// The schema registry state built from the records read so far. It is used for requests only once the
+    /// read has reached the high watermark of `_schemas`.
     read: SchemaSnapshot,
     /// Time at which `_schemas` was last read, in milliseconds of the monotonic clock.
     read_at_ms: i64,

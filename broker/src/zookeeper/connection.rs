@@ -26,8 +26,8 @@ const ZOOKEEPER_WRITE_TIMEOUT: Duration = Duration::from_secs(40);
 /// Size of a frame's length prefix in bytes.
 const HEAD: usize = 4;
 
-/// A change to the cluster that a ZooKeeper client requested and that is in progress. It resolves to the
-/// request and its result.
+/// A future that applies a change requested by a ZooKeeper client, such as creating a topic. Its output is
+/// the client's request and the result of the change.
 type Pending = BoxFuture<'static, (PendingRequest, Result<(), Code>)>;
 
 impl Shared {

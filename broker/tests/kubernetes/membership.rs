@@ -23,7 +23,7 @@ use crate::{
     scene::{Scene, wait_for},
 };
 
-/// Two real brokers and one that does not exist.
+/// IDs of two running brokers, and of a third that exists only as a forged Lease.
 const BROKERS: [i32; 3] = [6, 7, 8];
 
 impl Scene {
@@ -78,8 +78,8 @@ impl Scene {
         self.clear_members_condition().await;
     }
 
-    /// Creates the object that lists the public keys of the operator and the brokers, and sets the `Members`
-    /// condition, as the operator does before brokers start.
+    /// Creates the KafkaPartitions object that lists the public keys of the operator and the brokers, and
+    /// sets the KafkaCluster's `Members` condition. The operator normally does this before brokers start.
     async fn members_are_known(&self, operator: &KeyPair) {
         let spec = KafkaPartitionsSpec { cluster: "demo".to_owned(), ..KafkaPartitionsSpec::default() };
         let mut object = KafkaPartitions::new(&object_name("demo"), spec);

@@ -81,8 +81,8 @@ impl Scene {
         Process::start_with(&[], &[&variables, more].concat())
     }
 
-    /// Deletes all Kubernetes resources, and restarts the broker with its old data in a new KafkaCluster of
-    /// the same name.
+    /// Checks that a broker reports the topics on its disk to a new cluster. Deletes all Kubernetes
+    /// resources, and restarts the broker with its old data under a new KafkaCluster of the same name.
     async fn disk_topics_are_reported_to_a_new_cluster(&self, process: &mut Process, port: u16, id: Uuid) {
         let later = self.api::<KafkaTopic>().get("later").await.unwrap().topic_id().unwrap();
         assert!(process.terminate());
@@ -124,7 +124,8 @@ impl Scene {
         Ok(disk_topics::Response::decode(&frame).unwrap())
     }
 
-    /// Registers an operator key with broker 1, sends it a request, and returns the response.
+    /// Sends a request to broker 1 as the operator, and returns the response. First puts a new operator key
+    /// into the broker's Lease, so that the broker accepts the connection.
     pub async fn ask_as_operator(&self, port: u16, question: &[u8]) -> Result<Vec<u8>, String> {
         let lease = self.api::<Lease>().get_opt("demo-1").await.unwrap().ok_or("no Lease")?;
         let (key, epoch) = (KeyPair::generate().unwrap(), lease.spec.unwrap().lease_transitions.unwrap());
@@ -178,7 +179,8 @@ impl Scene {
     }
 
     /// Checks that the broker does not act on a partition state that it could not save to its
-    /// `last-known-state` file. A directory in place of the temporary file makes saving fail.
+    /// `last-known-state` file. To make saving fail, the test creates a directory at the path of the
+    /// temporary file.
     async fn unpersisted_state_is_not_acted_on(&self, process: &mut Process, generation: &str, id: Uuid) {
         let in_the_way = process.data.path().join("last-known-state.new");
         wait_for("the broker's temporary file is gone", async || std::fs::create_dir(&in_the_way)).await;

@@ -1,4 +1,4 @@
-//! Public items of earlier releases that have a successor under another name.
+//! Deprecated names from earlier releases, kept so that code that uses them still compiles.
 
 use bytes::Bytes;
 

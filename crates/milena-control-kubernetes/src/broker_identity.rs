@@ -47,8 +47,8 @@ pub struct BrokerIdentity {
     pub cluster: String,
     /// Namespace of the KafkaCluster.
     pub namespace: String,
-    /// Name of the broker's Lease. Despite the field's name, it equals the pod name only for a broker that is
-    /// not in a broker pool.
+    /// Name of the broker's Lease. It is also the name of the pod, unless the broker belongs to a broker
+    /// pool.
     pub pod: String,
     /// Broker ID (`node.id`): the number at the end of the pod name.
     pub broker: i32,

@@ -37,12 +37,12 @@ enum DeletionState {
     Orphaned,
 }
 
-/// Tracks whether a KafkaCluster with `spec.copyOf` has been deleted.
+/// Tracks whether the KafkaCluster of a disposable cluster copy (`spec.copyOf`) has been deleted.
 pub struct CopyWatch {
     client: Client,
     namespace: String,
     cluster: String,
-    /// The KafkaCluster's deletion state; `None` until it has been seen.
+    /// Whether and how the KafkaCluster was deleted. `None` until the watch has delivered the KafkaCluster.
     fate: watch::Receiver<Option<DeletionState>>,
 }
 
@@ -80,9 +80,9 @@ impl Kubernetes {
                     _ if goes => DeletionState::Deleted,
                     _ => DeletionState::Lives,
                 };
-                // While the KafkaCluster is being deleted with `--cascade=orphan`, do not make it the owner
-                // of new KafkaTopics and KafkaUsers. Kubernetes would garbage-collect them once the
-                // KafkaCluster is gone.
+                // Do not make the KafkaCluster the owner of new KafkaTopics and KafkaUsers while it is being
+                // deleted with `--cascade=orphan`. They are meant to outlive it, but Kubernetes would
+                // garbage-collect them with their owner.
                 let owns = is_copy && !(goes && fate == DeletionState::Orphaned);
                 *owner.lock() = cluster.owner_ref(&()).filter(|_| owns);
                 verdict.send_replace(Some(fate));

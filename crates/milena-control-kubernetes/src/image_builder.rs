@@ -111,7 +111,8 @@ impl ImageBuilder {
         builder
     }
 
-    /// Returns whether every kind has been listed. Until then, the absence of an object means nothing.
+    /// Returns whether the watch of every resource kind has finished its initial list. Until then, an object
+    /// that is missing from the metadata image may still exist.
     pub fn is_complete(&self) -> bool {
         let Listed { cluster, topics, partitions, leases, users, credentials } = self.listed;
         cluster && topics && partitions && leases && users && credentials
@@ -132,14 +133,14 @@ impl ImageBuilder {
         self.versions
     }
 
-    /// Subscribes to the object UIDs and bucket ownership tokens that distinguish this cluster from a copy
-    /// restored from its backup.
+    /// Subscribes to the values that distinguish this cluster from a clone restored from its backup: the UIDs
+    /// of its Kubernetes objects, and its bucket ownership tokens.
     pub fn lineage(&self) -> watch::Receiver<Lineage> {
         self.lineage.subscribe()
     }
 
-    /// Returns whether the operator has yet to record the deletion of `topic`, whose KafkaTopic with this
-    /// `uid` was deleted. Returns false if another KafkaTopic has adopted the topic.
+    /// Returns whether the deletion of a topic is still pending: its KafkaTopic (`uid`) was deleted, but the
+    /// operator has not recorded the deletion yet. Returns false if a new KafkaTopic has adopted the topic.
     pub fn is_leaving(&self, topic: Uuid, uid: Uuid) -> bool {
         let image = self.assembler.image();
         let is_back =
@@ -157,7 +158,8 @@ impl ImageBuilder {
             Change::Credentials(ObjectChange::Reached(version)) => self.versions.credentials = version,
             Change::Lease(ObjectChange::Reached(_)) => {}
             Change::Cluster(ObjectChange::Applied(cluster)) => self.apply_cluster(&cluster, now),
-            // Brokers keep serving without their KafkaCluster. Kubernetes stops them if they are deleted too.
+            // Keep serving if the KafkaCluster is deleted or cannot be watched. If the deletion cascades to
+            // the broker pods, Kubernetes stops this broker.
             Change::Cluster(ObjectChange::Gone(_) | ObjectChange::Broken | ObjectChange::Refused) => {}
             Change::Cluster(ObjectChange::Listed) => self.listed.cluster = true,
             Change::Topic(ObjectChange::Applied(topic)) => self.apply_topic(&topic),
@@ -271,8 +273,9 @@ impl ImageBuilder {
 
     fn apply_cluster(&mut self, cluster: &KafkaCluster, now: Instant) {
         if std::mem::replace(&mut self.operator_detects_failures, operator_detects_failures(cluster)) {
-            // The operator has been detecting dead brokers until now, so this broker has not watched Lease
-            // renewals. Treat that like a broken watch, because the last seen renewal times are stale.
+            // This broker has not watched Lease renewals so far, because the operator was detecting dead
+            // brokers. The last seen renewal times are therefore stale, so restart the Lease timers as after
+            // a failed watch.
             self.leases.watch_broken(now);
         }
         let takes_over = cluster.annotations().get(names::TAKES_OVER).map(|uid| uid.trim().to_owned());
@@ -301,9 +304,9 @@ impl ImageBuilder {
         let difference = self.topics.write().apply(topic);
         self.forget_topic(difference.former);
         if difference.changed {
-            // Hide a new topic from clients until all its partitions have a state. A topic from the watch's
-            // initial list is not new, so it is served even if its last partitions have no state. Internal
-            // topics must always be complete.
+            // Hide a newly created topic from clients until all its partitions have a state. A topic in the
+            // watch's initial list existed before, so serve it even if its last partitions have no state yet.
+            // An internal topic is always hidden until it is complete.
             let must_be_whole = self.listed.topics || names::is_internal(topic.topic_name());
             let min_partitions = if must_be_whole { expected_partitions(topic) } else { 0 };
             self.assembler.apply_topic_expecting(topic, min_partitions);
@@ -328,8 +331,8 @@ impl ImageBuilder {
     fn apply_lease(&mut self, lease: &Lease, now: Instant) {
         let Some(id) = names::broker_of_lease(&self.place.cluster, &lease.name_any()) else { return };
         let Some(mut broker) = broker_info(lease) else { return };
-        // Ignore a Lease that was restored from another namespace, because it would send clients to the
-        // cluster there.
+        // Ignore a Lease that was restored from a backup of another namespace. Its address would send clients
+        // to the cluster in that namespace.
         let namespace = broker.host.as_deref().and_then(|host| host.strip_suffix(".svc")?.rsplit('.').next());
         if namespace.is_some_and(|namespace| namespace != self.place.namespace) {
             return;
@@ -370,8 +373,8 @@ impl ImageBuilder {
         }
     }
 
-    /// Updates the image's brokers: this broker, all live brokers, and dead brokers that are still in the
-    /// spec.
+    /// Updates the list of brokers in the metadata image. It has this broker, all live brokers, and the dead
+    /// brokers that are still in the KafkaCluster's spec.
     fn update_brokers(&mut self) {
         let stays = |id: &i32, broker: &BrokerInfo| {
             broker.alive || self.wanted.as_ref().is_none_or(|wanted| wanted.contains(id))

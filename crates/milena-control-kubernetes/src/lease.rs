@@ -55,18 +55,19 @@ pub struct Registered {
     pub reachable: bool,
     /// Number of times that the Lease's resourceVersion went backward, which means that etcd was restored.
     pub restores: u32,
-    /// Set if the data directories were, or may have been, restored from a snapshot.
+    /// Set if the broker's data directories may have been restored from a volume snapshot, and so may lack
+    /// acknowledged records.
     pub outdated: Option<Snapshot>,
 }
 
-/// Tells the operator, through the Lease, for which partitions the API server has an older state than this
-/// broker's metadata cache.
+/// A handle for reporting outdated partition states to the operator, through this broker's Lease. A state is
+/// outdated if the API server has an older version of it than this broker's metadata cache.
 pub struct Reporter(watch::Sender<LeaseReport>);
 
 impl Reporter {
-    /// Reports that the API server's partition states were compared with this broker's metadata cache.
-    /// `older` lists the partitions whose state in the API server is older than the cached state. `restores`
-    /// is the number of etcd restores detected before the comparison.
+    /// Reports the result of comparing the partition states in the API server with this broker's metadata
+    /// cache. `older` lists the partitions for which the API server has the older state. `restores` is the
+    /// number of etcd restores that were detected before the comparison.
     ///
     /// The Lease is neither acquired nor renewed before this call, so the operator cannot elect a broker that
     /// has not reported these partitions yet.
@@ -148,7 +149,7 @@ impl Registration {
         self.report.send_modify(|report| report.phase = Phase::Draining);
     }
 
-    /// Reports the partitions that this broker cannot lead.
+    /// Tells the operator, through the Lease, which partitions this broker cannot lead.
     pub fn cannot_serve(&self, offline: Offline) {
         self.report
             .send_if_modified(|report| std::mem::replace(&mut report.offline, offline.clone()) != offline);
@@ -171,8 +172,8 @@ impl Registration {
         self.report.send_if_modified(|report| report.object_storage.replace(state.clone()) != Some(state));
     }
 
-    /// Publishes this broker's owner tokens in the Lease. The tokens prove that the cluster owns its bucket
-    /// prefix.
+    /// Publishes this broker's ownership tokens in its Lease, where the other brokers read them. The tokens
+    /// prove that the cluster owns its prefix in the object storage bucket.
     pub fn share_owner_tokens(&self, tokens: Vec<Uuid>) {
         self.report
             .send_if_modified(|report| std::mem::replace(&mut report.owner_tokens, tokens.clone()) != tokens);
@@ -237,8 +238,9 @@ struct LeaseRenewer {
     rival: Option<(Lease, Instant)>,
     outage: Outage,
     forbidden: Forbidden,
-    /// The last resourceVersion of the Lease. `restores` counts how often it went backward.
+    /// The last seen resourceVersion of the Lease.
     version: u64,
+    /// Number of times that `version` went backward, which means that etcd was restored.
     restores: u32,
 }
 
@@ -389,9 +391,9 @@ impl LeaseRenewer {
         self.replace(lease, epoch, report).await
     }
 
-    /// Records the broker epoch in the log directories. Call this before writing the epoch to the Lease: if
-    /// the Lease had a later epoch than the directories, the next start would assume that they were restored
-    /// from a snapshot.
+    /// Records the broker epoch in the log directories. Call this before writing the epoch to the Lease. If
+    /// the Lease had a later epoch than the directories, the next start would conclude that the directories
+    /// were restored from a volume snapshot.
     fn note_epoch(&self, epoch: i32) {
         for dir in self.dirs.iter().filter(|dir| dir.failure().is_none()) {
             if let Err(error) = dir.note_broker_epoch(epoch) {
@@ -400,11 +402,11 @@ impl LeaseRenewer {
         }
     }
 
-    /// Returns whether the newer process that took over this broker's Lease has stopped renewing it for a
-    /// full Lease duration, by the local clock.
+    /// Returns whether a newer process that took over this broker's Lease is gone. It counts as gone once the
+    /// Lease has been unchanged for a full Lease duration, by the local clock.
     ///
-    /// Until then this process must not take the Lease back, because Kubernetes considers the newer process
-    /// to be the pod.
+    /// Until then this process must not take the Lease back, because the newer process is the one that
+    /// Kubernetes regards as this broker's pod.
     fn rival_is_gone(&mut self, lease: &Lease) -> bool {
         match &self.rival {
             Some((seen, since)) if seen.spec == lease.spec => since.elapsed() >= DURATION,
@@ -428,9 +430,9 @@ impl LeaseRenewer {
     async fn replace(&mut self, before: Lease, epoch: i32, report: &LeaseReport) -> Result<(), Failure> {
         let mut lease = self.life.renewed(before.clone(), epoch, report, Timestamp::now());
         record::label_renewal(&mut lease, &before, &self.written);
-        // Add the `log-mark` annotation only after `label_renewal` has decided whether this write is a plain
-        // renewal, which other brokers are not notified of. The annotation changes often, and they do not
-        // need it.
+        // Add the `log-mark` annotation (a counter for detecting restored volumes) only after
+        // `label_renewal`. Other brokers are notified of any Lease write that changes an annotation. This
+        // annotation changes often, and they do not need it.
         let lease = marked(lease, &self.dirs);
         let written =
             self.patience.wait_for(self.leases.replace(&self.life.place.pod, &parameters(), &lease)).await;
@@ -468,10 +470,10 @@ impl LeaseRenewer {
     /// Releases the Lease if this incarnation holds it.
     async fn release(mut self) {
         let Some(held) = self.held.take() else { return };
-        // Before releasing the Lease, remove the witness files (copies of the log end offsets, kept outside
-        // the volume). Otherwise the next process would trust them and could acknowledge records without
-        // acquiring the Lease, while the released Lease still says that nothing was written since this
-        // shutdown (safety rule 3).
+        // A released Lease states that nothing was written since this shutdown (safety rule 3). So first
+        // remove the witness files (copies of the log end offsets, kept outside the volume). Otherwise the
+        // next process would trust those files, and could acknowledge records before it has acquired the
+        // Lease.
         if let Err(error) = self.dirs.iter().try_for_each(|dir| dir.remove_witness()) {
             return warn!(
                 %error,
@@ -484,9 +486,9 @@ impl LeaseRenewer {
             Ok(Err(error)) => {
                 warn!(%error, "failed to release the Lease; leaving it to expire");
                 if !matches!(api_error::Failure::from(error), api_error::Failure::Unknown(_)) {
-                    // The API server did not apply the write, so this process still holds the Lease. Without
-                    // a released Lease, the next start needs the witness files (copies of the log end
-                    // offsets, kept outside the volume) to verify the data, so write them again.
+                    // The API server did not apply the write, so the Lease is not released. The next start
+                    // then needs the witness files (copies of the log end offsets, kept outside the volume)
+                    // to verify the data, so write them again.
                     self.dirs.iter().for_each(|dir| dir.start_witness(false));
                 }
             }
@@ -494,7 +496,8 @@ impl LeaseRenewer {
         }
     }
 
-    /// Writes the released Lease, and retries if the operator has annotated it meanwhile.
+    /// Updates the Lease to mark it as released. Retries on a conflict, because the operator may have
+    /// annotated the Lease meanwhile.
     async fn write_release(&self, mut held: Lease) -> kube::Result<()> {
         loop {
             let lease = marked(self.life.released(held, self.remembered, Timestamp::now()), &self.dirs);
@@ -525,8 +528,8 @@ async fn until_write_delays_shutdown(reports: &mut watch::Receiver<LeaseReport>)
     let _ = reports.wait_for(|report| report.phase == Phase::Stopped).await;
 }
 
-/// Reads the previous incarnation's Lease. Returns `Some(None)` if there is none, and `None` if the read
-/// fails or times out.
+/// Reads the Lease that this broker's previous process left behind. Returns `Some(None)` if there is no
+/// Lease, and `None` if the read fails or times out.
 pub async fn read_previous_lease(client: &Client, place: &BrokerIdentity) -> Option<Option<Lease>> {
     let leases: Api<Lease> = Api::namespaced(client.clone(), &place.namespace);
     timeout(ATTEMPT_TIMEOUT, leases.get_opt(&place.pod)).await.ok()?.ok()

@@ -27,7 +27,7 @@ pub(crate) struct BlockingPartition {
     pub(crate) key: PartitionKey,
     /// Number of the partition's replicas on other brokers that are in sync and running.
     pub(crate) others: usize,
-    /// Number of in-sync replicas on other brokers that are required before the broker may restart.
+    /// The minimum that `others` must reach before the broker may restart.
     pub(crate) least: usize,
     /// The brokers, other than the broker to restart, whose replicas of the partition are out of sync or
     /// down.
@@ -56,9 +56,10 @@ impl Controller {
         })
     }
 
-    /// Checks whether restarting `broker` must wait because a partition would have too few in-sync replicas
-    /// without it. Returns `None` if waiting would change nothing: enough other replicas are in sync, there
-    /// are no others, or the broker itself is out of sync or down.
+    /// Returns the partition if it blocks a restart of `broker`, because it would have too few in-sync
+    /// replicas without that broker. Returns `None` if enough other replicas are in sync. Also returns `None`
+    /// if waiting would not help: the partition has no other replicas, or `broker` is already out of sync or
+    /// down.
     pub(crate) fn need(
         &self,
         broker: i32,

@@ -23,8 +23,8 @@ impl Controller {
         self.brokers.get(&broker).is_none_or(|broker| broker.liveness == Liveness::Dead)
     }
 
-    /// Returns the minimum ISR size to keep when removing dead members. Returns `None` if no member is dead
-    /// or the leader has not confirmed that it is running.
+    /// Returns the minimum ISR size to keep when removing dead brokers from the ISR. Returns `None` if no ISR
+    /// member is dead, or if the partition's leader has not confirmed that it is running with its log intact.
     fn min_isr_to_keep(&self, key: PartitionKey, state: &PartitionState) -> Option<usize> {
         let leader = state.leader?;
         let confirmed = self.confirmed.get(&leader).copied();
@@ -41,8 +41,8 @@ impl Controller {
         }
     }
 
-    /// Returns the next state with the same leader and without dead ISR members, or `None` if none can be
-    /// removed.
+    /// Returns a new partition state that has the same leader, but no dead brokers in the ISR. Returns `None`
+    /// if no broker can be removed.
     pub(crate) fn remove_dead(&self, key: PartitionKey, state: &PartitionState) -> Option<PartitionState> {
         let stay = self.min_isr_to_keep(key, state)?;
         state.remove_dead(|id| self.is_dead(id), stay).ok()

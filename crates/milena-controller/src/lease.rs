@@ -24,16 +24,17 @@ struct LeaseState {
     duration: Duration,
     /// Time of the last sign of life: a renewal or a probe response.
     since: Instant,
-    /// Time of the last renewal. `renewed_late` is the time of the last late renewal.
+    /// Time of the last Lease renewal.
     renewed: Instant,
+    /// Time of the last Lease renewal that was late (see [`LATE`]).
     renewed_late: Option<Instant>,
     /// When the operator first probed the broker after its last Lease renewal or probe response.
     asked: Option<Instant>,
     /// Whether a renewal of the Lease has been observed since the watch started or last failed. Until then,
     /// the broker's liveness is unknown.
     changed: bool,
-    /// `Some` if the broker's process is known to be gone before its Lease has expired, for example because
-    /// its container terminated. The number counts Lease changes since then; see [`CHANGES_TO_OVERRULE`].
+    /// `Some` if the broker's process is known to have exited, for example because its container terminated.
+    /// The value is the number of Lease changes seen since then; see [`CHANGES_TO_OVERRULE`].
     gone: Option<u32>,
 }
 
@@ -47,8 +48,8 @@ const OVERDUE: Duration = Duration::from_millis(1500);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// A Lease renewal counts as late if it comes at least this long after the previous renewal.
 const LATE: Duration = Duration::from_secs(2);
-/// Time for which a late renewal is remembered. It covers a write that an admission webhook delays, plus the
-/// backoff after it.
+/// Time after a late Lease renewal during which the broker does not count as renewing on time. It is long
+/// enough for a Lease write that an admission webhook delays, plus the backoff after that write.
 const LATE_RENEWAL_MEMORY: Duration = Duration::from_secs(75);
 /// Time without a renewal after which a running broker counts as cut off from the API server, if most other
 /// brokers renew on time.
@@ -77,9 +78,9 @@ pub enum Verdict {
 }
 
 impl Leases {
-    /// Records a Lease from a watch event (`live`) or a list. `snapshot.stamp` is its `renewTime` or
-    /// `resourceVersion`. A watch event proves that the Lease is being renewed, whereas a listed Lease may be
-    /// arbitrarily old.
+    /// Records a broker's Lease as seen at `now`. `live` is true if it came from a watch event, and false if
+    /// it came from a list request. A watch event proves that the Lease is being renewed, whereas a listed
+    /// Lease may be arbitrarily old.
     pub fn observe(&mut self, broker: i32, snapshot: &LeaseSnapshot<'_>, live: bool, now: Instant) {
         let LeaseSnapshot { epoch, stamp, duration } = *snapshot;
         let new = |changed, gone, renewed_late| LeaseState {
@@ -139,8 +140,8 @@ impl Leases {
         }
     }
 
-    /// Returns the brokers that the caller must probe directly because their Lease renewal is overdue, and
-    /// records the time of the probe. Call [`Leases::runs`] for each broker that responds.
+    /// Returns the brokers whose Lease renewal is overdue, and records `now` as the time of their probe. The
+    /// caller must then probe each of these brokers directly, and call [`Leases::runs`] if it responds.
     pub fn begin_asking(&mut self, now: Instant) -> Vec<i32> {
         let ask = |(id, seen): (&i32, &mut LeaseState)| {
             let is_overdue = seen.counts(now) && now.saturating_sub(seen.since) >= OVERDUE;
@@ -159,7 +160,8 @@ impl Leases {
         running.map(|seen| seen.since.saturating_add(OVERDUE)).filter(|at| *at > now).min()
     }
 
-    /// Returns whether a Lease expired before its broker had time to respond to a probe.
+    /// Returns whether the broker's Lease has expired although the broker has not been probed yet, or has not
+    /// had `PROBE_TIMEOUT` to respond.
     #[must_use]
     pub fn has_expired_unasked(&self, broker: i32, now: Instant) -> bool {
         self.seen.get(&broker).is_some_and(|seen| {
@@ -170,9 +172,10 @@ impl Leases {
 
     /// Records that the broker process with this epoch has responded to a probe and so is running.
     ///
-    /// The response counts like a Lease renewal, which keeps brokers alive while the API server is slow. It
-    /// is ignored if this broker has long failed to renew while most others renew on time. Such a broker is
-    /// cut off from the API server and would miss leader changes.
+    /// The response counts as a Lease renewal, which keeps brokers alive while the API server is slow. There
+    /// is one exception: the response is ignored if the broker has not renewed its Lease for a long time
+    /// while most other brokers renew on time. Such a broker is cut off from the API server and would miss
+    /// leader changes.
     pub fn runs(&mut self, broker: i32, epoch: i64, now: Instant) {
         let others = || self.seen.iter().filter(|(id, seen)| **id != broker && seen.counts(now));
         let are_most = |are: &dyn Fn(&LeaseState) -> bool| {
@@ -185,14 +188,14 @@ impl Leases {
             return;
         }
         (seen.since, seen.asked) = (now, None);
-        // Setting `changed` makes the broker electable. Normally that takes a real Lease renewal, because a
-        // broker delays its first renewal until it has compared the partition states in the API server with
-        // its cached states (safety rule 13). Accept a probe response instead only if the other brokers
+        // Setting `changed` allows the broker to be elected leader. Normally only a real Lease renewal sets
+        // it, because the first renewal shows that the broker has checked the API server for outdated
+        // partition states (safety rule 13). Accept a probe response instead only if most other brokers
         // cannot renew their Leases either.
         seen.changed |= others_are_stuck && seen.is_stuck(now);
     }
 
-    /// Returns whether a broker's renewal is overdue or its last renewal was late.
+    /// Returns whether a broker's Lease renewal is overdue, or its last renewal came late.
     #[must_use]
     pub fn is_held_up(&self, broker: i32, now: Instant) -> bool {
         let is_held_up =
@@ -238,7 +241,8 @@ impl Leases {
 }
 
 impl LeaseState {
-    /// Returns whether the broker is not considered dead.
+    /// Returns whether the broker may be alive: its process is not known to have exited, and its Lease has
+    /// not expired.
     fn counts(&self, now: Instant) -> bool {
         self.gone.is_none() && !self.expired(now)
     }

@@ -76,9 +76,9 @@ pub struct MirrorNote {
 pub struct MirrorStep {
     /// The state of all mirrors, which the caller must persist.
     pub records: MirrorRecords,
-    /// The partitions that must start or stop following their source cluster. Pass them to
-    /// [`Controller::permit_switches`] only once the mirror state in `records` is known to be stored: either
-    /// it was written, or a read after this step found it unchanged.
+    /// The partitions that must start or stop mirroring their source cluster. Pass them to
+    /// [`Controller::permit_switches`] only once `records` is known to be stored. That is the case after a
+    /// successful write, or if a read after this step shows that the stored state is the same.
     pub switches: Vec<Switch>,
     /// The status of each KafkaMirror, by name.
     pub statuses: BTreeMap<String, KafkaMirrorStatus>,
@@ -86,8 +86,8 @@ pub struct MirrorStep {
     pub notes: Vec<MirrorNote>,
     /// Delay until the next broker poll.
     pub next_look: Duration,
-    /// Whether status writes should be deferred, because clients are waiting for a cutover or failback
-    /// attempt that has just started.
+    /// Whether the caller should postpone writing `statuses`. It is set when a cutover or failback has just
+    /// started, because clients are blocked until that finishes.
     pub is_hurried: bool,
 }
 
@@ -142,8 +142,8 @@ impl Mirrors {
         step
     }
 
-    /// Returns the KafkaMirrors' statuses without advancing any cutover or failback. The operator uses this
-    /// to report why it cannot apply their specs.
+    /// Returns the KafkaMirrors' statuses without advancing any cutover or failback. The operator calls this
+    /// when it cannot apply the mirrors' specs, to report the reason.
     #[must_use]
     pub fn statuses(
         controller: &Controller,
@@ -214,7 +214,8 @@ fn end_deleted(record: &MirrorRecord, snapshot: &MirrorSnapshot<'_>, step: &mut 
     }
 }
 
-/// Returns advice for partitions whose KafkaMirror was deleted.
+/// Returns the part of a message that tells the user what to do if a KafkaMirror was deleted before its
+/// cutover.
 fn advice_without_mirror(name: &str) -> String {
     format!(
         "the KafkaMirror {name} was deleted before the cutover. Create it again to resume mirroring. To cut over, also set \

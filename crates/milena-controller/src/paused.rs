@@ -1,5 +1,5 @@
-//! The effect of the `milena.dev/paused` annotation on topics. Elections and everything else that keeps
-//! partitions available ignore it.
+//! The effect of the `milena.dev/paused` annotation on topics: requested changes, such as reassignments, are
+//! deferred. Leader elections and other work that keeps partitions available continue.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,8 @@ impl Controller {
         is_paused(object) || self.cluster.as_ref().is_some_and(|cluster| cluster.paused)
     }
 
-    /// Returns a message that lists the requested changes that the pause defers, if any.
+    /// Returns a message that lists the topic's requested changes that must wait because the topic or its
+    /// cluster is paused. Returns `None` if there are no such changes.
     pub(crate) fn deferred_by_pause(&self, object: &KafkaTopic, found: &[StoredPartition]) -> Option<String> {
         if !self.are_moves_paused(object) {
             return None;

@@ -26,8 +26,8 @@ pub(crate) struct Report {
 
 impl Controller {
     /// Returns the partitions of one KafkaPartitions object whose stored state is outdated, each with a
-    /// broker that has confirmed knowing a newer state. Returns `None` while a broker's response is
-    /// outstanding. No partition of the object may have an election until then.
+    /// broker that knows a newer state. Returns `None` while a broker that reported a newer state has not
+    /// sent that state yet. Until it has, no leader may be elected for any partition in the object.
     pub(crate) fn find_stale_states(
         &mut self,
         chunk: u32,

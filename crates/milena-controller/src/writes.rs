@@ -16,8 +16,8 @@ use crate::{
     plan::{ChunkWrite, PartitionRun},
 };
 
-/// How long a deleted topic's id stays recorded. A broker that was down for longer sets the topic's logs
-/// aside instead of deleting them.
+/// How long a deleted topic's id stays in the KafkaPartitions objects. A broker that was down for longer does
+/// not learn of the deletion, so it keeps the topic's logs on disk without serving them.
 const DELETION_RECORD_RETENTION: SignedDuration = SignedDuration::from_hours(7 * 24);
 /// Maximum number of deleted topic ids per KafkaPartitions object. The oldest are dropped first.
 const MAX_DELETED: usize = 512;
@@ -29,10 +29,11 @@ pub(crate) struct Writes<'a> {
     cluster: &'a str,
     pub(crate) now: Timestamp,
     objects: BTreeMap<u32, KafkaPartitionsSpec>,
-    /// New partitions that must be stored in order because they span several KafkaPartitions objects. See
-    /// [`crate::Plan::runs`].
+    /// The ranges of new partitions of topics that span several KafkaPartitions objects. They must be written
+    /// in partition order, so that a failure leaves no gap. See [`crate::Plan::runs`].
     pub(crate) runs: Vec<PartitionRun>,
-    /// Assigns new partitions to KafkaPartitions objects. Initialized when the first partition is placed.
+    /// The allocator that chooses a KafkaPartitions object for each new partition. It is created on first
+    /// use.
     room: Option<ChunkAllocator>,
     load: Option<Load>,
 }

@@ -156,8 +156,8 @@ impl<'a> Conversion<'a> {
         Target { name: cluster.clone().unwrap_or(name), namespace: wanted.as_deref().or(namespace) }
     }
 
-    /// Adds a KafkaMirror for a source cluster that is known only by its address, such as a managed Kafka
-    /// service.
+    /// Adds a KafkaMirror whose source cluster is described only by the conversion options and not by an
+    /// input file, such as a managed Kafka service.
     fn add_mirror_from_options(&mut self) -> Result<(), Unreadable> {
         let of_others = self.objects.iter().find_map(|object| object.pointer("/spec/cluster")?.as_str());
         let cluster = self.target(of_others.unwrap_or(DEFAULT_CLUSTER).to_owned(), None);

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 /// Suffix that avoids name clashes with Strimzi, which shares the namespace during a migration.
 pub const SUFFIX: &str = "-milena";
-/// Maximum length of a KafkaCluster name that leaves space for a pool name.
+/// Maximum length of a generated KafkaCluster name. It leaves space for appending the name of a broker pool.
 const MAX_CLUSTER_NAME: usize = 40;
 /// Maximum length of the name of any generated resource except a KafkaCluster. It leaves space for suffixes
 /// within the Kubernetes limit of 253 characters.
@@ -65,7 +65,7 @@ pub fn label(name: &str, longest: usize) -> String {
 /// Returns the name if it is a valid resource name, and a name derived from it otherwise.
 pub fn object_name(name: &str) -> String {
     let stem: String = name.chars().take(MAX_OBJECT_NAME).collect();
-    // If the name was truncated, derive the result from the full `name` too, so that two long names with the
-    // same beginning get different resource names.
+    // If `name` had to be truncated, also pass the full name, so that two long names with the same beginning
+    // get different resource names.
     if stem == name { names::object_name(name) } else { names::object_name_in(name, &stem) }
 }

@@ -48,7 +48,7 @@ pub struct Request {
     pub after: Option<Uuid>,
 }
 
-/// One page of the topics that a broker has on disk but does not serve.
+/// One page of the list of topics that a broker has on disk but does not serve.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Response {
     /// Id of the responding broker.

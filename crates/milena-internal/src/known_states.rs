@@ -25,11 +25,11 @@ const OVERHEAD: usize = 128;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PartitionRequest {
-    /// The leader epoch that is stored in KafkaPartitions.
+    /// The partition's leader epoch according to its KafkaPartitions object, which may be outdated.
     pub leader_epoch: i32,
-    /// Whether the broker must from now on reject every leader epoch up to the stored epoch or the highest
-    /// epoch that it knows, whichever is higher. If false, the request only checks whether the broker knows a
-    /// newer state.
+    /// Whether the broker must fence the partition's old leader epochs. If true, it from now on rejects every
+    /// epoch up to `leader_epoch` or up to the highest epoch that it knows, whichever is higher. If false,
+    /// the request only checks whether the broker knows a newer state.
     pub refuse: bool,
 }
 
@@ -47,7 +47,8 @@ pub struct Response {
     pub broker: i32,
     /// The broker's log generation.
     pub generation: Generation,
-    /// For each partition, the last state that the broker knew and the highest leader epoch that it rejects.
+    /// For each partition: the newest state that the broker has saved, and the leader epoch up to which the
+    /// broker now rejects all epochs.
     pub partitions: BTreeMap<PartitionKey, RememberedState>,
 }
 

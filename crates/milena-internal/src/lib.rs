@@ -50,7 +50,7 @@ pub enum Request {
     LogEnds(log_ends::Request),
     /// The last known partition states.
     KnownStates(known_states::Request),
-    /// Topics that are on disk but not served.
+    /// The topics that the broker has in its log directories but does not serve.
     DiskTopics(disk_topics::Request),
     /// Disk usage and traffic.
     Usage(usage::Request),

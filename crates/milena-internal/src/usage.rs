@@ -44,12 +44,13 @@ pub struct Response {
     pub traffic: u64,
     /// The largest and busiest partitions, as selected by [`heaviest`].
     pub partitions: Vec<PartitionUsage>,
-    /// The producer zones of partitions that this broker leads, as selected by [`notable`].
+    /// For some of the partitions that this broker leads, the availability zone that most of their records
+    /// are produced from. [`notable`] selects the partitions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub origins: Vec<Origin>,
 }
 
-/// The zone that produces more than half of a partition's records.
+/// The availability zone from which more than half of a partition's records are produced.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Origin {
@@ -63,7 +64,7 @@ pub struct Origin {
     pub zone: String,
     /// Produce rate from the producers in `zone`, in bytes per second.
     pub from_zone: u64,
-    /// Produce rate from the leader's zone, in bytes per second.
+    /// Produce rate from the producers in the same zone as the partition's leader, in bytes per second.
     pub from_here: u64,
 }
 
@@ -81,9 +82,9 @@ impl Origin {
     }
 }
 
-/// Selects the partitions whose producer zone is included in a usage response. These are the [`HEAVIEST`]
-/// partitions that would save the most cross-zone traffic if their leader moved to the producers' zone, plus
-/// every partition in `partitions`.
+/// Selects the `origins` to include in a usage response. Keeps the [`HEAVIEST`] partitions that would save
+/// the most cross-zone traffic if their leader moved to the producers' zone. Also keeps every partition that
+/// is listed in `partitions`.
 #[must_use]
 pub fn notable(mut origins: Vec<Origin>, partitions: &[PartitionUsage]) -> Vec<Origin> {
     origins.sort_unstable_by_key(|one| Reverse(one.saving()));
@@ -112,8 +113,8 @@ pub struct PartitionUsage {
     pub partition: i32,
     /// Size of the log, in bytes.
     pub size: u64,
-    /// The client traffic that would go to another broker if the partition's leadership moved there, in bytes
-    /// per second. 0 if this broker is not the leader.
+    /// The partition's client traffic that depends on this broker being the leader, in bytes per second. It
+    /// would follow the leadership to another broker. 0 if this broker is not the leader.
     pub traffic: u64,
 }
 
@@ -209,7 +210,8 @@ mod tests {
 
     #[test]
     fn response_size_is_bounded() {
-        // The larger a partition, the less traffic it has.
+        // Give the largest partitions the least traffic, so that the largest and the busiest partitions are
+        // different.
         let weighed = |index: u16| partition(index.into(), u64::MAX - u64::from(index), index.into());
         let all: Vec<PartitionUsage> = (0..5_000).map(weighed).collect();
         let partitions = heaviest(all.clone());

@@ -42,8 +42,8 @@ impl Iterator for WatchBackoff {
 }
 
 impl Backoff for WatchBackoff {
-    /// Does nothing, because kube calls `reset` for every watch event. That includes the event before the
-    /// first request, which does not mean that the watch has recovered.
+    /// Does nothing. kube calls `reset` for every watch event, including the event that it emits before it
+    /// sends the first request. A call therefore does not mean that the watch has recovered.
     fn reset(&mut self) {}
 }
 

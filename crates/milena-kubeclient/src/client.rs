@@ -83,7 +83,8 @@ impl Sessions {
     fn new(access: &Access, agent: &'static str) -> Result<Sessions, Error> {
         let user = effective_user(access);
         let (has_plugin, has_token_file) = (user.exec.is_some(), user.token_file.is_some());
-        // A credential plugin may wait for the user, so it runs on a blocking thread at the first request.
+        // Do not run a credential plugin here, because it may block while it prompts the user. The first
+        // request runs it on a blocking thread.
         let first = if has_plugin { None } else { Some(Arc::new(Session::new(access, agent)?)) };
         let (current, renewing) = (Mutex::new(first), Mutex::default());
         Ok(Sessions { access: access.clone(), agent, has_plugin, has_token_file, current, renewing })

@@ -86,15 +86,15 @@ impl Mirror {
         Ok(cluster)
     }
 
-    /// Registers one of the mirror's tasks under the name `part`. The broker reports that it has reached a
-    /// phase of a cutover or failback only after every registered task has acted on that phase. Call this
-    /// before the task starts.
+    /// Registers one of the mirror's background tasks under the name `part`. Call this before the task
+    /// starts. The broker reports a phase of a cutover or failback as reached only after every registered
+    /// task has acted on that phase.
     pub fn expect_part(&self, part: &'static str) {
         self.parts.lock().entry(part).or_default();
     }
 
-    /// Stores the status report of one of the mirror's tasks, replacing its previous report. `plan` is the
-    /// mirror configuration and phase that the task acted on.
+    /// Stores the status report of the background task named `part`, replacing that task's previous report.
+    /// `plan` is the mirror configuration and phase that the task acted on.
     pub fn note(&self, part: &'static str, plan: &MirrorPlan, found: MirrorFindings) {
         let noted = TaskReport { step: Some((plan.phase, plan.round)), found: Arc::new(found) };
         self.parts.lock().insert(part, noted);

@@ -1,5 +1,5 @@
-//! Runs write-back: after cutover, each leader writes its records below the last stable offset to the source,
-//! at the same offsets.
+//! Write-back keeps a mirror's source cluster up to date after the cutover. Each partition leader copies its
+//! records to the source, at the same offsets, up to the last stable offset.
 
 mod carried;
 mod link;
@@ -115,8 +115,8 @@ impl Writers {
                 report.ready.push(ReadyPartition(*id, *index, replica.state().leader_epoch));
             }
         }
-        // Keep a failback from starting until every partition has been compared with the source's, because
-        // clients cannot write while a failback is in progress.
+        // Clients cannot write while a failback is in progress. So do not let a failback start until every
+        // partition's log has been compared with the source's log.
         if self.running.values().any(|(writer, _)| writer.status().end.is_none()) {
             report
                 .waits_for

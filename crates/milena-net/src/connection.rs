@@ -84,8 +84,9 @@ pub struct Peer {
     pub member: OnceLock<Member>,
     /// The verified certificate chain from the TLS handshake, leaf first.
     pub certificates: OnceLock<Vec<CertificateDer<'static>>>,
-    /// How often this consumer was redirected to a preferred read replica without having opted in to follower
-    /// fetching. The counts reveal clients that ignore such redirects.
+    /// For each partition, how often this consumer was redirected to a preferred read replica although it had
+    /// not asked to fetch from followers. Repeated redirects show that the client ignores them, and the
+    /// leader then serves it.
     pub referrals: Mutex<crate::Referrals>,
 }
 

@@ -26,9 +26,9 @@ pub async fn write_bytes(connection: &Connection, node: &Node, mut bytes: &[u8])
             Ok(written) => bytes = bytes.get(written..).unwrap_or_default(),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 if waits.is_none() {
-                    // The client is not reading. A full response budget does not stop the broker from
-                    // handling Produce requests, so it cannot bound their unread responses. Charge the
-                    // response to the request memory pool too.
+                    // The client is not reading. The memory budget for unread responses cannot bound Produce
+                    // responses, because the broker keeps handling Produce requests when that budget is full.
+                    // So charge this response to the request memory pool too.
                     let reservation = node.request_memory.reserve(memory).map_err(io::Error::other)?;
                     let mut waiting = node.limits.responses.waiting();
                     waiting.holds(memory);
@@ -60,7 +60,8 @@ pub async fn write_frame(
         let bytes = memory.saturating_add(connection.unsent());
         waits.get_or_insert_with(|| node.limits.responses.waiting()).holds(bytes);
     };
-    // Cork the socket, so that the bytes around file-backed records share packets with them.
+    // Set `TCP_CORK`, so that the small pieces of the frame before and after each file range do not each get
+    // their own packet.
     let held_back = frame.has_files() && connection.hold_partial_packets(true);
     while !frame.is_empty() {
         match connection.try_send(&mut frame) {

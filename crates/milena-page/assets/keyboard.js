@@ -6,7 +6,8 @@ import { changed, go, here } from "./place.js";
 const searchField = () => document.querySelector("[data-search]");
 const rowLinks = () => [...document.querySelectorAll("main [data-row]")];
 
-/// Installs the shortcuts. `shown` resolves once the view for the current URL is rendered.
+/// Installs the keyboard shortcuts. `shown` returns a promise that resolves once the view for the current URL
+/// is rendered.
 export function listenToKeys(shown) {
   document.addEventListener("keydown", (event) => {
     if (event.ctrlKey || event.metaKey || event.altKey || event.isComposing || document.querySelector("dialog[open]")) return;

@@ -20,8 +20,6 @@ import { linkBack, rememberVisit, resumeVisit, withoutQuery } from "./visits.js"
 
 const main = document.getElementById("main");
 const trouble = document.getElementById("trouble");
-// A view has `load`, which fetches data, `render`, which displays it, and `every`, the refresh interval in
-// seconds.
 let session = null;
 let asking = null;
 let timer = null;
@@ -29,6 +27,8 @@ let refreshing = null;
 // The route (URL fragment) of the view that is on screen, or null if no view is rendered.
 let shown = null;
 
+/// Returns the view for a route. A view has `load`, which fetches data, `render`, which displays it, and
+/// `every`, which returns the refresh interval in seconds.
 function view({ path }) {
   const [room, name, part] = path;
   if (room === "topics" && name !== undefined) return part === undefined || part === "records" ? records : topic;
@@ -66,7 +66,8 @@ async function loadAndRender() {
     if (mine.signal.aborted) return;
     if (ways) return askToLogIn(ways, currentLogin() && error.message);
     fail(error, place);
-    // Keep retrying, so that the console recovers without a reload when the broker is back.
+    // Retry even if this view does not normally refresh, so that the console recovers without a reload when
+    // the broker is back.
     seconds ??= 5;
   }
   document.body.classList.remove("busy");
@@ -124,8 +125,8 @@ function tell(text) {
 function fail(error, place) {
   if (!(error instanceof Failure)) console.error(error);
   tell(error.message);
-  // If refreshing the view on screen failed, keep its stale data. If the user navigated to another view,
-  // clear the old view's data.
+  // If the failure was a refresh of the view on screen, keep showing its stale data. If it was the first load
+  // of another view, clear the previous view's data.
   if (shown === null || withoutQuery(shown) !== withoutQuery(location.hash)) {
     leaveView();
     name(view(place), place);
@@ -133,7 +134,8 @@ function fail(error, place) {
   }
 }
 
-/// Shows the login form and stops polling, because each rejected password adds a line to the audit log.
+/// Shows the login form. Also stops refreshing, because each request with a rejected password adds a line to
+/// the audit log.
 function askToLogIn(ways, refusal) {
   clearTimeout(timer);
   asking.abort();

@@ -112,7 +112,8 @@ macro_rules! message {
     };
 }
 
-/// Applies `message!` to a response, unless it is marked `as theirs` because `kafka-protocol` defines it.
+/// Applies `message!` to a response type. Skips a type that is marked `as theirs` in `apis!`, which means
+/// that the `kafka-protocol` crate defines it.
 macro_rules! response {
     (theirs; $($arguments:tt)*) => {};
     (; $($arguments:tt)*) => { message!($($arguments)*); };
@@ -134,8 +135,8 @@ macro_rules! apis {
             }
         )*
 
-        /// Returns whether this module defines the messages of the API. Every API that `kafka-protocol` does
-        /// not know is flexible in all versions.
+        /// Returns whether this module defines the messages of the API. If it does and `kafka-protocol` does
+        /// not know the API, callers can rely on all of its versions using the flexible encoding.
         pub(crate) fn is_defined_here(api_key: i16) -> bool {
             [$($key),*].contains(&api_key)
         }

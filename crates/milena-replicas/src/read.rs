@@ -38,7 +38,7 @@ pub struct FetchFrom {
     pub leader_epoch: i32,
     /// Epoch of the record before `offset` in the client's log (KIP-595), or -1 if it sends none.
     pub last_fetched_epoch: i32,
-    /// The offset up to which the client may read.
+    /// How far the client may read: to the high watermark, the last stable offset or the log end.
     pub reach: Reach,
     /// Whether a follower may serve the fetch (KIP-392).
     pub any_replica: bool,
@@ -252,8 +252,8 @@ impl Partition {
             return Err(self.error(ResponseError::OffsetOutOfRange, message));
         }
         let last_stable_offset = self.reader().last_stable_offset(high_watermark);
-        // An offset between the high watermark and the log end returns no records, but no error either (rule
-        // 4).
+        // A fetch offset between the high watermark and the log end is not an error. The fetch returns no
+        // records (safety rule 4).
         let end = match from.reach {
             Reach::HighWatermark => high_watermark,
             Reach::LastStableOffset => last_stable_offset,

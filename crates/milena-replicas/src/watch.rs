@@ -51,8 +51,8 @@ impl Mailbox {
         self.notify.notify_waiters();
     }
 
-    /// Wakes the session's next fetch. A superseded fetch calls this if it consumed a notification that its
-    /// successor needs.
+    /// Wakes the fetch session's next fetch. A fetch that a newer fetch has replaced calls this if it
+    /// consumed a notification that the newer fetch needs.
     pub fn pass_on(&self) {
         self.notify.notify_one();
     }
@@ -99,13 +99,13 @@ impl Watchers {
     pub fn add(&self, mailbox: &Arc<Mailbox>, slot: u32) {
         let mut list = self.list.lock();
         if list.len() == list.capacity() {
-            // Remove the mailboxes of finished fetches before the list grows.
+            // Before the list reallocates, remove the watchers whose mailbox has been dropped.
             list.retain(|watcher| watcher.mailbox.strong_count() > 0);
         }
         list.push(Watcher { mailbox: Arc::downgrade(mailbox), slot });
         self.any.store(true, Ordering::Relaxed);
-        // The fence prevents a lost notification: either `mark` sees that there are watchers, or the caller's
-        // next read sees the change that `mark` announces.
+        // This fence pairs with the fence in `mark` to prevent a lost notification. If the partition changes
+        // concurrently, either `mark` sees this watcher, or the caller's next read sees the change.
         fence(Ordering::SeqCst);
     }
 

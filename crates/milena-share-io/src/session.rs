@@ -61,7 +61,8 @@ struct Entry {
     /// Whether the consumer still fetches from the partition. If not, the entry remains only to track the
     /// records that the consumer has acquired there.
     is_fetched: bool,
-    /// Whether the consumer has received a successful response for the partition.
+    /// Whether a response has included the partition without an error since the consumer added it to the
+    /// session.
     is_reported: bool,
     /// Whether the last response had an error for the partition.
     has_failed: bool,
@@ -213,8 +214,8 @@ impl Session {
         let entries = &mut self.state.lock().entries;
         let mut most = None;
         for id in added {
-            // Counting the partitions that this broker hosts visits every replica, so compute the session's
-            // partition limit only if the session is large.
+            // The session's partition limit depends on the number of partitions that this broker hosts.
+            // Counting them is slow, so do it only if the session is large.
             if entries.len() >= MAX_UNHOSTED_PARTITIONS
                 && entries.len()
                     >= *most.get_or_insert_with(|| MAX_UNHOSTED_PARTITIONS + view.hosted.counts().0)
@@ -248,7 +249,8 @@ impl Session {
         self.wake.notified().await;
     }
 
-    /// Removes the session's fetch from all wait queues. Must be called after each fetch, however it ends.
+    /// Removes this session from the list of waiting fetches in each of its share partitions. Must be called
+    /// after each fetch, however it ends.
     pub fn leave_lines(&self, settings: &Settings) {
         self.leave_lines_of(&self.state.lock(), settings);
     }
@@ -329,8 +331,8 @@ impl Session {
         }
     }
 
-    /// Returns the session's handle to a share partition (the group's queue of records in one partition).
-    /// Gets a new handle if the session has none that is usable.
+    /// Returns the session's handle to a share partition, which is the group's queue of records in one topic
+    /// partition. Gets a new handle if the session has no usable handle.
     fn handle<'a>(
         &self,
         queues: &Arc<Queues>,

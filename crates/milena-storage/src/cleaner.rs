@@ -83,15 +83,14 @@ impl Pace for () {
 #[must_use = "the old segments remain until this is passed to `Log::install`"]
 pub struct Cleaned {
     groups: Vec<Group>,
-    /// The first offset that is not compacted yet, where the next cleaner run starts. After
-    /// [`Cleaned::parts`] has split the result, it is `None` in all parts but the last.
+    /// The first offset that is not compacted yet, where the next cleaner run starts. If [`Cleaned::parts`]
+    /// has split this result, only the last part has the offset, and the others have `None`.
     first_dirty: Option<i64>,
-    /// Shared state of the log that was cleaned.
+    /// The state that the cleaned log shares with its readers.
     shared: Arc<Shared>,
     truncations: u64,
     stats: CleanStats,
-    /// A guard that keeps retention from deleting segments of the log until it is dropped. It is a clone of
-    /// `Shared::cleaning`.
+    /// A clone of `Shared::cleaning`. While it exists, retention deletes no segments of the log.
     retention_guard: Arc<()>,
 }
 
@@ -101,8 +100,9 @@ impl Cleaned {
         self.stats
     }
 
-    /// Splits the cleaner's output into parts of at most one new segment each, oldest first. The parts must
-    /// be installed in order. An append then waits for the installation of at most one part.
+    /// Splits the cleaner's output into parts with at most one new segment each, oldest first. The parts must
+    /// be installed in order. Installing blocks appends, so installing one part at a time keeps each pause
+    /// short.
     pub fn parts(self) -> impl Iterator<Item = Cleaned> {
         let Cleaned { groups, first_dirty, shared, truncations, stats, retention_guard } = self;
         let part = move |groups, first_dirty| {

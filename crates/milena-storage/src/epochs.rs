@@ -176,7 +176,8 @@ impl LeaderEpochs {
         })
     }
 
-    /// Returns the file content if it is not known to be durable.
+    /// Returns the content for the checkpoint file if the file is out of date or not synced, and marks it as
+    /// up to date. The caller must write and sync the content.
     pub(crate) fn take_unsynced(&mut self) -> Option<Vec<u8>> {
         let pending = self.dirty || self.unsynced;
         (self.dirty, self.unsynced) = (false, false);

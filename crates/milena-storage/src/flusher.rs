@@ -114,8 +114,7 @@ impl Flusher {
             std::thread::Builder::new().name("milena-flush".to_owned()).spawn(move || work(&worker));
         match spawned {
             Ok(_) => queue.running = true,
-            // No flush request is lost: they stay queued, and the next append tries again to start the
-            // thread.
+            // The flush requests stay queued, and the next append tries again to start the thread.
             Err(error) => {
                 tracing::error!(%error, "cannot start the log flush thread; retrying at the next append")
             }

@@ -68,8 +68,9 @@ impl LogReader {
         self.shared.log_end_offset()
     }
 
-    /// Returns the offset below which records satisfy `flush.messages`. That is the log end offset, unless
-    /// `flush_messages` or more offsets are unsynced, in which case it is the end of the synced records.
+    /// Returns the offset below which records are as durable as `flush.messages` requires. If fewer than
+    /// `flush_messages` offsets are unsynced, that is the log end offset. Otherwise it is the end of the
+    /// synced records.
     pub fn durable_end(&self, flush_messages: i64) -> i64 {
         self.shared.durable_end(flush_messages)
     }

@@ -115,7 +115,7 @@ pub(crate) struct Undecided {
 }
 
 impl Undecided {
-    /// Starts tracking a log's undecided transactions with those that are open in `producers`.
+    /// Creates the tracker for a log. At first it has only the transactions that are open in `producers`.
     pub(crate) fn of(producers: &ProducerState) -> Undecided {
         Undecided { open: producers.first_undecided_offset(), ended: VecDeque::new() }
     }
@@ -130,7 +130,7 @@ impl Undecided {
         self.ended.push_back((first_offset, marker));
     }
 
-    /// Returns whether no transaction is tracked. An ended transaction stays tracked until
+    /// Returns whether there are no undecided transactions. A transaction that has ended still counts until
     /// [`Undecided::first`] is called with a high watermark above its marker.
     pub(crate) fn is_empty(&self) -> bool {
         self.open.is_none() && self.ended.is_empty()

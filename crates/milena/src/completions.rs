@@ -31,7 +31,7 @@ pub fn script(shell: Shell) -> String {
     }
 }
 
-/// Makes the zsh script complete names before it runs clap's completions.
+/// Edits clap's zsh script so that it completes topic and group names before it runs its own completions.
 fn zsh_with_names(script: &str) -> String {
     script.trim_start_matches("#compdef milena").replacen(
         "_milena() {\n",

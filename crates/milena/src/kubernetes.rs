@@ -98,7 +98,7 @@ pub async fn find(mut properties: Properties, args: &Connect) -> Result<(Config,
     let access = access(args)?;
     let (name, namespace) = (args.cluster.as_deref(), args.namespace.as_deref());
     let anywhere = name.is_none() && namespace.is_none();
-    // In a broker pod, default to the pod's own cluster.
+    // If the CLI runs in a broker pod, default to that broker's KafkaCluster.
     let own = env::var("MILENA_CLUSTER").ok().filter(|_| anywhere && access.is_own_cluster());
     let name = name.or(own.as_deref());
     let namespace = namespace.unwrap_or(&access.namespace).to_owned();
@@ -170,7 +170,8 @@ fn selection_error(clusters: &[KafkaCluster], name: Option<&str>, namespace: Opt
 }
 
 async fn list(client: &Client, place: &str, name: Option<&str>) -> Result<Vec<KafkaCluster>, CommandError> {
-    // Select by name if possible, because RBAC lets a broker pod see only its own cluster.
+    // Filter by name on the server if the name is known. In a broker pod an unfiltered list would be
+    // forbidden, because RBAC lets the pod see only its own KafkaCluster.
     let selected = ListParams {
         field_selector: name.map(|name| format!("metadata.name={name}")),
         ..ListParams::default()

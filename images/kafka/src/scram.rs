@@ -62,10 +62,10 @@ pub fn save(added: Vec<InitialCredential>) -> Result<(), String> {
     state::write(STATE_FILE, &all.iter().map(|one| format!("{one}\n")).collect::<String>()).map(drop)
 }
 
-/// Handles users that have both a password in `configured` and a saved SCRAM credential. Removes each such
-/// user from `configured`, and saves its password for the SCRAM mechanisms that have no credential yet.
-/// Passwords in `configured` are set again at every start, so they would otherwise overwrite a password that
-/// was changed later.
+/// Keeps the passwords in `configured` from overwriting saved SCRAM credentials. Those passwords are set
+/// again at every start, which would undo a later password change. So each user that has a saved credential
+/// is removed from `configured`. The user's configured password is saved only for the SCRAM mechanisms that
+/// have no credential yet.
 pub fn merge_configured(
     saved: &mut Vec<InitialCredential>,
     configured: &mut BTreeMap<String, String>,

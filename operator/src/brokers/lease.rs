@@ -25,7 +25,8 @@ const SCHEMAS_VERSION: u32 = 6;
 /// A parsed Lease.
 #[derive(Clone, Debug)]
 pub struct ParsedLease {
-    /// The Lease fields that require a reconcile when they change.
+    /// The state that the broker publishes in the Lease. A change to any of these fields triggers a
+    /// reconcile.
     pub published: PublishedState,
     /// The Lease's resourceVersion.
     pub version: String,
@@ -33,8 +34,8 @@ pub struct ParsedLease {
     pub duration: Duration,
     /// The renew time, which changes with every renewal.
     pub renew_time: String,
-    /// Bytes that new replicas still have to copy from this broker. It changes with every renewal and
-    /// triggers no reconcile.
+    /// Bytes that newly added replicas still have to copy from this broker. It can change with every Lease
+    /// renewal, so a change does not trigger a reconcile.
     pub bytes_to_send: i64,
 }
 
@@ -51,7 +52,8 @@ pub struct PublishedState {
     pub internal: Option<Endpoint>,
     /// Whether the broker forwards the operator's requests to its schema registry.
     pub serves_schemas: bool,
-    /// The operator's public key that the broker trusts.
+    /// The public key with which this broker authenticates the operator, as the operator wrote it to the
+    /// Lease.
     pub operator: Option<PublicKey>,
     /// Milena version.
     pub version: Option<String>,
@@ -61,7 +63,7 @@ pub struct PublishedState {
     pub acquired: Option<Timestamp>,
     /// Whether the Lease has a holder.
     pub is_held: bool,
-    /// Whether the Lease already marks the broker process as dead.
+    /// Whether the operator has already annotated the Lease to mark this broker process as dead.
     pub is_marked: bool,
 }
 
@@ -79,8 +81,9 @@ pub fn read(cluster: &str, lease: &Lease) -> Option<(i32, ParsedLease)> {
     let incarnation = spec.lease_transitions?;
     let epoch = i64::from(incarnation);
     let internal = note(names::INTERNAL_ENDPOINT).and_then(|text| Endpoint::read(text, incarnation));
-    // A broker that runs Milena's first release writes neither an internal endpoint nor a protocol version.
-    // Any protocol version in its Lease is left over from before a downgrade, so ignore it.
+    // Milena's first release writes neither an internal endpoint nor a protocol version to the Lease. So if
+    // there is no endpoint, any protocol version is left over from before a downgrade to that release. Ignore
+    // it.
     let protocol_version = note(names::INTERNAL_VERSION).filter(|_| internal.is_some());
     let protocol_version = protocol_version.and_then(|text| text.parse::<u32>().ok()).unwrap_or(1);
     let broker = Broker {

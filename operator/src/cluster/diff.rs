@@ -96,8 +96,9 @@ pub fn fingerprint(live: &DynamicObject) -> u64 {
 fn hash_content(object: &DynamicObject, counts: impl Fn(&str) -> bool) -> u64 {
     let fields = object.data.as_object().into_iter().flatten();
     let data: BTreeMap<&String, &Value> = fields.filter(|(name, _)| counts(name)).collect();
-    // Hash only the owner reference with `controller: true`. The object's second owner, the Secret that backs
-    // up the custom resources, is added by a separate write and is not part of the desired object.
+    // Hash only the owner reference with `controller: true`. An object can have a second owner: the Secret in
+    // which the operator backs up the custom resources. A separate write adds that owner, so it is not part
+    // of the desired object.
     let main = object.owner_references().iter().filter(|owner| owner.controller == Some(true));
     let owners: Vec<&String> = main.map(|owner| &owner.uid).collect();
     fnv1a(json!({ "data": data, "labels": object.labels(), "owners": owners }).to_string().as_bytes())

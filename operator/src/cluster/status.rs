@@ -139,7 +139,8 @@ pub async fn report(
     Ok(())
 }
 
-/// Keeps the status fields that describe objects which this reconcile did not change.
+/// Copies fields from the previous status into `wanted`, for a reconcile that did not build the cluster's
+/// objects. These fields describe those objects, so their previous values still apply.
 fn keep_previous_fields(cluster: &KafkaCluster, wanted: &mut KafkaClusterStatus) {
     let before = cluster.status.clone().unwrap_or_default();
     let stays =
@@ -158,7 +159,8 @@ fn keep_previous_fields(cluster: &KafkaCluster, wanted: &mut KafkaClusterStatus)
     }
 }
 
-/// Computes the `Ready` condition from the first problem found.
+/// Computes the `Ready` condition. If the cluster has several problems, the condition reports the first that
+/// is found.
 fn readiness(
     cluster: &KafkaCluster,
     summary: &Summary,
@@ -332,7 +334,8 @@ fn log_directories_condition(
     Some(condition(cluster, LOG_DIRECTORIES, "False", "PartitionsNotServed", message))
 }
 
-/// Returns the `Restored` condition, which is only present while partitions wait for their latest state.
+/// Returns the `Restored` condition. It is present only after an etcd restore, while the operator recovers
+/// the latest partition states from the brokers.
 fn restored_condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition> {
     if summary.held == 0 && !summary.declared {
         return None;
@@ -355,10 +358,11 @@ fn restored_condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condi
     Some(condition(cluster, RESTORED, "False", reason, message))
 }
 
-/// Returns the `Members` condition. It tells brokers to take each other's keys and addresses from the
-/// `<cluster>-members` object, and no longer from their Leases. The condition is first set when the operator
-/// and all running brokers have registered their keys there. It then stays, even while a starting broker has
-/// not registered its key yet.
+/// Returns the `Members` condition. It tells brokers to read each other's public keys and addresses from the
+/// KafkaPartitions object `<cluster>-members` instead of from their Leases.
+///
+/// The condition is set once the operator and all running brokers have registered their keys in that object.
+/// It stays set from then on, even while a starting broker has not registered its key yet.
 fn members_condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition> {
     (summary.has_all_members || members::are_known(cluster)).then(|| {
         let object = members::object_name(&cluster.name_any());

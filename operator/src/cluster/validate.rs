@@ -44,9 +44,11 @@ pub struct ResolvedCluster {
     /// The rollout record, which says which image, broker config and pod templates the cluster's pods should
     /// use.
     pub record: Record,
-    /// Whether the platform assigns user and group ids to pods and rejects other ids.
+    /// Whether the cluster runs on OpenShift, which assigns user and group ids to pods and rejects pods that
+    /// ask for other ids.
     pub assigns_users: bool,
-    /// Whether the cluster has, or recently had, a KafkaMirror.
+    /// Whether the cluster has had a KafkaMirror since the operator started. If so, brokers get the RBAC
+    /// permissions for mirrors.
     pub has_mirrors: bool,
     /// The operator's defaults.
     pub defaults: Defaults,
@@ -76,7 +78,8 @@ impl Invalid {
 }
 
 impl ResolvedCluster {
-    /// Returns the KafkaCluster as an owner of Secrets.
+    /// Returns the namespace, name and owner reference of the KafkaCluster, for creating Secrets that it
+    /// owns.
     pub fn owner(&self) -> Owner {
         Owner {
             namespace: self.namespace.clone(),
@@ -113,8 +116,8 @@ impl ResolvedCluster {
     }
 }
 
-/// Validates a KafkaCluster and fills in defaults. `live` are its existing StatefulSets, and `in_use` the
-/// brokers that hold partitions.
+/// Validates a KafkaCluster and fills in defaults. `live` has the cluster's existing StatefulSets. `in_use`
+/// has the IDs of the brokers that hold partitions.
 ///
 /// # Errors
 /// The first problem found.
@@ -143,7 +146,8 @@ pub fn validate(
         return Err(Invalid::spec(message.to_owned()));
     }
     for listener in spec.listeners.iter().flatten().filter(|one| one.kind != ListenerType::Internal) {
-        // The listener's port is the bootstrap port, followed by one port per broker.
+        // An external listener uses its own port for bootstrapping, and the following ports for the brokers,
+        // one each.
         let (name, port, ports) =
             (&listener.name, listener.port, spec.broker_ids().last().map_or(0, |id| id + 1));
         if i32::from(port) + ports > i32::from(u16::MAX) {

@@ -80,7 +80,8 @@ pub fn choose(
     })
 }
 
-/// Returns the best listener, or None if the cluster only has the default plaintext port.
+/// Chooses the listener that the Connect workers use: the one in `spec.listener`, or else the most suitable
+/// one. Returns None if the KafkaCluster defines no listeners and so has only the default plaintext port.
 fn choose_listener<'a>(
     connect: &KafkaConnect,
     cluster: &'a KafkaCluster,
@@ -191,9 +192,10 @@ fn acls(connect: &KafkaConnect) -> Vec<Value> {
         topics.iter().map(|(_, topic)| rule("topic", topic, "literal", USE_TOPIC)).collect();
     all.extend([
         rule("group", &group, "literal", &["Read"]),
-        // The consumer groups of sink connectors. An offset reset deletes them.
+        // Access to the consumer groups of sink connectors. It includes deleting them, which is how Connect
+        // resets a sink's offsets.
         rule("group", "connect-", "prefix", USE_GROUP),
-        // The transactional ids of the Connect cluster's leader and of source tasks.
+        // Access to the transactional ids that the Connect cluster's leader and the source tasks use.
         rule("transactionalId", &format!("connect-cluster-{group}"), "literal", &["Write", "Describe"]),
         rule("transactionalId", &format!("{group}-"), "prefix", &["Write", "Describe"]),
     ]);

@@ -34,8 +34,8 @@ const OFFSET_REQUEST_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Time after which the operator assumes that a connector's Secrets have reached a Connect worker, if the
 /// worker cannot confirm it.
 const SECRET_PROPAGATION_DELAY: Duration = Duration::from_secs(10);
-/// Condition type that lists the request annotations that the operator ignored. The condition is absent if
-/// none were ignored.
+/// Type of the condition that lists the one-time requests (annotations on the KafkaConnector) that the
+/// operator ignored. The condition is absent if none were ignored.
 const REQUESTS: &str = "Requests";
 
 /// A connector config or a one-time request from an annotation that a Connect worker rejected, with the time
@@ -47,13 +47,15 @@ struct Rejection<T> {
 }
 
 impl<T: PartialEq> Rejection<T> {
-    /// Returns why a worker rejected the config or request `what`, if it did so less than `time` ago.
+    /// Returns the reason of the `last` rejection, if that was for the same config or request (`what`) and
+    /// happened less than `time` ago.
     fn recent(last: Option<&Self>, what: &T, time: Duration) -> Option<NotReady> {
         last.filter(|last| last.what == *what && last.at.elapsed() < time).map(|last| last.not_ready.clone())
     }
 }
 
-/// Reconciles one connector. Once its resource is gone, the reconciler of its KafkaConnect deletes it.
+/// Reconciles one KafkaConnector. It does not handle deletion: after the KafkaConnector is deleted, the
+/// KafkaConnect's reconciler removes the connector from the workers.
 pub struct ConnectorReconciler {
     shared: Arc<Shared>,
     /// The newest version of the KafkaConnector that the running reconcile knows.
@@ -71,8 +73,8 @@ pub struct ConnectorReconciler {
     /// A hash of the Secret values that the connector's config refers to, and when the operator began to wait
     /// for these values to reach the workers.
     awaited_secrets: Option<(String, Instant)>,
-    /// Number of reconciles in which the chosen Connect worker did not respond. Each increment selects a
-    /// different worker.
+    /// Number of reconciles in which the chosen Connect worker did not respond. The choice of worker depends
+    /// on this count, so the next reconcile tries another worker.
     misses: usize,
 }
 
@@ -317,8 +319,9 @@ impl ConnectorReconciler {
         Ok(Ok(()))
     }
 
-    /// Marks the one-time request in an annotation as handled. If this write fails, an offset request runs
-    /// again. That is harmless, because the connector stays stopped until the write succeeds.
+    /// Marks a one-time request, which the user made through an annotation, as handled. If this write fails,
+    /// a request to change offsets runs again. That is harmless, because the connector stays stopped until
+    /// the write succeeds.
     async fn finish(&mut self, request: &Request) -> Result<(), Error> {
         let (connector, Request { annotation, text, .. }) = (Arc::clone(&self.object), request);
         let done = HandledRequest {

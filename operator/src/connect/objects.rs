@@ -38,7 +38,8 @@ pub fn account_name(connect: &KafkaConnect) -> String {
     given.unwrap_or_else(|| base_name(connect))
 }
 
-/// Returns the labels of all objects. They omit the cluster label, by which the operator recognizes brokers.
+/// Returns the labels for all Kubernetes objects of a KafkaConnect. They omit the KafkaCluster label, because
+/// the operator takes pods with that label for brokers.
 pub fn labels(connect: &KafkaConnect) -> BTreeMap<String, String> {
     let name = connect.name_any();
     let all = [

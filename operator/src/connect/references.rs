@@ -126,7 +126,7 @@ pub fn look_up<'a>(
     references.iter().map(one).collect()
 }
 
-/// Returns a combined hash of Secret values, which changes whenever one of them changes.
+/// Returns one hash over all the given Secret values, for detecting a change to any of them.
 pub fn version(found: &[&SecretValue]) -> String {
     let versions: Vec<u8> = found.iter().flat_map(|found| found.version.to_be_bytes()).collect();
     format!("{:016x}", fnv1a(&versions))

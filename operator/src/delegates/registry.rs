@@ -11,15 +11,16 @@ use tokio::sync::Notify;
 use super::{Delegate, Kind};
 use crate::watch::{Change, ObjectName, name_of, trim};
 
-/// The KafkaTopics or KafkaUsers of other namespaces (originals), and their delegates.
+/// The KafkaTopics or KafkaUsers outside the cluster's namespace (originals), and their copies inside it
+/// (delegates).
 #[derive(Clone, Debug)]
 pub struct KindCache<K> {
     /// The KafkaTopics or KafkaUsers outside the cluster's namespace, by namespace and name.
     pub originals: BTreeMap<ObjectName, Arc<K>>,
-    /// The objects that represent the originals in the cluster's namespace, by name.
+    /// The delegates, which are the copies of the originals in the cluster's namespace, by name.
     pub delegates: BTreeMap<String, Arc<Delegate<K>>>,
-    /// The highest resourceVersion among the watch events for `delegates`. A write response that is not newer
-    /// is ignored.
+    /// The highest resourceVersion that the watch has delivered for any delegate. An object from a write
+    /// response is cached only if it is newer, so that it cannot bring back a deleted delegate.
     watched: u64,
 }
 
@@ -44,7 +45,8 @@ impl<K: Kind> KindCache<K> {
         }
     }
 
-    /// Stores a delegate, unless a write response has already stored a newer version.
+    /// Caches a delegate (a copy in the cluster's namespace), unless a newer version from a write response is
+    /// already cached.
     pub fn put_delegate(&mut self, delegate: Arc<Delegate<K>>) {
         let name = delegate.object.name_any();
         if self.delegates.get(&name).is_none_or(|known| !is_newer(&known.object, &delegate.object)) {
@@ -61,7 +63,7 @@ fn is_newer<K: Resource>(known: &K, other: &K) -> bool {
     known.meta().uid == other.meta().uid && version(known) > version(other)
 }
 
-/// The KafkaTopics and KafkaUsers of other namespaces, and their delegates.
+/// One [`KindCache`] for KafkaTopics and one for KafkaUsers.
 #[derive(Default)]
 pub struct KindCaches {
     /// KafkaTopics.

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use k8s_openapi::api::coordination::v1::LeaseSpec;
 
-/// Another holder's Lease, and when it was first seen by the local clock. Clocks of different machines are
-/// never compared.
+/// A Lease that another process holds, and when this process first saw this version of it. Expiry is measured
+/// from that time, so clocks of different machines are never compared.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ObservedLease {
     spec: LeaseSpec,

@@ -1,5 +1,5 @@
-//! Building blocks for planning the writes for topics and users in other namespaces (originals) and their
-//! delegates. Does no I/O.
+//! Helpers for planning the API server writes for KafkaTopics and KafkaUsers outside the cluster's namespace
+//! (originals), and for their copies inside it (delegates). Does no I/O.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ pub const SPEC_APPLIED: &str = "SpecApplied";
 /// Condition reason for a name that is already in use.
 pub const NAME_TAKEN: &str = "NameTaken";
 
-/// Why a KafkaTopic or KafkaUser of another namespace is rejected, fully or in part.
+/// Why the operator rejects a KafkaTopic or KafkaUser outside the cluster's namespace, or a part of its spec.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rejection {
     /// Condition reason.
@@ -48,7 +48,8 @@ pub struct PlanInputs<'a> {
     pub namespaces: &'a Namespaces,
     /// The current time, for conditions.
     pub now: Time,
-    /// Looks up the KafkaTopics in the cluster's own namespace that specify a given Kafka topic name.
+    /// Given a Kafka topic name, returns the names of the KafkaTopics in the cluster's own namespace that use
+    /// it.
     pub claims: &'a (dyn Fn(&str) -> Vec<String> + Sync),
 }
 
@@ -58,13 +59,13 @@ pub enum Write {
     /// Creates a delegate, the copy of an application's KafkaTopic or KafkaUser in the cluster's namespace.
     /// Then annotates the delegate so that it is deleted when the original is deleted.
     Create(Value, Box<DelegateRecord>),
-    /// Applies a merge patch to the named delegate.
+    /// Applies a merge patch to the named delegate (an object's copy in the cluster's namespace).
     PatchDelegate(String, Value),
     /// Deletes a delegate (an object's copy in the cluster's namespace) by name, provided that it has this
     /// UID and resourceVersion.
     Delete(String, Option<String>, Option<String>),
-    /// Deletes a topic's delegate if the API server confirms that the KafkaTopic that it represents was
-    /// deleted.
+    /// Deletes a KafkaTopic's copy in the cluster's namespace, after confirming with the API server that the
+    /// original KafkaTopic was deleted.
     Dispose(Arc<Delegate<KafkaTopic>>),
     /// Applies a merge patch to the original, the object in the application's namespace.
     PatchOriginal(Value),
@@ -85,14 +86,16 @@ pub struct Job<K> {
     pub writes: Vec<Write>,
 }
 
-/// A KafkaTopic or KafkaUser of another namespace, with its delegate if it has one.
+/// A KafkaTopic or KafkaUser outside the cluster's namespace, with its delegate (its copy in the cluster's
+/// namespace) if it has one.
 pub type Pair<'a, K> = (&'a Arc<K>, Option<&'a Arc<Delegate<K>>>);
 
 /// Pairs each KafkaTopic or KafkaUser of another namespace with its delegate, which is its copy in the
 /// cluster's namespace. Also returns the delegates that are left over.
 ///
-/// If several objects want the same topic or user name, the first pair gets it. Objects that held the name
-/// before come first, and then older objects.
+/// The pairs are ordered by priority: if several objects want the same topic or user name, the earliest in
+/// the result gets it. Objects that already held the name come first, and then the others from oldest to
+/// newest.
 pub fn pair<K: Kind>(
     cache: &KindCache<K>,
     had_it: fn(&K) -> bool,
@@ -121,13 +124,13 @@ impl PlanInputs<'_> {
         self.policy.permit(namespace, self.namespaces)
     }
 
-    /// Returns the name of the new delegate for an object of another namespace.
+    /// Returns the name for a new delegate, which is the copy of `original` in the cluster's namespace.
     pub fn delegate_name<K: Kind>(&self, original: &K) -> String {
         delegate_name(&self.policy.name.1, &name_of(original), &original.kafka_name())
     }
 
-    /// Returns the write that creates the delegate for an object of another namespace, with `more` as
-    /// additional annotations.
+    /// Returns the write that creates a delegate, which is the copy of `original` in the cluster's namespace.
+    /// `more` has additional annotations for the delegate.
     pub fn create<K: Kind>(
         &self,
         original: &K,

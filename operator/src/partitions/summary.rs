@@ -1,4 +1,5 @@
-//! Decides when changes to the partition summary are published to the metrics and the cluster status.
+//! Decides when the partition summary (counts such as offline and under-replicated partitions) is published
+//! to the metrics and the KafkaCluster's status.
 
 use std::time::Duration;
 

@@ -73,9 +73,9 @@ impl State {
         named_cluster_id(cluster.annotations()).or_else(left).or_else(|| cluster.cluster_id())
     }
 
-    /// Returns the numbers of the KafkaPartitions objects whose metadata must be updated, because they do not
-    /// record their own UID (they are new or were restored from a backup), or have the wrong owner or cluster
-    /// id.
+    /// Returns the numbers of the KafkaPartitions objects whose metadata must be updated. An object needs an
+    /// update if it has the wrong owner or cluster id, or if its `milena.dev/own-uid` annotation is not its
+    /// UID, because it is new or was restored from a backup.
     fn chunks_with_old_metadata(&self) -> Vec<u32> {
         let Some(cluster) = &self.cluster else { return Vec::new() };
         let (owner, id) =

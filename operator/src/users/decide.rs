@@ -20,7 +20,7 @@ pub enum Step {
         /// UID of the Secret.
         uid: String,
     },
-    /// Generate a password, or apply a changed password.
+    /// Generate a password for the user, or update the brokers' credentials after the password has changed.
     Password,
     /// Check whether a user-provided password has changed since it was applied. This needs polling, because
     /// the operator does not watch the Secret that holds it.
@@ -139,8 +139,8 @@ pub fn has_valid_certificate(secret: &SecretMetadata, signer: Option<&str>, now:
     })
 }
 
-/// Returns `SECRET/RESOURCE_VERSION`, by which a user's entry in the credentials Secret records which
-/// password Secret it was derived from.
+/// Returns `SECRET/RESOURCE_VERSION`, which identifies one version of a password Secret. A user's entry in
+/// the credentials Secret stores this string, to record which password it was derived from.
 pub fn version_of(secret: &str, version: &str) -> String {
     format!("{secret}/{version}")
 }

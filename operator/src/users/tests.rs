@@ -1,4 +1,5 @@
-//! Table tests of the user steps and statuses.
+//! Table-driven tests of the next step that the operator chooses for a KafkaUser, and of the KafkaUser's
+//! status.
 
 use milena_crds::KafkaUser;
 use serde_json::{Value, json};

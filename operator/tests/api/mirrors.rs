@@ -23,7 +23,7 @@ const SOURCE_ID: &str = "11111111-2222-3333-4444-555555555555";
 
 struct Fixture {
     client: Client,
-    /// The internal protocol version in the broker's Lease.
+    /// The version of Milena's internal protocol that the fake broker advertises in its Lease.
     version: u32,
 }
 

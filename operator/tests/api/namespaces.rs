@@ -97,8 +97,9 @@ async fn topic_syncs_in_both_directions(fixture: &Fixture) {
         json!({ "cluster": "kafka/demo", "partitions": 4, "config": { "segment.ms": "70000" } })
     );
 
-    // The API server accepts even changes that cannot be applied, and the status reports them. If it rejected
-    // them, `kubectl apply --force` would delete and re-create the KafkaTopic.
+    // The API server must accept even a change that the operator cannot apply, and the status then reports
+    // the problem. If the API server rejected it, `kubectl apply --force` would delete and re-create the
+    // KafkaTopic.
     fixture
         .patch(TOPIC, at, json!({ "spec": { "cluster": "other", "topicName": "else", "partitions": 1 } }))
         .await;
@@ -152,8 +153,9 @@ async fn first_claimant_keeps_a_topic_name(fixture: &Fixture) {
     assert_eq!(fixture.id("shop/legacy").await, legacy);
 }
 
-/// The fake broker's Lease does not advertise support for soft deletion, so the test writes a soft-deleted
-/// topic as the operator would.
+/// Checks that only the namespace that owned a soft-deleted topic can restore it. The test writes the
+/// soft-deleted topic itself, because the operator does not soft-delete while the fake broker's Lease
+/// advertises no support for that.
 async fn only_the_owner_restores_a_deleted_topic(fixture: &Fixture) {
     let id = "11111111-2222-3333-4444-555555555555";
     fixture.topic("shop/private", json!({})).await;
@@ -270,8 +272,9 @@ async fn user_names_cannot_be_taken_over(fixture: &Fixture) {
     fixture
         .patch("Secret", "kafka/demo-credentials", json!({ "stringData": { "dave": r#"{"user": "dave"}"# } }))
         .await;
-    // Wait until the operator has seen the credentials of `dave`: change another Secret in the same
-    // namespace, and wait until the operator reverts that later change.
+    // Make sure that the operator has seen the credentials of `dave`. Change another Secret in the same
+    // namespace and wait until the operator reverts it. Watch events arrive in order, so it has then seen the
+    // earlier change too.
     let source = qualified_name(&fixture.delegate(USER, "billing/brought").await);
     fixture.patch("Secret", &source, json!({ "stringData": { "password": "other" } })).await;
     until("the password is restored", async || {

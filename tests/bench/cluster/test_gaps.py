@@ -21,7 +21,8 @@ LONGEST = {
     "kubectl drain and uncordon": 5,
     "replicas taken away and added": 3,
 }
-# Maximum seconds to elect new leaders after losing a node with a partition leader and the operator leader.
+# Maximum seconds until new partition leaders are elected after a node is lost. The node runs both a partition
+# leader and the active operator replica.
 ELECTED = 6
 # Maximum seconds until a connection to a terminating pod is accepted or refused.
 ANSWERED = 5
@@ -37,7 +38,7 @@ def note(load, figure, what, begun):
 
 @pytest.mark.parametrize("fault", FAULTS)
 def test_faults(scene, load, figure, fault):
-    """Injects each fault twice, to catch state left behind by the first."""
+    """Injects each fault twice, to catch problems that the first injection leaves behind."""
     scene.hold = scene.pause = 20
     for time_ in ("first", "second"):
         replicas.lead_evenly(scene.space, scene.topic)
@@ -91,7 +92,7 @@ def test_node_with_partition_and_operator_leader_is_lost(scene, operator, figure
 
 
 def test_connections_to_a_terminating_pod_fail_fast(scene, figure):
-    """A connection attempt must not hang until the client's timeout, which is long after the broker is back."""
+    """A connection attempt must not hang, because the client would time out only long after the broker is back."""
     address = scene.space.get("service", f"{scene.name}-broker-0")["spec"]["clusterIP"]
     knocks = machine.start_inside(*machine.python(Path(__file__).with_name("connect_loop.py"), address))
     with FAULTS["pod deleted"](scene, 0):

@@ -4,8 +4,9 @@ Connects to the brokers, prints `ready`, and waits for a line of input. Then pro
 (`PREFIX0000` and so on) and prints `TIME COUNT` whenever some succeed, using the system-wide monotonic clock. Uses
 raw sockets, because a client library would spend its time on the metadata of 5,000 topics.
 
-Real clients wait for a leader. To avoid loading the brokers with thousands of rejected records 10 times per second,
-this driver probes a few topics per group and sends the rest only after a probe succeeds.
+Real clients wait for a leader before they send. Sending to all topics would instead load the brokers with thousands of
+rejected records 10 times per second. So this driver splits the topics into groups, probes a few topics of each group,
+and writes to the rest of the group only after a probe succeeds.
 """
 import os
 import socket
@@ -87,7 +88,7 @@ def taken(answer):
 
 
 def ask(stream, pending, topics):
-    """Produces to `topics`, removes those that succeed from `pending`, and returns how many succeeded."""
+    """Produces a record to each of `topics`. Removes the successful topics from `pending`, and returns their number."""
     stream.sendall(produce([entry for topic in topics if (entry := pending.get(topic))]))
     (length,) = struct.unpack(">i", read(stream, 4))
     done = [topic for topic in taken(read(stream, length)) if pending.pop(topic, None)]

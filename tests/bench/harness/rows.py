@@ -46,7 +46,8 @@ TIMES = [
     Quantity("max", "max", "ms"),
 ]
 # The load generator sends records at fixed intervals, so each record first waits for the next send. That wait
-# does not depend on the server, so the latencies in TIMES exclude it and only this one includes it.
+# does not depend on the server, so the latencies in TIMES exclude it. DUE is the only latency that includes
+# it.
 DUE = [Quantity("due", "p50 including the wait in the load generator", "ms")]
 
 

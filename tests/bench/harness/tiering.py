@@ -76,14 +76,15 @@ def show_requests(what, counts, total):
 
 
 def produce(minio, prefix, total, tiered, then=None):
-    """Returns the broker's CPU time per GB until all data is uploaded, the producer's MB/s, and request counts.
+    """Produces `total` bytes. Returns the producer's MB/s, the bucket request counts and the broker's CPU time per GB.
 
-    `then` is called with the broker and the topic.
+    If `tiered` is set, the CPU time includes uploading all data. `then` is called with the broker and the topic.
     """
     with broker(minio, prefix) as server:
         server.start()
         topic = server.create(remote_storage_enable=str(tiered).lower(), segment_bytes=256 << 20)
-        # Pre-touch enough memory for both the log and MinIO's files.
+        # Fault in enough page cache for both the log and MinIO's files, so that this cost is not counted as
+        # the broker's.
         machine.touch_memory(server.home, total * 5 // 2)
         with ThreadTime(server.process.pid, BUCKET_THREADS) as copying:
             before = server.cpu()
@@ -168,7 +169,7 @@ def local_reads(server, topic, total):
 
 
 def cold_reads(minio, prefix, topic, total):
-    """Runs each reader against a new copy of the cluster with an empty disk."""
+    """Measures reads from the bucket. Each reader gets a new `--copy-of` broker, whose disk is empty."""
     for number, (name, read) in enumerate(readers(topic, total).items()):
         with broker(minio, f"{prefix}-reader-{number}", MILENA_COPY_OF=url(prefix)) as server:
             server.start()

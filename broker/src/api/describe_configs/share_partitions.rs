@@ -47,7 +47,7 @@ pub fn is_requested(resource: &DescribeConfigsResource) -> bool {
     is_requested_alone(resource, GROUP, SHARE_PARTITIONS_SETTING)
 }
 
-/// Lists the partitions of the topics that the client may describe.
+/// Lists a share group's in-flight records by partition. Omits the topics that the client may not describe.
 pub async fn describe(
     call: &Call,
     queues: &Queues,

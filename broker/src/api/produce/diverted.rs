@@ -1,6 +1,7 @@
-//! The slow path of Produce. It handles batches that are proxied to a mirror's source, that wait for a
-//! cutover or failback, or that need a refresh of the schema registry cache. To keep batches in order, the
-//! connection reads no further request until each of them is appended, rejected or sent.
+//! The slow path of Produce, for batches that cannot be appended at once. Such a batch must be proxied to a
+//! mirror's source cluster, or must wait for a mirror's cutover or failback or for a refresh of the schema
+//! registry cache. To keep batches in order, the connection reads no further request until each such batch is
+//! appended, rejected or proxied.
 
 use std::{borrow::Cow, time::Duration};
 
@@ -18,9 +19,11 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::{Appended, Outcome, append, find, transactions};
 use crate::schemas::{Freshness, Schemas};
 
-/// Minimum timeout of a Produce request whose batches cannot be appended at once, because an `acks=0` producer
-/// may send a timeout of 0. It is also the longest time that a batch waits until it can be proxied to a
-/// mirror's source, for example while the source is down.
+/// Used for two limits on batches that cannot be appended at once:
+///
+/// - The minimum timeout of their Produce request, because an `acks=0` producer may send a timeout of 0.
+/// - The maximum time that a batch waits to be proxied to a mirror's source cluster, for example while that
+///   cluster is down.
 const SHORT_WAIT: Duration = Duration::from_secs(5);
 /// Initial and maximum delay before waiting batches are retried. A metadata change also triggers a retry.
 const POLL_INTERVAL: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
@@ -131,8 +134,8 @@ impl Appended {
         batches
     }
 
-    /// Appends or proxies the batches that can proceed. Returns the batches that must wait, each with the
-    /// reason.
+    /// Appends each batch locally or proxies it to the mirror's source cluster, if that is possible now.
+    /// Returns the remaining batches, each with the reason why it must wait or is rejected.
     async fn dispatch(
         &mut self,
         batches: Vec<ProxiedBatch>,
@@ -171,9 +174,9 @@ impl Appended {
                 transactions::refusal_of(&self.call, &refused, &batch.replica.topic, batch.replica.index),
                 way,
             ) {
-                // `refusal_of` maps temporary errors of the transaction coordinator to NOT_ENOUGH_REPLICAS.
-                // The coordinator may be delaying new transactions, or may not have seen the mirror's cutover
-                // yet, so keep the batch and retry.
+                // NOT_ENOUGH_REPLICAS here stands for a temporary error of the transaction coordinator (see
+                // `refusal_of`). The coordinator may be delaying new transactions, or may not have seen the
+                // mirror's cutover yet. So keep the batch and retry.
                 (Some(error), _) if error.code == ResponseError::NotEnoughReplicas => {
                     left.push((batch, Admission::Hold))
                 }

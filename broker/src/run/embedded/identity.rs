@@ -41,8 +41,9 @@ impl NewIds {
         Ok(NewIds { nodes: nodes.transpose()?.unwrap_or_default(), cluster: cluster.transpose()? })
     }
 
-    /// Returns the first broker's ID and the cluster ID to set, as configured by `node.id` and `cluster.id`.
-    /// If the data directory already stores a broker ID (`known`), returns that ID and no cluster ID instead.
+    /// Returns the first broker's ID and the cluster ID to set. For a new data directory, they come from
+    /// `node.id` and `cluster.id`. If the directory already stores a broker ID (`known`), that ID is kept and
+    /// the returned cluster ID is `None`.
     pub fn unless_known(&self, known: Option<i32>) -> (i32, Option<String>) {
         let asked = self.nodes.first().copied();
         let Some(known) = known else { return (asked.unwrap_or(0), self.cluster.clone()) };
@@ -52,12 +53,13 @@ impl NewIds {
         (known, None)
     }
 
-    /// Returns the number of broker IDs in `node.id`, or `None` unless it lists at least 2.
+    /// Returns how many broker IDs `node.id` lists, or `None` if it lists fewer than 2.
     pub fn named_brokers(&self) -> Option<i32> {
         i32::try_from(self.nodes.len()).ok().filter(|count| *count > 1)
     }
 
-    /// Returns the broker IDs in port order: as listed, or else consecutive.
+    /// Returns the IDs of all `brokers` brokers, in the order of their ports. If `node.id` lists several IDs,
+    /// those are used. Otherwise the IDs count up from `first`.
     ///
     /// # Errors
     /// The list has duplicates or the wrong length.

@@ -233,8 +233,8 @@ impl Decoder {
         DecodedRecord { record, key: outcome(Part::Key), value: outcome(Part::Value) }
     }
 
-    /// Returns true if a record had a schema id, but no schema registry was found. A built-in registry that
-    /// has never been used counts as not found.
+    /// Returns true if a record had a schema id, but no schema registry was found. Milena's built-in registry
+    /// counts as not found while it is empty.
     #[must_use]
     pub fn lacks_registry(&self) -> bool {
         self.failures.as_ref().is_some_and(|failures| matches!(failures.registry, Some(None)))

@@ -51,9 +51,9 @@ impl Bucket {
                  gateways and caches in front of the bucket"
             ))));
         }
-        // The server rejected a matching ETag. Ceph RGW does that if the ETag in If-Match is quoted, so retry
-        // with the other form (quoted or unquoted). First check that the server rejects a wrong ETag in that
-        // form.
+        // The server rejected a matching ETag. Ceph RGW does that if the ETag in If-Match is quoted, so
+        // switch between quoted and unquoted and retry. Before the retry, send a wrong ETag in the new form,
+        // to check that the server still enforces the condition.
         self.expect_rejection(name, &bytes, Some(&Version::impossible()), !bare).await?;
         let Some(version) = self.try_put_if(name, &bytes, was, !bare).await? else {
             return Err(self.report_write_error(BucketError::Denied(format!(

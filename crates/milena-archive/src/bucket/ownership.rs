@@ -39,11 +39,12 @@ const MAX_ATTEMPTS: usize = 8;
 /// Google Cloud Storage accepts one write per second to an object.
 const GOOGLE_WRITE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Proof of ownership of a prefix, valid until the owner replaces it.
+/// An ownership token: the value in `owner.json` by which a cluster proves that it owns a bucket prefix. It
+/// is valid until the owner replaces it with the next token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Token {
-    /// ID that all tokens share for as long as one cluster owns the prefix. It changes when another cluster
-    /// takes the prefix over.
+    /// ID shared by all ownership tokens that one cluster writes while it owns the bucket prefix. It changes
+    /// when another cluster takes the prefix over.
     pub series: Uuid,
     /// Sequence number of this ownership token. It increases with each replacement, until a takeover starts a
     /// new `series`.
@@ -70,11 +71,11 @@ impl Token {
 struct OwnerRecord {
     format: u32,
     token: Token,
-    /// The random `incarnation` field of `cluster.json` at the time that `token` was written. Once
-    /// `cluster.json` has another value, the token no longer fences other clusters.
+    /// The value that the `incarnation` field of `cluster.json` had when `token` was written. A takeover
+    /// changes that field, and `token` then no longer keeps other clusters out of the prefix.
     incarnation: Option<Uuid>,
-    /// Whether the owner took the prefix over from another cluster. If so, its records may differ from the
-    /// previous owner's.
+    /// Whether the current owner took the bucket prefix over from another cluster. If so, the two clusters
+    /// may have different records.
     taken_over: bool,
     /// Counter that shows that the owner is still running while `token` stays the same. The owner increments
     /// it instead of replacing the token whenever it cannot share a new token with its other brokers.
@@ -88,8 +89,7 @@ impl OwnerRecord {
     }
 }
 
-/// The result of checking whether the ownership token in `owner.json` lets this cluster use the bucket
-/// prefix.
+/// Whether this cluster may use the bucket prefix, judging by the ownership token in `owner.json`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Standing {
     /// The ownership token in the bucket is this cluster's.
@@ -106,10 +106,10 @@ pub trait TokenStore: Send + Sync {
     /// Returns the ownership tokens that this broker saved last.
     fn load(&self) -> Vec<Token>;
 
-    /// Replaces this broker's saved tokens durably.
+    /// Durably saves `tokens` in place of the ownership tokens that this broker saved before.
     ///
     /// # Errors
-    /// Why they could not be saved.
+    /// Returns the reason if the tokens could not be saved.
     fn save(&self, tokens: &[Token]) -> Result<(), String>;
 
     /// Publishes this broker's ownership tokens to the cluster's other brokers, so that they recognize those
@@ -131,15 +131,16 @@ pub struct Fenced {
     pub shares_history: bool,
 }
 
-/// Whether bucket writes also replace the ownership token. [`Ownership::acquire`] and [`Ownership::renew`]
-/// always replace it.
+/// Selects when the ownership token is replaced: before every write to the bucket, or only by explicit calls
+/// of [`Ownership::acquire`] and [`Ownership::renew`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Renewal {
     /// The ownership token is replaced before every write to the bucket. A clone or backup of the cluster
     /// that was made before an upload then has an outdated token, and is fenced.
     BeforeWrites,
-    /// Writes to the bucket only verify the ownership token. Replacing it would make every write depend on
-    /// the control plane, through which each new token is shared with the other brokers.
+    /// Writes to the bucket verify the ownership token but do not replace it. Each new token must be shared
+    /// with the other brokers through the control plane, so replacing it would make every write depend on the
+    /// control plane.
     Explicit,
 }
 
@@ -149,14 +150,15 @@ enum Check {
     Renew,
 }
 
-/// The sequence number of a completed ownership check, and its result.
+/// The result of the last completed ownership check, with the check's number. Checks are numbered in the
+/// order in which they start.
 type Completed = Option<(u64, Result<(), BucketError>)>;
 
 #[derive(Default)]
 struct State {
     saved: Vec<Token>,
-    /// The content and object version of `owner.json` as last read or written. `None` unless it had this
-    /// cluster's ownership token.
+    /// The content and object version of `owner.json` as last read or written, if it had this cluster's
+    /// ownership token. Otherwise `None`.
     held: Option<(OwnerRecord, Version)>,
     /// The old and the new ownership token of a write to `owner.json` whose outcome is unknown. Retries write
     /// the same new token.
@@ -177,8 +179,8 @@ pub struct Ownership {
     /// which must run one at a time.
     state: tokio::sync::Mutex<State>,
     fenced: Mutex<Option<Fenced>>,
-    /// The [`Token::series`] that began when this cluster took the prefix over from another cluster. `None`
-    /// if there was no takeover.
+    /// If this cluster took the bucket prefix over from another cluster: the ID ([`Token::series`]) of the
+    /// ownership tokens that it has written since.
     takeover: Mutex<Option<Uuid>>,
 }
 
@@ -225,9 +227,9 @@ impl Ownership {
             }
             match self.replace(state, found, is_own, incarnation).await {
                 Ok(()) if is_own => return Ok(()),
-                // Retry after a lost race. Also loop once more after writing the first token as a new owner:
-                // replacing that token verifies that the object store accepts a conditional write (If-Match)
-                // whose condition holds.
+                // Retry if another writer changed `owner.json` first. A new owner also repeats the loop after
+                // writing its first token. That second write checks that the object store accepts a write
+                // with a matching If-Match header.
                 Ok(()) | Err(BucketError::LostRace) => {}
                 Err(error) => return Err(error),
             }
@@ -278,8 +280,8 @@ impl Ownership {
         self.check(if self.renewal == Renewal::BeforeWrites { Check::Renew } else { Check::Verify }).await
     }
 
-    /// Verifies or renews the ownership token. If another check started after this call and finished while
-    /// this call waited for the lock, its result is reused, so concurrent callers share one request.
+    /// Verifies or renews the ownership token. Concurrent callers share one request: if a check that started
+    /// after this call finishes while this call waits for the lock, its result is returned.
     ///
     /// The future is boxed because it is recursive: bucket writes call this function, which writes to a
     /// bucket.
@@ -321,9 +323,9 @@ impl Ownership {
     async fn read_own(&self, state: &mut State) -> Result<(), BucketError> {
         state.held = None;
         let Some((record, version)) = self.read().await? else {
-            // A missing `owner.json` is fine if this cluster has never owned the prefix and is not fenced.
-            // Older Milena versions did not write the file, so it appears only with the first successful
-            // `acquire`.
+            // `owner.json` may be missing because older Milena versions did not write it, and `acquire` has
+            // not created it yet. That is an error only if this cluster has owned the prefix before or is
+            // fenced.
             return if state.has_owned() || self.fenced().is_some() { Err(self.missing()) } else { Ok(()) };
         };
         let is_saved = state.saved.contains(&record.token);
@@ -363,8 +365,8 @@ impl Ownership {
         Err(self.contended())
     }
 
-    /// Saves a new ownership token, shares it with the other brokers, and then writes it to the bucket in
-    /// place of `found`.
+    /// Saves a new ownership token, shares it with the other brokers, and then writes it to `owner.json`.
+    /// `found` is the content and object version of `owner.json` that the write replaces.
     async fn replace(
         &self,
         state: &mut State,

@@ -35,7 +35,8 @@ pub struct Claim {
     /// has deleted `cluster.json`. The change invalidates the previous ownership token in `owner.json`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub incarnation: Option<Uuid>,
-    /// The plan by which the cluster was restored or copied from another cluster; `None` if it started empty.
+    /// What this cluster was restored or copied from: the other cluster's bucket, the restore point and the
+    /// topics. `None` if this cluster started empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub beginning: Option<RestorePlan>,
 }
@@ -50,8 +51,8 @@ pub struct RestorePlan {
     /// Whether this cluster is a disposable copy of another cluster (`--copy-of`). Deleting a copy also
     /// deletes its objects in the bucket.
     pub is_copy: bool,
-    /// The time of the restore point that provides topics, configs, ACLs and offsets, in milliseconds since
-    /// the Unix epoch.
+    /// The time of the restore point from which topics, configs, ACLs and offsets are restored, in
+    /// milliseconds since the Unix epoch.
     pub catalog_ms: i64,
     /// The time up to which records are restored; `None` for all records.
     pub until_ms: Option<i64>,
@@ -77,10 +78,11 @@ pub struct RestoredTopic {
     pub origin_id: Uuid,
     /// The topic's partition count in the cluster that it is restored or copied from.
     pub partitions: i32,
-    /// Whether the topic was tiered in the origin cluster, so that the bucket has its records.
+    /// Whether the topic used tiered storage in the original cluster, so that its records are in that
+    /// cluster's bucket.
     pub tiered: bool,
-    /// The topic ID in this cluster, once the restore is complete. A topic that is re-created under the same
-    /// name starts empty.
+    /// The topic's ID in this cluster, set when the restore completes. A later topic with the same name has
+    /// another ID, and so does not get the restored records.
     pub id: Option<Uuid>,
     /// Sequence number of the consistent restore point (a snapshot of all partitions at the same instant)
     /// from which the topic's records are restored. If `None`, they are restored from the partition manifests

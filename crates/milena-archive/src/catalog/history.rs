@@ -23,17 +23,18 @@ const FORMAT: u32 = 1;
 #[serde(rename_all = "camelCase")]
 pub struct History {
     format: u32,
-    /// Leader epoch of the last writer. It fences earlier leaders.
+    /// Leader epoch of the partition leader that last wrote this file. Leaders with a lower epoch must not
+    /// write it.
     pub(crate) leader_epoch: i32,
-    /// Number of writes. It makes the content of each write unique, because buckets derive an object's
-    /// version from its content.
+    /// Number of times that this file has been written. Object stores derive an object's version from its
+    /// content, so this counter ensures that every write produces a new version.
     pub(crate) revision: u64,
     /// Sequence number of the latest restore point at which the partition's contents differed from the
     /// previous restore point.
     changed_at: u64,
-    /// The partition's log start offset and compacted offset at each restore point, with one entry per change
-    /// of the partition's contents. If an entry here covers a restore point, `segments` is guaranteed to list
-    /// all segments of that restore point.
+    /// The partition's log start offset and the offset up to which it was compacted, at each restore point.
+    /// There is one entry per change of the partition's contents. If a restore point has an entry here,
+    /// `segments` lists all of its segments.
     states: Vec<Entry<State>>,
     segments: Vec<Entry<Segment>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -126,8 +127,8 @@ impl History {
         Manifest::decode(&manifest.encode()).ok()
     }
 
-    /// Records the partition's contents from the restore point `sequence` on. `contents` is `None` if it has
-    /// no records to restore.
+    /// Records that the partition has these `contents` at the restore point numbered `sequence`, and at later
+    /// restore points until the next change. `contents` is `None` if the partition has no records to restore.
     ///
     /// # Errors
     /// The history already has a change at or after `sequence`. The error is that change's sequence number.
@@ -170,12 +171,13 @@ impl History {
         u16::try_from(index).unwrap_or(u16::MAX)
     }
 
-    /// Returns the segments of the newest restore point.
+    /// Returns the partition's segments as of the newest restore point.
     pub(crate) fn current_segments(&self) -> impl Iterator<Item = &Segment> {
         self.segments.iter().filter(|entry| entry.until.is_none()).map(|entry| &entry.value)
     }
 
-    /// Returns this cluster's objects that restore points refer to, and that must therefore not be deleted.
+    /// Returns the IDs of the bucket objects that restore points refer to, and that must therefore not be
+    /// deleted. Omits objects that belong to a cluster from which this cluster was restored or copied.
     pub(crate) fn pinned_objects(&self) -> BTreeSet<ObjectId> {
         let own = self.segments.iter().filter(|entry| entry.value.origin.is_none());
         own.map(|entry| entry.value.id).collect()
@@ -187,8 +189,9 @@ impl History {
         self.segments.iter().filter_map(|entry| Some((entry.since, entry.until?))).collect()
     }
 
-    /// Removes the entries that no retained restore point needs, and returns the objects that the history no
-    /// longer refers to.
+    /// Removes the entries that apply only to expired restore points. `retained` has the sequence numbers of
+    /// the restore points that have not expired. Returns the IDs of the bucket objects that no entry refers
+    /// to anymore.
     pub fn prune(&mut self, retained: &[u64]) -> Vec<ObjectId> {
         let before = self.pinned_objects();
         self.states.retain(|entry| entry.is_needed(retained));

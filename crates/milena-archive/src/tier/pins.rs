@@ -21,10 +21,11 @@ use crate::{
 /// restore points need.
 #[derive(Default)]
 pub(super) struct Pins {
-    /// Number of restore points in progress that have noted the partition's end offset but have not saved its
-    /// records yet.
+    /// Number of restore points in progress that have chosen the partition's end offset, but have not yet
+    /// uploaded the records up to that offset.
     pub(super) holds: AtomicUsize,
-    /// Whether the partition's tiering task postponed work because a restore point is saving the partition.
+    /// Whether the partition's tiering task has postponed work until a restore point finishes uploading the
+    /// partition's records.
     pub(super) keeper_waits: AtomicBool,
     /// Whether a failed restore point may have uploaded an object that `restore-points.json` does not list.
     pub(super) has_orphans: AtomicBool,
@@ -35,15 +36,16 @@ pub(super) struct Pins {
 /// A cached summary of `restore-points.json`. It shows whether the file has entries that only expired restore
 /// points need, without a request to the bucket.
 struct SeenHistory {
-    /// The leader epoch and the file revision at which `restore-points.json` was last read or written.
+    /// The leader epoch in which this broker last read or wrote `restore-points.json`, and the file's
+    /// `revision` at that time.
     version: (i32, u64),
     past_ranges: BTreeSet<(u64, u64)>,
 }
 
 impl Archive {
-    /// Sets the sequence numbers of the restore points that are still retained, in ascending order. Any other
-    /// restore point with a number below the highest has expired, so partition leaders stop keeping objects
-    /// for it.
+    /// Sets the sequence numbers of the restore points that are still retained, in ascending order. A restore
+    /// point counts as expired if it is not listed but a later restore point is. Partition leaders then stop
+    /// keeping objects for it.
     pub fn set_retained(&self, sequences: &[u64]) {
         *self.retained.lock() = sequences.into();
     }
@@ -61,13 +63,14 @@ impl ArchivedLog {
     pub(super) fn waits_for_restore_point(&self) -> bool {
         self.is_marked() && {
             self.pins.keeper_waits.store(true, Ordering::SeqCst);
-            // Check again, because the restore point may have finished before `keeper_waits` was set. It
-            // would then not wake the tiering task.
+            // Check again to avoid a lost wakeup. If the restore point finished just before `keeper_waits`
+            // was set, nothing would wake the tiering task.
             self.is_marked()
         }
     }
 
-    /// Returns whether `restore-points.json` may list objects that no retained restore point needs.
+    /// Returns whether `restore-points.json` may list objects that only expired restore points need. Uses a
+    /// cached summary of the file, so it sends no request to the bucket.
     pub fn has_expired_pins(&self, leader_epoch: i32) -> bool {
         let retained = self.archive.retained.lock().clone();
         let seen = self.pins.seen.lock();
@@ -117,9 +120,11 @@ impl ArchivedLog {
 }
 
 impl Keeper {
-    /// Returns the objects that restore points need, or `None` while a restore point in progress may add
-    /// more. If an object was removed from the manifest before this call and is not in the result, no future
-    /// restore point will need it either.
+    /// Returns the bucket objects that existing restore points need. Returns `None` while a restore point is
+    /// in progress, because it may need more objects.
+    ///
+    /// No future restore point can need an object that was removed from the manifest before this call and is
+    /// not in the result.
     pub(super) async fn pinned_objects(&self) -> Result<Option<BTreeSet<ObjectId>>, TierError> {
         if self.log.waits_for_restore_point() {
             return Ok(None);
@@ -134,9 +139,11 @@ impl Keeper {
         Ok(Some(pinned))
     }
 
-    /// Deletes the `listed` objects that were uploaded for a restore point but that no restore point needs.
-    /// Returns the listed objects that the manifest or a restore point refers to. Returns `None` while a
-    /// restore point is in progress, because it may need more objects.
+    /// Deletes leftover objects that were uploaded for a restore point but that no restore point needs.
+    /// `listed` is the listing of the partition's folder in the bucket.
+    ///
+    /// Returns the objects that the manifest or a restore point refers to. Returns `None` while a restore
+    /// point is in progress, because it may need more objects.
     pub(super) async fn sweep_tails(
         &self,
         listed: &[Entry],
@@ -149,8 +156,8 @@ impl Keeper {
             return Ok(Some(known));
         }
         let Some(pinned) = self.pinned_objects().await? else { return Ok(None) };
-        // Delete only objects that were uploaded for a restore point (tails). Keep those of later leader
-        // epochs, because their leader may be about to add them to a restore point.
+        // Delete only objects that were uploaded for a restore point (`is_tail`). Keep an object from a later
+        // leader epoch, because the newer leader may be about to add it to a restore point.
         unknown.retain(|id| id.is_tail && id.leader_epoch <= self.leader_epoch && !pinned.contains(id));
         self.delete_objects(unknown).await?;
         known.extend(pinned);
@@ -180,8 +187,9 @@ impl Keeper {
         segments.retain(|id| !known.contains(id));
         self.change(|next| next.retired.extend(segments.iter().map(|id| (*id, delete_at_ms(policy)))))
             .await?;
-        // Delete the objects that were uploaded only for restore points (`tails`) without the usual delay. No
-        // fetch in this cluster can be reading them, because its manifest never lists them.
+        // `tails` are objects that were uploaded only for restore points. Delete them without the usual delay
+        // for running fetches: the partition's manifest never lists them, so no fetch in this cluster can be
+        // reading them.
         self.delete_objects(tails).await
     }
 

@@ -135,8 +135,8 @@ impl Acls {
             if upto.starts_with(&**prefix) {
                 return true;
             }
-            // `prefix` does not match the name. Every prefix that does match sorts at or before the part that
-            // `upto` and `prefix` have in common, so continue the backward search from that part.
+            // `prefix` does not match the name. A matching prefix cannot sort after the common prefix of
+            // `upto` and `prefix`, so continue the backward search from there.
             upto = common_prefix(upto, prefix);
         }
     }

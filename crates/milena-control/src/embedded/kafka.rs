@@ -172,7 +172,7 @@ fn stored_epoch(dir: &LogDir, tp: &TopicPartition) -> Result<i32, String> {
     Ok(dir.stored_leader_epoch(tp).map_err(|error| error.to_string())?.unwrap_or(0))
 }
 
-/// Returns the config keys that this version supports, and logs the others.
+/// Returns the entries of a Kafka topic's config that Milena supports. Logs a warning for each other entry.
 fn known_settings(topic: &str, config: BTreeMap<String, String>) -> Config {
     let check = |(name, value): &(String, String)| match settings::check_topic(name, value) {
         Ok(()) => true,

@@ -105,7 +105,8 @@ impl Samples {
         }
     }
 
-    /// Returns the brokers that have been overloaded for long enough, disk overloads first.
+    /// Returns the brokers that have been overloaded for long enough to move partitions off them, each with
+    /// the overloaded resource. Disk overloads come first.
     pub(super) fn due(&self) -> Vec<(Resource, i32)> {
         self.overloaded_samples
             .iter()
@@ -128,12 +129,13 @@ impl Samples {
         });
     }
 
-    /// Returns the brokers' load in the latest sample.
+    /// Returns a planner for partition moves that uses the brokers' load in the latest sample.
     pub(super) fn latest<'a>(&self, balance: &'a Balance) -> MovePlanner<'a> {
         MovePlanner::new(self.brokers.iter().map(|(id, reading)| (*id, reading.latest)).collect(), balance)
     }
 
-    /// Returns the brokers' latest disk usage and average traffic.
+    /// Returns a planner for partition moves that uses the brokers' latest disk usage and their average
+    /// traffic.
     pub(super) fn averages<'a>(&self, balance: &'a Balance) -> MovePlanner<'a> {
         let host = |reading: &BrokerSamples| BrokerLoad { traffic: reading.traffic, ..reading.latest };
         MovePlanner::new(self.brokers.iter().map(|(id, reading)| (*id, host(reading))).collect(), balance)
@@ -160,9 +162,8 @@ impl BrokerSamples {
         let mut latest = BrokerLoad::of(answer);
         let mut other = latest.used.saturating_sub(latest.logs);
         if let Some(before) = before.as_ref().filter(|before| is_after_move && before.other < other) {
-            // The logs of partitions that just moved away stay on disk for a while, and count as disk usage
-            // by other files. Ignore growth of that usage after a move, or it would cause further moves off
-            // this broker.
+            // After a partition has moved away, its log stays on disk for a while and is counted in `other`.
+            // So ignore growth of `other` after a move, because it would cause further moves off this broker.
             other = before.other;
             latest.used = latest.logs.saturating_add(other);
         }

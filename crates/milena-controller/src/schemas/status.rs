@@ -14,8 +14,8 @@ const VERDICTS: [&str; 3] = [READY, "Incompatible", "InvalidSchema"];
 /// Maximum length of a message, in characters. The registry may quote whole schemas.
 const MAX_MESSAGE: usize = 4000;
 
-/// Returns the status for an outcome. `compatibility` is the level that the KafkaSchema has set on its
-/// subject.
+/// Builds a KafkaSchema's status from the outcome of registering it. `compatibility` is the compatibility
+/// level that this KafkaSchema has set on its subject.
 #[must_use]
 pub fn status(
     object: &KafkaSchema,

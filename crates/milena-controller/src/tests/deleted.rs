@@ -206,7 +206,8 @@ fn soft_deleted_topic_is_removed_on_expiry_or_request() {
     assert!(is_recorded(&world, id));
 }
 
-/// Makes a broker report that it deleted the KafkaTopic with this `uid` on behalf of a Kafka client.
+/// Makes broker 1 report that a Kafka client deleted the topic, which asks the operator to delete it
+/// permanently. `uid` is the UID of the deleted KafkaTopic.
 fn deletes_for_a_client(world: &mut World, topic: Uuid, uid: Uuid) {
     let broker = world.brokers[&1].clone();
     world.set_broker(1, Broker { deleted_for_good: PermanentDeletions([(topic, uid)].into()), ..broker });
@@ -234,8 +235,8 @@ fn earlier_client_deletion_does_not_make_kubectl_deletion_permanent() {
     let id = delete(&mut world, "a");
     world.create_with("a", three_replicas(2), Some(id));
     world.settle();
-    // A broker still reports that a Kafka client deleted the previous KafkaTopic, which makes that deletion
-    // permanent. The restored KafkaTopic has another uid, so it is unaffected.
+    // A broker still asks for a permanent deletion, because a Kafka client deleted the previous KafkaTopic.
+    // That request must not affect the restored KafkaTopic, which has another UID.
     deletes_for_a_client(&mut world, id, id);
     world.settle();
     assert_eq!(world.states("a").len(), 2);

@@ -100,8 +100,8 @@ fn no_recovery_election_while_a_member_is_down() {
     world.kill(2);
     world.settle();
     assert_eq!((asked(&world), &world.states("a")[0]), (vec![], &before));
-    // After both restart, broker 2 is asked for its log end offset. Broker 1 is asked again, because the
-    // restart invalidates its earlier response.
+    // Brokers 1 and 2 restart, and the controller asks both for their log end offsets. Broker 1 has responded
+    // before, but its restart invalidates that response.
     world.start(1, false);
     world.start(2, false);
     world.settle();

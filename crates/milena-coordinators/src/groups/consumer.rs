@@ -66,15 +66,15 @@ pub struct Group<R> {
     state: State,
     /// The deadlines at which each member is removed.
     deadlines: BTreeMap<Arc<str>, Deadlines>,
-    /// Deadlines of the new members that wait, during a rolling restart, to take over the partitions of a
-    /// leaving member. The deadlines are in ascending order and are not tied to member ids: the earliest is
-    /// removed when any waiting member gets an assignment.
+    /// During a rolling restart, new members wait to take over the partitions of a leaving member. These are
+    /// the times at which they stop waiting, in ascending order. The times are not tied to member ids: when
+    /// any waiting member gets an assignment, the earliest time is removed.
     spares_until_ms: VecDeque<i64>,
     /// Members whose last response had a shortened heartbeat interval.
     shortened_interval: BTreeSet<Arc<str>>,
-    /// Members that may have missed the response with their new assignment. librdkafka waits only one
-    /// heartbeat interval for a response, so it can miss one after the coordinator has shortened that
-    /// interval. The assignment is repeated until the member reports owning it.
+    /// Members that may have missed the response with their new assignment. The assignment is repeated until
+    /// the member reports owning it. librdkafka can miss a response after the coordinator has shortened the
+    /// heartbeat interval, because it waits only one interval for each response.
     unconfirmed: BTreeSet<Arc<str>>,
     /// Requests that wait for the target assignment, with their deadlines.
     waiting: Vec<(i64, PendingRequest<R>)>,
@@ -92,9 +92,9 @@ pub struct Group<R> {
     /// The time of the next tick, which is no later than the group's earliest deadline.
     wake_at_ms: i64,
     is_dead: bool,
-    /// Whether this coordinator took over the group from a mirror's source cluster in a cutover. If so, it
-    /// accepts retried heartbeats more leniently, because the cutover delayed heartbeats and members may have
-    /// timed out.
+    /// Whether this coordinator took over the group from a mirror's source cluster in a cutover. A cutover
+    /// delays heartbeats, so members may time out and retry them. If this is set, a retry with the previous
+    /// member epoch is accepted even if it omits the member's owned partitions.
     was_copy: bool,
 }
 

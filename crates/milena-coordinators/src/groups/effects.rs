@@ -85,7 +85,7 @@ pub enum Event {
     Stable {
         /// The group id.
         group_id: String,
-        /// The id of the generation that became stable.
+        /// The id of the group generation whose rebalance has completed.
         generation_id: i32,
     },
     /// The group epoch was bumped, which triggers a new assignment.
@@ -204,9 +204,9 @@ pub(crate) enum Completion<R> {
     Reply(R, Response),
     /// Send each member of a classic group its assignment for the generation.
     Assignment(crate::groups::classic::AssignmentWrite),
-    /// Respond to a static member that rejoined with a new member id.
+    /// Send the JoinGroup response to a static member that rejoined with a new member id.
     StaticMember(crate::groups::classic::StaticMemberWrite),
-    /// Send a share group's changes to its share partition state to the share coordinators.
+    /// Ask the share coordinators to change the state of a share group's partitions.
     ShareJob(Arc<share::StateJob>),
     /// Drop the group and respond to the request, if any.
     GroupDeleted(Option<R>),

@@ -1,5 +1,6 @@
-//! Memory estimates for group state, in bytes. They are updated on every request, so they must not visit
-//! every member. The members of a group are similar, so the first member represents all of them.
+//! Estimates of the memory that group state uses, in bytes. A group's estimate is recomputed on every
+//! request, so it must not iterate over all members. It assumes that every member is the same size as the
+//! first member.
 
 use super::classic::Protocol;
 

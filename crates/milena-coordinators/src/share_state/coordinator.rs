@@ -1,4 +1,5 @@
-//! All share partitions of one partition of `__share_group_state`.
+//! The share coordinator. Each instance manages the share partitions whose state is stored in one partition
+//! of `__share_group_state`.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -40,7 +41,7 @@ pub struct Config {
 /// An event for the broker to act on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Event {
-    /// The records before this offset can be deleted.
+    /// The records of this `__share_group_state` partition before the given offset can be deleted.
     Prunable(i64),
 }
 
@@ -62,7 +63,8 @@ struct PendingResponse<T> {
     response: Response,
 }
 
-/// The share partitions of one partition of `__share_group_state`, while this broker leads it.
+/// The share coordinator for one partition of `__share_group_state`. It exists while this broker leads that
+/// partition, and holds the state of the share partitions that are stored there.
 #[derive(Debug)]
 pub struct Coordinator<T> {
     config: Arc<Config>,
@@ -74,8 +76,8 @@ pub struct Coordinator<T> {
     /// The committed log end offset when old snapshots were last rewritten. Snapshots below it are rewritten
     /// next time.
     cold_before: i64,
-    /// How many more times old snapshots are rewritten. Each change of a share partition's state resets it to
-    /// [`COLD_ROUNDS`]. An idle coordinator therefore stops rewriting, and its log stops growing.
+    /// Number of remaining periodic rewrites of old snapshots. Any change of a share partition's state resets
+    /// this to [`COLD_ROUNDS`]. In an idle coordinator it reaches 0, so the log stops growing.
     cold_rounds_left: u8,
     uncommitted: VecDeque<RecordKind>,
     waiting: VecDeque<PendingResponse<T>>,
@@ -181,7 +183,8 @@ impl<T> Coordinator<T> {
         let before = self.partitions.get(key);
         match before.map(|stored| stored.state.summary.state_epoch) {
             Some(epoch) if epoch > state_epoch => return Err(Error::FencedStateEpoch),
-            // Ignore a duplicate of the last initialization, because it would undo the consumers' progress.
+            // The same state epoch means a duplicate of the last initialization request. Ignore it, because
+            // initializing again would undo the consumers' progress.
             Some(epoch) if epoch == state_epoch => return Ok(()),
             _ => {}
         }
@@ -249,8 +252,8 @@ impl<T> Coordinator<T> {
     /// Appends a new snapshot for each share partition that has had none since this function last ran. The
     /// older records can then be deleted from the start of the log.
     fn snapshot_cold_partitions(&mut self, now_ms: i64, effects: &mut Effects<T>) {
-        // Write no snapshots if many writes are uncommitted, because the snapshots would only queue up behind
-        // them. Also write none once the coordinator is idle.
+        // Skip the snapshots if many writes are uncommitted, because they would only queue up behind those
+        // writes. Also skip them if the coordinator has been idle, so that its log stops growing.
         if self.uncommitted.len() > self.partitions.len() || self.cold_rounds_left == 0 {
             return;
         }
@@ -294,8 +297,8 @@ fn validate_write(current: Summary, written: &State) -> Result<State, Error> {
     if new.leader_epoch < current.leader_epoch {
         return Err(Error::FencedLeaderEpoch);
     }
-    // Reject a higher state epoch as well as a lower one. A higher epoch can only date from before the group
-    // was deleted and re-created.
+    // Reject a higher state epoch as well as a lower one. A write can have a higher epoch only if it was sent
+    // before the group was deleted and re-created.
     if new.state_epoch != current.state_epoch {
         return Err(Error::FencedStateEpoch);
     }
@@ -340,8 +343,8 @@ impl<T> Machine for Coordinator<T> {
         self.ahead_ms = ahead_ms;
     }
 
-    /// Does nothing. A suspected jump of the wall clock matters only for expiry, and share state never
-    /// expires.
+    /// Does nothing. This hook keeps a suspected jump of the wall clock from expiring state early, but share
+    /// state never expires.
     fn set_doubted(&mut self, _: i64) {}
 
     fn next_deadline(&self) -> i64 {

@@ -161,8 +161,8 @@ impl crate::Replay for Replay {
                 self.snapshot_offsets.remove(&key);
                 self.partitions.remove(&key);
             }
-            // Skip an update if its share partition has no snapshot yet. That snapshot was pruned, which
-            // means that a newer one follows in the log.
+            // Skip an update if no snapshot of its share partition has been replayed yet. The snapshot that
+            // it builds on was deleted from the log, which happens only if a newer snapshot follows.
             (_, update) => {
                 if let Some((stored, update)) = self.partitions.get_mut(&key).zip(update) {
                     stored.apply(&update.state);
@@ -173,7 +173,8 @@ impl crate::Replay for Replay {
         Ok(())
     }
 
-    /// Does nothing, because producers cannot write to this topic.
+    /// Does nothing. `__share_group_state` has no transactional records, because producers cannot write to
+    /// it.
     fn record_in_transaction(
         &mut self,
         _: i64,

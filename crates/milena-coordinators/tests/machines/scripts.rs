@@ -7,11 +7,17 @@
 //! join a p=range,rr => a: …           a request, then the responses, in order, separated by "; "
 //! ```
 //!
-//! A client's token is its name. A member id such as `a-1` is the client name or instance id, and the number
-//! of the JoinGroup in the script. Writes commit immediately. After `hold`, `written` commits the oldest one.
-//! A commit with `producer=N` belongs to that producer's transaction until `end N commit` or `end N abort`.
-//! `moved N` loads the log and the first N pending writes into a new coordinator. `refused` fails the oldest
-//! write and reloads the coordinator.
+//! A request's reply token is the name of its client. A member id such as `a-1` consists of the client name
+//! or instance id, and the number of the JoinGroup request in the script.
+//!
+//! Writes to the log commit immediately, unless the script has run `hold`. After `hold`:
+//!
+//! - `written` commits the oldest pending write.
+//! - `refused` fails the oldest pending write and reloads the coordinator.
+//! - `moved N` loads the log and the first N pending writes into a new coordinator.
+//!
+//! An offset commit with `producer=N` belongs to that producer's transaction until `end N commit` or
+//! `end N abort`.
 
 use std::{collections::HashMap, fmt::Write as _};
 

@@ -38,7 +38,8 @@ struct World {
     leader: SharePartition,
     /// The version of the leader's state that the share coordinator has persisted.
     written: u64,
-    /// The leader's pending write to the share coordinator: reply token, state version and state.
+    /// The write that the share partition's leader has sent to the share coordinator and is waiting for, as
+    /// (reply token, state version, state).
     writing: Option<(u64, u64, State)>,
     /// Every state that was sent to the share coordinator so far. The simulation may deliver any of them
     /// again.

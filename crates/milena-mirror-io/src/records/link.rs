@@ -42,13 +42,15 @@ use super::{
 const MAX_WAIT_MS: i32 = 500;
 /// Initial and maximum response size limit, in bytes. The limit grows while responses arrive quickly.
 const RESPONSE_BYTES: (usize, usize) = (128 << 10, 4 << 20);
-/// Number of fetch tasks (one per source broker) that can each use the maximum response size. Additional
-/// tasks share the same total.
+/// Number of fetch tasks (one per source broker) that can each use the maximum response size. If there are
+/// more tasks, they split this many times the maximum size evenly.
 const FULL_SIZE_FETCHERS: usize = 4;
-/// Response time in milliseconds above which the size limit is halved.
+/// If a fetch from the source takes longer than this many milliseconds, the response size limit of later
+/// fetches is halved.
 const SLOW_RESPONSE_MS: i64 = 2_000;
-/// Maximum time between fetch responses, in milliseconds, for which the source's topic is assumed to be
-/// unchanged. In a longer gap, the topic could have been deleted, re-created and refilled beyond its old end.
+/// Gap between fetch responses, in milliseconds, after which the source's partitions are checked again if
+/// fetches use topic names. During a longer gap, a source topic could have been deleted, re-created and
+/// refilled beyond its old end offset.
 const MAX_RESPONSE_GAP_MS: i64 = 2_000;
 /// Delay before the next fetch if the source responded without new records in less than this time. It
 /// prevents a busy loop.
@@ -61,11 +63,13 @@ pub(super) struct FetchLink {
     pub cluster: Cluster,
     pub broker: i32,
     added: mpsc::UnboundedSender<(Arc<Slot>, u64, SourcePartition)>,
-    /// Whether some of this task's partitions have been closed or assigned to another source broker.
+    /// Whether this fetch task has partitions to drop, because they were closed or are now fetched from
+    /// another source broker.
     has_stale: AtomicBool,
     last_response_at: AtomicI64,
     requested_at: AtomicI64,
-    /// The last time at which a response was well below its size limit.
+    /// When the source broker last sent an unthrottled fetch response of at most half the size limit, in
+    /// milliseconds of the monotonic clock.
     had_spare_capacity_at: AtomicI64,
 }
 
@@ -101,10 +105,10 @@ impl FetchLink {
         link
     }
 
-    /// Adds a partition to this fetch task. `ticket` identifies the assignment, and becomes outdated when the
-    /// partition is removed from the task.
+    /// Adds a partition to this fetch task. `ticket` is a number that identifies this assignment of the
+    /// partition to the task. Once the partition has another ticket, the task ignores responses for it.
     pub fn add(&self, slot: Arc<Slot>, ticket: u64, place: SourcePartition) {
-        // The send cannot fail, because the fetch task outlives every route that refers to it.
+        // The send cannot fail, because the fetch task keeps running while any partition is routed to it.
         let _ = self.added.send((slot, ticket, place));
     }
 
@@ -117,7 +121,8 @@ impl FetchLink {
         self.last_response_at.load(Ordering::Relaxed)
     }
 
-    /// Returns how long the current request has waited for the source, in milliseconds.
+    /// Returns how long the fetch request in flight has waited for the source's response, in milliseconds, or
+    /// 0 if none is in flight.
     pub fn waits_for(&self, now: i64) -> i64 {
         Some(self.requested_at.load(Ordering::Relaxed)).filter(|at| *at != NEVER).map_or(0, |at| now - at)
     }
@@ -335,9 +340,10 @@ impl Fetcher {
         if status.ticket != *ticket {
             return false;
         }
-        // During the cutover, do not store a marker that ends an open transaction. The transaction's other
-        // partitions may already have been reported ready for cutover without their markers, so this cluster
-        // could give them a different outcome (safety rule 15).
+        // During the cutover, do not append a commit or abort marker for a transaction that is open in the
+        // local log. The transaction's other partitions may already have been reported ready for cutover
+        // without their markers. This cluster could then end the transaction differently in those partitions
+        // (safety rule 15).
         //
         // There is no race with the start of the cutover, because the mirror's phase is read under the
         // partition's status lock. A marker that passes this check is included in the source's end offset

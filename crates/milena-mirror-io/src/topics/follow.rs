@@ -43,9 +43,10 @@ pub const TOPICS_PER_REQUEST: usize = 500;
 const MAX_CONCURRENT_JOBS: usize = 32;
 /// Delay before the mirror tries again to take over (claim) an existing local topic after a rejection.
 const CLAIM_RETRY_DELAY: Duration = Duration::from_secs(10);
-/// Time after which a topic that still differs from the source's is reported in the mirror's status.
+/// How long a local topic may differ from the source's topic before the mirror's status reports the
+/// difference.
 const OVERDUE: Duration = Duration::from_secs(60);
-/// Time for which a condition reports that a topic was re-created.
+/// How long the mirror's status keeps reporting that a topic was deleted and re-created at the source.
 const RECREATED_REPORT_TIME: Duration = Duration::from_secs(600);
 
 /// The state that a broker keeps between comparisons of topics with the source. It is safe to lose.
@@ -53,12 +54,13 @@ pub struct Follower {
     mirror: Arc<Mirror>,
     peers: Arc<Peers>,
     begun: Instant,
-    /// The time since which each topic has differed.
+    /// For each topic that differs from the source's topic, when the difference was first seen.
     differing: BTreeMap<String, Instant>,
     deletions: Deletions,
     guard: DeletionGuard,
     recreated: BTreeMap<Arc<str>, Instant>,
-    /// Existing local topics that the mirror could not take over, by topic id, with the time and the reason.
+    /// The existing local topics that the mirror could not start mirroring into, by topic id. Each has the
+    /// time and the reason of the last rejection.
     refused: HashMap<Uuid, (Instant, MirrorIssue)>,
     settings: Rotation,
     /// For each topic, the configs that cannot be mirrored, or the error from reading its configs.
@@ -117,7 +119,7 @@ fn stopped_by(trouble: MirrorIssue) -> MirrorFindings {
 }
 
 impl Follower {
-    /// Creates the initial state for comparing topics with the source.
+    /// Creates the state for comparing the local topics with those of the mirror's source cluster.
     pub fn new(mirror: Arc<Mirror>, peers: Arc<Peers>) -> Follower {
         Follower {
             mirror,
@@ -134,7 +136,8 @@ impl Follower {
         }
     }
 
-    /// Compares the topics without changing anything. Another broker applies the changes.
+    /// Compares the local topics with the source's and reports the differences, without changing anything.
+    /// Another broker is responsible for applying the changes.
     pub async fn check(&self, plan: &MirrorPlan) -> Result<MirrorFindings> {
         let listing = requests::list_topics(&self.mirror.source().await?).await?;
         let view = self.mirror.node.view();
@@ -212,8 +215,8 @@ impl Follower {
         unclaimed: &[(&Topic, &SourceTopic)],
     ) -> BTreeSet<Uuid> {
         let (mut refused, mut jobs) = (HashMap::new(), Vec::new());
-        // Skip topics that the mirror is already taking over. At that stage, each partition's leader compares
-        // its own log with the source's.
+        // Skip the topics that the controller has already started to hand over to the mirror. For those
+        // topics, each partition's leader compares its own log with the source's.
         for (here, there) in unclaimed.iter().filter(|(here, _)| !pass.plan.claims.topics.contains(&here.id))
         {
             let known = self.refused.get(&here.id);
@@ -240,7 +243,8 @@ impl Follower {
         candidates
     }
 
-    /// Soft-deletes the topics that the source deleted. Breaks if the mirror has to stop instead.
+    /// Soft-deletes the local topics that were deleted at the source. Returns `ControlFlow::Break` without
+    /// deleting anything if the mirror has to stop instead.
     async fn delete(
         &mut self,
         pass: &ComparisonContext<'_>,
@@ -444,9 +448,9 @@ impl ComparisonContext<'_> {
     /// Checks that the mirror can take over an existing local topic: each local log must be a prefix of the
     /// source's log.
     ///
-    /// Once the controller has assigned the topic's partitions to the mirror, clients can no longer write to
-    /// the local logs. If the check passes at that point, this function completes the takeover by recording
-    /// which source topic the local topic mirrors.
+    /// This check runs again after the controller has assigned the topic's partitions to the mirror, when
+    /// clients can no longer write to the local logs. If it passes then, this function completes the takeover
+    /// by recording which source topic the local topic mirrors.
     async fn claim(
         &self,
         peers: &Peers,

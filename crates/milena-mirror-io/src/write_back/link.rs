@@ -1,5 +1,6 @@
-//! The state that a broker's write-back tasks (one per partition) share: the source's topic list, and Produce
-//! requests that combine many partitions.
+//! Access to a mirror's source cluster for writing records back to it after the cutover. A broker's
+//! write-back tasks (one per partition) share a cached list of the source's topics, and their batches are
+//! combined into shared Produce requests.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -35,22 +36,22 @@ const MAX_CONCURRENT_STEPS: usize = 256;
 const ROUND_BYTES: usize = 8 << 20;
 /// Time for which the source's topic metadata is cached for all writers.
 pub const METADATA_CACHE_TIME: Duration = Duration::from_secs(1);
-/// The last version of Produce that does not implicitly add partitions to a transaction. It also uses topic
-/// names.
+/// The Produce version for writing back to the source. It is the last version that does not implicitly add
+/// partitions to a transaction, and it identifies topics by name.
 pub const PRODUCE_VERSION: i16 = 11;
 
 /// The access to the source that the write-back tasks of all partitions share.
 pub struct WriteBackLink {
     /// The mirror whose source the records are written back to.
     pub mirror: Arc<Mirror>,
-    /// Limits how many partitions write back at once. A partition's writer holds a permit while it reads and
-    /// sends a set of batches.
+    /// Limits how many partitions write records back to the source at the same time. A partition's task holds
+    /// a permit while it reads and sends a set of batches.
     pub steps: Semaphore,
     listing: tokio::sync::Mutex<Option<(Instant, Arc<Listing>)>>,
     /// For each topic, whether the source mirrors it from this cluster, and the time of that check.
     loops: Mutex<HashMap<String, LoopCheck>>,
-    /// Queues of batches to send, by source broker and by how the batches are kept in order. One task drains
-    /// each queue, and ends when the queue is dropped.
+    /// Queues of batches to send: one for each source broker and [`Delivery`] mode. Each queue has a task
+    /// that drains it and that ends when the queue is dropped.
     queues: Mutex<HashMap<(i32, Delivery), mpsc::UnboundedSender<Job>>>,
 }
 
@@ -62,8 +63,9 @@ enum Delivery {
     /// The idempotent producer's sequence numbers keep the batches in order. The source acknowledges each
     /// batch.
     Sequenced,
-    /// The connection keeps the batches in order. All but the last use `acks=0`, and a broker that rejects an
-    /// `acks=0` batch closes the connection without reading the next request.
+    /// The batches are sent on one connection, and all but the last use `acks=0`. That keeps them in order,
+    /// because a broker that rejects an `acks=0` batch closes the connection without reading the next
+    /// request.
     Chained,
 }
 

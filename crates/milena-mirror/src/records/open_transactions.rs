@@ -15,7 +15,8 @@ pub struct OpenTransaction {
     pub id: String,
     /// The producer id and epoch.
     pub producer: Producer,
-    /// Ongoing, or decided and waiting for its markers.
+    /// The transaction's state: `Ongoing`, or `PrepareCommit` or `PrepareAbort` while its markers are being
+    /// written.
     pub state: State,
     /// The partitions that were added to the transaction.
     pub partitions: Topics,
@@ -144,7 +145,8 @@ mod tests {
             (writer(3, true), Some(&ongoing), None, Ok(vec![Records])),
             (writer(3, true), Some(&timed_out), Some(vec![&ongoing]), Ok(vec![Records])),
             (writer(3, true), None, None, direct(3)),
-            // A newer instance of the producer, connected directly to the source, has the same producer id.
+            // The log has a higher producer epoch than the local coordinator. So a newer instance of the
+            // producer is connected directly to the source.
             (writer(4, true), Some(&ongoing), None, direct(4)),
             (writer(3, false), Some(&ongoing), Some(vec![&ongoing]), Ok(vec![Empty])),
             (writer(3, false), Some(&ongoing), Some(vec![]), ended()),

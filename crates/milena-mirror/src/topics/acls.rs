@@ -106,8 +106,8 @@ pub fn user_changes(
     edits.into_iter().filter_map(change).collect()
 }
 
-/// Compares the source's quotas that belong to no single user with this cluster's. Returns the changes to
-/// apply, and the quotas that are skipped because they were set to a different value locally.
+/// Compares the source's quotas with this cluster's, except for the quotas of named users. Returns the
+/// changes to apply, and the quotas that are skipped because they were set to a different value locally.
 ///
 /// The KafkaCluster does not record which of its quotas were mirrored. A local value counts as mirrored only
 /// if it matches `before`, the source's previous quotas.

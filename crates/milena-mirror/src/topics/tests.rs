@@ -192,7 +192,7 @@ fn topic_is_claimed_only_if_no_record_is_lost() {
     }
 }
 
-/// Returns the topic without `mirror=` in its partitions.
+/// Returns a copy of the topic whose partitions are not marked as mirrored.
 fn served_here(topic: &Topic) -> Topic {
     let mut topic = topic.clone();
     topic.partitions.iter_mut().flatten().for_each(|state| state.mirror = None);

@@ -35,14 +35,14 @@ pub fn of(config: &BrokerConfig) -> Config {
             .collect(),
         consumer_max_size: config.group_consumer_max_size,
         consumer_assignors: assignors(&config.group_consumer_assignors),
-        // The fallback is not reached, because config validation accepts the same names as `by_name`.
+        // `by_name` cannot fail here, because config validation has already rejected unknown names.
         consumer_migration: Migration::by_name(&config.group_consumer_migration).unwrap_or(Migration::BOTH),
         consumer_regex_refresh_ms: config.group_consumer_regex_refresh_ms,
         share: share_settings(config),
         streams: streams_settings(config),
         offset_metadata_max_bytes: config.offset_metadata_max_bytes,
         offsets_retention_ms: config.offsets_retention_minutes.saturating_mul(60_000),
-        // At least a second, because each check scans all groups.
+        // Check for expired offsets at most once per second, because each check scans all groups.
         offsets_retention_check_interval_ms: millis(config.offsets_retention_check).max(1_000),
         offset_commit_timeout_ms: millis(config.offsets_commit_timeout),
     }

@@ -24,7 +24,8 @@ pub async fn run(coordinators: Arc<Coordinators>, shard: Arc<Shard<GroupCoordina
         running.extend(jobs.into_iter().map(|job| run_job(&coordinators, job)));
         tokio::select! {
             Some((job, failures)) = running.next(), if !running.is_empty() => {
-                // If the coordinator was unloaded, no client is waiting for the result.
+                // Ignore the error. It means that the group coordinator was unloaded, so no client is waiting
+                // for the job's result.
                 let _ = shard.act(|coordinator, now_ms, effects| {
                     show_topics(coordinator, &coordinators.node);
                     coordinator.share_job_done(&job, failures, now_ms, effects);

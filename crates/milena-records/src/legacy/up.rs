@@ -35,7 +35,8 @@ struct Conversion {
     batch: BatchBuilder,
     /// The format of the first message, which all other messages must share.
     format: Option<MessageFormat>,
-    /// The codec of the last compressed wrapper message so far.
+    /// The compression codec for the converted batch: that of the most recent compressed (wrapper) message in
+    /// the set.
     codec: Compression,
     /// Remaining decompression budget, in bytes.
     limit: usize,

@@ -147,7 +147,8 @@ fn kafkas_messages_in_a_log_are_read_like_batches() {
                 all.iter().map(|record| (record.offset, record.timestamp, record.key.is_some())).collect();
             assert_eq!((&records, &converted, &heads), (&all, &all, &expected_heads), "{name}");
 
-            // Down-conversion leaves legacy messages unchanged unless the client needs an even older format.
+            // Down-converting legacy messages to magic 1 leaves them unchanged. Only magic 0 can require a
+            // change.
             assert_eq!(
                 down_convert(&vector.bytes, MessageFormat::V1, 0, 5000).unwrap(),
                 vector.bytes,

@@ -69,9 +69,11 @@ struct History {
     /// By offset: whether the record is exempt from the durability guarantee, because faults removed it from
     /// every ISR and ELR member.
     excused: Vec<bool>,
-    /// The records, with their offsets, that every ISR and ELR member has lost. It is not a violation if a
-    /// follower or deposed leader still serves such a record. Nor is it a violation if a leader that is
-    /// unaware of the loss acknowledges the record, provided that no client had seen it committed.
+    /// The records that every ISR and ELR member has lost, with their offsets. The checker tolerates two
+    /// things for such a record:
+    ///
+    /// - A follower or former leader still serves it.
+    /// - A leader that is unaware of the loss acknowledges it, provided that no client had seen it committed.
     doomed: BTreeSet<(i64, Record)>,
     /// By leader epoch: the highest value that was reported to clients as the partition's latest offset.
     told: BTreeMap<i32, i64>,
@@ -83,7 +85,8 @@ struct History {
     kept_from: i64,
     /// By broker: the offset up to which its records were checked during its current leadership.
     checked_up_to: Vec<i64>,
-    /// Whether etcd was restored while brokers were running. The latest offset may then go backward.
+    /// Whether the latest offset that clients see may go backward. It is set if etcd was restored while
+    /// brokers were running.
     lenient: bool,
     /// Whether a broker changed an outdated partition state after an etcd restore, before any operator could
     /// detect the restore. No guarantee holds after that.
@@ -93,7 +96,8 @@ struct History {
 #[derive(Debug)]
 pub struct Checker {
     seen: Vec<History>,
-    /// Whether to report an electable replica that lacks a committed record, even before clients can notice.
+    /// Whether it is a violation if any electable replica lacks a committed record. If false, it is a
+    /// violation only once that replica leads.
     strict: bool,
     found: Option<(Violation, String)>,
     pub acknowledgements: u64,
@@ -144,7 +148,7 @@ impl Checker {
         self.seen[partition].lenient = true;
     }
 
-    /// Returns whether the guarantees no longer apply to the partition.
+    /// Returns whether checking of the partition has stopped; see [`Checker::void_guarantees`].
     pub fn is_void(&self, partition: usize) -> bool {
         self.seen[partition].void
     }
@@ -279,7 +283,8 @@ impl Checker {
         }
     }
 
-    /// Returns whether any committed record is still covered by the durability guarantee.
+    /// Returns whether the partition has a committed record that must not be lost. Records that retention has
+    /// deleted, or that faults removed from every ISR and ELR member, do not count.
     pub fn has_guaranteed_records(&self, partition: usize) -> bool {
         let seen = &self.seen[partition];
         let kept = at(seen.kept_from.max(0));
@@ -310,9 +315,9 @@ impl Checker {
             let end = logs_end(members_logs(state, nodes, partition));
             if end < before.end {
                 seen.told.values_mut().for_each(|told| *told = (*told).min(end));
-                // The ISR and ELR members have lost the offsets from `end` on. Exempt the committed records
-                // there even if retention had already deleted them from every log, because new records may
-                // reuse their offsets.
+                // Every ISR and ELR member has lost the offsets from `end` on, so exempt the committed
+                // records at those offsets from the durability check. Include records that retention had
+                // already deleted, because new records may reuse their offsets.
                 let lost = at(end)..at(before.end).min(seen.records.len());
                 for index in lost.filter(|index| seen.records[*index].is_some()) {
                     seen.excused[index] = true;

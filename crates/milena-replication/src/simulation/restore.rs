@@ -66,8 +66,9 @@ impl World {
         (0..self.operators.len()).for_each(|at| self.start_operator(at));
     }
 
-    /// Checks whether a change of the KafkaPartitions object after an etcd restore recovered a partition's
-    /// latest state, or built on the outdated state.
+    /// Checks the first change to each partition's state after an etcd restore. The change either recovers
+    /// the partition's latest state, or builds on the outdated state. `before` is the version of the
+    /// KafkaPartitions object before the change.
     pub fn check_restore(&mut self, before: usize) {
         if self.store.newest() == before {
             return;
@@ -98,7 +99,8 @@ impl World {
         }
     }
 
-    /// Returns whether the change since version `before` is the recovery of a partition's state.
+    /// Returns whether the partition's change since version `before` of the KafkaPartitions object recovered
+    /// its latest state after an etcd restore.
     pub fn is_state_recovery(&self, before: usize, partition: usize) -> bool {
         let (old, new) = (self.store.version(before), self.store.version(self.store.newest()));
         let (was, is) = (&old.states[partition], &new.states[partition]);
@@ -162,7 +164,7 @@ impl World {
         self.net.send(Message::KnownStateResponse { to: from, life, remembered }, self.now, &mut self.rng);
     }
 
-    /// Handles a broker's last known state at an operator.
+    /// Delivers a broker's report of its last known partition state to the operator with index `at`.
     pub fn handle_known_state_response(&mut self, at: usize, life: u32, remembered: KnownStateReport) {
         if self.operators[at].life != life {
             return;

@@ -8,8 +8,8 @@ use crate::rules::Rule;
 
 /// The safety rule that a simulation run disables. Each variant's comment states the rule.
 ///
-/// A `Machine` rule is switched off inside the real replication state machines. All other rules are up to the
-/// broker or the operator, so the simulated broker or operator breaks them.
+/// A `Machine` rule is switched off inside the real replication state machines. The other rules are enforced
+/// by the broker or the operator, so the simulated broker or operator breaks them on purpose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Broken {
     /// A rule that the state machines enforce.
@@ -54,7 +54,8 @@ pub enum Broken {
     Remember,
     /// All brokers are stopped while etcd is restored from a backup (safety rule 13).
     RestoreStopped,
-    /// After an etcd restore, no broker acts until the latest partition state is recovered (safety rule 13).
+    /// After an etcd restore, no broker acts on a partition's state until the operator has recovered the
+    /// latest state (safety rule 13).
     RestoreHolds,
     /// After an etcd restore, the latest partition state that any replica knows replaces the state in etcd
     /// (safety rule 13).
@@ -73,7 +74,7 @@ pub enum Broken {
     LeaderEndsMoves,
 }
 
-/// A disabled rule and the configuration that exposes the resulting failure.
+/// A test case that disables one safety rule, with a simulation profile under which that causes a violation.
 #[derive(Clone, Copy, Debug)]
 pub struct Case {
     pub name: &'static str,

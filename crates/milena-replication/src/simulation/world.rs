@@ -41,13 +41,13 @@ pub struct World {
     pub lives: u32,
     pub profile: Profile,
     pub troubles: u32,
-    /// Number of times that an etcd restore brought back an outdated partition state, and a broker changed
-    /// that state before any operator could detect the restore.
+    /// Number of times that a broker changed an outdated partition state after an etcd restore, before any
+    /// operator could detect the restore.
     pub undetected_restores: u32,
-    /// Number of partition states recovered after an etcd restore.
+    /// Number of times that an operator recovered a partition's latest state after an etcd restore.
     pub put_back: u32,
-    /// A broker that may be elected leader although it lacks a committed record, if the checker has found
-    /// one. The simulation then forces its election, to make the data loss visible.
+    /// Set if the checker has found an electable broker that lacks a committed record. The simulation then
+    /// forces that broker's election, to make the data loss visible.
     pub exposed: Option<usize>,
     trace: bool,
     /// The last disk id that was assigned.
@@ -264,9 +264,9 @@ impl World {
         done
     }
 
-    /// Tolerates one kind of data loss in the durability check: the removal of an ISR member was already in
-    /// flight when all other members crashed, and only the removed member still had the records. `done` is
-    /// whether the removal was stored.
+    /// Exempts one kind of data loss from the durability check. A request to remove a broker from the ISR is
+    /// in flight, and all other ISR members crash and lose records. The request is then applied, although
+    /// only the removed broker still has those records. `done` is whether the API server stored the removal.
     fn forgive_removal(&mut self, done: bool, before: &HeldSnapshot) {
         if done && self.all_crashed() {
             self.checker.excuse(before, &self.store, &self.nodes);
@@ -281,8 +281,8 @@ impl World {
         })
     }
 
-    /// Returns whether a broker's current log generation is still the one in its ISR or ELR entry `member`,
-    /// so that it has lost no records.
+    /// Returns whether the broker in the ISR or ELR entry `member` still has the log generation that the
+    /// entry records. If so, it has lost no records since the entry was written.
     pub fn has_same_log_generation(&self, member: &Member) -> bool {
         self.nodes[usize::try_from(member.broker).unwrap()].generation() == member.generation
     }

@@ -48,11 +48,11 @@ pub(super) struct GenerationFile {
     directories: BTreeSet<Uuid>,
     /// IDs of directories in which a write or sync has failed since they were last opened.
     failed: BTreeSet<Uuid>,
-    /// Set if the data was restored from a volume snapshot: the highest `unclean_starts` that the broker may
-    /// have reached after the snapshot. The next startup uses a higher count, so that no log generation is
-    /// reused.
+    /// Set if the data was restored from a volume snapshot, which also rolled back `unclean_starts`. The
+    /// value is the highest count that the broker may have reached before the rollback. The next startup uses
+    /// a higher count, so that no log generation is reused.
     restored_above: Option<u32>,
-    /// Inode number of the file itself, used to detect that the directory is a copy.
+    /// Inode number of the `log-generation` file, used to detect that the directory is a copy.
     inode: Inode,
 }
 
@@ -73,11 +73,11 @@ impl PartialEq for Inode {
 
 impl Eq for Inode {}
 
-/// The state of a directory as found at startup.
+/// The state of a data directory as found at startup.
 pub(super) struct DirAtStartup {
     pub(super) directory_id: Uuid,
     pub(super) stored: Option<GenerationFile>,
-    /// Current mount ID of its file system. Empty if unknown.
+    /// Current mount ID of the directory's file system. Empty if unknown.
     pub(super) mount_id: String,
     /// Whether the directory was shut down cleanly.
     pub(super) clean: bool,
@@ -125,8 +125,9 @@ pub(super) fn start(seen: Vec<DirAtStartup>, boot_id: &str) -> StartupState {
     let may_have_lost_data = |one: &DirAtStartup| {
         one.stored.as_ref().is_some_and(|boot| {
             let cache_is_gone = !one.clean && (boot_id.is_empty() || boot.boot_id != boot_id);
-            // `before` and `broker_epoch` are the highest values among all directories. If this directory has
-            // other values, the broker has run without it in the meantime, or it comes from another broker.
+            // `before` and `broker_epoch` are the highest log generation and broker epoch among all
+            // directories. If this directory's values differ, either the broker has run without this
+            // directory, or the directory comes from another broker.
             let differs = boot.generation != before || one.broker_epoch != broker_epoch;
             cache_is_gone || failed.contains(&one.directory_id) || differs
         })
@@ -283,8 +284,8 @@ impl GenerationFile {
         self.failed.insert(directory);
     }
 
-    /// Records that the data was restored from a volume snapshot. `unclean_starts` is the highest number of
-    /// unclean startups that the broker may have reached after the snapshot was taken.
+    /// Records that the data was restored from a volume snapshot. `unclean_starts` is the highest count of
+    /// unclean startups that the broker may have reached between the snapshot and the restore.
     pub(super) fn note_restored(&mut self, unclean_starts: u32) {
         self.restored_above = Some(unclean_starts);
     }

@@ -25,8 +25,8 @@ const DELETE_SUFFIX: &str = "-delete";
 const STRAY_SUFFIX: &str = "-stray";
 /// Suffix of incomplete copies from another log directory ([`LogDir::create_future`]).
 const FUTURE_SUFFIX: &str = "-future";
-/// File in a moved partition's directory while the source copy may still exist. It holds the ID of the source
-/// log directory, whose copy is obsolete.
+/// Name of a file that marks a partition's move between log directories as unfinished. It stays in the new
+/// partition directory until the old, obsolete copy is deleted, and holds the ID of the old log directory.
 const MOVED_FROM: &str = "moved-from";
 /// Maximum length of a directory name, in bytes.
 const MAX_NAME: usize = 255;
@@ -167,8 +167,8 @@ impl LogDir {
     ) -> Result<(Log, RecoveryReport), StorageError> {
         let mut start = self.log_start(tp);
         if self.restore_saved_offsets(tp)? {
-            // The log was soft-deleted, so earlier startups did not open it. It may have missed a recovery
-            // after a power loss, so recover it now.
+            // The log was soft-deleted, so it was not opened at earlier startups. If one of those followed a
+            // power loss, the log missed its recovery, so recover it now.
             start = LogStart { mode: OpenMode::Recover, ..self.log_start(tp) };
         }
         let (mut log, report) = Log::open(&self.partition_path(tp), config, start, now_ms)
@@ -344,9 +344,9 @@ fn partition_of_future(name: &str) -> Option<TopicPartition> {
     original_name(name, FUTURE_SUFFIX).and_then(TopicPartition::parse)
 }
 
-/// Removes directories that an earlier broker run marked for deletion, and future logs whose names identify
-/// no partition. A user's own directory whose name merely ends in `-delete` or `-future` is kept unless it is
-/// empty.
+/// Removes the directories that an earlier broker run marked for deletion (`-delete`). Also removes `-future`
+/// directories whose names identify no partition. If a directory has one of these suffixes but not the rest
+/// of the broker's name format, a user may have created it, so it is removed only if it is empty.
 pub(super) fn purge_deleted(dir: &Path) -> Result<(), StorageError> {
     let look = |name: &str| {
         let unknown = name.ends_with(FUTURE_SUFFIX) && partition_of_future(name).is_none();

@@ -10,8 +10,9 @@ const THREADS: usize = 8;
 /// Minimum number of logs that each thread checks, so that a few logs do not start many threads.
 const MIN_LOGS_PER_THREAD: usize = 100;
 
-/// Returns a log that ends before its checkpointed offset, if there is one. A missing log is assumed to be
-/// deleted or moved.
+/// Returns an entry of `noted` (partitions with their checkpointed offsets) whose log ends before that
+/// offset, if there is any. A missing log does not count, because it is assumed to have been deleted or
+/// moved.
 pub(super) fn find<'a>(dir: &Path, noted: &'a [(TopicPartition, i64)]) -> Option<&'a (TopicPartition, i64)> {
     let is_short = |(tp, offset): &&(TopicPartition, i64)| match reaches(&dir.join(tp.to_string()), *offset) {
         Ok(reaches) => !reaches,

@@ -126,11 +126,12 @@ impl ProducerEntry {
         })
     }
 
-    /// Checks that the sequence number starts at 0 in a new epoch, or continues the previous batch.
+    /// Checks the batch's first sequence number. It must be 0 in a new producer epoch, and must otherwise
+    /// follow on from the previous batch.
     ///
-    /// A transactional batch that reuses sequence numbers gets [`ProducerError::UnknownProducerId`], after
-    /// which every client aborts its transaction and bumps its epoch. The out-of-order error is fatal for
-    /// some clients.
+    /// A transactional batch that reuses sequence numbers gets [`ProducerError::UnknownProducerId`] instead
+    /// of the out-of-order error, which is fatal for some clients. Every client responds to the
+    /// unknown-producer error by aborting its transaction and bumping its epoch.
     pub(super) fn check_sequence(&self, batch: &BatchHeader) -> Result<(), ProducerError> {
         let got = batch.base_sequence;
         let expected = match self.last_sequence() {

@@ -11,13 +11,15 @@ use rustix::{
     io::{Errno, ReadWriteFlags, preadv2},
 };
 
-/// A time long enough after an append for its pages to have been evicted.
+/// A time long enough after an append at `NOW` that the log checks whether its tail is still in the page
+/// cache.
 const LATER: i64 = NOW + 1000;
 /// Number of tries. Probing the page cache starts a read, which a fast disk may finish before the probe
 /// returns.
 const ATTEMPTS: usize = 1000;
 
-/// Evicts the file from the page cache repeatedly. Returns whether `is_cold` ever detects that.
+/// Evicts the file from the page cache up to `ATTEMPTS` times. Returns whether `is_cold` detects any of the
+/// evictions.
 fn is_found_cold(path: &Path, is_cold: impl Fn(&File) -> bool) -> bool {
     let file = File::open(path).unwrap();
     (0..ATTEMPTS).any(|_| {
@@ -33,8 +35,8 @@ fn would_wait_for_disk(file: &File) -> bool {
     preadv2(file, &mut [IoSliceMut::new(&mut [0])], 0, ReadWriteFlags::NOWAIT) == Err(Errno::AGAIN)
 }
 
-/// Runs the test in `folder`. Returns `false` if its file system keeps files in memory or does not support
-/// the probe.
+/// Runs the test in `folder`. Returns `false` if the test cannot run there, because the file system keeps
+/// files in memory or cannot report whether a page is cached (`RWF_NOWAIT`).
 fn try_in(folder: &Path) -> bool {
     let Ok(dir) = tempfile::tempdir_in(folder) else { return false };
     let mut log = Log::create(dir.path(), None, Arc::new(LogConfig::default()), NOW).unwrap();

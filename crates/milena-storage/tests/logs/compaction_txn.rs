@@ -87,8 +87,8 @@ struct Model {
     sequences: BTreeMap<i64, i32>,
     /// For each offset, the time of the first compaction that covered it, in milliseconds.
     cleaned_at: BTreeMap<i64, i64>,
-    /// Offset from which all records must be unchanged, because no cleaner run was allowed to compact that
-    /// far.
+    /// The highest offset up to which any cleaner run was allowed to compact. All records from this offset on
+    /// must be unchanged.
     touched: i64,
 }
 

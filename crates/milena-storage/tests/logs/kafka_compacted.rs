@@ -35,8 +35,8 @@ fn gaps_from_kafkas_cleaner_are_not_truncated() {
     }
 }
 
-/// Offset gaps from Kafka's compaction must be kept in every log directory, although at most one directory of
-/// a broker has Kafka's metadata log.
+/// Kafka's compaction leaves offset gaps, which recovery must accept in all of a broker's log directories.
+/// That includes directories without Kafka's metadata log, which is in at most one of them.
 #[test]
 fn gaps_are_kept_in_a_directory_without_kafkas_metadata() {
     for with_metadata in [true, false] {

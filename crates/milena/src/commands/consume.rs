@@ -135,8 +135,8 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult 
         topics: &topics,
         decoders: topics.iter().filter(|_| !args.raw).map(|topic| Decoder::new(cluster, topic)).collect(),
         warnings: Vec::new(),
-        // If unfiltered records go to a terminal, hide the progress line, because the printed records already
-        // show progress.
+        // Hide the progress line if every record is printed to the terminal, because the output itself then
+        // shows the progress.
         progress: Progress::new(!out.is_terminal() || !filter.is_empty()),
         filter,
         template: args.template,

@@ -24,7 +24,8 @@ const OPTIONS: &str = "topic= include= whitelist= from-beginning partition= offs
                        property= formatter= formatter-property= formatter-config= key-deserializer= value-deserializer= \
                        consumer-property= consumer.config= skip-message-on-error new-consumer";
 
-/// A merged stream of record batches, each with its topic name.
+/// The record streams of all consumed topics, merged into one. Each item is a topic name and some of its
+/// records.
 type Records = SelectAll<LocalBoxStream<'static, Result<(String, Vec<Record>), Error>>>;
 
 /// Prints records until `--max-messages` or `--timeout-ms` is reached, or a signal arrives.

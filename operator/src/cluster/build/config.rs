@@ -14,11 +14,11 @@ use crate::cluster::validate::ResolvedCluster;
 /// The ConfigMap key, which is also the file name in the pod.
 pub const FILE: &str = "broker.properties";
 
-/// Builds the ConfigMap that brokers read at startup. They get dynamic config changes by watching the
-/// KafkaCluster.
+/// Builds the ConfigMap that brokers read at startup. Running brokers get dynamic config changes by watching
+/// the KafkaCluster instead.
 ///
 /// # Errors
-/// Fails if the record of the pods' image, config and templates cannot be serialized.
+/// Fails if the rollout record, which is stored in an annotation of the ConfigMap, cannot be serialized.
 pub fn config_map(cluster: &ResolvedCluster) -> Result<ConfigMap, serde_json::Error> {
     let mut metadata = metadata(cluster, names::config_map(&cluster.name));
     metadata

@@ -34,8 +34,9 @@ pub fn stateful_set(cluster: &ResolvedCluster, pool: &Pool) -> StatefulSet {
             replicas: Some(pool.ids.end.saturating_sub(pool.ids.start)),
             ordinals: pool.name.as_ref().map(|_| StatefulSetOrdinals { start: Some(pool.ids.start) }),
             service_name: Some(names::headless_service(&cluster.name)),
-            // The default pool's selector is immutable and also matches the pods of other pools. That is
-            // safe, because a StatefulSet also checks pod names.
+            // The default broker pool's selector also matches the pods of other pools, and cannot be narrowed
+            // because selectors are immutable. The overlap is safe, because a StatefulSet only manages pods
+            // whose names match its own name.
             selector: LabelSelector {
                 match_labels: Some(pool_selector(cluster, pool)),
                 match_expressions: None,

@@ -85,7 +85,8 @@ fn local_traffic_policy_needs_one_load_balancer_per_broker() {
         assert_eq!(spec["selector"]["statefulset.kubernetes.io/pod-name"], pod);
     }
     assert_eq!(slices(&all), ["bootstrap"]);
-    // NodePort clients are sent to the broker's own node.
+    // With NodePort, one Service is enough even for the `Local` policy, because clients connect directly to
+    // each broker's node.
     let spec = &find(&with_listener("nodeport", local), "Service", "demo-external").data["spec"];
     assert_eq!((spec["ports"].as_array().unwrap().len(), spec.get("loadBalancerClass")), (3, None));
 }

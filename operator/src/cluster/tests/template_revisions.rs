@@ -1,6 +1,6 @@
-//! Checks that upgrading the operator restarts no broker. For each earlier operator version,
-//! `operator/tests/releases` has the objects that it created for one KafkaCluster, as stored by the API
-//! server.
+//! Checks that upgrading the operator restarts no broker. `operator/tests/releases` has one file per earlier
+//! operator version. Each file has the objects that this version created for a KafkaCluster, as the API
+//! server stored them.
 
 use super::*;
 use crate::cluster::diff::contains;
@@ -27,13 +27,14 @@ impl ClusterObjects {
         serde_json::from_str(release).unwrap()
     }
 
-    /// Returns the objects that this operator applies after `change`.
+    /// Applies `change` to the cluster, and returns the objects that the current operator version would then
+    /// apply.
     fn after(&self, change: impl FnOnce(&mut ResolvedCluster)) -> Self {
         let sets = live([self.stateful_set.clone()]);
         let mut cluster =
             validate(&cluster(self.spec.clone()), &defaults(), &sets, &BTreeSet::new()).unwrap();
-        // Earlier operator versions did not copy the operator's own image pull Secrets to broker pods. Having
-        // such a Secret must not cause a broker restart after the upgrade either.
+        // The current operator copies its own image pull Secrets to broker pods, and earlier versions did
+        // not. Give it such a Secret, to check that this difference causes no broker restart.
         cluster.defaults.pull_secrets = vec!["registry".to_owned()];
         let before = Record::read(&cluster, Some(&self.config_map), &sets).unwrap();
         cluster.record.images = before.images.clone();

@@ -102,7 +102,7 @@ impl Three {
     pub fn partitions_of(&self, topic: TopicName) -> Vec<MetadataResponsePartition> {
         let topic = MetadataRequestTopic::default().with_name(Some(topic));
         let request = MetadataRequest::default().with_topics(Some(vec![topic]));
-        // A stopping broker closes connections with requests in flight, so retry.
+        // Retry, because a broker that is stopping may close the connection without responding.
         let answer = || self.any().ask_raw(9, &request).ok_or("no broker responds");
         let mut body = wait_for("metadata is returned", answer);
         let mut answer =

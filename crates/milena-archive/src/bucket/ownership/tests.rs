@@ -97,7 +97,8 @@ impl Process {
         Process::start(bucket, cluster, 0, Renewal::BeforeWrites)
     }
 
-    /// Acknowledges a record and uploads the log, the way a leader replaces a manifest.
+    /// Appends a record to the simulated log, and uploads the log with a conditional write, as a partition
+    /// leader uploads its manifest.
     async fn upload(&mut self, record: u64) -> Result<(), BucketError> {
         self.cluster.lock().log.push(record);
         let found = read_log(&self.bucket).await?;
@@ -111,9 +112,9 @@ impl Process {
         }
         let log = serde_json::to_vec(&self.cluster.lock().log).unwrap();
         if self.ownership.renewal == Renewal::Explicit {
-            // Renew the ownership token here, in place of the broker's periodic renewal. Without a renewal, a
-            // cluster that is restored from a recent backup has the same token as the original and is not
-            // fenced.
+            // A real broker renews the ownership token periodically, so simulate that here. Without a
+            // renewal, a cluster that is restored from a recent backup has the same token as the original and
+            // is not fenced.
             self.ownership.renew().await?;
         }
         self.bucket.put_if("log", log.into(), found.as_ref().map(|(_, version)| version)).await.map(drop)
@@ -128,7 +129,7 @@ async fn read_log(bucket: &Bucket) -> Result<Option<(Vec<u64>, Version)>, Bucket
     }
 }
 
-/// Returns how many processes were fenced at the end.
+/// Runs one simulation with the given seed, and returns how many broker processes were fenced at its end.
 async fn simulate(seed: u64, renewal: Renewal) -> usize {
     let (bucket, faults) = Bucket::faulty(seed, 0);
     let mut random = StdRng::seed_from_u64(seed);

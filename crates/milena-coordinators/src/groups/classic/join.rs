@@ -85,8 +85,9 @@ impl<R> Group<R> {
             // A leader rejoins to trigger a new assignment, because it saw a change that the coordinator
             // cannot see, such as new partitions.
             State::Stable if self.is_leader(&member_id) => "leader rejoined",
-            // Respond only once the group's records are committed. The member's last JoinGroup may have taken
-            // over a departed member's assignment, and that change may not be committed yet.
+            // With `milena.restart.grace.ms`, the member's previous JoinGroup may have taken over the
+            // assignment of a member that left. That change may not be committed yet, so respond only once
+            // the group's records are committed.
             State::Stable if unchanged && cx.config.restart_grace_ms(&self.group_id) > 0 => {
                 return self.respond_as_follower(&member_id, token, cx);
             }

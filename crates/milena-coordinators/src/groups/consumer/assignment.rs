@@ -17,8 +17,8 @@ const MIN_RESOLVE_INTERVAL_MS: i64 = 10_000;
 #[derive(Debug)]
 pub(super) struct RegexLookup {
     viewer: Option<Arc<dyn Viewer>>,
-    /// The version of the topic metadata against which the expression was last resolved, and the time of that
-    /// resolution in milliseconds.
+    /// When the regular expression was last matched against the topic names: the version of the topic
+    /// metadata, and the time in milliseconds.
     last: Option<(u64, i64)>,
 }
 
@@ -69,8 +69,8 @@ impl<R> Group<R> {
         }
     }
 
-    /// Bumps the group epoch if a subscribed topic was created or deleted or has more partitions. If `must`
-    /// is true, bumps it in any case.
+    /// Bumps the group epoch if `must` is true, or if a subscribed topic was created, was deleted or gained
+    /// partitions.
     pub(super) fn bump_epoch(
         &mut self,
         must: bool,
@@ -87,8 +87,8 @@ impl<R> Group<R> {
         if !must && hash == last_hash {
             return;
         }
-        // The epoch bump leads to an assignment that includes all members. So new members no longer need to
-        // wait for the partitions of a leaving member (`milena.restart.grace.ms`).
+        // Stop letting new members wait for the partitions of a leaving member (`milena.restart.grace.ms`).
+        // The epoch bump triggers a new assignment, which includes those members.
         self.spares_until_ms.clear();
         let epoch = self.state.epoch().saturating_add(1);
         let value = GroupEpoch { epoch, metadata_hash: hash.unwrap_or(0) };

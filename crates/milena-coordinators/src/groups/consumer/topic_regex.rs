@@ -7,7 +7,8 @@ use ::regex::{Regex, RegexBuilder};
 use super::requests::Refusal;
 use crate::groups::Error;
 
-/// A validated regular expression for topic names. An empty string means none.
+/// A validated regular expression for topic names. The empty string means that the member does not subscribe
+/// by regular expression.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicRegex(String);
 

@@ -49,8 +49,8 @@ impl<R> Slot<R> {
         self.write_offset_tombstones(expired, cx);
     }
 
-    /// Deletes the group's offsets for the deleted `topics`. This includes offsets in open transactions,
-    /// whose partitions `undecided` lists.
+    /// Deletes the group's offsets for the deleted `topics`. `undecided` lists the partitions of those topics
+    /// that have an offset commit in an open transaction. Those offsets are deleted too.
     fn topics_deleted(
         &mut self,
         topics: &[DeletedTopic],

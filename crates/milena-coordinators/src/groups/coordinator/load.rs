@@ -104,7 +104,8 @@ impl Replay {
         }
     }
 
-    /// Builds the coordinator after the last record. Every member gets a full session timeout to reconnect.
+    /// Builds the coordinator once all records have been replayed. Every group member gets a full session
+    /// timeout to reconnect.
     pub fn finish<R>(self, config: Arc<Config>, now_ms: i64, effects: &mut Effects<R>) -> Coordinator<R> {
         let mut coordinator = Coordinator::new(config, now_ms);
         for (group_id, loaded) in self.groups {

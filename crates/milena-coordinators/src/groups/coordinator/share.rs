@@ -1,4 +1,5 @@
-//! Share group requests. The error messages match Kafka's.
+//! The group coordinator's handlers for share group requests. Their error messages are the same as Apache
+//! Kafka's.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -111,7 +111,7 @@ impl<R> Group<R> {
         }
     }
 
-    /// Makes the member's target its current assignment, and responds.
+    /// Sets the member's current assignment to its target assignment, and responds to its heartbeat.
     fn respond(&mut self, id: &Arc<str>, is_full: bool, token: R, cx: &mut Context<'_, R>) {
         let Some(member) = self.state.members.get(id) else {
             return self.reply(token, Err(self.unknown_member(id)), cx);

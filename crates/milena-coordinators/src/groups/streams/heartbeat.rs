@@ -43,7 +43,7 @@ impl<R> Group<R> {
         cx.out.reply_when_committed(&self.group_id, token, Response::StreamsHeartbeat(response));
     }
 
-    /// Checks whether the group would accept the heartbeat.
+    /// Checks whether the group would accept the heartbeat, without changing the group.
     pub(crate) fn check_heartbeat(
         &self,
         request: &HeartbeatRequest,
@@ -79,9 +79,9 @@ impl<R> Group<R> {
         if let Some(instance_id) = instance_id
             && let Some((holder, member)) = self.state.static_member(instance_id, member_id)
         {
-            // The instance id is in use. Allow the join if the member that has it left temporarily. Also
-            // allow it if that member is the one joining, because it missed its first response or must
-            // rejoin.
+            // A member already has this instance id. Allow the join in two cases: that member has left
+            // temporarily, or it is itself the joining member. A member joins again if it missed its first
+            // response or was told to rejoin.
             if member.current.epoch == AWAY || **holder == **member_id {
                 return Ok(());
             }
@@ -124,7 +124,8 @@ impl<R> Group<R> {
         })
     }
 
-    /// Returns the topology to use. The first member's topology stays in effect.
+    /// Returns the group's topology, or the request's topology if the group has none yet. A group keeps the
+    /// topology of its first member, because topology updates are not supported.
     fn topology_for(&self, request: &HeartbeatRequest) -> Result<Arc<Topology>, Refusal> {
         match (&self.state.topology, &request.topology) {
             (Some(own), Some(brought)) if brought.epoch >= own.epoch && brought != own => {
@@ -243,7 +244,8 @@ impl MemberMetadata {
 }
 
 impl Member {
-    /// Checks the member epoch of a request, taking the reported tasks into account.
+    /// Checks the member epoch of a request. The member's previous epoch is accepted too, if all tasks that
+    /// the request reports as owned are still assigned to the member.
     fn check_epoch(&self, request: &HeartbeatRequest) -> Result<(), Refusal> {
         let (named, own) = (request.member_epoch, self.current.epoch);
         // Accept the previous member epoch, because the response with the new epoch may have been lost.

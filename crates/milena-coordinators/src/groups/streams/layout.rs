@@ -71,7 +71,8 @@ impl Layout {
         self.problem.is_none()
     }
 
-    /// Returns whether a missing topic now exists with only some of its partitions.
+    /// Returns whether an internal topic in `missing` has been created since, but does not have all of its
+    /// partitions yet.
     pub(super) fn is_partly_created(&self, topics: &dyn Topics) -> bool {
         let is_short = |wanted: &InternalTopic| {
             topics.topic(&wanted.name).is_some_and(|found| found.partitions < wanted.partitions)

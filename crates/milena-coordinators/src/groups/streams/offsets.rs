@@ -22,8 +22,8 @@ impl<R> Group<R> {
         }
         let member = self.state.members.get(request.member_id.as_str()).ok_or(Error::UnknownMemberId)?;
         let (named, own) = (request.generation_id, member.current.epoch);
-        // Accept an older member epoch if the member has run all these tasks since that epoch, because the
-        // epoch may have been bumped while the request was in flight.
+        // The member epoch may have been bumped while the request was in flight. So accept an older epoch if
+        // the member has run the tasks of all committed partitions since that epoch.
         let has_all = || request.topics.iter().all(|topic| self.has_run_since(member, topic, named));
         if named == own || (named < own && has_all()) { Ok(()) } else { Err(Error::StaleMemberEpoch) }
     }

@@ -17,7 +17,7 @@ const MAX_TOPOLOGY_BYTES: usize = 512 * 1024;
 const MAX_TAG_BYTES: usize = 32 * 1024;
 /// Maximum number of subtopologies, because resolving a topology can take quadratic time.
 const MAX_SUBTOPOLOGIES: usize = 2_000;
-/// Maximum size of a subtopology id. Kafka Streams uses numbers.
+/// Maximum size of a subtopology id, in bytes. The ids that Kafka Streams sends are short decimal numbers.
 const MAX_SUBTOPOLOGY_ID_BYTES: usize = 255;
 
 /// For each task, the sum of the offsets of its changelogs.
@@ -201,7 +201,7 @@ pub struct Heartbeat {
     pub wants_description: Option<i32>,
     /// The current version of the group's interactive query endpoints.
     pub endpoints_epoch: i32,
-    /// The partitions of each endpoint, or `None` if they are unchanged.
+    /// The partitions that each interactive query endpoint serves, or `None` if they are unchanged.
     pub endpoints: Option<Vec<EndpointPartitions>>,
     /// Internal topics that do not exist.
     pub missing_topics: Vec<InternalTopic>,

@@ -10,7 +10,8 @@ use crate::groups::log::streams::{
 };
 use crate::groups::memory::{ASSIGNED_BYTES, MEMBER_BYTES, SUBTOPOLOGY_BYTES};
 
-/// The initial group and target epoch. It is 1 so that joining members leave epoch 0 immediately.
+/// The initial group epoch and target assignment epoch. Member epoch 0 means "joining", so starting at 1
+/// gives a member a nonzero epoch in its first response.
 const FIRST_EPOCH: i32 = 1;
 
 #[derive(Debug, Default)]

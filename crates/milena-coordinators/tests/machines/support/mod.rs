@@ -139,7 +139,7 @@ pub fn replay(log: &[Logged]) -> Replay {
         match transaction {
             None => replay.record(offset, key, value).unwrap(),
             Some(transaction) if transaction.is_marker => {
-                // The second half of a marker's key is 1 for a commit.
+                // The last 2 bytes of a transaction marker's key are its type: 1 for commit, 0 for abort.
                 replay.end_transaction(transaction.producer.id, key[3] == 1);
             }
             Some(transaction) => {

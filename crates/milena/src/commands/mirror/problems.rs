@@ -8,13 +8,13 @@ use tokio::time::timeout;
 
 use crate::output::escape;
 
-/// Reasons of `Ready=False` that resolve on their own.
+/// Reasons in a mirror's `Ready=False` condition that mean work in progress, and so need no attention.
 const IN_PROGRESS: [&str; 4] = ["CatchingUp", "Cutting", "Returning", "WaitingForBrokers"];
 /// Time limit for listing mirrors. Brokers read them from the API server, and the health report must not hang
 /// while it is down.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The `Ready` condition of a mirror that is not ready.
+/// A mirror that is not ready, with the reason and message of its `Ready` condition.
 #[derive(Serialize)]
 pub struct MirrorProblem {
     name: String,

@@ -98,7 +98,8 @@ fn check(
             "A partition has at most {MAX_REPLICAS} replicas during a reassignment."
         )));
     }
-    // During a reassignment, compare with the target replicas, as Kafka does.
+    // If the partition is already being reassigned, its current replication factor is the number of target
+    // replicas, as in Kafka.
     let before = state.target().len();
     if !may_change && replicas.len() != before {
         let message = format!(

@@ -77,7 +77,8 @@ pub struct Schemas {
     node: Arc<Node>,
     peers: Arc<Peers>,
     reader: Mutex<Reader>,
-    /// Number of reads of `_schemas` that have started.
+    /// Number of reads of `_schemas` that have started. A request uses it to recognize a read that started
+    /// after the request did, and to reuse that read's result.
     reads_started: AtomicU64,
     /// Write lock. It is held from evaluating a write request until its records are committed.
     writing: Mutex<()>,
@@ -172,9 +173,9 @@ impl Schemas {
         if outcome.records.is_empty() {
             return Ok(outcome.reply);
         }
-        // Reserve memory for the records to write. Even a small request can produce a large record, because
-        // it can inherit the schema of the subject's latest version, and many such requests can be waiting to
-        // write.
+        // Reserve memory for the records to write, because many requests can be waiting to write at once. The
+        // request's size is no bound: a small request produces a large record if it inherits the schema of
+        // the subject's latest version.
         let records = outcome.records.iter().filter_map(|record| record.value.as_ref()).map(String::len);
         let bytes = outcome.reply.body.len() + records.sum::<usize>();
         let _memory = self.node.request_memory.reserve(bytes).map_err(|error| match error {

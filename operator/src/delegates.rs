@@ -37,7 +37,7 @@ pub trait Kind:
     /// Returns the cache for this kind.
     fn of_kind(caches: &mut KindCaches) -> &mut KindCache<Self>;
 
-    /// Returns the `Ready` condition if it reflects the current generation.
+    /// Returns the `Ready` condition, unless it was set for an earlier `metadata.generation` of the object.
     fn ready(&self) -> Option<&Condition> {
         let ready = self.conditions().iter().find(|condition| condition.type_ == "Ready");
         ready.filter(|ready| ready.observed_generation == self.meta().generation)
@@ -116,7 +116,8 @@ pub struct DelegateRecord {
     /// Comparing both with it shows which of them has changed a field since (a three-way merge).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub agreed: Option<KafkaTopicSpec>,
-    /// Whether the user was issued a certificate, which cannot be revoked.
+    /// Whether the user was ever issued a client certificate. A certificate cannot be revoked, so the user
+    /// name must then stay reserved even after the KafkaUser is deleted.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_certificate: bool,
 }
@@ -155,11 +156,11 @@ impl<K: Kind> Delegate<K> {
         Some(Arc::new(Self { object: object.clone(), of, record }))
     }
 
-    /// Returns whether this delegate must be deleted with its original, the KafkaTopic or KafkaUser that it
-    /// represents. If true, a missing original counts as deleted, even if no operator saw the deletion.
+    /// Returns whether this delegate must be deleted when its original (the KafkaTopic or KafkaUser that it
+    /// represents) is missing, even if no operator saw the original being deleted.
     ///
-    /// Returns false for a delegate that was restored from a backup, which gives it a new UID. Its original
-    /// may be missing only because it has not been restored yet.
+    /// Returns false for a delegate that was restored from a backup, as its new UID shows. Its original may
+    /// be missing only because it has not been restored yet.
     pub fn is_bound(&self) -> bool {
         self.record.delegate_uid.is_some() && self.record.delegate_uid == self.object.uid()
     }

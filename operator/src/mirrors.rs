@@ -143,8 +143,8 @@ impl Task<'_> {
         let is_calm =
             records.values().all(|record| matches!(record.plan.phase, Phase::Following | Phase::Here));
         let wanted = self.sources.resolve(self.context, &cluster.namespace, objects, is_calm).await?;
-        // Skip the brokers' progress reports if a cutover can no longer be aborted. It completes without
-        // them, so waiting for them would only delay it.
+        // Do not collect the brokers' progress reports while a cutover is past the point at which it can be
+        // aborted. The cutover no longer needs them, so waiting for them would only delay it.
         if !records.values().any(|record| record.decided && record.plan.phase == Phase::Holding) {
             self.collect_reports().await;
         }

@@ -66,7 +66,8 @@ pub struct State {
     /// The state of the backup Secrets, which hold copies of the cluster's custom resources so that it can
     /// survive a CRD deletion. Also tracks the objects that must have a backup Secret as an owner.
     pub backup: Ledger,
-    /// A message about brokers that share a node.
+    /// The status message that says which brokers share a Kubernetes node and what the operator does about
+    /// it. None if no brokers share a node.
     pub shared_nodes: Option<String>,
     /// The IP address ranges of each zone, as currently published to brokers in an annotation of the
     /// `<cluster>-members` object. None while that object does not exist.
@@ -119,7 +120,8 @@ pub struct Handle {
     /// Namespace and name of the KafkaCluster.
     pub name: ObjectName,
     state: Mutex<State>,
-    /// Wakes the task that reconciles the cluster's objects.
+    /// Wakes the task that reconciles the cluster's Kubernetes objects, such as its StatefulSets and
+    /// Services.
     pub wake_objects: Notify,
     /// Wakes the task that reconciles topics and partitions.
     pub wake_partitions: Notify,
@@ -161,7 +163,8 @@ impl Handle {
         }
     }
 
-    /// Returns whether nothing is left of the cluster.
+    /// Returns whether the KafkaCluster and all its objects are gone, in which case the cluster's tasks must
+    /// end.
     pub fn is_closed(&self) -> bool {
         self.state().closed
     }
@@ -177,7 +180,8 @@ impl Handle {
 pub struct Clusters {
     /// Topics and users in a different namespace than their cluster.
     pub delegates: DelegateRegistry,
-    /// One key per cluster, enqueued whenever its users must be reconciled.
+    /// The work queue of the KafkaUser reconciler. A cluster's key is enqueued whenever its users must be
+    /// reconciled.
     pub user_queue: Arc<Cache<ClusterKey>>,
     handles: Mutex<HashMap<ObjectName, Arc<Handle>>>,
     clock: Clock,
@@ -239,7 +243,7 @@ impl Clusters {
                 state.controller = Controller::new(&name.1);
             }
             // Keep a deleted cluster's cached state while any of its Secrets exist. If the cluster is
-            // re-created, the watch will not deliver these Secrets again.
+            // re-created, it needs to know about these Secrets, and the watch will not deliver them again.
             let empty = is_over && state.secrets.is_empty();
             state.closed = empty;
             (wake, empty, std::mem::take(&mut state.backup.has_changes))
@@ -341,8 +345,8 @@ impl Clusters {
                 None => drop(state.mirrors.remove(&name)),
             }
             match std::mem::replace(&mut state.had_mirrors, true) {
-                // This is the cluster's first KafkaMirror. Wake all tasks, because the brokers now need
-                // additional RBAC permissions.
+                // This is the cluster's first KafkaMirror. Wake all tasks, because the brokers must now be
+                // granted additional RBAC permissions for mirroring.
                 false => Wake::All,
                 true if is_changed => Wake::Mirrors,
                 true => Wake::Neither,
@@ -364,8 +368,8 @@ impl Clusters {
             };
             let is_users = known.iter().chain(&before).all(|known| known.component == Component::User.name());
             match () {
-                // Nothing changed: the watch is reporting a write of this operator, whose response is already
-                // cached.
+                // The cache already has this version of the Secret. This operator wrote it and cached the
+                // response, and the watch is only now reporting that write.
                 () if known == before => Wake::Neither,
                 () if is_users => Wake::Users,
                 () => Wake::ObjectsAndUsers,
@@ -390,9 +394,9 @@ impl Clusters {
             state.back_up_topic(&name, topic.as_ref());
             match topic {
                 Some(topic) => state.controller.apply_topic(Arc::new(topic.with_open_requests())),
-                // The KafkaTopic was removed, but its KafkaCluster is gone too, so the topic cannot be
-                // soft-deleted. Treat the KafkaTopic as missing instead of deleted, which keeps the topic's
-                // data.
+                // The KafkaTopic was removed after its KafkaCluster, so the topic cannot be soft-deleted.
+                // Tell the controller that the KafkaTopic is missing rather than deleted, because a missing
+                // KafkaTopic keeps its data.
                 None if state.cluster.is_none() => {
                     state.controller.remove_topic(&name, Removal::FoundMissing)
                 }

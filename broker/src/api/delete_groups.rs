@@ -34,8 +34,8 @@ async fn delete(
     if !call.authorize(AclOperation::Delete, AclResourceType::Group, group_id).await {
         return Err(Error::GroupAuthorizationFailed);
     }
-    // Look up the group's type, because a mirror proxies the deletion to its source cluster unless the group
-    // is a share group.
+    // A mirrored group is also deleted at the mirror's source cluster. Share groups are exempt from that, so
+    // look up the group's type first.
     let kind = coordinators.groups.with(group_id, |coordinator, _, _| coordinator.kind_of(group_id)).await;
     let is_share = kind == Ok(Some("share"));
     let is_deleted_at_source =

@@ -15,12 +15,12 @@ pub const ENTRY_BYTES: usize = 256;
 const BYTES_PER_ENCODED_BYTE: usize = 16;
 
 impl Call {
-    /// Reserves memory for the last entry of `groups`, the group descriptions that a response has so far.
-    /// Call this before adding each group. Returns false if the memory is not available, and no further group
-    /// may be added.
+    /// Reserves memory for the group description that was last added to a response. `groups` holds the
+    /// descriptions so far. Call this before adding each group. Returns false if the memory is not available,
+    /// in which case no further group may be added.
     ///
-    /// The final group of a response is thus never counted, so a request for a single group succeeds even if
-    /// the size estimate is far too high.
+    /// Because a group is counted only when the next is added, the final group of a response is never
+    /// counted. A request for a single group therefore succeeds even if the size estimate is far too high.
     pub(super) fn reserve_previous<T>(
         &self,
         groups: &[T],
@@ -30,8 +30,9 @@ impl Call {
         self.memory.grow(encoded.saturating_mul(BYTES_PER_ENCODED_BYTE))
     }
 
-    /// Runs `jobs`, such as one future per partition of the request, concurrently. Each future takes
-    /// kilobytes, so none starts unless all fit in the request's memory budget.
+    /// Runs `jobs` concurrently, for example one future per partition of the request. A future takes
+    /// kilobytes of memory, so if they do not all fit in the request's memory budget, no job runs and the
+    /// result is empty.
     pub(super) fn join_all<F: Future>(&self, jobs: impl IntoIterator<Item = F>) -> JoinAll<Pin<Box<F>>> {
         let reserved = jobs.into_iter().map(|job| self.memory.grow(size_of::<F>()).then(|| Box::pin(job)));
         join_all(reserved.collect::<Option<Vec<_>>>().unwrap_or_default())

@@ -30,7 +30,8 @@ const MAX_MEMBER_ID_CHARS: usize = 36;
 /// A partition and the result of parsing its acknowledgements: `Ok(None)` if the request has none for the
 /// partition.
 pub type Read = (PartitionId, Result<Option<Acknowledgements>, AcknowledgeError>);
-/// A partition's acknowledgements that were applied and may not be stored yet.
+/// A partition and the result of applying its acknowledgements in memory. The share coordinator may not have
+/// stored them yet.
 pub type Taken = (PartitionId, Result<Option<PendingAcknowledgements>, Refusal>);
 
 /// Handles ShareAcknowledge.
@@ -193,8 +194,8 @@ pub fn leader_for(
     Some((leader, epoch))
 }
 
-/// Returns the error code and message to send to the client. If the group's offsets were reset, the share
-/// partition fails with FENCED_STATE_EPOCH. Like Kafka, this reports that as NOT_LEADER_OR_FOLLOWER.
+/// Returns the error code and message to send to the client. As in Kafka, FENCED_STATE_EPOCH, which means
+/// that the group's offsets were reset, is sent as NOT_LEADER_OR_FOLLOWER.
 pub fn code_and_message(refusal: Refusal) -> (i16, Option<StrBytes>) {
     let is_reset = refusal.code == ResponseError::FencedStateEpoch;
     let code = if is_reset { ResponseError::NotLeaderOrFollower } else { refusal.code };

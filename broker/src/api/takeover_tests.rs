@@ -85,7 +85,8 @@ async fn a_group_is_not_given_to_partition_0_while_the_topic_is_unknown() {
     assert!(answer.is_err(), "the group must not be served by the wrong partition of __consumer_offsets");
 }
 
-/// Returns a TxnOffsetCommit request in the version that implicitly adds its partition to the transaction.
+/// Returns a TxnOffsetCommit v5 request. In that version, the broker itself adds the group's partition of
+/// `__consumer_offsets` to the transaction.
 fn offsets_of_a_transaction() -> Bytes {
     let text = StrBytes::from_static_str;
     let topic = TxnOffsetCommitRequestTopic::default()

@@ -25,15 +25,17 @@ use milena_node::{
 
 use super::Call;
 
-/// First version of AddPartitionsToTxn with multiple transactions per request (KIP-890). It is meant for brokers and
-/// needs ClusterAction, but some clients always send the highest version.
+/// First version of AddPartitionsToTxn with multiple transactions per request (KIP-890). This version is
+/// meant for brokers and needs the ClusterAction permission. Some clients use it too, because they always
+/// send the highest version.
 const BATCHED: i16 = 4;
 /// First version of EndTxn that bumps the producer epoch after each transaction.
 const EPOCH_PER_TRANSACTION: i16 = 5;
 /// First version whose clients understand PRODUCER_FENCED.
 const KNOWS_FENCED: i16 = 2;
 
-/// Replaces PRODUCER_FENCED with INVALID_PRODUCER_EPOCH for versions before `knows_fenced`.
+/// Returns the error code to send to the client. Request versions below `knows_fenced` do not have
+/// PRODUCER_FENCED, so they get INVALID_PRODUCER_EPOCH instead.
 pub fn code(call: &Call, code: i16, knows_fenced: i16) -> i16 {
     let is_unknown = code == Error::ProducerFenced.code() && call.head.api_version < knows_fenced;
     if is_unknown { ResponseError::InvalidProducerEpoch.code() } else { code }
@@ -259,9 +261,9 @@ pub async fn end(
     let (producer, code) = match ended.await.and_then(|response| response) {
         Ok(producer) => (Some(producer).filter(|_| has_epoch), 0),
         // The producer aborts a transaction that the coordinator has not seen, perhaps because
-        // AddPartitionsToTxn was lost or delayed. INVALID_TXN_STATE is fatal for librdkafka, so send
-        // INVALID_PRODUCER_ID_MAPPING. The producer then continues with a new epoch, which fences any delayed
-        // request.
+        // AddPartitionsToTxn was lost or delayed. librdkafka treats INVALID_TXN_STATE as fatal, so send
+        // INVALID_PRODUCER_ID_MAPPING instead. That makes the producer get a new epoch, which fences any
+        // delayed request.
         Err(Error::InvalidTxnState) if !request.is_commit && call.head.api_version < KNOWS_FENCED => {
             (None, Error::InvalidProducerIdMapping.code())
         }

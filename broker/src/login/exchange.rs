@@ -119,8 +119,9 @@ fn credentials(logins: &Logins, user: &str) -> Option<Arc<UserCredentials>> {
     logins.node.view().image.users.credentials.get(user).cloned()
 }
 
-/// Returns fake SCRAM credentials, which keep clients from learning that a user does not exist. They are
-/// derived from one real user's SCRAM server key, which all brokers know and no client knows.
+/// Returns the fake SCRAM credentials that are used for unknown users, so that a client cannot tell whether a
+/// user exists. They are derived from one real user's SCRAM server key, because all brokers know that key and
+/// no client does.
 fn decoys(logins: &Logins) -> Decoys {
     let view = logins.node.view();
     let first = view.image.users.credentials.values().next();

@@ -16,7 +16,8 @@ use super::{
 pub struct Shown<'a> {
     /// The client's connection, including its TLS certificate.
     pub peer: &'a Peer,
-    /// The listener whose CAs verified the client's certificate.
+    /// The mTLS listener whose CAs verified the client's certificate, or `None` if there is no verified
+    /// certificate.
     pub certified_by: Option<&'a ServedListener>,
     /// Whether the connection is encrypted or local.
     pub is_private: bool,
@@ -40,8 +41,8 @@ enum Secret {
 }
 
 impl Logins {
-    /// Authenticates a client against these listeners. Credentials of a kind that none of them supports are
-    /// ignored.
+    /// Authenticates an HTTP client with the authentication config of these Kafka listeners. A password,
+    /// token or certificate is ignored if none of the listeners supports that kind of credential.
     ///
     /// # Errors
     /// Authentication failed.

@@ -53,9 +53,9 @@ impl LegacyThrottles {
         self.values.clone()
     }
 
-    /// Copies the throttle rates from an earlier release's file to this broker's dynamic configuration. Rates
-    /// that the configuration already has are kept. The future never completes if there is no file to
-    /// migrate.
+    /// Copies the throttle rates from the file that an earlier Milena version wrote to this broker's dynamic
+    /// configuration. A rate that is already set there is not overwritten. The future never completes if
+    /// there is no file to migrate.
     pub async fn hand_over(&mut self, node: &Node) {
         let Some(path) = &self.path else { return std::future::pending().await };
         loop {

@@ -18,7 +18,8 @@ use super::legacy_throttles::LegacyThrottles;
 /// The configuration that a broker was started with. Dynamic configuration from the cluster takes precedence
 /// over it.
 pub struct StartupConfig {
-    /// The KafkaCluster's configuration as the operator wrote it. Empty in standalone mode.
+    /// The broker config from the KafkaCluster, which the operator writes to the mounted config file. Empty
+    /// in standalone mode.
     file: Values,
     given: Values,
     former: LegacyThrottles,
@@ -33,9 +34,11 @@ impl StartupConfig {
         StartupConfig { file, given, former, waiting: BTreeSet::new() }
     }
 
-    /// Replaces the values from the mounted config file with those of the KafkaCluster, if `image` came from
-    /// the API server. The file is not trusted because it comes from a ConfigMap: a user who may only write
-    /// ConfigMaps must not be able to configure brokers.
+    /// Replaces the values from the mounted config file with the KafkaCluster's config in the metadata image.
+    /// Does nothing unless the image came from the API server.
+    ///
+    /// The file is not trusted because it comes from a ConfigMap: a user who may only write ConfigMaps must
+    /// not be able to configure brokers.
     #[must_use]
     pub fn in_cluster(self, image: &ClusterImage) -> StartupConfig {
         match image.from_memory || image.cluster_id.is_empty() {
@@ -141,7 +144,8 @@ fn is_dynamic(name: &str) -> bool {
     broker_setting(name).is_some_and(|setting| setting.update != Update::Restart)
 }
 
-/// Returns whether changing the key needs a restart. Keys without effect do not.
+/// Returns whether a change of this config key takes effect only after a restart. Returns false for a key
+/// that Milena accepts but ignores.
 fn needs_restart(name: &str) -> bool {
     broker_setting(name).is_some_and(|setting| {
         setting.update == Update::Restart && !matches!(setting.effect, Effect::None(_))

@@ -14,7 +14,8 @@ use tokio::time::timeout;
 
 use super::{SchemaSnapshot, Schemas, lock_for_parsing, source::Source, unavailable};
 
-/// Timeout for acquiring the write lock, and again for replication.
+/// Timeout for acquiring the write lock. The same timeout applies separately to replicating the written
+/// records.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout of a write forwarded to the leader.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(12);

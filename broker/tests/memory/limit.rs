@@ -107,7 +107,8 @@ fn producers_fetchers_conversions_and_the_cleaner_fit_together() {
             threads.spawn(move || assert_eq!(send(broker, request), Some((0, String::new()))));
         }
         for request in fetches.iter().flat_map(|(request, clients)| vec![request; *clients]) {
-            // A consumer that stalls for seconds on a slow machine is disconnected, so reconnect.
+            // On a slow machine, a consumer may stall for so long that the broker disconnects it. Retry with
+            // a new connection.
             threads.spawn(move || {
                 until("records arrive", || {
                     let mut stream = broker.connect().stream;

@@ -218,7 +218,8 @@ fn pipelined_requests_wait_in_the_socket() {
     assert_eq!(broker.asked("Fetch"), before + CLIENTS, "only one request per client is handled");
 }
 
-/// The minimum rate at which a request must arrive is defined by `MIN_PROGRESS_BYTES` in `milena-net`.
+/// The broker closes a connection whose request arrives too slowly. `MIN_PROGRESS_BYTES` in `milena-net`
+/// defines the minimum rate.
 #[test]
 fn stalled_request_releases_its_memory() {
     let settings = ["queued.max.request.bytes=2097152", "milena.request.progress.ms=2000"];

@@ -147,7 +147,8 @@ fn preferred_election_on_request() {
     assert!(three.any().ask(0, &first).replica_election_results.is_empty());
 }
 
-/// Leaves only the out-of-sync replica of a two-replica partition running. Returns both broker IDs.
+/// Stops the follower of a two-replica partition, writes a batch that the follower misses, and then stops the
+/// leader. Returns the broker IDs of the leader and the follower.
 fn lose_the_leader(three: &Three, topic: &str, id: Uuid) -> (i32, i32) {
     three.until(topic, "all in sync", |partition| partition.isr_nodes.len() == 2);
     let state = three.partitions(topic).remove(0);
@@ -251,8 +252,8 @@ fn longest_log_wins_after_total_power_loss() {
     let length = |dir: &PathBuf| file(dir).map_or(0, |file| file.len());
     let all = dirs(three.0.data.path());
     until("the followers have it", || all.iter().map(length).min() == all.iter().map(length).max());
-    // After the power loss only the last replica has all records. An ordinary election would not choose that
-    // replica.
+    // After the power loss, only the last replica in the replica list has all records. An election by replica
+    // order would not choose it.
     let furthest = three.partitions("t")[0].replica_nodes[2].0;
     three.0.kill_change_restart(|data| {
         for (broker, dir) in dirs(data).iter().enumerate() {

@@ -41,7 +41,8 @@ impl Claimant {
         Claimant { name, lineage, held: Mutex::default() }
     }
 
-    /// Returns the UIDs of the custom resources that this cluster's claim (`cluster.json`) should list.
+    /// Returns the UIDs of this cluster's custom resources, to be listed in `cluster.json`, the object that
+    /// names the bucket prefix's owner.
     pub(super) fn uids(&self) -> Result<Vec<String>, BucketError> {
         let unseen = || {
             BucketError::Unavailable("the KafkaCluster has not been read from the API server yet".to_owned())
@@ -114,12 +115,13 @@ impl Claimant {
         ))
     }
 
-    /// Waits up to `limit` before using the bucket prefix, in case this cluster was restored from a recent
-    /// backup. If the original cluster still runs, it replaces the ownership token in the bucket during the
-    /// wait. This cluster does not know the new token, and so may not write.
+    /// Waits up to `limit` before this broker uses the bucket prefix, in case this cluster was restored from
+    /// a recent backup while the original cluster still runs. The original then replaces the ownership token
+    /// in the bucket during the wait. This cluster does not know the new token, so it is not allowed to
+    /// write.
     ///
-    /// The wait ends early if a new token appears in a Lease, because another broker of this cluster then
-    /// already uses the prefix.
+    /// The wait ends early if a new token appears in a broker's Lease, because another broker of this cluster
+    /// then already uses the prefix.
     pub(super) async fn yield_to_original(&self, has_saved_tokens: bool, limit: Duration) {
         let shared =
             |lineage: &Lineage| lineage.owner_tokens.values().flatten().copied().collect::<BTreeSet<_>>();
@@ -150,9 +152,9 @@ impl Claimant {
     /// UIDs. This cluster may then have been restored from a backup of the cluster that owns the bucket
     /// prefix.
     ///
-    /// The KafkaCluster annotation `milena.dev/takes-over` overrides the check. Its value must be the UID of
-    /// the current owner. An annotation that was left over, or restored from a backup, therefore cannot take
-    /// the prefix from a later owner.
+    /// The KafkaCluster annotation `milena.dev/takes-over` overrides the check, but only if its value is the
+    /// UID of the prefix's current owner. An annotation that was left over or restored from a backup names an
+    /// earlier owner, and so has no effect.
     pub(super) fn check_resource_uids(&self, claim: &Claim, url: &Location) -> Result<(), BucketError> {
         let Some(owner) = claim.uids.first() else { return Ok(()) };
         if self.shares_uid_with(claim) || self.lineage.borrow().takes_over.as_ref() == Some(owner) {

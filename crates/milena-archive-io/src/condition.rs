@@ -40,7 +40,8 @@ const RESTORING: &str = "Restoring";
 pub(super) struct BucketHealth {
     /// The `ObjectStorage` condition, while it is false.
     pub condition: Option<BrokerCondition>,
-    /// Time until a disk is full at the growth rate since the failure began, in milliseconds.
+    /// Estimated time until a broker disk is full, in milliseconds. It is based on how fast disk usage has
+    /// grown since the bucket began to fail.
     pub until_full_ms: Option<i64>,
 }
 
@@ -139,8 +140,8 @@ fn find_problem(
         })
 }
 
-/// Returns a message if the cluster is configured to be restored or copied from another cluster's bucket, but
-/// ignored that because it is not a new cluster.
+/// Returns a message if the cluster's config asks for a restore or copy from another cluster's bucket, and
+/// the request was ignored because this cluster has run before.
 pub(super) fn ignored_origin(storage: &Storage) -> Option<String> {
     let origin = storage.args.origin()?.to_string();
     let began = storage

@@ -28,10 +28,10 @@ const MAX_PAUSE_MS: u32 = 2000;
 /// Polling interval while a restore point pauses commits and waits for earlier transactions to finish writing
 /// their commit markers.
 const DRAIN_POLL: Duration = Duration::from_millis(1);
-/// Time for which a broker keeps the partition end offsets that it noted for a restore point, if the restore
-/// point is neither saved nor canceled. They expire because they block compaction.
+/// Time after which a broker drops the partition end offsets that it noted for an unfinished restore point.
+/// They must expire because the partitions cannot be compacted while they are kept.
 const MARK_LIFETIME: Duration = Duration::from_secs(15);
-/// Maximum number of partitions that are saved concurrently for a restore point.
+/// Maximum number of partitions whose records are uploaded concurrently for a restore point.
 const CONCURRENCY: usize = 16;
 /// Maximum number of bytes that a partition may have overdue for upload to the bucket. Above this limit, no
 /// restore point is taken, because these bytes would be uploaded twice: once for the restore point, and once
@@ -172,9 +172,9 @@ fn mark(storage: &Storage, node: &Arc<Node>, sequence: u64) -> Result<Vec<LedPar
         let scope = match (replica.is_tiered(), replica.copies_to_bucket()) {
             (true, true) => Scope::Committed,
             (true, false) => Scope::Copied,
-            // Do not skip a partition without tiered storage, because it may have used tiered storage before.
-            // Its old objects stay in the bucket until a restore point records that the partition has no
-            // records there.
+            // Include a partition even if it is not tiered now, because it may have been tiered before. Its
+            // old objects can be deleted from the bucket only after a restore point shows that the partition
+            // has no records there.
             (false, _) => Scope::Nothing,
         };
         let Some(mark) = Mark::new(archived, replica.clone(), scope, || bounds(replica, scope)) else {

@@ -33,12 +33,12 @@ pub struct Entry {
     /// The topic's partition count from [`expected_partitions`]. It depends on the status, so it can change
     /// without a new `metadata.generation`.
     partitions: i32,
-    /// The name of the topic's KafkaMirror and the topic that it mirrors. Both come from annotations, so they
-    /// can change without a new `metadata.generation`.
+    /// For a mirrored topic, the name of its KafkaMirror and the identity of the source topic. Both come from
+    /// annotations, so they can change without a new `metadata.generation`.
     mirrored: (Option<Arc<str>>, Option<Origin>),
 }
 
-/// The effect of an update on the index.
+/// What changed in the index when a KafkaTopic was added or updated.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Difference {
     /// Whether the topic is new, or its spec or its number of partitions has changed. Other changes of the status do not count.
@@ -47,8 +47,9 @@ pub struct Difference {
     pub former: Option<Uuid>,
 }
 
-/// Returns how many partitions a topic has once its creation is complete. The status takes precedence, because the operator may
-/// decline a later change of the spec.
+/// Returns how many partitions a topic has once its creation is complete. The count in the KafkaTopic's
+/// status takes precedence over the count in its spec, because the operator may reject a later change of the
+/// spec.
 pub fn expected_partitions(object: &KafkaTopic) -> i32 {
     let id = object.topic_id().map(|id| id.to_string());
     let status = object.status.as_ref().filter(|status| status.partitions > 0 && status.topic_id == id);
@@ -82,9 +83,9 @@ impl Index {
         Difference { changed: true, former }
     }
 
-    /// Returns whether `object` may use the topic ID `id`. If another KafkaTopic already has that ID,
-    /// `object` may have been copied from it. `object` then gets the ID only after the operator has confirmed
-    /// the ID in the status of `object`.
+    /// Returns whether the KafkaTopic `object` may use the topic ID `id`. If another KafkaTopic already has
+    /// that ID, `object` may be a copy of it. In that case, the ID is accepted only once the operator has
+    /// written it to the status of `object`.
     fn may_use_id(&self, object: &KafkaTopic, name: &str, id: Uuid) -> bool {
         let served = object.status.as_ref().filter(|status| {
             let mut reasons = status.conditions.iter().map(|one| one.reason.as_str());
@@ -94,7 +95,8 @@ impl Index {
             || served.is_some_and(|status| status.topic_id == Some(id.to_string()))
     }
 
-    /// Removes an object. Returns the ID of its topic, unless another object has taken the topic over.
+    /// Removes a KafkaTopic by `metadata.name`. Returns its topic ID, unless that ID now belongs to another
+    /// KafkaTopic.
     pub fn remove(&mut self, name: &str) -> Option<Uuid> {
         let entry = self.objects.remove(name)?;
         self.by_topic.remove(&(entry.topic, name.to_owned()));
@@ -103,7 +105,7 @@ impl Index {
         Some(entry.id)
     }
 
-    /// Returns the object name and the entry for a topic ID.
+    /// Returns the `metadata.name` and the index entry of the KafkaTopic with this topic ID.
     pub fn by_id(&self, id: Uuid) -> Option<(String, Entry)> {
         let name = self.by_id.get(&id)?;
         Some((name.clone(), self.objects.get(name)?.clone()))

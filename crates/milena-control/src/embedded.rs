@@ -236,12 +236,13 @@ impl Embedded {
             return SHORTEST_WAIT;
         }
         let Some(due) = store.next_deadline() else { return LONGEST_WAIT };
-        // If the deadline has passed, the duration is negative and the result is zero.
+        // If the deadline has passed, the negative duration fails to convert, and the result is zero.
         Duration::try_from(due.duration_since(Timestamp::now())).unwrap_or_default()
     }
 
-    /// Returns the log end offsets that recovery elections still need. For each broker, it lists the
-    /// partitions to report, each with the highest leader epoch that the broker must reject from then on.
+    /// Returns the log end offsets that the controller needs from each broker to elect leaders after all
+    /// in-sync replicas may have lost records. Each partition is listed with a leader epoch: once the broker
+    /// has reported its offset, it must reject that epoch and all lower epochs.
     pub fn wanted_log_ends(&self) -> BTreeMap<i32, Vec<(PartitionKey, i32)>> {
         self.store.lock().controller().wanted_log_ends()
     }
@@ -277,8 +278,8 @@ impl Embedded {
         Ok(())
     }
 
-    /// Advances each mirror based on broker reports. Returns the time until the next step, or `None` if there
-    /// are no mirrors.
+    /// Runs one reconcile step for each KafkaMirror, using the brokers' progress reports. Returns the time
+    /// until the next step, or `None` if there are no mirrors.
     ///
     /// # Errors
     /// An object cannot be written.
@@ -331,8 +332,8 @@ impl ControlPlane for Embedded {
         Box::pin(async move { self.change(|store| store.create(topic)) })
     }
 
-    /// Adds all topics first and then runs the controller only once, because each controller run writes the
-    /// states of hundreds of partitions.
+    /// Creates all topics with a single run of the controller. One run per topic would be slow, because each
+    /// run rewrites the states of hundreds of partitions.
     fn create_topics(&self, topics: Vec<NewTopic>) -> BoxFuture<'_, Vec<Result<Uuid, Refusal>>> {
         Box::pin(async move {
             let count = topics.len();

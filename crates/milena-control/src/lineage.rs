@@ -10,7 +10,7 @@ use uuid::Uuid;
 pub struct Lineage {
     /// The uid of the KafkaCluster.
     pub cluster: Option<String>,
-    /// The uids of the KafkaPartitions, by their names.
+    /// The uid of each KafkaPartitions object, by object name.
     pub partitions: BTreeMap<String, String>,
     /// Value of the annotation [`milena_crds::names::TAKES_OVER`], which lets this cluster take over another
     /// cluster's bucket prefix.
@@ -27,9 +27,9 @@ impl Lineage {
         self.owner_tokens.values().any(|tokens| tokens.contains(&token))
     }
 
-    /// Returns the uids of the KafkaCluster and of its first KafkaPartitions object. The second uid still
-    /// identifies the cluster after the KafkaCluster is re-created. Returns `None` until the KafkaCluster has
-    /// been received.
+    /// Returns the uids of the KafkaCluster and of its first KafkaPartitions object. The KafkaPartitions uid
+    /// still identifies the cluster if the KafkaCluster is re-created. Returns `None` until the broker has
+    /// received the KafkaCluster from the API server.
     #[must_use]
     pub fn uids(&self) -> Option<Vec<String>> {
         Some([self.cluster.as_ref()?].into_iter().chain(self.partitions.values().next()).cloned().collect())

@@ -10,7 +10,7 @@ use milena_crds::{
 
 use crate::cluster::Users;
 
-/// Key of the default entry in quotas by client id.
+/// In a map of quotas by client id, the key of the default quotas for all other client ids.
 const OTHERS: &str = "<default>";
 
 /// The user and client id that a quota applies to.
@@ -128,8 +128,8 @@ pub fn change_own(spec: &mut KafkaUserSpec, client: Option<&QuotaSubject>, chang
     }
 }
 
-/// Changes quotas that belong to no named user. `of_users` selects the quotas of the default user, which
-/// apply to each user separately, instead of the quotas for a client id alone.
+/// Changes quotas that belong to no named user. If `of_users` is true, these are the default user's quotas,
+/// which apply to each user separately. Otherwise they are the quotas of a client id, regardless of the user.
 pub fn change_shared(
     shared: &mut SharedQuotas,
     of_users: bool,
@@ -174,9 +174,9 @@ pub fn all(users: &Users) -> BTreeMap<QuotaEntity, Quotas> {
 pub struct Limit {
     /// The quota's value.
     pub value: f64,
-    /// Whether each user has a separate allowance.
+    /// Whether the quota applies to each user separately, instead of being shared among users.
     pub by_user: bool,
-    /// Whether each client id has a separate allowance.
+    /// Whether the quota applies to each client id separately, instead of being shared among client ids.
     pub by_client: bool,
 }
 

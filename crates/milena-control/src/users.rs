@@ -40,9 +40,9 @@ impl UserEdit {
         }
     }
 
-    /// Returns the edit for a user's remaining KafkaUsers, if several KafkaUsers have the same user name and
-    /// `self` is applied to one of them. The returned edit only removes entries: the ACLs that `self`
-    /// removes, and every quota that `self` sets or removes.
+    /// Returns an edit that only removes entries: the ACLs that `self` removes, and every quota that `self`
+    /// sets or removes. If several KafkaUsers have the same user name, `self` is applied to one of them, and
+    /// the returned edit to the others.
     pub fn removals(&self) -> UserEdit {
         match self {
             UserEdit::Acls(changes) => {

@@ -1,7 +1,7 @@
-//! Adoption of topics that are on the brokers' disks but that no resource refers to (safety rule 12).
+//! Adopts topics that have logs on the brokers' disks but no custom resource (safety rule 12).
 //!
-//! When volumes move to another cluster, the manifests usually lack the topic ids. A new KafkaTopic with the
-//! name of such a topic gets its id, and therefore its records.
+//! This happens when volumes move to another cluster, because the KafkaTopic manifests usually lack the topic
+//! ids. A new KafkaTopic with the name of such a topic gets the topic's id, and therefore its records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,7 +46,8 @@ impl DiskTopics {
         self.unheard.values().min().copied().filter(|_| self.waits)
     }
 
-    /// Forgets a topic whose deletion is recorded, so that its logs are not adopted.
+    /// Removes a topic from the brokers' lists once its deletion is recorded, so that no new KafkaTopic
+    /// adopts its logs.
     pub(crate) fn forget(&mut self, id: Uuid) {
         self.listings.values_mut().for_each(|listing| drop(listing.topics.remove(&id)));
     }
@@ -58,7 +59,8 @@ impl DiskTopics {
         self.listings.insert(broker, listing);
     }
 
-    /// Returns whether any broker has logs or a last known state of this topic.
+    /// Returns whether any broker has reported this topic, either from logs on its disks or from its cached
+    /// metadata.
     pub(crate) fn know(&self, id: Uuid) -> bool {
         self.of(id).next().is_some()
     }
@@ -94,8 +96,8 @@ impl DiskTopics {
 }
 
 impl Controller {
-    /// Returns the brokers that the caller should ask for the topics that are on their disks but not served.
-    /// Keep asking until the result is empty.
+    /// Returns the live brokers that have not yet listed the topics that have logs on their disks but no
+    /// KafkaTopic. The caller must keep requesting these lists until the result is empty.
     #[must_use]
     pub fn wanted_disk_topics(&self) -> BTreeSet<i32> {
         let said =
@@ -200,9 +202,9 @@ impl Controller {
     /// Returns the ids of the topics with this name that a new KafkaTopic could adopt: topics that the
     /// brokers found on their disks and that no custom resource refers to.
     ///
-    /// `some_unheard` is true if a broker has not listed the topics on its disks. The result then also
-    /// includes topics that brokers remember but have no log of, because the logs may be on the broker that
-    /// has not responded.
+    /// `some_unheard` is true if some broker has not listed the topics on its disks yet. The result then also
+    /// includes topics that appear only in a broker's cached metadata, because their logs may be on the
+    /// broker that has not responded.
     fn adoptable_ids(&self, name: &str, some_unheard: bool, writes: &Writes<'_>) -> Vec<Uuid> {
         let may_be_there = |topic: &DiskTopic| some_unheard || !topic.logs.is_empty();
         let is_nobodys = |id: &Uuid| {

@@ -98,7 +98,8 @@ impl Controller {
         Ok(assigned)
     }
 
-    /// Schedules the removal of a topic's manual replica assignment annotation once all its partitions exist.
+    /// Once all of a topic's partitions exist, schedules the removal of the KafkaTopic annotation that
+    /// assigned their replicas manually.
     pub(crate) fn finish_assignment(
         &self,
         name: &str,

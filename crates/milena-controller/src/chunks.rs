@@ -327,7 +327,7 @@ fn topic_of(key: &str) -> Option<Uuid> {
     key.parse::<PartitionKey>().ok().map(|key| key.topic_id)
 }
 
-/// Returns whether the text of a partition state indicates a reassignment.
+/// Returns whether a serialized partition state shows a reassignment in progress, without parsing it.
 fn moves(text: &str) -> bool {
     text.contains(" adding=") || text.contains(" removing=")
 }

@@ -14,8 +14,8 @@ pub enum ElectionReason {
     Preferred,
     /// The leader restarted and continues in a new leader epoch.
     Restarted,
-    /// Every ISR and ELR member lost its unsynced data, and one of them leads with its remaining log. Records may
-    /// be lost.
+    /// Every ISR and ELR member may have lost its unsynced records, as after a power failure. One of them
+    /// leads with the log that it has left, so records may be lost.
     Recovered,
     /// An unclean election chose a replica that may lack acknowledged records.
     Unclean,
@@ -126,7 +126,7 @@ impl Election<'_> {
     }
 
     /// Runs an unclean election for an offline partition whose topic sets `unclean.leader.election.enable`.
-    /// Returns `None` while it is unknown whether one of the ISR or ELR members is alive.
+    /// Returns `None` as long as the liveness of any ISR or ELR member is unknown.
     #[must_use]
     pub fn last_resort(&self) -> Option<(PartitionState, ElectionReason)> {
         let members = || self.state.isr.iter().chain(&self.state.elr);

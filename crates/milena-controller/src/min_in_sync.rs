@@ -14,7 +14,7 @@ use crate::controller::Controller;
 pub(crate) struct MinInSync {
     /// The value in the cluster config, for topics that do not set one.
     set: Option<usize>,
-    /// The default, if neither the topic nor the cluster sets a value.
+    /// The `min.insync.replicas` that applies if neither the topic nor the cluster config sets it.
     usual: usize,
     /// The `min.insync.replicas` of each topic that sets it, by topic id.
     own: HashMap<Uuid, usize>,

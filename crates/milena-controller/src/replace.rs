@@ -114,8 +114,9 @@ impl Controller {
         if state.replicas.len() == 1 {
             return Some("it has no other replica; add replicas or drain the broker first".to_owned());
         }
-        // If the disk is already lost and another broker leads, that leader has all acknowledged records.
-        // Waiting for more in-sync replicas would only delay the new replica.
+        // If this broker's disk is already lost and another live broker leads, the replacement is safe,
+        // because that leader has all acknowledged records. Waiting for more in-sync replicas would only
+        // delay rebuilding this replica.
         let is_up = |id: i32| self.brokers.get(&id).is_some_and(|known| known.liveness == Liveness::Alive);
         if is_lost && state.leader.is_some_and(|leader| leader != broker && is_up(leader)) {
             return None;
@@ -126,8 +127,9 @@ impl Controller {
             ));
         }
         let others = self.others_in_sync(broker, state);
-        // Never require more in-sync replicas than the other brokers can provide. If `min.insync.replicas`
-        // equals the replication factor, writes are blocked during the replacement, as during any restart.
+        // Require `min.insync.replicas` other replicas to be in sync, but no more than exist. If
+        // `min.insync.replicas` equals the replication factor, writes are therefore blocked during the
+        // replacement, as during any restart.
         let most = state.original().len().saturating_sub(1).max(1);
         let needed = self.min_in_sync(key, state).clamp(1, most);
         (others < needed).then(|| {

@@ -39,7 +39,8 @@ impl StartupWait {
         Self { until: Some(until), waits: now < until }
     }
 
-    /// Returns when topics stop waiting for starting brokers, if they are waiting.
+    /// Returns the time at which topic creation stops waiting for the remaining brokers to start, or `None`
+    /// if it is not waiting.
     pub(crate) fn deadline(&self) -> Option<Timestamp> {
         self.until.filter(|_| self.waits)
     }

@@ -57,9 +57,9 @@ fn without_samples<'a>(mut files: Vec<(&Path, Field<'a>)>) -> Vec<Field<'a>> {
     let Some(((path, first), others)) = files.split_first() else { return Vec::new() };
     let mut kept = vec![*first];
     for (_, file) in others {
-        // Keep a file that looks like a sample if the first file's `log.dirs` starts with this file's
-        // `log.dirs`. Both are then real brokers from Kafka's quickstart, which runs one broker from the
-        // sample and the others from copies with a suffix on `log.dirs`.
+        // Kafka's quickstart runs one broker from the unedited sample file, and the others from copies with a
+        // suffix on `log.dirs`. So a file that looks like a sample describes a real broker if its `log.dirs`
+        // is a prefix of the first file's. Keep it in that case.
         if is_sample(*file) && !log_dirs(*first).starts_with(log_dirs(*file)) {
             file.leave_out(format!("this looks like one of Kafka's sample files; using {}", path.display()));
         } else {

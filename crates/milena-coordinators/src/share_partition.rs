@@ -81,8 +81,8 @@ pub struct Run {
     pub state: RecordState,
     /// How many times each of the records has been delivered.
     pub deliveries: i16,
-    /// The offset range in which these records were first delivered. The records in that range are
-    /// redelivered together. After repeated failures, the range is split into ever smaller halves.
+    /// The offset range that is redelivered as a unit and contains these records. Initially it is the range
+    /// that was first delivered together. After repeated failures, it is split into ever smaller halves.
     span: Range<i64>,
     /// Whether these records have state changes that the share coordinator has not received.
     is_changed: bool,
@@ -158,8 +158,9 @@ pub struct SharePartition {
     state_epoch: i32,
     leader_epoch: i32,
     end_offset: i64,
-    /// The in-flight records up to the end offset, as contiguous ranges of equal state. The first range is
-    /// never acknowledged or archived.
+    /// The records from the start offset to the end offset, as ranges of consecutive records with the same
+    /// delivery state. The first range is never acknowledged or archived, because the start offset moves past
+    /// such records.
     runs: Vec<Run>,
     version: u64,
     taken_version: u64,

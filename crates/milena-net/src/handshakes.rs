@@ -61,7 +61,8 @@ impl Handshakes {
             let message = format!("TLS handshake timed out after {} s", TLS_HANDSHAKE_TIMEOUT.as_secs());
             io::Error::new(io::ErrorKind::TimedOut, message)
         };
-        // Wait for data first, so that a load balancer's TCP health check does not take a permit.
+        // Wait for data first, so that a load balancer's TCP health check, which sends none, does not count
+        // against the limit on concurrent handshakes.
         timeout_at(end, connection.readable()).await.map_err(late)??;
         if connection.is_closed() && connection.unread()? == 0 {
             return Err(io::ErrorKind::NotConnected.into());
@@ -84,7 +85,8 @@ impl Handshakes {
 impl Drop for AddressGuard<'_> {
     fn drop(&mut self) {
         let mut by_ip = self.handshakes.by_ip.lock();
-        // With two references, the map's and this guard's, no other handshake uses the address's semaphore.
+        // If only the map and this guard refer to the address's semaphore, this was the address's last
+        // handshake.
         if Arc::strong_count(&self.turns) <= 2 {
             by_ip.remove(&self.ip);
         }

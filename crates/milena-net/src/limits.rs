@@ -122,7 +122,7 @@ impl Responses {
 }
 
 impl QueuedResponse<'_> {
-    /// Sets the number of bytes that the response holds.
+    /// Sets how many bytes this response counts against the memory budget for unsent responses.
     pub fn holds(&mut self, bytes: usize) {
         let (waiting, limit) = (&self.responses.waiting, self.responses.limit);
         let before = match bytes.checked_sub(self.bytes) {

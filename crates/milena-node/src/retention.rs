@@ -35,9 +35,9 @@ pub fn remove_later(garbage: Garbage) {
 
 /// Applies retention to a replica's local segments.
 pub fn retain(replica: &Arc<Partition>) {
-    // If the partition uses object storage, do not apply time or size retention here, because a segment may
-    // not have been uploaded yet. In that case, only segments below the log start offset are deleted (rule
-    // 18).
+    // If the partition uses object storage, do not apply time or size retention here, because that could
+    // delete a segment before it is uploaded. Delete only the segments below the log start offset (safety
+    // rule 18).
     let by_retention = !replica.copies_to_bucket() && !replica.remote().is_present();
     let (now_ms, high_watermark) = (clock::now_ms(), if by_retention { replica.high_watermark() } else { 0 });
     let config = replica.config();

@@ -10,11 +10,11 @@ use tokio::sync::Mutex;
 
 /// Minimum lifetime of a cached value.
 const MIN_REFRESH_INTERVAL: Duration = Duration::from_millis(900);
-/// Maximum lifetime of a cached value. The lifetime grows with the load time, so without this limit a request
-/// slowed by a failover would be cached for minutes.
+/// Maximum lifetime of a cached value. A value that took longer to load is cached for longer, so without this
+/// limit a response that was slowed by a failover would be cached for minutes.
 const MAX_REFRESH_INTERVAL: Duration = Duration::from_secs(20);
-/// Lifetime of a cached value, as a multiple of the time it took to load. This bounds the CPU cost of an open
-/// web console.
+/// Lifetime of a cached value, as a multiple of the time it took to load. Slow requests are thus repeated
+/// less often, which bounds the CPU cost of an open web console.
 const LIFETIME_PER_LOAD_TIME: u32 = 20;
 
 /// A cached value. Concurrent callers share one load.

@@ -83,8 +83,8 @@ pub async fn lagging(session: &Session) -> ApiResult {
     let groups = lags(session).await?;
     let mut rows: Vec<_> =
         groups.iter().map(GroupRow::of).filter(|row| row.standing.reason.is_some()).collect();
-    // List groups with members first. A stalled group with members is stuck, whereas an empty group may just
-    // be unused.
+    // Among the stalled groups, list those with members first. They are stuck, whereas a group without
+    // members may just be unused.
     rows.sort_by_key(|row| Reverse((row.standing.stands_still, row.members > 0, row.standing.lag)));
     let (all, still) = (rows.len(), rows.iter().filter(|row| row.standing.stands_still).count());
     // The overview's headline counts only stalled groups that have members, because consumers are often

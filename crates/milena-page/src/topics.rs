@@ -75,7 +75,8 @@ pub async fn answer(session: &Session, call: &ApiRequest) -> ApiResult {
     let rates = if order == "rate" {
         rates
     } else {
-        // Ignore errors, so that a leaderless partition does not break the list.
+        // Ignore a failure to measure the produce rates, so that a leaderless partition does not make the
+        // whole topic list fail.
         let _ = session.rates.measure(cluster, &part, false).await;
         session.rates.known().await
     };

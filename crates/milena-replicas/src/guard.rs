@@ -11,9 +11,9 @@ pub(super) fn now(producers: &ProducerState, producer_id: i64, leader_epoch: i32
     Guard::Verified { leader_epoch, last_marker: producers.last_marker(producer_id) }
 }
 
-/// Returns whether the batch may be appended. A batch that would start a transaction is rejected if the
-/// leader has changed or the producer has got a new transaction marker since `guard` was created.
-/// [`Guard::Epoch`] skips this check.
+/// Returns whether the batch may be appended. A batch that would start a transaction is rejected if, since
+/// `guard` was created, the leader epoch has changed or a commit or abort marker was written for the
+/// producer. [`Guard::Epoch`] skips this check.
 pub(super) fn admits(
     guard: Guard,
     batch: &BatchHeader,

@@ -1,5 +1,6 @@
-//! Tiered storage for a replica. The local log and replication are unaware of it: the log simply starts
-//! later, and followers and new replicas start where the leader's does. Only the leader reads the bucket.
+//! Tiered storage for a replica. The local log and replication need no knowledge of it: to them, the log just
+//! starts at a later offset. Followers and new replicas start at the leader's local log start offset. Only
+//! the leader reads the bucket.
 
 mod read;
 
@@ -49,8 +50,8 @@ impl Partition {
         self
     }
 
-    /// If the partition is tiered, notes that it may have records in the bucket even if the control plane
-    /// says otherwise. This happens during an upgrade, because leaders on an earlier Milena version upload
+    /// If the partition is tiered, assumes that it may have records in the bucket even if the control plane
+    /// lists none. Such records exist during an upgrade, because leaders on an earlier Milena version upload
     /// records without telling the control plane.
     pub(super) fn suspect_legacy_if_tiered(&self) {
         if self.is_tiered() {
@@ -101,10 +102,11 @@ impl Partition {
             || self.manifest().is_some_and(|manifest| !manifest.segments.is_empty())
     }
 
-    /// Returns the partition's tiered storage manifest, if this broker has read it since it became leader.
+    /// Returns the partition's manifest, which lists its segments in the bucket, if this broker has read it
+    /// since it became leader.
     ///
-    /// A caller that also needs the local log start offset must read that offset first. The manifest then
-    /// covers all records below it.
+    /// A caller that also needs the local log start offset must read that offset before calling this. In that
+    /// order, the manifest is sure to cover all records below the offset.
     pub fn manifest(&self) -> Option<Arc<Manifest>> {
         let (epoch, manifest) = self.archived()?.manifest()?;
         (self.leadership.covers(epoch) && !self.remote().has_discarded(&manifest)).then_some(manifest)
@@ -114,9 +116,9 @@ impl Partition {
     /// local log's start offset. Returns `None` if the result depends on the manifest and the manifest has
     /// not been read yet.
     pub(super) fn log_start_with(&self, local_start: i64) -> Option<i64> {
-        // Read the start offset that a pending DeleteRecords asks for before reading the manifest. The
-        // pending offset is cleared once a new manifest includes it, so reading in the opposite order could
-        // miss it in both places.
+        // Read the offset of a pending DeleteRecords first, and the manifest second. The pending offset is
+        // cleared once a new manifest includes it, so the opposite order could see the old manifest and no
+        // pending offset.
         let wanted = self.archived().map_or(0, |archived| archived.wanted_start());
         match self.manifest() {
             Some(manifest) if manifest.segments.is_empty() => {
@@ -136,13 +138,14 @@ impl Partition {
         Some(start)
     }
 
-    /// Returns the log start offset according to the manifest stored in the bucket. No future leader can find
-    /// earlier records there.
+    /// Returns the log start offset that is durably stored in the partition's manifest in the bucket. Records
+    /// below it cannot reappear after a leader change.
     pub(super) fn start_in_manifest(&self) -> i64 {
         match self.manifest() {
             Some(manifest) if !manifest.segments.is_empty() => manifest.start,
-            // Trust a manifest without segments only if it has been written to the bucket (`sequence > 0`).
-            // Until then, a former leader may still write a manifest with older records.
+            // Trust a manifest that lists no segments only once it has been written to the bucket (`sequence
+            // > 0`). Until then, it exists only in memory, and a former leader may still write a manifest
+            // with older records.
             Some(manifest) if (self.is_tiered() || self.remote().is_present()) && manifest.sequence > 0 => {
                 manifest.start
             }

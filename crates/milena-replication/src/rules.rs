@@ -4,17 +4,19 @@
 /// A safety rule that these state machines enforce. Rule numbers refer to `docs/internals/safety-rules.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rule {
-    /// A proposed ISR change whose response was lost stays pending until a later partition epoch is seen
-    /// (safety rule 1).
+    /// If the response to a proposed ISR change is lost, the leader treats the change as pending until it
+    /// sees a later partition epoch (safety rule 1).
     KeepProposal,
     /// Requests and responses with a lower leader epoch are rejected (safety rule 2).
     RefuseLower,
-    /// A broker leads only if the ISR names its own log generation (safety rule 3).
+    /// A broker leads only if the ISR lists it with its current log generation, which changes whenever the
+    /// broker may have lost records (safety rule 3).
     OwnGeneration,
     /// A follower's fetch offset counts only for the log generation that the follower had when it fetched,
     /// because a new generation may have lost records (safety rule 3).
     FetchGeneration,
-    /// The high watermark waits for proposed ISR members as well as committed members (safety rule 4).
+    /// The high watermark waits not only for the ISR members, but also for replicas that the leader has
+    /// proposed to add to the ISR (safety rule 4).
     MaximalIsr,
     /// The high watermark does not advance while the ISR is below `min.insync.replicas` (safety rule 4).
     WaitsBelowMin,
@@ -31,11 +33,12 @@ pub(crate) enum Rule {
     /// replica until the ISR change has succeeded (safety rule 5).
     ShrinkSucceeds,
     /// If a leader restarts and resumes in the same leader epoch, it proposes no ISR changes, and its high
-    /// watermark waits for every replica. ISR changes from before the restart may still be in flight (safety
-    /// rule 10).
+    /// watermark waits for every replica. The reason is that ISR changes that it proposed before the restart
+    /// may still take effect (safety rule 10).
     ResumesWaiting,
-    /// Once a broker has reported its last known partition state to the operator after an etcd restore, it
-    /// rejects every leader epoch in which it may have acted (safety rule 13).
+    /// After an etcd restore, each broker reports its last known partition state to the operator. From then
+    /// on, the broker rejects all leader epochs in which it may have led or followed, so that the report
+    /// stays true (safety rule 13).
     ReportFreezes,
 }
 

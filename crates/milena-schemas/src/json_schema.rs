@@ -24,7 +24,7 @@ use crate::json::{self, Json, Members};
 use crate::limits::Budget;
 use crate::memory::{check_memory, estimate_json};
 
-/// Bytes of a compiled pattern that count as one step of a [`Budget`].
+/// Number of bytes of a compiled regular expression that are charged as one step of the work [`Budget`].
 const PATTERN_BYTES_PER_STEP: usize = 32;
 /// Maximum size of one compiled automaton, in bytes.
 const MAX_PATTERN_BYTES: usize = 1 << 20;
@@ -37,7 +37,7 @@ type Id = usize;
 #[derive(Debug)]
 pub struct Schema {
     json: Json,
-    /// The JSON of each referenced schema, with the name of its reference.
+    /// The JSON of the other schemas that this schema refers to, by reference name.
     references: Members,
     nodes: Vec<Node>,
     root: Id,
@@ -64,7 +64,8 @@ enum Kind {
     Not(Id),
     /// The `then` and `else` branches.
     Conditional(Vec<Id>),
-    /// `allOf`, `anyOf` or `oneOf`. `implied` is set if the keyword is not written in the schema.
+    /// `allOf`, `anyOf` or `oneOf`. `implied` is set if the loader created this node to combine other
+    /// keywords, and the schema text has no such keyword.
     Combined {
         how: Combination,
         parts: Vec<Id>,
@@ -86,7 +87,7 @@ struct Typed {
     /// The JSON type, such as `string`. For `integer`, this is `number` and `is_integer` is set.
     name: &'static str,
     is_integer: bool,
-    /// Keywords with a number or a boolean, such as `maxLength`.
+    /// The keywords whose value is a number or a boolean, such as `maxLength`, with their values.
     limits: Members,
     pattern: Option<Pattern>,
     properties: BTreeMap<String, Id>,
@@ -154,8 +155,8 @@ fn compile_pattern<T>(
     budget: &mut Budget,
     build: impl Fn(usize) -> Option<T>,
 ) -> Result<Option<T>, Error> {
-    // Estimate how many automata the pattern compiles to, because the size limit applies to each automaton
-    // separately. Every look-around, word boundary and back reference splits the pattern into more automata.
+    // The regex engine applies its size limit to each automaton separately, so estimate how many automata the
+    // pattern needs. Every look-around, word boundary and back reference adds more.
     let is_split = |pair: &[u8]| {
         matches!(pair, [b'\\', b'b' | b'B' | b'k' | b'1'..=b'9'] | [b'?', b'=' | b'!' | b'<' | b'>'])
     };

@@ -213,8 +213,9 @@ impl Schema {
         }
     }
 
-    /// Encodes JSON as a complete key or value: magic byte, `id` and payload. Accepts the output of [`Self::decode`]
-    /// and Avro's JSON encoding. `message` selects a message of a Protobuf file other than the first.
+    /// Encodes JSON as a complete record key or value: magic byte, schema `id` and payload. Accepts the
+    /// output of [`Self::decode`] and Avro's JSON encoding. For Protobuf, `message` names the message type to
+    /// encode, and defaults to the first in the file.
     pub fn encode(&self, id: i32, json: &str, message: Option<&str>) -> Result<Vec<u8>, Error> {
         check_memory(memory::estimate_json(json))?;
         let value = json::Json::parse(json).map_err(|error| Error(format!("not JSON: {error}")))?;

@@ -24,7 +24,7 @@ pub struct Delivery {
 #[derive(Clone, Copy)]
 pub(super) struct ByteBudget {
     pub(super) bytes: usize,
-    /// Whether the response has no batch yet. The first batch may exceed the budget.
+    /// Whether the response has no batch yet. If so, the next batch is included even if it exceeds `bytes`.
     pub(super) is_empty: bool,
 }
 
@@ -84,10 +84,10 @@ pub(super) fn deliver(
 /// Reads the batches that cover `offsets`. A log read takes a size in bytes, so the size of each read is
 /// estimated from the batches read so far.
 ///
-/// Offsets without a deliverable record are marked like aborted batches, so that no consumer acquires them.
-/// They belong to control batches, to batches that compaction has emptied, or to gaps between batches.
-/// librdkafka would never acknowledge a response with only such offsets, and the partition would stall until
-/// they reach the delivery count limit.
+/// Some offsets have no deliverable record: those of control batches, of batches that compaction has emptied,
+/// and of gaps between batches. They are marked like aborted batches, so that no consumer acquires them.
+/// Otherwise librdkafka would never acknowledge a response with only such offsets, and the partition would
+/// stall until they reach the delivery count limit.
 fn read_offsets(
     replica: &Partition,
     offsets: &Range<i64>,

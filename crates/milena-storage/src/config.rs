@@ -50,8 +50,8 @@ pub struct LogConfig {
     /// `producer.id.expiration.ms` (a broker config): idle time after which a producer's state is dropped.
     pub producer_id_expiration_ms: i64,
     /// `remote.storage.enable`. If true, producer snapshots list every batch that a producer may still retry.
-    /// The log alone is not enough to detect such a retry, because a batch can be uploaded and deleted from
-    /// disk before the retry arrives.
+    /// Recovery could not find such a batch by reading the log, because it may have been uploaded and deleted
+    /// from disk, and the retry would then not be recognized as a duplicate.
     pub tiered: bool,
 }
 

@@ -48,8 +48,8 @@ pub(crate) fn failed<'a>(
     move |source| StorageError::io(action, path, source)
 }
 
-/// Like [`failed`], for a sync. A full disk counts as a failure here, because the kernel may have dropped
-/// accepted writes.
+/// Like [`failed`], for an error of a sync. Unlike for a write, a full disk counts as a disk failure, because
+/// the kernel may have dropped writes that it had accepted.
 pub(crate) fn not_synced<'a>(
     action: &'static str,
     path: &'a Path,
@@ -88,7 +88,7 @@ pub(crate) fn read_small(path: &Path) -> Result<Option<Vec<u8>>, StorageError> {
     Ok(Some(bytes))
 }
 
-/// The kind of failure that a write must survive once the call returns.
+/// The kind of crash that written data must survive once the write call has returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Durability {
     /// The write survives a process crash, because the data is in the page cache.
@@ -177,8 +177,9 @@ pub(crate) fn open_dir(path: &Path) -> io::Result<File> {
     File::open(path)
 }
 
-/// Syncs the whole file system of an open directory. An error can stem from any write since the directory was
-/// opened: the kernel reports it once to each descriptor that was open at the time.
+/// Syncs the whole file system that contains an open directory. This fails if any write to the file system
+/// has failed since the directory was opened, because the kernel reports a write error once to each
+/// descriptor that was open at the time.
 pub(crate) fn sync_fs(dir: &File, path: &Path) -> Result<(), StorageError> {
     os::sync_fs(dir, path).map_err(not_synced("sync the file system of", path))
 }

@@ -122,8 +122,8 @@ impl SegmentIndex {
         self.offsets.ensure_file(dir, base_offset)
     }
 
-    /// Like [`SegmentIndex::complete`], for a segment that is not installed yet. Writes and syncs the files
-    /// at the paths that `name` returns.
+    /// Like [`SegmentIndex::complete`], for a segment that the log cleaner has written but not yet swapped
+    /// into the log. Writes and syncs the index files at the paths that `name` returns for their suffixes.
     pub(crate) fn complete_as(&mut self, name: impl Fn(&str) -> PathBuf) -> Result<(), StorageError> {
         self.add_time_entry();
         self.times.store(&name(TimeEntry::SUFFIX))?;

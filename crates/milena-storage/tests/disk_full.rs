@@ -1,5 +1,5 @@
-//! Simulates a full disk with a file size limit. The log must stay unchanged, and accept appends again once
-//! there is space.
+//! Uses a file size limit to simulate a full disk. A failed append must leave the log unchanged, and appends
+//! must succeed again once there is space.
 #![allow(
     missing_docs,
     clippy::unwrap_used,

@@ -40,8 +40,8 @@ pub enum NodeKind<'a> {
     ControllerEpoch,
     /// `/cluster/id`.
     ClusterId,
-    /// `/admin/delete_topics/sample`. Clients can create it, but it never exists because deletion is
-    /// immediate.
+    /// `/admin/delete_topics/<topic>`. A client creates it to delete the topic. The topic is deleted at once,
+    /// so the znode never exists.
     Deletion(&'a str),
     /// `/config/changes/config_change_`. Clients create it to announce a config change, which Milena brokers
     /// already know about.
@@ -125,7 +125,8 @@ fn number(text: &str) -> Option<i32> {
 pub struct GeneratedNode {
     /// The znode's data, if it has any.
     pub data: Option<Vec<u8>>,
-    /// The znode's data version, if the Kafka metadata has one for it, as for a partition's state.
+    /// The znode's data version, for znodes whose version follows from Kafka metadata, such as a partition's
+    /// state.
     pub version: Option<i32>,
     /// Number of children.
     pub children: usize,

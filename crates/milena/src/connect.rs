@@ -23,7 +23,8 @@ pub async fn connect(args: &Connect) -> Result<Cluster, CommandError> {
     connect_with(args, read_properties(args)?).await
 }
 
-/// Returns the registry in `schema.registry.url`, even if the broker properties are invalid.
+/// Returns a client for the schema registry that `schema.registry.url` names, if it is set. This works even
+/// if the properties for connecting to Kafka are invalid.
 pub fn configured_registry(properties: &Properties) -> Result<Option<Registry>, CommandError> {
     let config = Config::from_properties(properties);
     let config =
@@ -86,7 +87,7 @@ pub async fn connect_with(args: &Connect, properties: Properties) -> Result<Clus
         }
     }
     let (config, found) = kubernetes::find(properties, args).await?;
-    // Show which cluster was selected, because the command may be destructive.
+    // Tell the user which KafkaCluster was found in Kubernetes, because the command may be destructive.
     if io::stderr().is_terminal() {
         eprintln!("KafkaCluster {}", escape::line(&found));
     }

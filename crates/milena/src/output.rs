@@ -147,7 +147,7 @@ impl Out {
         Ok(())
     }
 
-    /// Writes a secondary table, to which `--sort` does not apply.
+    /// Writes a table that accompanies the command's main table. `--sort` does not apply to it.
     pub fn secondary_table(&mut self, mut table: Table, most_rows: usize) -> io::Result<()> {
         let width = if self.terminal { terminal_size().map(|(columns, _)| columns) } else { None };
         table.truncate(most_rows);

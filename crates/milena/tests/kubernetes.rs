@@ -167,8 +167,8 @@ fn kubeconfig_is_interpreted_like_kubectl() {
     let server = ApiServer::start(&broker.address(), &broker.address());
     let url = format!("http://{}", server.address);
 
-    // Check two things. The kubeconfig flags take precedence over MILENA_BOOTSTRAP_SERVER. And the user's
-    // token is not sent to an API server whose address has no URL scheme.
+    // The kubeconfig flags take precedence over MILENA_BOOTSTRAP_SERVER. Also, the API server's address has
+    // no URL scheme here, so the user's token must not be sent to it.
     let file = kubeconfig(&json!({ "server": format!("localhost:{}", server.address.port()) }));
     assert_eq!(list_topics(&file, &[("MILENA_BOOTSTRAP_SERVER", "unused")]).unwrap(), "orders\n");
     let requests = server.take_requests();

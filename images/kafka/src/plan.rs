@@ -28,12 +28,12 @@ const IMAGE_VOLUME: &str = "/var/lib/kafka/data";
 /// Other data directories that Kafka images use. Bitnami's must be first, because `data_dirs` takes the first
 /// entry as the default for Bitnami's configuration.
 const OTHER_DATA_DIRS: [&str; 3] = ["/bitnami/kafka/data", "/tmp/kraft-combined-logs", "/tmp/kafka-logs"];
-/// The parent directory of the image's volume. If the user mounts a volume here, the image's volume hides the
-/// `data` subdirectory of the user's volume. The broker therefore stores its data in
+/// The parent directory of [`IMAGE_VOLUME`]. If the user mounts a volume here, Docker still mounts an
+/// anonymous volume over its `data` subdirectory. To keep its data on the user's volume, the broker then uses
 /// `/var/lib/kafka/milena-data`.
 const IMAGE_VOLUME_PARENT: &str = "/var/lib/kafka";
 
-/// Name of the file that marks a guest container's data directory. A guest's broker runs in another
+/// Name of the file that marks the data directory of a *guest*: a container whose broker runs inside another
 /// container, the host. The file holds the ID of the host's data directory.
 pub const GUEST_MARKER: &str = "milena-guest";
 
@@ -99,7 +99,8 @@ pub struct Plan {
     /// SCRAM credentials from scripts such as `kafka-storage format`. Unlike `users`, they are not set again
     /// at every start. `Plan::new` leaves this empty, and its caller fills it in.
     pub initial_credentials: Vec<InitialCredential>,
-    /// The generated part of Bitnami's `producer.properties` and `consumer.properties`.
+    /// The properties that this image generates for the `producer.properties` and `consumer.properties`
+    /// files, which Bitnami's Kafka image provides for command-line tools.
     pub client_properties: String,
     /// The keystore and truststore.
     pub stores: Stores,

@@ -35,13 +35,13 @@ pub async fn delete_backup_secrets(context: &Context, handle: &Handle) -> Result
     let first = first.filter(|first| first.metadata.deletion_timestamp.is_none());
     let Some(uid) = first.and_then(|first| first.uid()) else { return Ok(()) };
     let owns_brokers = handle.state().backup.owns_brokers(&uid);
-    // If the backup Secrets own no StatefulSet and this process has never seen their KafkaCluster, a restore
-    // may be in progress: a tool such as Velero restores Secrets before the KafkaCluster. Do not delete them.
+    // Keep the backup Secrets if they own no StatefulSet and this process has never seen their KafkaCluster.
+    // A restore may be in progress, because a tool such as Velero restores Secrets before the KafkaCluster.
     if !owns_brokers && !handle.state().backup.had_cluster {
         return Ok(());
     }
-    // Check with the API server, not the cache, that the KafkaCluster is gone. Deleting the backup Secrets
-    // also deletes the brokers.
+    // Check with the API server, not the cache, that the KafkaCluster is gone. A mistake would be costly: the
+    // backup Secrets own the StatefulSets, so deleting them also deletes the brokers.
     let clusters: Api<KafkaCluster> = Api::namespaced(context.client.clone(), namespace);
     let exists = with_timeout(clusters.get_opt(cluster)).await?.is_some();
     let now = CrdUids::read(&context.client).await?;

@@ -181,7 +181,8 @@ fn parse(live: &DynamicObject) -> Option<Service> {
     live.clone().try_parse().ok()
 }
 
-/// Returns the result for an operator that may not read Secrets.
+/// Returns an empty listener config with a problem that says that the operator has no permission to read
+/// Secrets.
 fn without_secret_access(reason: &str) -> ResolvedListeners {
     let message = format!(
         "spec.listeners is ignored because the operator has no permission to read Secrets: reinstall its \

@@ -75,8 +75,8 @@ fn is_out_of_service(node: &Node) -> bool {
     node.spec.iter().flat_map(|spec| spec.taints.iter().flatten()).any(|taint| taint.key == OUT_OF_SERVICE)
 }
 
-/// Returns the only node that can use a volume, and a selector for it. Returns None if several nodes can use
-/// it.
+/// If a volume is tied to a single Kubernetes node, returns the node's name and a selector for listing that
+/// node. Returns None if several nodes can use the volume.
 fn only_node(volume: &PersistentVolume) -> Option<(String, ListParams)> {
     let required = volume.spec.as_ref()?.node_affinity.as_ref()?.required.as_ref()?;
     let [term] = required.node_selector_terms.as_slice() else { return None };

@@ -76,8 +76,8 @@ async fn follow_nodes(api: Api<Node>, known: &Sender<Option<Nodes>>) -> Result<(
     let config = watcher::Config::default().labels(ZONE_LABEL).page_size(NODES_PER_PAGE);
     let (mut events, mut listed) = (pin!(watcher(api, config)), Nodes::new());
     while let Some(event) = events.try_next().await? {
-        // Most Node events only change the Node's status. Notify the clusters only if a zone or address
-        // changed.
+        // Most Node events only change the Node's status. Notify the KafkaClusters' tasks only if a Node's
+        // zone or address changed.
         known.send_if_modified(|known| match (event, known) {
             (Event::Init, _) => {
                 listed.clear();

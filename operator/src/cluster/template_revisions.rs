@@ -100,9 +100,9 @@ pub fn choose(
     Ok(())
 }
 
-/// Returns whether a StatefulSet has no pods. On OpenShift, that means that its pods were rejected because
-/// the template has a fixed user id. Changing the template is then harmless, because there is no pod to
-/// restart.
+/// Returns whether a StatefulSet has no pods. On OpenShift, the caller takes that as a sign that the pods
+/// were rejected because their template has a fixed user id. It can then change the template safely, because
+/// there is no pod to restart.
 fn has_no_pods(set: &DynamicObject) -> bool {
     stateful_sets::is_observed(set) && stateful_sets::number(set, "/status/replicas") == 0
 }

@@ -319,8 +319,8 @@ fn up_to_date_object_is_not_applied() {
     let sent = diff::hash(&desired);
     let live = applied(&desired);
     assert_eq!(decide(&desired, sent, None, None), Some(Reason::Absent));
-    // The object is up to date both if the operator does not remember its last apply, as after a restart, and
-    // if it does.
+    // The object counts as up to date whether or not the operator remembers its last apply. It does not
+    // remember it after a restart.
     assert_eq!(decide(&desired, sent, Some(&live), None), None);
     let last = Applied { sent, got: diff::fingerprint(&live) };
     assert_eq!(decide(&desired, sent, Some(&live), Some(last)), None);

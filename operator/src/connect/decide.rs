@@ -16,7 +16,8 @@ use super::references::{self, SecretValue, Settings, Values};
 /// Config key that marks a connector as managed by a KafkaConnector; see [`owner_value`]. Connectors without it
 /// are never deleted.
 pub const OWNER_KEY: &str = "milena.object";
-/// Config key that changes with the connector's Secrets, so that the connector restarts when they change.
+/// Connector config key whose value changes whenever a Secret that the connector uses changes. The config
+/// change makes Kafka Connect restart the connector.
 const SECRETS_VERSION: &str = "milena.secrets.version";
 /// Back-off after the first restart. It doubles with each restart, up to the maximum.
 const MIN_BACKOFF_SECONDS: i64 = 10;
@@ -162,7 +163,8 @@ fn parse_offsets(text: &str) -> Option<Value> {
         Value::Array(list) => list.clone(),
         one => vec![one.clone()],
     };
-    // Require both fields, because Kafka Connect would reset a partition whose entry has no offset.
+    // Each entry must have both `partition` and `offset`. If `offset` were missing, Kafka Connect would reset
+    // that partition's offset.
     let is_whole = |one: &Value| one.get("partition").is_some() && one.get("offset").is_some();
     (!list.is_empty() && list.iter().all(is_whole)).then(|| json!({ "offsets": list }))
 }
@@ -209,8 +211,8 @@ pub struct StepInputs<'a> {
     pub wanted: Option<&'a Settings>,
     /// The connector's status. None until a worker has started the connector.
     pub seen: Option<&'a ConnectorStatus>,
-    /// The connector state that the operator recently requested from the workers, and must not request again
-    /// yet.
+    /// The state, such as paused or running, that the operator recently asked the Connect workers to put the
+    /// connector in. The same request must not be repeated yet.
     pub requested: Option<ConnectorState>,
     pub is_restart_due: bool,
 }

@@ -28,7 +28,7 @@ pub struct TemplateInputs<'a> {
     pub access: &'a Access,
     /// A hash of the workers' config files and the Secrets that they refer to.
     pub settings_version: &'a str,
-    /// Whether the platform assigns user ids to pods.
+    /// Whether the Kubernetes distribution assigns user ids to pods itself, as OpenShift does.
     pub assigns_users: bool,
 }
 
@@ -72,7 +72,7 @@ impl Parts {
     }
 }
 
-/// Builds the pod template. Omitted fields are null.
+/// Builds the pod template of a Connect worker as JSON. Fields that should be omitted are set to null.
 pub fn template(connect: &KafkaConnect, basis: &TemplateInputs<'_>) -> Value {
     let options = connect.spec.pod.clone().unwrap_or_default();
     let mut parts = Parts::default();
@@ -159,8 +159,9 @@ fn container(connect: &KafkaConnect, options: &WorkerPod, access: &Access, mount
         "command": command,
         "env": append_user_entries(env, &options.env),
         "ports": [{ "name": PORT, "containerPort": REST_PORT, "protocol": "TCP" }],
-        // A worker scans all its plugins before it listens. Liveness only checks the port, so that a worker
-        // is not killed while brokers are down.
+        // The startup probe allows 15 minutes, because a worker scans all its plugins before it listens. The
+        // liveness probe checks only that the port is open, so that a worker is not killed while brokers are
+        // down.
         "startupProbe": probe("tcpSocket", listens(), 2, 450),
         "livenessProbe": probe("tcpSocket", listens(), 10, 6),
         "readinessProbe": probe("httpGet", json!({ "path": "/connectors", "port": PORT }), 3, 5),

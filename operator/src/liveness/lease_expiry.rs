@@ -32,14 +32,14 @@ const LEASE_READ_TIMEOUT: Duration = Duration::from_secs(1);
 const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Delay before the same broker is probed again.
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
-/// Maximum interval between checks for overdue Lease renewals. A Lease that appears just after a check takes
-/// at least this long to become overdue, so the next check still catches it in time.
+/// Maximum interval between checks for overdue Lease renewals. No Lease becomes overdue in less than this
+/// time, so even a Lease that is created just after a check is noticed in time.
 const LONGEST_WAIT: Duration = Duration::from_millis(1500);
 /// A Kafka ApiVersions v0 request without a client id.
 const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 0, 0xff, 0xff];
 
-/// Probes one cluster's overdue brokers until the cluster is gone. It runs separately from elections, which
-/// block on their writes.
+/// Probes the brokers of one cluster whose Lease renewal is overdue, until the cluster is gone. This is a
+/// separate task from leader elections, because that task is blocked while its writes to the API server hang.
 pub async fn probe_overdue_brokers(handle: Arc<Handle>, identity: Identity, clock: Clock) {
     let (mut asked, mut probes) = (BTreeSet::new(), FuturesUnordered::new());
     let (handle, identity) = (&*handle, &identity);
@@ -82,9 +82,11 @@ async fn probe_broker(handle: &Handle, identity: &Identity, clock: Clock, broker
     }
 }
 
-/// Checks that a process responds. Connecting is not enough, because the kernel accepts connections for a
-/// frozen process. A TLS handshake works even if the broker does not know this operator's key, which a newly
-/// elected operator replica cannot publish while writes hang.
+/// Checks that a broker process responds. Connecting is not enough, because the kernel accepts connections
+/// for a frozen process.
+///
+/// The probe is a TLS handshake, because that works even if the broker does not know this operator's key. A
+/// newly elected operator replica cannot publish its key while writes to the API server hang.
 async fn check_responds(identity: &Identity, process: &Process) -> io::Result<()> {
     let mut stream = TcpStream::connect(process.address().ok_or(io::ErrorKind::AddrNotAvailable)?).await?;
     let Some(endpoint) = process.internal else {

@@ -65,7 +65,7 @@ pub struct SecretResult {
     /// The [`SecretRequest::input_hash`] of the write. If the current hash differs, the Secret is out of
     /// date.
     pub input_hash: u64,
-    /// Success, or the reason why there is no Secret.
+    /// `Ok` if the Secret was written, or else the reason why it could not be.
     pub outcome: Result<(), Rejection>,
 }
 
@@ -116,8 +116,8 @@ impl UserSecrets {
         lock(&self.entries).values().any(Entry::is_due)
     }
 
-    /// Drops the cached results of Secrets that are due for a refresh or no longer wanted, and watches the
-    /// namespaces of the remaining Secrets.
+    /// Forgets the cached write result of each user Secret that must be written again or is not in `wanted`.
+    /// Starts a watch in each namespace that has one of the remaining Secrets.
     pub fn refresh<'a>(&mut self, context: &Context, wanted: impl Iterator<Item = &'a ObjectName>) {
         let wanted: HashSet<&ObjectName> = wanted.collect();
         let namespaces: HashSet<&String> = wanted.iter().map(|name| &name.0).collect();
@@ -138,8 +138,8 @@ impl UserSecrets {
     /// Writes a user's Secret and caches the result.
     pub async fn write_secret(&self, executor: &Executor<'_>, order: &SecretRequest) -> Result<(), Error> {
         let name = name_of(&*order.original);
-        // Insert a placeholder before the write. If someone changes the Secret during the write, the watch
-        // removes the placeholder, and the write is repeated.
+        // Insert a placeholder in the cache before the write. If someone changes the Secret during the write,
+        // the watch removes the placeholder, which causes the write to be repeated.
         lock(&self.entries).insert(name.clone(), Entry::default());
         let made = match sync_secret(executor, order).await {
             Err(Error::Refused(why)) => Err(Rejection::new("SecretNotMade", why)),
@@ -316,8 +316,8 @@ async fn choose_password(
         }));
     }
     if found.is_none() && user.status.as_ref().is_some_and(|status| status.secret.is_some()) {
-        // The Secret existed and was deleted, which is how a user asks for a new password. First check that
-        // it was not deleted along with its KafkaUser.
+        // The Secret existed and was deleted, which is how a user asks for a new password. Before generating
+        // one, check that the Secret was not simply garbage collected along with its KafkaUser.
         let users: Api<KafkaUser> = Api::namespaced(context.client.clone(), &namespace);
         let now = with_timeout(users.get_metadata(&own)).await?;
         if now.uid() != user.uid() || now.metadata.deletion_timestamp.is_some() {

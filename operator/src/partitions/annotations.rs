@@ -95,8 +95,8 @@ pub async fn remove_election_requests(
 
 async fn remove_election_request(context: &Context, handle: &Handle, done: HandledElectionRequest) {
     let HandledElectionRequest { name, uid, text, refused } = &done;
-    // The operator remembers handled requests so that it does not run them twice. Leave out the rejected
-    // elections, so that the user can request them again.
+    // The operator remembers the election requests that it has handled, so that it does not run them twice.
+    // Do not remember the rejected requests, so that the user can submit them again.
     let is_refused =
         |one: &&str| one.parse::<ElectionRequest>().is_ok_and(|wish| refused.contains(&wish.partition));
     let carried_out: Vec<&str> = text.split(',').filter(|one| !is_refused(one)).collect();

@@ -53,10 +53,10 @@ pub async fn write_all(
     stream::select(concurrent, sequential).collect().await
 }
 
-/// Writes one KafkaPartitions object and passes its resulting state to the controller.
+/// Writes one KafkaPartitions object and passes the written object to the controller.
 ///
 /// # Errors
-/// Same as [`write`]. The controller then gets the object's current state.
+/// Fails like [`write`]. The object is then read again, and the controller gets that state instead.
 async fn write_and_apply(
     context: &Context,
     handle: &Handle,

@@ -30,8 +30,9 @@ pub struct Ledger {
     is_open: bool,
     stored: BTreeMap<String, StoredEntry>,
     due: Changes,
-    /// Keys that a watch delivered between [`Ledger::open`] and [`Ledger::record_listed`]. The list may be
-    /// older than these changes, and must not override them.
+    /// Keys of the custom resources whose changes a watch delivered between [`Ledger::open`] and
+    /// [`Ledger::record_listed`]. The list of resources that is passed to `record_listed` may be older than
+    /// these changes, and must not override them.
     watched: Option<BTreeSet<String>>,
     owned: BTreeMap<Name, Owned>,
     /// Whether the task that maintains the backup Secrets must be woken, because something has changed.
@@ -70,7 +71,7 @@ pub enum OwnerPolicy {
     /// Secrets with the CA and credentials.
     WithVolumes,
     /// The object is owned only by the KafkaCluster. This applies to the KafkaPartitions object
-    /// `<cluster>-members`, which lists the brokers' keys.
+    /// `<cluster>-members`, which lists the brokers' public keys.
     Members,
     /// The object is owned by its KafkaUser and the first backup Secret. This applies to a KafkaUser's
     /// Secret.
@@ -101,8 +102,8 @@ impl Owned {
 }
 
 impl Ledger {
-    /// Starts tracking changes to back up. `there` has the Secret number, key and content of each existing
-    /// entry.
+    /// Starts tracking the changes that must be written to the backup Secrets. `there` lists their existing
+    /// entries, each as the number of its Secret, its key and its content.
     pub fn open(&mut self, there: impl IntoIterator<Item = (u32, String, String)>) {
         let stored = |(secret, key, text): (u32, String, String)| {
             (key, StoredEntry { secret, hash: Some(fnv1a(text.as_bytes())), bytes: text.len() })
@@ -141,9 +142,9 @@ impl Ledger {
         }
     }
 
-    /// Records the result of listing all resources after [`Ledger::open`]. Backup entries of resources that
-    /// are not in the list are removed, except for the entry with the key `unlisted`. Changes that a watch
-    /// delivered in the meantime take precedence.
+    /// Brings the backup in line with `listed`, the custom resources that were listed after [`Ledger::open`].
+    /// Removes the backup entries of all other resources, except for the entry with the key `unlisted`.
+    /// Changes that a watch has delivered since `open` take precedence over the list.
     pub fn record_listed(&mut self, mut listed: Changes, unlisted: &str) {
         let watched = self.watched.take().unwrap_or_default();
         for key in self.stored.keys().filter(|key| *key != unlisted) {

@@ -1,5 +1,5 @@
-//! Tests pausing and manual partition reassignment. Brokers are only Leases, which is all that an election
-//! depends on.
+//! Tests pausing and manual partition reassignment. No brokers run: the tests only write their Leases,
+//! because a leader election depends on nothing else.
 
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
@@ -77,8 +77,8 @@ pub async fn pause_blocks_reassignments_but_not_elections(client: &Client) {
         })
         .await;
     };
-    // The test's broker Leases have no version annotation, so the brokers look as if they ran the first
-    // release.
+    // The test's broker Leases have no version annotation, so the operator takes the brokers for the first
+    // Milena version.
     wait_for_reason("OlderBrokers").await;
     apply(client, "KafkaTopic", "calm", json!({ "cluster": CLUSTER, "replicas": 2 })).await;
     let first = partition(client, &[0, 1], "the partition is created", |state| state.isr.len() == 2).await;

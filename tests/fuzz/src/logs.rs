@@ -72,9 +72,9 @@ fn read(log: &Log, mode: OpenMode) {
         let slice = match reader.read(offset, 4096, i64::MAX, true) {
             Ok(slice) => slice,
             Err(error) => {
-                // Even after a full recovery, a read may fail with `Corrupt`, because only reads detect
-                // overlapping segments. Such segments get this far only if the fuzz target has recomputed
-                // their checksums.
+                // Even after a full recovery, a read may fail with `Corrupt`, because recovery does not
+                // detect overlapping segments and reads do. Such segments pass recovery only if the fuzz
+                // target has recomputed their checksums.
                 let told = matches!(error, StorageError::Corrupt { .. });
                 assert!(told || mode != OpenMode::Recover, "{offset} of a log that was recovered: {error}");
                 break;
@@ -83,8 +83,9 @@ fn read(log: &Log, mode: OpenMode) {
         let last = milena_records::Batches::new(&slice.bytes).map_while(Result::ok).last();
         let Some(last) = last else { break };
         if last.header.next_offset() <= offset {
-            // The offsets went backward. That is possible if the fuzz target has recomputed a corrupt batch's
-            // checksum, but a full recovery must detect it.
+            // The read returned offsets below the requested one. That can happen if the fuzz target has given
+            // a corrupt batch a valid checksum, but never after a full recovery, which must detect such a
+            // batch.
             assert!(mode != OpenMode::Recover, "a read at {offset} went back");
             break;
         }

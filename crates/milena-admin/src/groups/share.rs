@@ -121,8 +121,9 @@ impl Cluster {
         };
         match self.share_groups(coordinator, &names).await {
             Ok(mut groups) => Ok(groups.pop()),
-            // Report that this is not a share group, so that the caller treats it as a consumer group. A user
-            // who may not describe the group may still be allowed to commit its offsets.
+            // Report that this is not a share group, so that the caller tries it as a consumer group instead
+            // of failing. That can still succeed, because committing a group's offsets and describing it need
+            // different ACLs.
             Err(error) if error.kafka().is_some_and(|it| it.is(ResponseError::GroupAuthorizationFailed)) => {
                 Ok(None)
             }
@@ -166,7 +167,8 @@ impl Cluster {
         Ok(found)
     }
 
-    /// Adds in-flight records, if brokers report them, and dead letters to the share groups in `groups`.
+    /// Fills in the in-flight records and the dead-letter records of each share group in `groups`. In-flight
+    /// records are left out if the brokers do not report them.
     pub(super) async fn add_deliveries(&self, groups: &mut [GroupDetails]) -> Result<()> {
         let shares = groups.iter().filter(|group| group.kind == SHARE);
         let resources: Vec<Resource> = shares.map(|group| Resource::Group(group.name.clone())).collect();

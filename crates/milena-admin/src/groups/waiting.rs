@@ -24,7 +24,7 @@ pub struct RecordPreview {
     pub timestamp: Option<i64>,
     /// The key, decoded if it has a schema. Invalid UTF-8 is shown as `\xff`.
     pub key: Option<String>,
-    /// The value, in the same form as the key.
+    /// The value, decoded if it has a schema. Invalid UTF-8 is shown as `\xff`.
     pub value: Option<String>,
 }
 
@@ -74,9 +74,11 @@ pub(super) struct LagFacts<'a> {
     pub assumed_interval_ms: i64,
     /// Whether the group has no members, but may have consumers that assign partitions themselves.
     pub may_assign_manually: bool,
-    /// The time when an earlier poll first saw the group lagging at its current offset.
+    /// The time when this client, in an earlier check of the lag, first saw the group lagging at its current
+    /// offset.
     pub first_seen: Option<i64>,
-    /// Whether an earlier lag poll saw a different committed offset for the group in this partition.
+    /// Whether this client, in an earlier check of the lag, saw a different committed offset for the group in
+    /// this partition.
     pub has_moved: bool,
     pub has_reader: bool,
     pub is_rebalancing: bool,
@@ -89,9 +91,10 @@ impl LagFacts<'_> {
     pub fn judge(self, now: i64, still_after_ms: i64) -> PendingRecord {
         let age = |time: i64| now.saturating_sub(time).max(0);
         let written = self.record.as_ref().and_then(|record| record.timestamp);
-        // `came` is the start time of the open transaction if there is one, and otherwise the timestamp of
-        // the group's next record. A group that had caught up earlier has been lagging only since `came`. A
-        // time in the future is ignored, because the record cannot have arrived then.
+        // `came` is when the group's next record arrived: the start time of the open transaction if there is
+        // one, and otherwise the record's timestamp. A time in the future is ignored. If the group reached
+        // its current offset before `came`, it was caught up until then, and has been lagging only since
+        // `came`.
         let came = self.transaction.and_then(|open| open.start).or(written).filter(|time| *time <= now);
         let since = self.reached.zip(came).map(|(reached, came)| reached.max(came)).or(self.first_seen);
         let is_unread = !self.has_reader && !self.is_rebalancing;

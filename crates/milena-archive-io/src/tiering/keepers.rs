@@ -25,7 +25,8 @@ use super::{COPY_BYTES, Storage, find_origin, fit_to_memory};
 
 /// Interval between checks of whether this broker's replicas have a segment to roll or upload.
 const TICK: Duration = Duration::from_millis(500);
-/// Minimum interval between iterations, so that a burst of metadata changes is handled at once.
+/// Minimum interval between iterations of the loop in [`run`], so that one iteration handles a whole burst of
+/// metadata changes.
 const MIN_LOOP_INTERVAL: Duration = Duration::from_millis(20);
 /// Delays before a partition's tiering work (upload, expiry, compaction) is retried after a failure.
 const RETRY_WAITS: ExponentialBuilder = ExponentialBuilder::new()
@@ -62,9 +63,9 @@ struct WatchedReplica {
     sealed: (i64, bool),
     /// Base offset of the active segment, and the time at which that segment was first seen to be non-empty.
     filled: Option<(i64, Instant)>,
-    /// The log's truncation count, and the task that was started at that count to load producer state from
-    /// the bucket. There is no task if the log lacks no producer state. A truncation discards the loaded
-    /// state, so the task starts again when the count changes.
+    /// The task that loads producer state from the bucket, with the number of log truncations at the time it
+    /// was started. The task is `None` if the local log already has all producer state. A truncation discards
+    /// the loaded state, so the task starts again when the number changes.
     producers: Option<(u64, Option<Task>)>,
 }
 
@@ -117,7 +118,7 @@ fn follow_view(node: &Arc<Node>, storage: &Storage, all: &mut HashMap<PartitionK
     for replica in view.hosted.replicas() {
         let Some(archived) = replica.archived() else { continue };
         if find_origin(storage, replica) {
-            // The cluster that this partition is restored from has only now become known. Restart the
+            // The broker has just learned which cluster this partition is restored from. Restart the
             // partition's tiering task, which started without that information.
             all.remove(&replica.key());
         }
@@ -193,8 +194,8 @@ impl WatchedReplica {
         }
     }
 
-    /// Rolls the active segment if it is due, because only sealed segments can be uploaded or deleted from
-    /// disk.
+    /// Rolls the active segment if it has held records for too long or local retention requires it. Only
+    /// sealed segments can be uploaded or deleted from disk.
     fn seal_idle_segment(&mut self, broker: &BrokerConfig, checks_retention: bool) {
         let (reader, TopicConfig { tier, log, .. }) = (self.replica.reader(), &*self.config);
         let active = reader.active_segment();
@@ -257,7 +258,8 @@ async fn tier_partition(
             Err(error) => {
                 let partition = replica.name();
                 match (&error, std::mem::replace(&mut has_failed, true)) {
-                    // Bucket errors are reported once for the whole bucket, not per partition.
+                    // Log only at debug level. A bucket error is reported elsewhere, once for all partitions,
+                    // and a repeated failure was logged the first time.
                     (TierError::Bucket(_), _) | (_, true) => {
                         debug!(partition, %error, "tiering failed; retrying")
                     }
@@ -280,8 +282,9 @@ fn policy(node: &Node, replica: &Partition) -> Policy {
     // does not have to reject new records.
     let is_short_of_room = node.dirs.in_service().any(|dir| dir.is_low_on_space() && replica.lies_in(dir));
     let in_a_hurry = TierConfig { local_retention_bytes: 0, copy_lag_ms: 0, ..topic.tier };
-    // Suspend retention and compaction during a restore, because the topic may not have its config yet. Also
-    // suspend retention for a mirrored topic, which follows the retention of its source.
+    // Suspend retention and compaction while the cluster is being restored from a bucket, because the topic
+    // may not have its config yet. Also suspend retention for a mirrored topic, because the source cluster's
+    // retention decides which records it keeps.
     let is_restoring = Storage::of(node).is_some_and(|storage| storage.is_restoring());
     let mut log = topic.log.clone();
     log.cleanup_delete &= !is_restoring && !replica.is_mirrored();
@@ -299,8 +302,8 @@ fn policy(node: &Node, replica: &Partition) -> Policy {
     }
 }
 
-/// Reads from the bucket the state of the producers that wrote before `offset`, and adds it to the log's
-/// producer state. Appends do not wait for this, and treat those producers as new meanwhile.
+/// Loads the state of the producers that wrote before `offset` from the bucket, and adds it to the log's
+/// producer state. Appends continue during the load, and treat those producers as new until it finishes.
 async fn load_earlier_producers(replica: Arc<Partition>, archived: Arc<ArchivedLog>, offset: i64) {
     for wait in RETRY_WAITS.build() {
         match archived.read_producers_before(offset).await {

@@ -204,7 +204,8 @@ fn build(location: &Location, options: &Options, variables: &Variables) -> Resul
     let connection = connection.map(|text| Connection::parse(text)).transpose()?;
     let endpoint = options.endpoint.as_deref().map(|endpoint| endpoint.trim().trim_end_matches('/'));
     let endpoint = endpoint.or(connection.as_ref().map(|connection| connection.endpoint.as_str()));
-    // `object_store` panics on its first request if these values do not form a valid URI or header.
+    // Validate the endpoints, the region and the credentials here. `object_store` panics on its first request
+    // if they do not form a valid URI or HTTP header.
     let names_endpoint = |name: &str| match location.scheme() {
         Scheme::Azure => {
             matches!(name, "azure_storage_endpoint" | "azure_endpoint" | "azurite_blob_storage_url")
@@ -224,7 +225,8 @@ fn build(location: &Location, options: &Options, variables: &Variables) -> Resul
         );
     }
     let http = Http::new(variables.get(CA_FILE).map(String::as_str))?;
-    // `Requests` does the retrying, so that all retries share one rate limit.
+    // Turn off `object_store`'s retries. This crate's `Requests` retries instead, so that all retries share
+    // one rate limit.
     let once = RetryConfig { max_retries: 0, ..RetryConfig::default() };
     let name = location.root();
     let built: object_store::Result<Arc<dyn Client>> = match location.scheme() {
@@ -274,9 +276,9 @@ fn build(location: &Location, options: &Options, variables: &Variables) -> Resul
                 .map(|one| Arc::new(one) as _)
         }
         Scheme::S3 | Scheme::File => {
-            // Payload signing is off, because hashing would cost more than all other processing of a record,
-            // and batches have their own checksums. Bulk delete is off, because S3-compatible servers often
-            // lack it.
+            // Do not sign payloads: hashing a record would cost more than all its other processing, and
+            // record batches have their own checksums. Do not use bulk delete, because S3-compatible servers
+            // often lack it.
             let mut builder =
                 AmazonS3Builder::new().with_unsigned_payload(true).with_disable_bulk_delete(true);
             for (key, value) in builder_options(variables, "aws_") {
@@ -351,7 +353,8 @@ fn classify_error(error: &Error) -> BucketError {
         return BucketError::Denied(format!("{advice} ({shown})"));
     }
     match error {
-        // Two conditional writes overlapped, and possibly neither succeeded.
+        // Two conditional writes to the object overlapped. Both may have failed, so this does not mean that
+        // the other writer won.
         _ if answer.contains("ConditionalRequestConflict") => BucketError::Unavailable(shown),
         Error::NotFound { .. } => BucketError::NotFound,
         Error::Precondition { .. } | Error::AlreadyExists { .. } => BucketError::LostRace,

@@ -1,4 +1,5 @@
-//! Adds restore points to the bucket, expires them, and works out what they still need (safety rule 23).
+//! Adds restore points to the bucket and expires them. Also finds the deleted topics that no remaining
+//! restore point needs (safety rule 23).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -32,8 +33,8 @@ pub struct RestorePoints {
 }
 
 struct Point {
-    /// The restore point's sequence number. `None` if the restore point is not a consistent snapshot, in
-    /// which end offsets and group offsets match each other.
+    /// The restore point's sequence number. Only a consistent restore point has one, that is, a restore point
+    /// whose partition end offsets and group offsets match each other.
     sequence: Option<u64>,
     /// IDs of the restore point's tiered topics. They are loaded only when needed to decide whether a deleted
     /// topic's objects can be removed.
@@ -88,9 +89,9 @@ impl RestorePoints {
     /// The reason why there is no new restore point. Earlier ones are not affected.
     pub async fn take(&mut self, cluster: &impl Cluster) -> Result<Catalog, CutError> {
         self.refresh().await?;
-        // Another broker may have used higher sequence numbers in failed attempts, which left no restore
-        // point to read them from. Skip those numbers by using the current time in milliseconds as a lower
-        // bound. If the clock is wrong, the only effect is one rejected attempt.
+        // The sequence number must exceed those of other brokers' failed attempts, which are not recorded in
+        // the bucket. Using the current time in milliseconds as a lower bound achieves that. If the clock is
+        // wrong, the only effect is one rejected attempt.
         let sequence = self.last_sequence.saturating_add(1).max(u64::try_from(cluster.now_ms()).unwrap_or(0));
         self.last_sequence = sequence;
         let taken = cut::take(cluster, sequence).await;
@@ -101,9 +102,9 @@ impl RestorePoints {
         catalog.write(&self.bucket, time_ms).await?;
         self.points.insert(time_ms, Point { sequence: Some(sequence), topics: None });
         self.refresh().await?;
-        // If another broker wrote a restore point with a higher sequence number meanwhile, delete the one
-        // that was just written. Partition leaders may have concluded that this attempt failed, and may be
-        // deleting the objects that they uploaded for it.
+        // If another broker has meanwhile written a restore point with a higher sequence number, delete this
+        // broker's new restore point. It may be incomplete, because partition leaders may have concluded that
+        // it failed and started deleting the objects that they uploaded for it.
         if self.last_sequence > sequence {
             self.bucket.delete(&store::name_of(time_ms)).await?;
             return Err(CutError::Superseded(self.last_sequence));

@@ -34,7 +34,8 @@ pub struct ArchivedLog {
     pub(super) archive: Arc<Archive>,
     pub(super) folder: PartitionFolder,
     pub(super) origin: OnceLock<Box<Origin>>,
-    /// The newest manifest, and the leader epoch in which this broker has read or written it.
+    /// The partition's newest known manifest (its list of segments in the bucket), with the leader epoch in
+    /// which this broker read or wrote it.
     shown: RwLock<Option<(i32, Arc<Manifest>)>>,
     /// The log start offset that a DeleteRecords request asked for and that may not be written to the
     /// manifest yet, or 0 if no request is pending.
@@ -70,8 +71,8 @@ impl ArchivedLog {
         self.origin.get().is_some()
     }
 
-    /// Makes the partition start with the records of another cluster's topic, unless it already has a
-    /// manifest. Later calls do nothing.
+    /// Sets the topic in another cluster from which the partition gets its first records, as for a restore.
+    /// It has no effect if the partition already has a manifest in the bucket. Later calls do nothing.
     pub fn set_origin(&self, origin: Origin) {
         let _ = self.origin.set(Box::new(origin));
     }
@@ -143,8 +144,8 @@ impl ArchivedLog {
         *self.trouble.lock() = error.cloned().map(Box::new);
     }
 
-    /// Reads a snapshot of the producers that wrote below `offset`. It is empty if the manifest has no
-    /// segments, and `None` if there is no manifest.
+    /// Reads the producer state snapshot that covers the records below `offset` from the bucket. The result
+    /// is empty if the partition's manifest lists no segments, and `None` if there is no manifest.
     ///
     /// # Errors
     /// A bucket request failed.

@@ -58,8 +58,8 @@ impl ArchivedLog {
         let mut best: Option<TimestampOffset> = None;
         let floor =
             |best: &Option<TimestampOffset>| best.map_or(time_ms, |best| best.timestamp.saturating_add(1));
-        // Search segments and chunks by descending timestamp. The first chunk then contains the result,
-        // unless its newest record has been deleted.
+        // Search the segments, and the chunks within each segment, in descending order of their largest
+        // timestamp. The first chunk searched then has the result, unless its newest record has been deleted.
         let mut segments: Vec<&Segment> = within(manifest, &offsets).collect();
         segments.sort_by_key(|segment| Reverse(segment.newest_ms));
         for segment in segments {
@@ -99,7 +99,8 @@ impl ArchivedLog {
         Ok((object, index))
     }
 
-    /// Visits the records of a chunk that are within `offsets` and have a timestamp of at least `time_ms`.
+    /// Reads one chunk (a byte range of a segment in the bucket), and visits its records that are within
+    /// `offsets` and have a timestamp of at least `time_ms`.
     async fn each_record_from(
         &self,
         object: &Object,

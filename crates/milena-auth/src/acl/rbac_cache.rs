@@ -78,8 +78,8 @@ impl RbacCache {
         open.map(|operation| AccessReview { operation: *operation, kind, name: None }).collect()
     }
 
-    /// Returns the Kubernetes access reviews that must still be sent to decide whether the user may perform
-    /// `operation` on the resource `name`. First send the reviews from [`Self::open_of_all`], which ask about
+    /// Returns the uncached access reviews that ask whether the user may perform `operation` on the single
+    /// resource `name`. Call this only after sending the reviews from [`Self::open_of_all`], which ask about
     /// all resources of the type.
     #[must_use]
     pub fn open_of_one(
@@ -206,8 +206,8 @@ mod tests {
         assert_eq!(answers.may(Read, Topic, "b"), None);
         assert_eq!(ask(&mut answers, Read, "b", &allowed), 1);
         assert_eq!(answers.may(Read, Topic, "b"), Some(false));
-        // 8 reviews: `Describe` and the 3 operations other than `Read` that imply it, each for all topics and
-        // for this topic.
+        // `Describe` is granted directly or implied by 4 operations, of which `Read` is already cached. The
+        // other 4 are each reviewed for all topics and for this topic, which makes 8 reviews.
         assert_eq!(ask(&mut answers, Describe, "b", &allowed), 8);
         assert_eq!(answers.may(Describe, Topic, "b"), Some(false));
     }

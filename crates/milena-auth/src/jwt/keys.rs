@@ -27,8 +27,8 @@ struct Key {
     public: DecodingKey,
 }
 
-/// The signature verification scheme for a key type. The curve of an elliptic curve key needs no check,
-/// because `ring` rejects a point whose length belongs to another curve.
+/// How a signature is verified: with an RSA key or an elliptic curve key. Nothing checks that an elliptic
+/// curve key is on the algorithm's curve, because `ring` rejects a key of another curve by its length.
 enum Scheme {
     Rsa(&'static RsaParameters),
     Curve(&'static dyn VerificationAlgorithm),

@@ -44,7 +44,7 @@ impl CacheLocation {
         self.dir.as_ref().is_none_or(|dir| dir.failure().is_none())
     }
 
-    /// Takes the directory offline if the error is a disk failure.
+    /// Takes the cache file's log directory offline if the error is a disk failure.
     fn failed(&self, error: FileError) {
         if let (Some(dir), FileError::Io { action, path, source }) = (&self.dir, error) {
             dir.file_failed(action, &path, source);
@@ -96,8 +96,8 @@ impl Copies {
             return Err(error);
         }
         refused.into_iter().for_each(|(home, error)| home.failed(error));
-        // Sort newest first. The sort is stable, so equally new files keep the order of `homes`, which is the
-        // order of preference.
+        // Sort the cache files' contents newest first. The sort is stable, so among equally new files, the
+        // one listed first in `homes` is preferred.
         contents.sort_by_key(|content| std::cmp::Reverse((content.number, content.generation.is_some())));
         let number = contents.first().map_or(0, |newest| newest.number);
         Ok((Copies { copies, number }, contents))

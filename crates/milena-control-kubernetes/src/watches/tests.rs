@@ -49,8 +49,8 @@ fn objects_deleted_with_their_crd_keep_their_state() {
     let again = vec![Event::Init, Event::InitApply(topic("a")), Event::InitDone];
     assert_eq!(seen(&mut objects, again), ["applied a", "listed"]);
     assert!(objects.settle(Some(true)).is_empty(), "the other object may be re-created soon");
-    // While the CRD exists, a deletion is reported, unless the object is re-created before the CRD check
-    // runs.
+    // A deletion is reported only after a check has found that the CRD still exists. If the object is
+    // re-created before that check, its deletion is not reported.
     seen(&mut objects, vec![Event::Delete(topic("a")), Event::Delete(topic("b")), Event::Apply(topic("a"))]);
     assert_eq!(objects.settle(Some(true)).into_iter().map(show).collect::<Vec<_>>(), ["gone b"]);
 }

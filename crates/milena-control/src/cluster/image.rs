@@ -22,7 +22,7 @@ use crate::{ConfigChanges, Origin};
 /// A snapshot of brokers, topics and configs.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterImage {
-    /// Position among the images that this process has built: a later image has a higher number.
+    /// Sequence number of this metadata image within the process. A later image has a higher number.
     pub sequence: u64,
     /// Kafka's cluster id: 22 characters of URL-safe base64.
     pub cluster_id: Arc<str>,
@@ -39,8 +39,8 @@ pub struct ClusterImage {
     pub known: HashSet<Uuid>,
     /// Soft-deleted topics. Their data is kept but not served.
     pub away: HashMap<Uuid, Arc<DeletedTopic>>,
-    /// Partitions on hold after an etcd restore, until their newest state is recovered (safety rule 13). They
-    /// have no state in the image.
+    /// Partitions that are not served after an etcd restore, until the operator has recovered their newest
+    /// state from the brokers (safety rule 13). They have no state in the metadata image.
     pub held: HashSet<PartitionKey>,
     /// Number of partitions whose state in the API server is older than the state in this broker's on-disk
     /// cache, as after an etcd restore.
@@ -98,7 +98,8 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Extracts the config from a KafkaCluster, skipping per-broker keys that are not broker ids.
+    /// Extracts the broker and group configs from a KafkaCluster. Skips entries of `spec.configByBroker`
+    /// whose key is not a broker id.
     pub fn of(spec: &KafkaClusterSpec) -> Settings {
         let own = spec.config_by_broker.iter();
         Settings {
@@ -147,10 +148,10 @@ pub struct BrokerInfo {
     pub offline: Arc<Offline>,
     /// Features that the broker supports.
     pub features: Features,
-    /// Internal port and public key. `None` if the broker runs Milena's first release or is the cluster's
-    /// only broker.
+    /// The port and public key of the broker's internal listener. `None` if the broker runs the first Milena
+    /// version or is the cluster's only broker.
     pub internal: Option<Endpoint>,
-    /// The operator's public key that this broker trusts.
+    /// The public key by which this broker authenticates the operator.
     pub operator: Option<PublicKey>,
 }
 
@@ -245,7 +246,7 @@ impl ClusterImage {
         self.known.len() != self.names.len() + self.away.len()
     }
 
-    /// Returns the features that all brokers support, including brokers that are down.
+    /// Returns the features that are supported by every registered broker, whether it is up or down.
     pub fn features(&self) -> Features {
         Features::common(self.brokers.values().map(|broker| &broker.features))
     }

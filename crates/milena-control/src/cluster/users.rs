@@ -24,7 +24,8 @@ pub struct Users {
     pub acls: Acls,
     /// SCRAM credentials, by Kafka user name.
     pub credentials: OrdMap<Arc<str>, Arc<UserCredentials>>,
-    /// Names of each user's KafkaUsers, by Kafka user name. Most users have one.
+    /// For each Kafka user name, the `metadata.name` of every KafkaUser that defines this user. There is
+    /// usually only one.
     pub by_user: HashMap<Arc<str>, OrdSet<Arc<str>>>,
     /// Number of KafkaUsers that have quotas.
     pub limited: usize,

@@ -39,7 +39,8 @@ use crate::{
 
 pub use users::check_rule;
 
-/// Directory names, which are the plural of the kind.
+/// Names of the directories that store each kind of object. A custom resource's directory has its plural
+/// name.
 const CLUSTERS: &str = "kafkaclusters";
 const TOPICS: &str = "kafkatopics";
 const PARTITIONS: &str = "kafkapartitions";
@@ -88,7 +89,7 @@ pub struct Store {
     /// Dynamic broker config, which overrides the startup config, and all group configs. It is stored
     /// separately, so that applying a KafkaCluster does not discard it.
     settings: Settings,
-    /// Quotas that belong to no single user, including changes by clients.
+    /// Quotas that belong to no single user, including any changes that Kafka clients have made to them.
     quotas: SharedQuotas,
     users: BTreeMap<String, KafkaUser>,
     /// SCRAM credentials, by Kafka user name.
@@ -316,7 +317,8 @@ impl Store {
         done.into_iter().map(|done| if done { Outcome::Succeeded } else { Outcome::Conflict }).collect()
     }
 
-    /// Records whether partitions have records in the bucket, as their leaders report.
+    /// Stores in the partition states whether each partition has records in the bucket, as reported by its
+    /// leader.
     pub fn change_remote(&mut self, changes: &[RemoteChange]) -> Result<(), FileError> {
         let writes = self.controller.change_remote(changes);
         self.write_partitions(writes)
@@ -439,8 +441,9 @@ impl Store {
         config.extend(self.settings.all.clone());
         let mut others = self.broker_ids.clone();
         let first_broker = others.pop_first().unwrap_or(0);
-        // `restored` is `None`, because standalone mode has no equivalent of an etcd restore. The custom
-        // resources and the logs share a data directory, so they are always restored together.
+        // `restored`, which declares an etcd restore, is always `None` in standalone mode. The custom
+        // resources cannot fall behind the logs, because both are in one data directory and are restored
+        // together.
         let mut cluster = Cluster {
             deleted_kept: kept_for(&config),
             config,

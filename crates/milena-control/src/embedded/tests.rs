@@ -158,7 +158,8 @@ async fn settings_of_groups_are_kept_beside_those_of_the_applied_cluster() {
     apply(&embedded, &both);
     embedded.alter_group("c d", change(Some("48000"))).await.unwrap();
     embedded.alter_group("a", change(None)).await.unwrap();
-    // Applying the same manifest again, as every start does, keeps the clients' changes.
+    // Applying the same manifest again, as happens at every broker start, keeps the changes that Kafka
+    // clients have made.
     apply(&embedded, &both);
     assert_eq!(shown(&embedded), expected(&[("b", "47000"), ("c d", "48000")]));
     apply(&embedded, &[("a", "49000")]);
@@ -179,9 +180,9 @@ async fn new_deadline_shortens_the_wait() {
     };
     tokio::join!(embedded.until_due(), create);
     let waited = begun.elapsed().as_secs();
-    // The new topic waits 20 s for the missing brokers. The lower bound is loose because some of that time
-    // may pass before Tokio's paused clock starts. If `until_due` missed the topic's deadline, it would
-    // return only at the periodic check after a minute.
+    // The new topic waits 20 s for the brokers that have not registered. Part of that may pass before Tokio's
+    // paused clock starts, so the lower bound is loose. The upper bound shows that `until_due` returned at
+    // the topic's deadline, and not at the periodic check after a minute.
     assert!((2..=22).contains(&waited), "{waited} s");
 }
 
@@ -419,7 +420,8 @@ async fn users_are_applied_and_keep_what_their_file_leaves_out() {
     let known = image(&embedded).users.credentials["alice"].clone();
     let is = |password| scram::is_password(Some(&known), "alice", password, &scram::Decoys::new(&[]));
     assert!(is("second") && !is("first"));
-    // A client changes or deletes one mechanism's credential. Applying the file restores it.
+    // A Kafka client changes or deletes the SCRAM-SHA-512 credential. Applying the KafkaUser again restores
+    // it.
     for sha512 in [scram::user_credentials("alice", "third", [3; 17]).sha512, None] {
         let is_set = sha512.is_some();
         let edit = move |credentials: &mut UserCredentials| credentials.sha512 = sha512.clone();

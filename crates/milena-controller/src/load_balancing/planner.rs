@@ -17,8 +17,8 @@ use crate::broker::{Brokers, FailureDomain, Location};
 pub(super) const PERCENT: u64 = 10_000;
 /// Maximum disk usage that a move may cause, in percent. Partitions grow, and the kubelet evicts pods at 90%.
 pub(super) const MAX_DISK_PERCENT: u64 = 85;
-/// A partition is not worth moving if its load is less than the load gap between the two brokers divided by
-/// this number.
+/// A partition is moved only if its load is at least `1 / MIN_GAP_DIVISOR` of the difference between the two
+/// brokers' loads. A lighter partition is not worth moving.
 const MIN_GAP_DIVISOR: u64 = 1000;
 
 /// The kind of load by which brokers are compared.
@@ -33,9 +33,11 @@ pub(super) enum Resource {
 /// The load of one broker.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct BrokerLoad {
-    /// Total disk capacity, in bytes. `used` is the used space, and `logs` the part of it that logs occupy.
+    /// Total disk capacity, in bytes.
     pub(super) size: u64,
+    /// Used disk space, in bytes.
     pub(super) used: u64,
+    /// The part of `used` that partition logs occupy, in bytes.
     pub(super) logs: u64,
     /// Bytes left below [`MAX_DISK_PERCENT`] on the emptiest disk, which is where new logs go.
     pub(super) room: u64,
@@ -96,7 +98,8 @@ enum MoveKind {
     Replica,
     /// Reduces traffic by moving leadership to an existing replica.
     Leader,
-    /// Reduces traffic by creating a replica on another broker and making that replica the leader.
+    /// Reduces the leader's traffic by creating a replica on another broker and making that replica the
+    /// leader.
     LeaderOnNewReplica,
 }
 
@@ -161,7 +164,8 @@ impl<'a> MovePlanner<'a> {
         self.beyond(resource, broker, 2).is_some()
     }
 
-    /// Returns the imbalance of the most loaded broker. Disk imbalances take precedence.
+    /// Returns the imbalance between the most and the least loaded broker, if it exceeds the tolerance. An
+    /// imbalance of disk usage takes precedence over an imbalance of traffic.
     pub(super) fn widest(&self) -> Option<Imbalance> {
         let all = self.all().filter_map(|(resource, id)| self.difference(resource, id));
         all.min_by_key(|one| (one.resource, Reverse(one.high.1)))
@@ -169,8 +173,8 @@ impl<'a> MovePlanner<'a> {
 
     fn beyond(&self, resource: Resource, broker: i32, parts: u64) -> Option<Imbalance> {
         let host = self.hosts.get(&broker)?;
-        // A disk can be filled mostly by other data, for example if the node shares it. Skip such a broker,
-        // because moving its few small logs would not help.
+        // A broker's disk can be filled mostly by data other than logs, for example if the node uses the same
+        // disk. Do not count such a broker as overloaded, because moving its few small logs would not help.
         let has_logs = host.share(host.logs) >= number(self.balance.disk_tolerance_percent) * PERCENT / 2;
         let (high, low) =
             ((broker, host.level(resource)), self.receivers(resource).min_by_key(|(_, level)| *level)?);
@@ -211,8 +215,8 @@ impl<'a> MovePlanner<'a> {
         let most = usize::try_from(self.balance.moves_at_a_time).unwrap_or(1);
         let mut choices: Vec<SelectedMove> = Vec::new();
         for way in [MoveKind::Replica, MoveKind::Leader, MoveKind::LeaderOnNewReplica] {
-            // Creating a new replica to balance traffic is expensive. Do it only after new measurements show
-            // that leader changes and moves for disk usage were not enough.
+            // Creating a new replica to balance traffic is expensive. If any other move was selected, wait
+            // for new measurements to show whether that was enough.
             if way == MoveKind::LeaderOnNewReplica && !choices.is_empty() {
                 break;
             }
@@ -228,7 +232,8 @@ impl<'a> MovePlanner<'a> {
         choices
     }
 
-    /// Returns the most effective move for the most loaded broker that has a possible move.
+    /// Selects one move of the kind `way`. Tries the overloaded brokers in `due`, most loaded first, and
+    /// returns the most effective move of the first broker that has any.
     fn best(
         &self,
         way: MoveKind,
@@ -254,8 +259,8 @@ impl<'a> MovePlanner<'a> {
         })
     }
 
-    /// Returns how much moving a partition reduces an imbalance, or `None` if the partition is too heavy or
-    /// too light for the load gap between the two brokers.
+    /// Returns how much moving a partition reduces an imbalance. Returns `None` if the partition's load is
+    /// too large or too small compared with the difference between the two brokers' loads.
     fn gain(&self, Imbalance { resource, high, low }: Imbalance, weight: ReplicaLoad) -> Option<u128> {
         let step = |id: i32| self.hosts.get(&id).map(|host| u128::from(host.step(resource, weight)));
         let (fall, rise, gap) = (step(high.0)?, step(low.0)?, u128::from(high.1.saturating_sub(low.1)));

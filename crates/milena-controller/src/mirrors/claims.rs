@@ -45,8 +45,9 @@ pub(super) struct Claimer {
 }
 
 impl Claimer {
-    /// Advances the mirror's takeover of existing topics. Returns the partitions that should start following
-    /// the source cluster, which the caller records as `mirror=` in their partition states.
+    /// Runs the next step of turning topics that already exist in this cluster into mirrored topics. Returns
+    /// the partitions that should start following the source cluster. The caller sets `mirror=` in their
+    /// partition states.
     pub(super) fn advance(
         &mut self,
         plan: &mut MirrorPlan,
@@ -94,8 +95,8 @@ impl Claimer {
         if now < self.retry_at || !snapshot.too_old.is_empty() {
             return;
         }
-        // Skip the topics that already follow the mirror, because an outdated broker report may still list
-        // them as candidates for a takeover.
+        // Skip the topics that this mirror already copies. An outdated broker report may still list them as
+        // candidates for a takeover.
         let claimed: BTreeSet<Uuid> = snapshot.fully_following_topics();
         let reports = || snapshot.reports().map(|report| &report.found.topics);
         let candidates = reports().flat_map(|report| &report.candidates).filter(|id| !claimed.contains(*id));

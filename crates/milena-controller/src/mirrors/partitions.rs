@@ -19,8 +19,9 @@ use crate::writes::Writes;
 pub struct Switch {
     /// The partition.
     pub key: PartitionKey,
-    /// The partition epoch that the decision is based on. A later state is left unchanged, because another
-    /// operator may have made a newer decision (safety rule 15).
+    /// The partition epoch on which the decision to switch is based. If the partition has a later epoch by
+    /// now, it is not switched, because another operator replica may have made a newer decision (safety rule
+    /// 15).
     pub partition_epoch: i32,
     /// Name of the mirror that should copy the partition from its source cluster, or `None` to stop mirroring
     /// the partition (a cutover).
@@ -89,7 +90,8 @@ impl Controller {
         }
     }
 
-    /// Returns the mirror that a topic's new partitions follow.
+    /// Returns the name of the KafkaMirror that should copy a topic's new partitions from its source cluster,
+    /// or `None` if they are not to be mirrored.
     pub(crate) fn mirror_of_new_partitions(
         &self,
         object: &KafkaTopic,

@@ -33,7 +33,7 @@ fn new_partitions_go_where_the_annotation_says() {
     let mut world = World::new(3);
     create(&mut world, 3, 2, "0=2,1;2=1,0");
     world.settle();
-    // The partition without a manual assignment balances the other two.
+    // Partition 1 has no manual assignment, so it is placed to even out the load of partitions 0 and 2.
     assert_eq!(replicas(&world), [vec![2, 1], vec![0, 2], vec![1, 0]]);
     assert_eq!((world.reason("a").as_str(), annotations(&world)), ("Ready", 0));
     assert!(world.states("a").iter().all(|state| state.leader == state.replicas.first().copied()));

@@ -87,7 +87,8 @@ fn annotation_starts_reassignment_and_is_removed() {
     assert_eq!((state.target(), state.removing.as_slice()), (target.clone(), &before[0][..1]));
     assert!(!world.topics["a"].metadata.annotations.as_ref().unwrap().contains_key(names::REASSIGN));
     assert_eq!(world.topics["a"].status.as_ref().unwrap().reassigning_partitions, 1);
-    // The leader is being removed, so it hands over before the reassignment completes.
+    // The replica being removed is still the leader. It hands over leadership before the reassignment
+    // completes.
     assert_eq!(state.leader, Some(before[0][0]));
     settle(&mut world);
     let state = world.states("a").remove(0);
@@ -146,7 +147,7 @@ fn replicas_are_added_and_removed() {
     settle(&mut world);
     let now = replicas(&world, "a");
     assert!(now.iter().all(|replicas| replicas.len() == 2));
-    // Preferred leaders stay, so that leadership stays even.
+    // Each partition keeps its preferred leader, so leadership stays evenly spread over the brokers.
     assert_eq!(now.iter().map(|replicas| replicas[0]).collect::<Vec<_>>(), first);
     assert!(spread(counts(&world, &["a"])) <= 2);
     let status = world.topics["a"].status.clone().unwrap();
@@ -199,7 +200,7 @@ fn removed_brokers_are_drained() {
     let summary = world.controller.summary();
     assert_eq!((summary.brokers_in_use.len(), summary.moving, summary.to_move), (3, 0, 0));
     assert!(replicas(&world, "a").iter().all(|replicas| replicas[0] != replicas[1]));
-    // Drain a broker in the middle of the id range, as for a replacement.
+    // Drain broker 1, which is not the last broker, as a user would before replacing it.
     set_brokers(&mut world, 3, &[1]);
     settle(&mut world);
     assert_eq!(counts(&world, &["a"])[..3], [20, 0, 20]);

@@ -1,4 +1,4 @@
-//! A pause defers changes but keeps partitions available.
+//! Tests that pausing a KafkaCluster or KafkaTopic defers changes but keeps partitions available.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::SignedDuration;

@@ -178,7 +178,7 @@ fn count_copy(total: &mut usize, bytes: usize, line: usize) -> Result<(), ParseE
     Ok(())
 }
 
-/// Returns a node's approximate size in bytes and its height.
+/// Returns a YAML node's approximate size in bytes and the nesting depth of its content.
 fn measure(node: &Node) -> (usize, usize) {
     let add = |(bytes, height): (usize, usize), (more, below): (usize, usize)| {
         (bytes + more, height.max(below + 1))

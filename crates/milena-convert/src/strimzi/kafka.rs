@@ -108,7 +108,7 @@ fn source(
 ) -> Source {
     let named = conversion.options.login.as_deref();
     let is_super = |name: &str| super_users.is_none_or(|names| names.contains(&name));
-    // Finds the user that the mirror would authenticate as on a listener.
+    // Finds the KafkaUser with which the mirror could authenticate to this Strimzi listener.
     let user_for = |listener: &Listener<'_>| {
         let fits = |user: &&&Object<'_>| match named {
             Some(name) => user.name == name,
@@ -194,8 +194,8 @@ fn configure_authentication(
             "the mirror uses this listener: unless a public CA signed the certificate in {secret}, add a Secret with its \
              ca.crt as the last entry of source.secrets"
         )),
-        // Add the cluster CA's Secret last, so that its `ca.crt` takes precedence. The `ca.crt` in a user's
-        // Secret is the clients CA, which cannot verify brokers.
+        // Add the cluster CA's Secret last, so that its `ca.crt` overrides the `ca.crt` in the KafkaUser's
+        // Secret. That one holds Strimzi's clients CA, which cannot verify brokers.
         None if listener.tls => {
             let authority = format!("{}-cluster-ca-cert", kafka.name);
             source.take_key(&conversion.secrets, (kafka.namespace, &authority, "ca.crt"), "ca.crt", field);

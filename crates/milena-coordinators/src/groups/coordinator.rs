@@ -92,7 +92,7 @@ pub struct Coordinator<R> {
     cleanup_at_ms: i64,
     /// A snapshot of the cluster's topics, or `None` until the coordinator has been given one.
     topics: Option<KnownTopics>,
-    /// How far the wall clock is ahead of `now_ms`, in milliseconds.
+    /// How far the wall clock is ahead of the monotonic clock that callers pass as `now_ms`, in milliseconds.
     ahead_ms: i64,
     /// The size of a suspected forward jump of the wall clock, in milliseconds. Offset expiry subtracts it
     /// from the current time, so that the jump does not expire offsets early.

@@ -75,7 +75,8 @@ impl Error {
         self as i16
     }
 
-    /// Maps another cluster's error code from an offset or LeaveGroup response. Returns `None` for 0.
+    /// Converts the error code that another cluster returned for an offset request or LeaveGroup. Returns
+    /// `None` for 0, and `UnknownServerError` for an unexpected code.
     #[must_use]
     pub fn from_code(code: i16) -> Option<Self> {
         let known = [

@@ -16,7 +16,7 @@ mod tests {
 
     #[test]
     fn partition_matches_java_string_hash() {
-        // hashCode(): "" 0, "a" 97, "test" 3556498, "console-consumer-12345" -1436043340 as Java gives them.
+        // Java's `hashCode()` is 0 for "", 97 for "a", and 3556498 for "test".
         assert_eq!(partition_for("", 50), 0);
         assert_eq!(partition_for("a", 50), 47);
         assert_eq!(partition_for("test", 50), 3_556_498 % 50);

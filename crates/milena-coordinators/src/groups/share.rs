@@ -79,13 +79,13 @@ pub(crate) struct Group<R> {
     /// The change to share partition state that the share coordinators are applying. A group runs one change
     /// at a time.
     running: Option<Running<R>>,
-    /// No change to share partition state has been sent with a state epoch higher than this, neither by this
-    /// group coordinator nor by an earlier one.
+    /// An upper bound on the state epochs that this or any earlier group coordinator has sent to the share
+    /// coordinators for this group.
     last_job_epoch: i32,
     /// Earliest time to check for subscribed partitions that have no state in `__share_group_state`.
     initialize_at_ms: i64,
-    /// The version of the cluster's topic metadata at the last check whether the subscribed topics have
-    /// changed.
+    /// The version of the cluster's topic metadata when the group last checked its subscribed topics for
+    /// changes.
     seen_topics: Option<u64>,
     /// The time of the next tick, which is no later than the group's earliest deadline.
     wake_at_ms: i64,
@@ -254,7 +254,8 @@ impl<R> Group<R> {
         records.push(record);
     }
 
-    /// Submits records for writing. Later responses of this group wait for them.
+    /// Submits records to be written to `__consumer_offsets`. The group's later responses are withheld until
+    /// the records are committed.
     fn write(&self, records: &[ShareRecord], cx: &mut Context<'_, R>) {
         for records in records.chunks(MAX_RECORDS) {
             cx.out.write(self.group_id.clone(), self.records(records.to_vec()), Completion::None);

@@ -114,9 +114,10 @@ impl SharePartition {
         }
     }
 
-    /// Chooses the records to deliver. Records that failed repeatedly are delivered separately, half as many
-    /// each time and one by one on the last attempt. So a record that crashes its consumer does not take its
-    /// neighbors to the dead-letter topic.
+    /// Chooses the records to deliver. Records whose delivery has failed repeatedly are sent apart from other
+    /// records. Each further attempt sends half as many of them together, and the last attempt sends them one
+    /// by one. A record that crashes its consumer therefore does not cause its neighbors to go to the
+    /// dead-letter topic.
     fn choose(
         &self,
         fetch: &FetchLimits,

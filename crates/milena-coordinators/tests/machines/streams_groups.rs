@@ -409,7 +409,8 @@ fn no_task_runs_twice_and_all_run_in_the_end() {
                     app.answer();
                 }
                 8 => {
-                    // The coordinator moves at a random point while it handles a heartbeat.
+                    // Another broker takes over as coordinator, at a random point during the handling of a
+                    // heartbeat.
                     app.apply_assignment(id);
                     let request = app.request(id);
                     app.send(request);

@@ -78,7 +78,8 @@ impl<'a> Log<'a> {
         Ok(Log::Source(source, PartitionLeader { topic, index, leader }))
     }
 
-    /// Returns the log of a local partition. `own` is this broker's replica, if it has one.
+    /// Returns a handle to the leader's log of a partition in this cluster. `own` is this broker's replica,
+    /// if it has one.
     pub fn in_this_cluster(
         peers: &'a Peers,
         topic: &'a Topic,

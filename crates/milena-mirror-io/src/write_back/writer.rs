@@ -73,7 +73,8 @@ pub enum WriterError {
     /// The local records cannot be written to the source at the same offsets, for example because another
     /// client wrote there. The reason is reported at once, and the writer checks again periodically.
     OutOfSync(String),
-    /// A batch got a different offset at the source.
+    /// The source cluster appended a batch at offset `got`, but the batch has offset `wanted` in the local
+    /// log.
     Misplaced { wanted: i64, got: i64 },
 }
 
@@ -90,8 +91,8 @@ pub struct Writer {
     link: Arc<WriteBackLink>,
     topic: Arc<Topic>,
     epoch: i32,
-    /// The offset at the source that another client's write took although it was meant for a written-back
-    /// batch. `i64::MAX` if there is no such conflict.
+    /// The offset that a written-back batch should have had at the source, if another client's write took
+    /// that offset first. Otherwise `i64::MAX`.
     conflict_offset: AtomicI64,
     status: Mutex<WriterStatus>,
 }
@@ -119,8 +120,8 @@ impl Writer {
         }
     }
 
-    /// Returns whether this writer was created for `replica`, and neither the replica's leader epoch nor the
-    /// topic's origin has changed since.
+    /// Returns whether this writer is still valid for `replica`: it was created for that replica, in the
+    /// current leader epoch, and for the same source topic.
     pub fn is_for(&self, topic: &Topic, replica: &Arc<Partition>) -> bool {
         Arc::ptr_eq(&self.replica, replica)
             && self.epoch == replica.state().leader_epoch
@@ -209,15 +210,15 @@ impl Writer {
                     self.refresh_source_end(&mut session).await?;
                 }
             }
-            // The writer waited above only because the source already had every local record. Record that the
-            // source was in sync until now.
+            // The writer was idle only because the source already had every local record. So the source has
+            // been in sync up to this moment.
             session.known.note_end(session.known.end());
             self.status.lock().in_sync_at = Instant::now();
         }
     }
 
-    /// Ends the transactions that are open in the partition at the source. Their markers would otherwise take
-    /// offsets that local records need.
+    /// Ends the transactions that are open in the source cluster's copy of the partition. If they ended
+    /// later, their commit or abort markers would take offsets at which local records must be written back.
     async fn end_open_transactions(&self, session: &mut Session<'_>) -> Result<(), WriterError> {
         let (source, place) = (session.source, session.place);
         let mut reserved = ReservedOffsets::around(&self.replica, session.known.end()).await?;
@@ -242,9 +243,9 @@ impl Writer {
         }
     }
 
-    /// Checks that the source's last batches, up to its end offset `end`, match the local log. The source may
-    /// have extra abort markers beyond the end of the local log. Their offsets are then filled with
-    /// placeholders in the local log, so that both logs end at the same offset.
+    /// Checks that the source's last batches, up to its end offset `end`, match the local log. The source's
+    /// log may be longer than the local log by some abort markers. In that case, appends placeholders to the
+    /// local log, so that both logs end at the same offset.
     async fn compare_tail(&self, source: Log<'_>, end: i64) -> Result<(), WriterError> {
         let reader = self.replica.reader();
         let (from, own_end) = ((end - COMPARED_OFFSETS).max(0), reader.log_end_offset());
@@ -361,9 +362,9 @@ impl Writer {
                 Ok(got) if got == batch.offset() => session.known.note_written(batch),
                 Ok(got) => return Err(WriterError::Misplaced { wanted: batch.offset(), got }),
                 Err(error) if error.kafka().is_some_and(|error| codes.iter().any(|code| error.is(*code))) => {
-                    // A previous or later leader of this partition may already have written these batches to
-                    // the source. To find out, read the source's end offset again. Pause first, because that
-                    // offset includes the batches only once the source has committed them.
+                    // Another leader of this partition may already have written these batches to the source.
+                    // To find out, read the source's end offset again. Pause first, because the end offset
+                    // includes the batches only once the source has committed them.
                     sleep(SHORTEST_PAUSE).await;
                     self.refresh_source_end(session).await?;
                     if session.known.end() == batch.offset() && !session.known.note_refused(batch) {
@@ -387,8 +388,8 @@ impl Writer {
             Ok(got) if got == wanted => batches.iter().for_each(|batch| session.known.note_written(batch)),
             Ok(got) => return Err(WriterError::Misplaced { wanted, got }),
             Err(error) => {
-                // The error does not say which batch was rejected or why. In its next step, the writer sends
-                // only the first batch that the source lacks, and so gets the error for that batch.
+                // The error does not say which batch was rejected or why. The next attempt finds that out,
+                // because it sends only the first batch that the source lacks.
                 debug!(partition = self.replica.name(), %error, "the source did not accept all written-back batches; retrying");
                 sleep(SHORTEST_PAUSE).await;
                 self.refresh_source_end(session).await?;

@@ -87,8 +87,9 @@ fn compare_batches(ours: &Batch<'_>, theirs: &Batch<'_>) -> LogMatch {
     if (a.base_offset, a.crc, a.magic) == (b.base_offset, b.crc, b.magic) {
         return LogMatch::Same;
     }
-    // These batches cannot be compared. When the mirror copies records back to the source, it may write a
-    // marker with its own producer id in place of an aborted record or of another marker.
+    // The source has a transaction marker where the local log has a transactional record or another
+    // producer's marker. That does not prove a difference: when the mirror copies records back to the source,
+    // it may write its own marker in place of an aborted record or of another marker.
     if b.is_control() && a.is_transactional() && (!a.is_control() || a.producer_id != b.producer_id) {
         return LogMatch::Unknown;
     }
@@ -115,7 +116,8 @@ fn digests(batch: &Batch<'_>, with_times: bool) -> Vec<(i64, u64)> {
     let is_control = batch.header.is_control();
     let digests = records.iter().map_while(Result::ok).map(|record| {
         let mut hasher = DefaultHasher::new();
-        // Ignore a marker's value, because it holds the coordinator epoch, which mirroring resets.
+        // Ignore the value of a transaction marker. It holds the coordinator epoch, which the mirror resets
+        // when it copies the marker.
         let value = record.value.filter(|_| !is_control);
         (is_control, record.key, value, with_times.then_some(record.timestamp)).hash(&mut hasher);
         record.headers.for_each(|header| (header.key, header.value).hash(&mut hasher));

@@ -14,8 +14,8 @@ use super::{
     compare::{LogMatch, compare},
 };
 
-/// The end of the local log is compared with the source's log. If compaction has left no record to compare in
-/// that range of offsets, the range is extended backward by this factor.
+/// Factor by which the compared range grows if comparing the end of the local log with the source's log finds
+/// no common record, as can happen after compaction. The range grows toward lower offsets.
 const COMPARE_RANGE_GROWTH: i64 = 16;
 
 /// One partition of a fetch response from the source.
@@ -65,14 +65,15 @@ pub struct Cursor {
     /// Whether the local log must be compared with the source's again, because the source's log may have been
     /// replaced since the last fetch response.
     needs_check: bool,
-    /// Whether any batch was stored since the local log was last compared with the source's. A comparison
-    /// that `needs_check` requests is postponed until then. Otherwise, on a slow connection, the mirror would
-    /// keep comparing and never store anything.
+    /// Whether any batch was stored since the local log was last compared with the source's. While this is
+    /// false, `needs_check` starts no new comparison. Otherwise, on a slow connection, the mirror would keep
+    /// comparing and never store anything.
     has_stored: bool,
     /// The fault from an earlier comparison that found that the source lost records. It clears only when the
     /// logs match again.
     loss: Option<Fault>,
-    /// Whether a topic id shows that the source's topic is still the same.
+    /// Whether the source's topic has a topic id, which would reveal that the topic was deleted and
+    /// re-created.
     has_topic_id: bool,
 }
 
@@ -83,8 +84,8 @@ struct Check {
 }
 
 impl Cursor {
-    /// Creates a fetch position that first compares the end of the local log with the source's. `before` is
-    /// the fault that last stopped the partition.
+    /// Creates a cursor that compares the end of the local log with the source's log before it stores any
+    /// records. `before` is the fault that last stopped mirroring of the partition.
     pub fn new(log: &dyn LocalLog, before: Option<&Fault>) -> Cursor {
         let loss = before.filter(|fault| fault.is_loss()).cloned();
         let (needs_check, has_stored) = (false, false);
@@ -114,13 +115,14 @@ impl Cursor {
         self.next
     }
 
-    /// Returns whether the log is known to be a prefix of the source's.
+    /// Returns whether the local log is known to be a prefix of the source's log.
     pub fn follows(&self) -> bool {
         self.check.is_none()
     }
 
-    /// Requests another comparison of the local log with the source's. Call this after a pause long enough
-    /// for a topic without an id to be deleted, re-created and refilled.
+    /// Requests another comparison of the local log with the source's. Call this if fetching was paused for
+    /// so long that the source's topic could have been deleted, re-created and refilled. Without a topic id,
+    /// nothing else would reveal that.
     pub fn request_check(&mut self) {
         self.needs_check = true;
     }
@@ -150,9 +152,9 @@ impl Cursor {
         if let Some(loss) = &self.loss {
             return Step::Stop(loss.clone());
         }
-        // The source's log starts after the local log ends. If fetching was interrupted, only a topic id can
-        // tell the two possible causes apart: retention deleted records before the mirror fetched them, or
-        // the source was wiped and refilled.
+        // The source's log starts after the local log ends. Either retention deleted records before the
+        // mirror fetched them, or, if fetching was interrupted, the source was wiped and refilled. Without a
+        // topic id these cases look the same, so stop instead of discarding the local records.
         let had_break = self.check.is_some() || self.needs_check;
         if !self.has_topic_id && had_break && log.start() < log.end() {
             return Step::Stop(Fault::Disjoint { there: start, here: log.end() });
@@ -244,7 +246,8 @@ impl Cursor {
         self.take(answer.records, 0)
     }
 
-    /// Selects the complete batches from byte `position` onward. Reads only their headers.
+    /// Selects the complete batches of a fetch response, from byte `position` onward, to be appended to the
+    /// local log. Reads only their headers.
     fn take(&mut self, records: &[u8], position: usize) -> Result<Step, Fault> {
         let mut taken = NewBatches { bytes: position..position, from: self.next, timestamp: -1 };
         for batch in whole_batches(records.get(position..).unwrap_or_default()) {

@@ -11,8 +11,9 @@ use super::{
 /// client is still running, it will write again, and a cutover would lose those records.
 const DIRECT_WRITE_COOLDOWN_MS: i64 = 500;
 
-/// Identifies a proxied batch when the mirror fetches it back from the source, even if the source changed its
-/// compression or timestamps.
+/// Identifies a batch that this broker forwarded from a client to the source cluster, so that the mirror
+/// recognizes it when it fetches it back. This works even if the source changed the batch's compression or
+/// timestamps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fingerprint(i64, i32, i32);
 
@@ -22,7 +23,8 @@ impl Fingerprint {
         Fingerprint(batch.producer_id, batch.base_sequence, batch.record_count)
     }
 
-    /// Returns the end offset of the last data batch in `records` that this broker did not proxy.
+    /// Returns the end offset of the last data batch in `records` that did not reach the source cluster
+    /// through this broker. `passed_on` identifies the batches that did.
     pub fn end_of_direct_writes(records: &[u8], passed_on: &[Fingerprint]) -> Option<i64> {
         let headers = Batches::new(records).map_while(Result::ok).map(|batch| batch.header);
         let others =
@@ -45,8 +47,8 @@ pub enum SourceWriteCheck {
 }
 
 impl SourceWriteCheck {
-    /// Returns the initial state of the check. `source_end` is the source partition's end offset, and
-    /// `cut_at` is the log end offset at cutover, if it is known.
+    /// Returns the initial state of the check for writes to the source after the cutover. `source_end` is the
+    /// source partition's end offset, and `cut_at` is the log end offset at cutover, if it is known.
     pub fn first(cut_at: Option<i64>, source_end: i64) -> SourceWriteCheck {
         match cut_at {
             Some(end) => SourceWriteCheck::SameBelow(end),
@@ -55,7 +57,8 @@ impl SourceWriteCheck {
         }
     }
 
-    /// Returns the offset to fetch next, or `None` if there is nothing to check.
+    /// Returns the offset at which to fetch from the source next, or `None` if the source has no unchecked
+    /// records or a write was already found.
     pub fn to_fetch(self, source_end: i64) -> Option<i64> {
         match self {
             SourceWriteCheck::Unknown(offset) | SourceWriteCheck::SameBelow(offset) => {
@@ -98,11 +101,12 @@ pub struct EndOffsets {
     pub fetched: i64,
     /// The local log end offset.
     pub log: i64,
-    /// The lower of the local high watermark and the offset up to which open transactions were verified to be
-    /// able to stay open across the cutover. -1 until that has been verified.
+    /// The offset below which the local log is committed, and its open transactions have been verified as
+    /// safe to keep open across the cutover. -1 until that verification has run.
     pub stable: i64,
-    /// The end offset of the last mirrored batch that this broker did not proxy, and the milliseconds since
-    /// it arrived. Such a batch may come from a client that writes directly to the source.
+    /// The end offset of the last mirrored batch that did not reach the source through this broker, and the
+    /// milliseconds since it was mirrored. Such a batch may come from a client that writes directly to the
+    /// source.
     pub of_others: Option<(i64, i64)>,
 }
 

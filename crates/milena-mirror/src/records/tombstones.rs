@@ -2,8 +2,8 @@
 
 use milena_records::Batches;
 
-/// Looks for missing offsets in fetched batches that continue a log ending at `log_end`. Returns a lower
-/// bound of the first missing offset, or `None` if there is no gap.
+/// Looks for offsets that compaction removed from `records`, the batches fetched from offset `log_end` on.
+/// Returns an offset at or before the first missing offset, or `None` if none is missing.
 #[must_use]
 pub fn first_gap(records: &[u8], log_end: i64) -> Option<i64> {
     let mut expected = log_end;

@@ -40,7 +40,7 @@ struct Log {
 /// The source's topics by name, with their ids and logs. Its cluster id never changes.
 type Source = BTreeMap<&'static str, (Uuid, BTreeMap<i32, Log>)>;
 
-/// The records that must not disappear, and the notable events of a run.
+/// The records that must not disappear, and the notable events that have occurred in the simulation.
 #[derive(Default)]
 struct Ledger {
     last_record: u64,

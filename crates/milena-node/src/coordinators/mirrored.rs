@@ -1,4 +1,5 @@
-//! Transactions in mirrored partitions, whose markers come from the source cluster.
+//! Transactions in mirrored partitions. Their commit and abort markers are copied from the source cluster
+//! instead of written by a local coordinator.
 
 use std::{
     collections::{BTreeSet, HashSet},
@@ -24,8 +25,8 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The transaction states in which the coordinator has yet to write commit or abort markers.
 const OPEN_STATES: [State; 3] = [State::Ongoing, State::PrepareCommit, State::PrepareAbort];
 
-/// When a produce request adds partitions to a transaction, forwards that addition to a mirror's source
-/// cluster.
+/// Lets a mirror forward the addition of partitions to a transaction to its source cluster. It is used if a
+/// Produce request adds the partitions implicitly (KIP-890).
 pub trait PartitionRelay: Send + Sync {
     /// Adds the partitions to the transaction in the mirror's source cluster, and returns that cluster's
     /// error code. If the method or its future returns `None`, only the local transaction coordinator handles
@@ -33,8 +34,9 @@ pub trait PartitionRelay: Send + Sync {
     fn add_partitions<'a>(&'a self, asked: &'a Add) -> Option<BoxFuture<'a, Option<i16>>>;
 }
 
-/// Waits until the source's marker has ended the producer's transaction and is committed here. Returns false
-/// if the partition stops being mirrored, in which case the caller must write the marker.
+/// Waits until the commit or abort marker of the producer's transaction has been mirrored from the source
+/// cluster and is below the local high watermark. Returns false if the partition stops being mirrored, in
+/// which case the caller must write the marker.
 pub async fn wait_for_source_marker(partition: &Partition, producer: Producer) -> bool {
     let mut marked_before = None;
     while partition.state().mirror.is_some() {
@@ -57,8 +59,9 @@ pub async fn wait_for_source_marker(partition: &Partition, producer: Producer) -
     false
 }
 
-/// Finds and aborts orphaned transactions. A mirror's cutover while its source cluster is unavailable leaves
-/// the source's transactions open in the local logs, and no local coordinator will ever end them.
+/// Finds and aborts orphaned transactions. They arise if a mirror is cut over while its source cluster is
+/// unavailable: the source's open transactions stay open in the local logs, and no local coordinator will
+/// ever end them.
 #[derive(Default)]
 pub struct Orphans {
     /// Partitions that were checked and found free of orphaned transactions, each with its leader epoch at
@@ -100,8 +103,9 @@ impl Orphans {
         if open.is_empty() {
             return;
         }
-        // The loop above added every partition to `clean`. Take out those with open transactions before the
-        // await below, so that the next call checks them again if this task is canceled there.
+        // The loop above added every partition to `clean`. Remove the partitions with open transactions
+        // before the await below. If the task is canceled at that await, the next call then checks them
+        // again.
         open.iter().for_each(|(_, led, ..)| _ = self.clean.remove(led));
         let topic = view.image.topic(TRANSACTIONS_TOPIC).cloned();
         let is_settled = std::mem::replace(&mut self.coordinated_by, topic.clone()) == topic;

@@ -73,15 +73,15 @@ impl HostedMachine for TransactionCoordinator {
     }
 }
 
-/// Lets open transactions time out again once no mirror's source cluster coordinates them. That happens when
-/// the mirror is cut over, is deleted, or no longer selects their transactional id. The mirror's own task
-/// cannot do this, because it may no longer exist.
+/// Re-enables the local timeout of open transactions that a mirror's source cluster no longer coordinates.
+/// That happens when the mirror is cut over, is deleted, or no longer selects their transactional id. The
+/// mirror's own task cannot do this, because it may no longer exist.
 async fn release_anchors(coordinators: &Coordinators, shard: &Shard<TransactionCoordinator>) {
     let mut views = coordinators.node.view_changes();
     loop {
         let image = coordinators.node.view().image.clone();
-        // A metadata image from the on-disk cache may lack the mirrors, so treat every id as mirrored until a
-        // current image arrives.
+        // A metadata image from the on-disk cache may lack the KafkaMirrors, so treat every transactional id
+        // as mirrored until a current image arrives.
         let is_mirrored = |id: &str| {
             image.from_memory
                 || image.mirrors.values().any(|plan| {

@@ -37,10 +37,11 @@ fn size(write: &Write) -> usize {
     write.records.iter().map(|record| record.key.len() + bytes(&record.value)).sum()
 }
 
-/// Appends writes as one batch.
+/// Appends a coordinator's pending writes to its partition as one record batch.
 ///
 /// # Errors
-/// As [`Partition::write_coordinator_batch`]; NOT_LEADER_OR_FOLLOWER, too, if another leader epoch has begun.
+/// Fails like [`Partition::write_coordinator_batch`], or with NOT_LEADER_OR_FOLLOWER if the partition is no
+/// longer in `leader_epoch`.
 pub fn write_records(
     partition: &Partition,
     leader_epoch: i32,

@@ -83,7 +83,8 @@ impl ClientState {
     }
 }
 
-/// One coordinator's part of a memory budget. It is counted until this value is dropped.
+/// The memory that one coordinator's state uses. It counts against the budget for transaction or group state
+/// until this value is dropped.
 #[derive(Debug)]
 pub struct StateMemory {
     total: Option<&'static AtomicUsize>,

@@ -17,8 +17,8 @@ const MIN_SILENT_FOLLOWERS: usize = 2;
 /// Number of health check ticks for which a broker keeps asking to give up leadership, even if followers
 /// become reachable again. This gives the other brokers time to see the request.
 const REQUEST_TICKS: u32 = 20;
-/// Number of health check ticks for which an isolated leader keeps its unresponsive followers in the ISR,
-/// because the next leader is elected from the ISR.
+/// Number of health check ticks for which an isolated leader delays removing its unresponsive followers from
+/// the ISR. They must stay in it so that one of them can be elected as the next leader.
 const KEEP_IN_ISR_TICKS: u32 = 4;
 /// Number of health check ticks that a broker waits before it asks to give up leadership again. The wait ends
 /// early if a follower becomes reachable. Without it, brokers that are all cut off from each other would keep
@@ -30,7 +30,8 @@ const COOLDOWN_TICKS: u32 = 120;
 pub enum Reachability {
     /// At least one follower is reachable.
     One,
-    /// No follower is reachable, and there are enough of them to conclude that this broker is isolated.
+    /// No follower is reachable, and at least `MIN_SILENT_FOLLOWERS` are unresponsive, so this broker
+    /// concludes that it is the isolated one.
     Nothing,
     /// The leader cannot tell whether it is isolated. Either a follower is known to be dead, or the
     /// unresponsive followers are too few to rule out that the fault is on their side.

@@ -54,9 +54,9 @@ pub async fn maintain(
                 let view = peers.node.view();
                 let before = std::mem::replace(&mut seen, view.clone());
                 health = peers.replication.current_health();
-                // Close the replication sessions of brokers that are alive again, so that they reconnect and
-                // resend their fetch offsets. Only a fetch made after a broker's removal from an ISR lets it
-                // rejoin.
+                // Close the replication sessions of brokers that have come back up, so that they reconnect
+                // and send new fetches. A broker that was removed from an ISR can rejoin it only with a fetch
+                // sent after the removal.
                 let back = up(&view.image).filter(|(id, _)| before.image.live_broker(**id).is_none());
                 back.for_each(|(id, _)| peers.replication.close_sessions(*id));
                 if !up(&before.image).eq(up(&view.image)) {
@@ -108,7 +108,7 @@ pub async fn maintain(
     }
 }
 
-/// Returns the live brokers with their offline partitions.
+/// Returns the id of each live broker, with the partitions that the broker reports as offline.
 fn up(image: &ClusterImage) -> impl Iterator<Item = (&i32, &Arc<Offline>)> {
     image.brokers.iter().filter(|(_, broker)| broker.alive).map(|(id, broker)| (id, &broker.offline))
 }
@@ -139,8 +139,8 @@ fn led_partitions(view: &View, wanted: impl Fn(&Partition) -> bool) -> Vec<Arc<P
     view.hosted.replicas().filter(wanted).cloned().collect()
 }
 
-/// Returns the replicas that this broker leads in topics that changed since the view `before`. This avoids
-/// checking thousands of unchanged partitions.
+/// Returns the replicas that this broker leads, but only in topics whose metadata differs between `before`
+/// and `view`. This avoids checking thousands of unchanged partitions.
 fn led_in_changed_topics(
     view: &View,
     before: &View,
@@ -188,9 +188,9 @@ async fn propose_changes(
         partition.answered(change, outcome);
     };
     peers.node.control.change_isr(changes, Box::new(answered)).await;
-    // Close the sessions of followers that were removed as dead, so that they report their offsets again. A
-    // follower that reconnected during its removal would otherwise send no fetch for idle partitions, and
-    // never rejoin their ISRs.
+    // Close the replication sessions of followers that were removed from an ISR as dead, so that they send
+    // new fetches. A follower that reconnected while it was being removed would otherwise never fetch its
+    // idle partitions again, and so never rejoin their ISRs.
     brokers_removed_as_dead(&proposed, health)
         .into_iter()
         .for_each(|id| peers.replication.close_sessions(id));

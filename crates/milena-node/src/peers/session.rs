@@ -113,8 +113,8 @@ pub async fn serve(
     ended
 }
 
-/// Completes shortly after shutdown begins, so that appended records still replicate and producers get their
-/// acks.
+/// Completes [`SHUTDOWN_GRACE`] after shutdown begins. The delay lets followers replicate the records that
+/// were already appended, so that their producers get acks.
 async fn stopped(stop: &mut watch::Receiver<bool>) {
     // A dropped sender also means shutdown.
     let _ = stop.wait_for(|stop| *stop).await;
@@ -255,9 +255,9 @@ impl Session {
         });
     }
 
-    /// Builds the next frame, up to the size limit. Partitions that do not fit stay in `backlog`, and
-    /// throttled partitions go to `held`. If there is nothing to send and `alive` is true, returns an empty
-    /// frame as a heartbeat.
+    /// Builds the next response frame for the follower, up to the size limit. Partitions that do not fit stay
+    /// in `backlog`, and throttled partitions go to `held`. If there is nothing to send, `alive` requests an
+    /// empty frame as a heartbeat.
     fn next_frame(
         &self,
         peers: &Peers,

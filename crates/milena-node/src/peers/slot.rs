@@ -38,7 +38,8 @@ pub(super) struct Slot {
     /// Whether the follower is rebuilding the replica: its log started empty, and it has not been in the ISR
     /// since.
     is_rebuilding: bool,
-    /// Newly produced bytes that may be sent on top of the throttle rate.
+    /// Tracks how much the log grows while the follower copies it. These newly produced bytes may be sent in
+    /// addition to the replication throttle rate.
     pub(super) growth: Growth,
 }
 
@@ -73,7 +74,7 @@ impl Slot {
         }
     }
 
-    /// Returns whether this is the state of the given partition.
+    /// Returns whether this slot belongs to the given partition.
     pub(super) fn is_of(&self, topic: Uuid, index: i32) -> bool {
         (self.topic, self.index) == (topic, index)
     }
@@ -90,7 +91,8 @@ impl Slot {
         self.fetch = *fetch;
     }
 
-    /// Records that the follower cannot append the records it was sent.
+    /// Records that the follower has failed to append the records that it was sent, and triggers a check of
+    /// the partition's ISR if needed.
     pub(super) fn record_append_failure(&self, peers: &Peers) {
         if let Some(partition) = self.partition.as_ref().filter(|one| one.follower_cannot_append(&self.fetch))
         {
@@ -110,16 +112,17 @@ impl Slot {
 
     /// Returns which replication throttle applies to this follower, if any.
     ///
-    /// An in-sync follower is never throttled. An out-of-sync follower is throttled if the topic's throttled
-    /// replicas include this leader (KIP-73), or if the follower is copying the whole log. During such a
-    /// copy, newly produced bytes may be sent on top of the throttle rate, so this also counts them in
-    /// `growth`.
+    /// An in-sync follower is never throttled. An out-of-sync follower is throttled if the topic's
+    /// `leader.replication.throttled.replicas` lists this leader (KIP-73), or if the follower is copying the
+    /// whole log. In the second case, this also updates `growth`, because newly produced bytes may be sent in
+    /// addition to the throttle rate.
     pub(super) fn throttled_by(&mut self) -> Option<Throttled> {
         let partition = self.partition.as_ref().filter(|_| self.state == State::Ready)?;
         let (state, follower) = (partition.state(), self.fetch.replica);
         let mut growth = std::mem::take(&mut self.growth);
-        // The follower is in sync only if its ISR entry has its current log generation. After a restart with
-        // an empty disk, the ISR may still list the broker with the generation of its lost log.
+        // The follower is in sync only if the ISR lists it with its current log generation, which changes
+        // whenever a broker may have lost data. After a restart with an empty disk, the ISR may still list
+        // the old generation.
         if state.in_isr(follower.broker) == Some(follower.generation) {
             self.is_rebuilding = false;
             return None;
@@ -139,7 +142,8 @@ impl Slot {
         (self.next_offset() < reader.log_end_offset()).then_some(Throttled::Added)
     }
 
-    /// Validates the follower's fetch if this broker leads the partition.
+    /// Checks the follower's latest fetch against the local log, and sets `state` to what must be sent next.
+    /// Nothing is sent unless this broker leads the partition.
     pub(super) fn evaluate_fetch(&mut self, peers: &Peers) {
         self.state = State::Parked;
         let Some(partition) = peers.node.view().hosted.partition(self.topic, self.index).cloned() else {
@@ -207,9 +211,8 @@ impl Slot {
         let log_start = partition.reader().log_start_offset();
         let at_least = match self.sent.is_empty() {
             true => 0,
-            // For a compacted log, send nothing while a response is in flight. Compaction leaves offset gaps,
-            // so the follower's next fetch offset could differ from the offset at which the next response
-            // starts.
+            // For a compacted log, send nothing while a response is in flight. Because of offset gaps, the
+            // leader cannot predict the follower's next fetch offset, at which the next response must start.
             false if partition.config().log.cleanup_compact => usize::MAX,
             false => MIN_PIPELINED_BYTES.min(max_bytes),
         };
@@ -227,8 +230,9 @@ impl Slot {
             }
         };
         if !partition.leads_in(leader_epoch) {
-            // Leadership changed during the read, so discard the records. The log may have been truncated and
-            // rewritten by a later leader, and its records would then not continue the follower's log.
+            // Leadership changed during the read, so discard the records. This broker may meanwhile have
+            // truncated its log and copied other records from the new leader. Those records would not
+            // continue the follower's log.
             self.state = State::Parked;
             return None;
         }

@@ -107,8 +107,8 @@ impl ResponseFrame {
         }
     }
 
-    /// Overwrites the 4 bytes at `position` with `value`. Does nothing unless they are in the first piece and
-    /// that piece is in memory.
+    /// Overwrites the 4 bytes at `position` with `value`. Does nothing unless the frame starts with an
+    /// in-memory buffer that contains these bytes.
     pub fn set_i32(&mut self, position: usize, value: i32) {
         let end = position.saturating_add(size_of::<i32>());
         let Some(FramePiece::Memory(bytes)) = self.pieces.front_mut().filter(|first| first.len() >= end)

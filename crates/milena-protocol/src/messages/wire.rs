@@ -238,7 +238,8 @@ impl Wire for StrBytes {
     #[inline(never)]
     fn read(&mut self, input: &mut Input) -> Result<(), WireError> {
         let length = input.length(&Self::KIND)?;
-        // Limit strings to 32,767 bytes, as Kafka does. The coordinators' record formats rely on this limit.
+        // Limit strings to 32,767 bytes, as Kafka does. The coordinators rely on this limit when they write
+        // strings from requests to their internal topics.
         if i16::try_from(length).is_err() {
             return Err(WireError::TooLong(length));
         }

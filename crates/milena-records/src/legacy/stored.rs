@@ -19,11 +19,11 @@ use crate::{
 use super::{Message, MessageFormat, MessageSet};
 
 impl BatchHeader {
-    /// Returns a batch header that represents a message with magic 0 or 1. `prefix` only needs to include the
-    /// timestamp.
+    /// Returns a batch header that represents a legacy message (magic 0 or 1). `prefix` is the start of the
+    /// message, and need not extend past the timestamp.
     ///
-    /// A wrapper stores only its last offset, so the header covers just that offset until
-    /// [`BatchHeader::beginning_at`] extends it.
+    /// A compressed wrapper message stores only the offset of its last inner message. The header covers just
+    /// that offset until [`BatchHeader::beginning_at`] extends it.
     ///
     /// # Errors
     /// Fails if `prefix` is too short, or if the magic or length is invalid for a message.
@@ -162,8 +162,9 @@ impl<'a> Wrapper<'a> {
         Ok(Self { offset, format, codec, set })
     }
 
-    /// Returns the amount to add to inner offsets to make them absolute, given the last inner offset. Only
-    /// magic 1 uses relative offsets.
+    /// Returns the amount to add to the offsets of the wrapper's inner messages to make them absolute. `last`
+    /// is the offset stored in the last inner message. The result is 0 for magic 0, whose inner offsets are
+    /// already absolute.
     fn shift(&self, last: i64) -> i64 {
         match self.format {
             MessageFormat::V0 => 0,

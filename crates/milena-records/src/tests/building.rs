@@ -140,8 +140,8 @@ fn compacted_batch_keeps_offsets_and_timestamps() {
         let record = records.iter().next().unwrap().unwrap();
         assert_eq!((record.offset, record.timestamp), (8, if stamped { 9_000 } else { 1_001 }));
 
-        // The builder rejects a batch without records. If compaction removes all of a batch's records, it
-        // calls `emptied` on the header instead, which keeps the batch's offsets and sequence numbers.
+        // The builder rejects a batch without records. To keep a batch whose records were all removed,
+        // compaction calls `emptied` on its header instead, which preserves the offsets and sequence numbers.
         let again = BatchBuilder::from_original(&batch.header).unwrap();
         assert_eq!(again.clone().build(), Err(RecordsError::Empty));
         let emptied = batch.header.emptied();

@@ -220,7 +220,7 @@ fn a_compressed_record_is_limited_by_its_own_size() {
         }
         let bytes = batch.build().unwrap();
         let limited = |limit| ProduceRules { max_decompressed_record_bytes: limit, ..rules() };
-        // The last record has 7 bytes of overhead.
+        // The largest record has 1,007 bytes: a 1,000-byte value and 7 bytes of overhead.
         assert!(validate_produce(&bytes, &limited(1_007)).is_ok());
         if codec == Compression::None {
             assert!(validate_produce(&bytes, &limited(1)).is_ok());

@@ -1,6 +1,6 @@
-//! Reads from a partition with records both on disk and in the bucket. Local records can be deleted at any
-//! time, so after each local read the caller checks that the local log still starts at or before the offset
-//! that was read.
+//! Reads from a partition that has records both on disk and in the bucket. Local records can be deleted at
+//! any time, even during a read. Each local read is therefore followed by a check that the local log start
+//! offset has not moved past the offset that was read.
 
 use kafka_protocol::ResponseError;
 use milena_archive::tier::{Located, ReadRequest, TierError};
@@ -25,8 +25,9 @@ impl Partition {
         }
     }
 
-    /// Fetches local records with `from_disk`, or older records from the local cache of the bucket. Until
-    /// those are cached, the fetch waits as it would for an append.
+    /// Serves a fetch with `from_disk` if the records are in the local log, and otherwise from the broker's
+    /// cache of bucket reads. While records are being downloaded into that cache, the fetch waits as if they
+    /// had not been produced yet.
     pub(crate) fn fetch_from_tiers(
         &self,
         mut from: FetchFrom,
@@ -213,8 +214,9 @@ impl Partition {
     /// # Errors
     /// As [`Partition::search_time`].
     pub async fn search_max_timestamp(&self, reach: Reach) -> Result<FoundOffset, PartitionError> {
-        // Search the disk before reading the manifest, which lists the segments in the bucket. Records that
-        // leave the disk in between are then in the manifest, so the search misses none.
+        // Search the local log first, and read the manifest (the list of segments in the bucket) second.
+        // Records that are deleted from disk in between are then listed in the manifest, so the search misses
+        // none.
         let on_disk = self.max_timestamp_offset(reach)?;
         let (start, local_start) = self.starts()?;
         let (Some(archived), Some(manifest)) = (self.archived(), self.manifest()) else { return Ok(on_disk) };

@@ -43,7 +43,8 @@ impl World {
         }
     }
 
-    /// Runs every broker and operator once, and delivers all messages.
+    /// Advances time by one step, runs every simulated broker and operator once, and delivers all messages.
+    /// If `writes` is true, each running broker also gets a produce request.
     fn round(&mut self, writes: bool) {
         self.now += 100;
         for broker in 0..self.nodes.len() {
@@ -106,9 +107,9 @@ impl World {
             let own = &node.disk.logs[partition];
             let from = own.log_start().max(log.log_start());
             let same = (from..log.log_end()).all(|offset| own.record(offset) == log.record(offset));
-            // Allow different records in the one case that the safety rules do not cover: after an etcd
-            // restore, a broker changed an outdated partition state, so two brokers may have led in the same
-            // epoch.
+            // Tolerate different records in the one case that the safety rules do not cover. If a broker
+            // changed an outdated partition state after an etcd restore, two brokers may have led in the same
+            // leader epoch.
             let same = same || self.checker.is_void(partition);
             if own.log_end() != log.log_end() || !same {
                 return Some(format!("the log of broker {broker} differs from the leader's log"));

@@ -178,8 +178,9 @@ fn follower_ending_at_log_start_needs_matching_epoch() {
         let asked = FollowerFetch { last_epoch, ..fetch(C, 100) };
         leader.fetch(&asked, &log, 0).answer
     };
-    // The follower's log ends in epoch 1, which the leader's log no longer has. Later leaders may have
-    // dropped that epoch's last records, so the follower must discard its log.
+    // The follower's log ends in leader epoch 1, but the leader has deleted all its records of that epoch.
+    // The leader cannot tell whether the follower's last records were truncated by a later leader, so the
+    // follower must discard its log.
     assert_eq!(ends_there(1), LeaderResponse::StartsLater { log_start: 100 });
     assert!(matches!(ends_there(2), LeaderResponse::Records { .. }), "the leader's log starts in that epoch");
     assert!(matches!(ends_there(-1), LeaderResponse::Records { .. }), "the follower's log is empty");

@@ -55,7 +55,8 @@ const MODERN: &[&str] = &[
 /// Keywords that draft 2019-09 and later drafts ignore.
 const CLASSIC: &[&str] = &["dependencies", "format"];
 
-/// The draft that `$schema` names. Draft 7 is the default, and also stands for draft 6.
+/// The JSON Schema draft that a schema's `$schema` keyword names. Draft 7 is the default, and draft 6 is
+/// treated as draft 7.
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
 pub enum Dialect {
     Draft4,
@@ -246,9 +247,9 @@ impl<'a> Loader<'a> {
         Ok(id)
     }
 
-    /// Returns the canonical text of an `enum` or `const` value, and charges its length to the work budget. A
-    /// `$ref` can point inside such a value, so a crafted schema could have the same bytes copied once per
-    /// nesting level.
+    /// Returns the canonical text of an `enum` or `const` value, and charges its length to the work budget.
+    /// The charge is needed because a `$ref` can point inside such a value, so a crafted schema could cause
+    /// the same bytes to be copied once per nesting level.
     fn identify(&mut self, value: &Json) -> Result<String, Error> {
         let identity = value.to_identity();
         self.budget.spend(identity.len() / 8).map(|()| identity)

@@ -93,7 +93,8 @@ pub const METHOD: OptionTable = &[
     (34, "idempotency_level", Shape::Words(&["IDEMPOTENCY_UNKNOWN", "NO_SIDE_EFFECTS", "IDEMPOTENT"])),
 ];
 
-/// Name of the only member of a map that wraps a list, because the parser does not accept a list as an option value.
+/// Member name used to wrap a list in a map. The `.proto` parser does not accept a list as an option value,
+/// so `[…]` is rewritten to `{ _list_: […] }` before parsing.
 pub const LIST: &str = "_list_";
 /// Field number of `uninterpreted_option`, where the parser stores the options that it reads.
 const UNINTERPRETED: i32 = 999;

@@ -1,4 +1,5 @@
-//! No input crashes the process or runs forever. Test threads have a 2 MiB stack, like the broker's threads.
+//! Tests that no schema or record can crash the process or take unbounded time. Test threads have a 2 MiB
+//! stack, like the broker's threads, so a stack overflow would show here too.
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -162,7 +163,8 @@ fn json_validation_is_bounded() {
 
     let long = chain(400, str::to_owned, "{}");
     assert!(long.encode(1, "1", None).unwrap_err().0.contains("levels deep"));
-    // Every nesting level of the value is validated through all 150 `$ref`s, so the depths multiply.
+    // Each of the value's 150 nesting levels is validated through all 150 `$ref`s, so validation would
+    // recurse 150 × 150 levels deep.
     let repeated = chain(150, str::to_owned, "{'items':{'$ref':'#'}}");
     assert_mismatch(&repeated, &nest("[", "", "]", 150), "the value and its schema are nested too deeply");
     // Reporting the errors of all branches would take 2 to the power of 40 steps.

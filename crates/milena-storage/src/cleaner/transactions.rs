@@ -59,13 +59,14 @@ impl AbortedRanges {
     }
 }
 
-/// IDs of the producers whose transactional data the current pass has seen since their last marker.
+/// IDs of the producers for which the log cleaner has seen transactional data, but not yet the commit or
+/// abort marker that follows it.
 #[derive(Debug, Default)]
 pub(super) struct SeenTransactions(HashSet<i64>);
 
 impl SeenTransactions {
-    /// Notes that the producer of a transactional batch has data before its next marker. Call this for every
-    /// data batch, whether compaction retains or removes it.
+    /// If the batch is transactional, notes that its producer's current transaction has data in the log. Call
+    /// this for every data batch, whether compaction retains or removes it.
     pub(super) fn data(&mut self, header: &BatchHeader) {
         if header.is_transactional() {
             self.0.insert(header.producer_id);
@@ -97,7 +98,8 @@ mod tests {
     #[test]
     fn a_batch_is_aborted_from_its_first_record_to_its_marker() {
         let mut aborted = AbortedRanges::default();
-        // Producer 1: aborted 0..=2, committed 3..=4, aborted 6..=8. Producer 2 is interleaved.
+        // Producer 1 has three transactions, by offset: 0..=2 is aborted, 3..=4 is committed, and 6..=8 is
+        // aborted. Producer 2's batches are interleaved with them.
         for (producer, offset, commit) in [
             (1, 0, None),
             (2, 1, None),

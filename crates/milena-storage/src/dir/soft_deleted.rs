@@ -86,8 +86,9 @@ impl LogDir {
         self.mark_soft_deleted(tp, bounds)
     }
 
-    /// Moves the saved offsets of a log that is about to be opened back into the checkpoints. Returns whether
-    /// the log was soft-deleted.
+    /// Before a soft-deleted log is reopened, copies the offsets that were saved in its directory back to the
+    /// in-memory checkpoints. Returns false if there are no saved offsets, which means that the log was not
+    /// soft-deleted.
     pub(super) fn restore_saved_offsets(&self, tp: &TopicPartition) -> Result<bool, StorageError> {
         let path = self.partition_path(tp);
         let Some((_, bounds)) = CheckpointedOffsets::read(&path)? else { return Ok(false) };
@@ -133,8 +134,8 @@ impl LogDir {
         Ok(found)
     }
 
-    /// Renames the directory of a closed log so that it becomes the log of `tp`. An existing directory of
-    /// that name, which belongs to another topic, becomes a stray.
+    /// Renames the directory of a closed log so that it becomes the log of `tp`. If another topic's directory
+    /// has that name, it is first renamed to `*-stray`.
     ///
     /// # Errors
     /// A directory cannot be renamed.

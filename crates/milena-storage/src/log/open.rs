@@ -52,8 +52,8 @@ pub struct LogStart {
     pub recovery_point: i64,
     /// Offset below which records were deleted (`log-start-offset-checkpoint`).
     pub log_start_offset: i64,
-    /// Whether Apache Kafka may have compacted the log. Its cleaner leaves offset gaps between segments,
-    /// which do not indicate lost records.
+    /// Whether Apache Kafka may have compacted the log. If so, offset gaps between segments are normal and do
+    /// not indicate lost records.
     pub may_have_gaps: bool,
 }
 
@@ -299,8 +299,8 @@ fn recover(
         && report.log_end_offset < start.log_start_offset
         && let Some(first) = segments.first()
     {
-        // The log ends below its checkpointed start offset although no data was lost, so the checkpoint must
-        // be wrong.
+        // The checkpointed log start offset is past the end of the log. Recovery found no data loss that
+        // could explain this, so the checkpoint must be wrong.
         let (wrong, end) = (start.log_start_offset, report.log_end_offset);
         tracing::error!(log = %dir.display(), log_start_offset = wrong, log_end_offset = end, "DAMAGE: the checkpointed log start offset is past the log end offset; ignoring it");
         start.log_start_offset = first.base_offset;
@@ -335,8 +335,8 @@ fn recover(
 /// data. Files reach the disk in any order, so a power loss can drop the tail of a segment and leave the next
 /// one intact.
 fn missing_tail_reason(end: i64, next: i64, start: LogStart) -> Option<String> {
-    // `Log::roll_if_needed` starts a segment where the previous one ends, unless the next batch is more than
-    // `i32::MAX` offsets ahead. Only smaller gaps therefore indicate data loss.
+    // `Log::roll_if_needed` leaves a gap between segments only if the next batch is more than `i32::MAX`
+    // offsets ahead. Such a large gap is therefore legitimate, and a smaller gap indicates data loss.
     let missing = next.saturating_sub(end);
     let lost = start.mode == OpenMode::Recover
         && !start.may_have_gaps
@@ -345,9 +345,9 @@ fn missing_tail_reason(end: i64, next: i64, start: LogStart) -> Option<String> {
     lost.then(|| format!("the segment ends at offset {end}, but the next one starts at {next}"))
 }
 
-/// Returns the leader epochs from the checkpoint. If the checkpoint does not reach back to `log_start`, reads
-/// the earlier epochs from the batches in `segments`. The caller omits the segments that recovery scans
-/// anyway.
+/// Returns the log's leader epochs from its checkpoint file (`stored`). If the file does not reach back to
+/// `log_start`, reads the earlier epochs from the batches in `segments`. That list need not include the
+/// segments that recovery scans anyway.
 fn known_epochs(
     stored: Option<LeaderEpochs>,
     segments: &[Arc<Segment>],
@@ -359,7 +359,7 @@ fn known_epochs(
         return Ok(stored);
     }
     // The checkpoint has no leader epochs for the first records of the log. Either the checkpoint is empty,
-    // or these records were deleted along with their epochs, and a crash brought back only the records.
+    // or a crash undid the deletion of these records but not the removal of their epochs.
     let back = segments.iter().take_while(|segment| segment.base_offset < first).cloned().collect::<Vec<_>>();
     // Do not rebuild the epochs if a legacy message (magic 0 or 1) precedes the first checkpointed epoch.
     // Such a message has no leader epoch, and Kafka drops all epochs before it.

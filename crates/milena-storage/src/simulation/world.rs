@@ -48,7 +48,7 @@ pub(super) struct World {
     tp: TopicPartition,
     config: Arc<LogConfig>,
     broker: Option<Broker>,
-    /// How the previous run ended. Reset once the next run has started.
+    /// How the simulated broker last stopped. It is reset once the broker has started again.
     ended: Crash,
     /// Whether any disk operation has failed since the last startup.
     was_refused: bool,
@@ -346,8 +346,9 @@ fn old_log(root: &std::path::Path) -> Model {
         for serial in 0..5_u8 {
             let value = |key: u8| (serial % 3 != key).then(|| format!("old {serial}").into_bytes());
             let records: Vec<_> = (0..3).map(|key| (format!("key {key}").into_bytes(), value(key))).collect();
-            // Alternate between 2 and 3 records. `messages` chooses compression by whether the offset is odd,
-            // so this yields both compressed and uncompressed messages.
+            // Alternate between 3 and 2 records, so that the end offset is sometimes odd and sometimes even.
+            // `messages` chooses compression based on that, so the log gets both compressed and uncompressed
+            // messages.
             let records = &records[usize::from(serial % 2)..];
             let bytes = messages(format, expect.end(), NOW - 1000 + i64::from(serial), records);
             expect.batches.extend(SentBatch::all(&bytes));

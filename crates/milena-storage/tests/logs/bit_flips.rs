@@ -133,8 +133,8 @@ fn checked(batch: &[u8]) -> Vec<u8> {
     batch
 }
 
-/// Returns how many batches must survive corruption of `byte`, and whether every readable batch must be
-/// unchanged.
+/// Returns what to expect if byte number `byte` of the file at `path` is corrupted: how many batches must
+/// stay readable, and whether the readable batches must be an exact prefix of the original log.
 fn spared(sample: &Sample, path: &Path, byte: usize) -> (usize, bool) {
     let name = path.file_name().unwrap().to_str().unwrap();
     let Some(base) = name.strip_suffix(".log") else { return (sample.batches.len(), true) };
@@ -172,8 +172,8 @@ fn flip_all(stop: Stop) {
             opened += 1;
             let (spared, exact) = spared(&sample, path, bit / 8);
             let held: Vec<Vec<u8>> = readable(&log).iter().map(|batch| checked(batch)).collect();
-            // If the flipped bit raised the checkpointed log start offset, the first batches are not
-            // readable. Count them.
+            // If the flipped bit raised the checkpointed log start offset, the batches below that offset are
+            // not readable. Count those batches, because they were not lost.
             let hidden = all.iter().position(|batch| held.first() == Some(batch)).unwrap_or(all.len());
             let below = if log.log_start_offset() > 0 { hidden } else { 0 };
             assert!(below + held.len() >= spared, "{at}: {} batches, but {spared} must survive", held.len());

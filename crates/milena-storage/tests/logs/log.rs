@@ -106,8 +106,8 @@ fn forgotten_producer_continues_after_a_crash_undoes_deletion() {
         append(&mut log, &batch(NOW, &[b"kept"])).unwrap();
         append(&mut log, &batch(NOW, &[b"truncated"])).unwrap();
         log.delete_records(2).unwrap();
-        // Truncation rebuilds the producer state from the log start offset (2), so it forgets the producer,
-        // whose batches are below it.
+        // Truncation rebuilds the producer state from the log start offset (2) on. The producer's batches are
+        // at offsets 0 and 1, so the log forgets the producer.
         assert_eq!(log.truncate_to(3, NOW).unwrap(), 3);
         assert!(log.producers().is_empty());
         sent[2..4].iter().for_each(|bytes| assert!(!append(&mut log, bytes).unwrap().duplicate));

@@ -66,7 +66,7 @@ fn collect(root: &Path, dir: &Path, files: &mut Vec<(PathBuf, Vec<u8>)>) {
     files.sort();
 }
 
-/// Opens the directory in the mode that its files require, then reads, appends and truncates.
+/// Opens the data directory and its log as a starting broker would, then reads, appends and truncates.
 fn open_and_exercise(root: &Path) -> Result<(), StorageError> {
     let dir = LogDir::open(root, OWNER)?;
     let (mut log, _) = dir.open_log(&tp(), config(), NOW)?;

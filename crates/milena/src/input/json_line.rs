@@ -64,8 +64,8 @@ pub enum InputForm {
     Text(Option<i32>),
     /// Raw bytes from `keyBase64` or `valueBase64`, which are written unchanged.
     Bytes,
-    /// Both base64 and JSON, as `milena consume` prints a key or value that has a schema. The record holds
-    /// the bytes, and `text` holds the JSON.
+    /// The line has both base64 and JSON, which is how `milena consume` prints a key or value that has a
+    /// schema. The bytes from the base64 are in the record, and the JSON is in `text`.
     Both { text: Option<Bytes>, schema: Option<i32> },
 }
 
@@ -82,8 +82,8 @@ impl InputForm {
         schema: Option<&RawValue>,
     ) -> Result<InputForm, String> {
         let id = match schema.map(RawValue::get) {
-            // If `keySchema` or `valueSchema` is a string, it is a schema GUID. Ignore it, because one of the
-            // record's headers has the GUID too.
+            // If `keySchema` or `valueSchema` is a string, it is a schema GUID. It can be ignored, because
+            // the GUID is also in one of the record's headers, which are written unchanged.
             Some(guid) if has_base64 && guid.starts_with('"') => None,
             id => id
                 .map(str::parse)

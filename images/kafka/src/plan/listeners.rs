@@ -111,7 +111,8 @@ pub fn take_from(settings: &mut Settings, role: &Role) -> Result<(Vec<Listener>,
     given.retain(|(name, _)| !is_controller(name));
     advertised.retain(|(name, _)| !is_controller(name));
     let protocols = settings.take("listener.security.protocol.map").unwrap_or_default();
-    // Kafka treats the inter-broker protocol as a listener name.
+    // If no inter-broker listener is named, Kafka uses the inter-broker security protocol as the listener's
+    // name.
     let inner = settings.take_first(&["inter.broker.listener.name", "security.inter.broker.protocol"]);
     if *role == Role::Controller {
         return Ok((Vec::new(), controller));

@@ -91,7 +91,8 @@ impl Launch {
         })
     }
 
-    /// Changes the advertised addresses, effective at the next start.
+    /// Sets the advertised address of each listener named in `told`. The change takes effect when the broker
+    /// process next starts.
     pub fn advertise(&mut self, told: &[(String, Address)]) -> Result<(), String> {
         for (name, address) in told {
             let listener = self.listeners.iter_mut().find(|listener| listener.name == *name);
@@ -141,8 +142,8 @@ impl Launch {
     }
 }
 
-/// Returns the bind address for an entry of `listeners`. Any host other than loopback binds all interfaces,
-/// because it names this container and may not resolve yet.
+/// Returns the bind address for an entry of `listeners`. A loopback host is bound as given. Any other host is
+/// replaced by all interfaces, because it is a name of this container that may not resolve yet.
 pub fn socket_address(address: &Address) -> SocketAddr {
     let ip: IpAddr = match address.is_loopback() {
         true => address.host.parse().unwrap_or(Ipv4Addr::LOCALHOST.into()),
@@ -187,7 +188,7 @@ pub fn program(name: &str) -> PathBuf {
     env::current_exe().map_or_else(|_| name.into(), |own| own.with_file_name(name))
 }
 
-/// Starts one of this program's scripts in the background.
+/// Runs `milena-kafka SCRIPT WORDS…` as a background process.
 pub fn in_background(script: &str, words: &[String]) -> CliResult {
     let mut command = Command::new(program("milena-kafka"));
     let started =

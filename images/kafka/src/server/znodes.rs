@@ -54,7 +54,8 @@ fn decode_node(mut answer: Bytes) -> Option<(i32, String)> {
 impl Session {
     /// Opens a session. Returns `None` if the peer is not a ZooKeeper server or is not ready.
     pub async fn begin(stream: Lines) -> Option<Session> {
-        // The protocol version and last zxid are 0. They are followed by the timeout and session ID 0.
+        // A ZooKeeper connect request: protocol version and last zxid (both 0), session timeout, session ID
+        // (0 for a new session), and password.
         let mut request = vec![0; 12];
         request.put_i32(SESSION_TIMEOUT_MS);
         request.put_i64(0);

@@ -35,14 +35,14 @@ pub fn has_service_for_each_broker(listener: &Listener) -> bool {
     listener.kind == ListenerType::LoadBalancer && policy == Some("Local")
 }
 
-/// Returns the name of the Service that has this broker's port.
+/// Returns the name of the Service through which a listener's external clients reach `broker`.
 pub fn service_of_broker(cluster: &ResolvedCluster, listener: &Listener, broker: i32) -> String {
     let shared = names::external_service(&cluster.name, &listener.name);
     if has_service_for_each_broker(listener) { format!("{shared}-{broker}") } else { shared }
 }
 
-/// Builds the Services of a listener. If possible, all brokers share one Service and therefore one load
-/// balancer. It has the listener's port, followed by one port per broker.
+/// Builds the Services of an external listener. If possible, all brokers share one Service and therefore one
+/// load balancer. That Service has the listener's port for bootstrapping, followed by one port per broker.
 pub fn services(cluster: &ResolvedCluster, listener: &Listener) -> Vec<Service> {
     let options = listener.configuration.clone().unwrap_or_default();
     let bootstrap = options.bootstrap.clone().unwrap_or_default();
@@ -88,8 +88,8 @@ pub fn services(cluster: &ResolvedCluster, listener: &Listener) -> Vec<Service> 
     [service(name, vec![first], None)].into_iter().chain(each).collect()
 }
 
-/// Builds the EndpointSlices of the Service without a selector. The bootstrap port routes to ready brokers. A
-/// broker's own port routes to that broker as soon as its pod has an address.
+/// Builds the EndpointSlices for an external listener's shared Service, which has no selector. The bootstrap
+/// port routes to ready brokers. A broker's own port routes to that broker as soon as its pod has an address.
 pub fn endpoint_slices(
     cluster: &ResolvedCluster,
     listener: &Listener,

@@ -33,8 +33,8 @@ fn only_one_original_gets_a_topic_name() {
     assert_eq!(words(&jobs), ["create", "NameTaken"]);
     assert_eq!(written(&jobs)["metadata"]["annotations"][DELEGATE_OF], "shop/a");
 
-    // A client deleted the topic. The KafkaTopic that had the topic name before gets it again, even though
-    // another namespace's KafkaTopic for that name is older.
+    // A Kafka client deleted the topic. Its name goes back to `shop/a`, the KafkaTopic that had it before,
+    // even though `billing/a` asks for the same name and is older.
     let mut had_it: KafkaTopic = object("shop/a", &at("02"));
     had_it.status = serde_yaml::from_str("{cluster: kafka/demo, topicName: a, partitions: 1}").unwrap();
     let jobs = decide(vec![object("billing/a", &at("01")), had_it], Vec::new());

@@ -27,8 +27,8 @@ use crate::{
 const STEPS: usize = 500;
 const UNTIERED_RECORDS: usize = 12;
 const FAILING_PERCENT: u32 = 20;
-/// Longer than any retry delay, so that each poll of the leader's tiering task ([`Keeper`]) makes one more
-/// attempt.
+/// Time by which the test advances the clock in one step. It exceeds every retry delay, so the leader's
+/// tiering task ([`Keeper`]) retries each time its future is polled.
 const STEP: Duration = Duration::from_secs(60);
 
 /// An administrator's mistake with the bucket or its URL that has not been undone yet.
@@ -56,7 +56,8 @@ struct World {
     /// Whether the partition has records in the bucket, as stored in the control plane.
     recorded: Option<RemoteState>,
     mistake: Option<Mistake>,
-    /// A replica that runs on a cloned data directory of a former leader. The clone does not own the prefix.
+    /// A replica that runs on a cloned data directory of a former leader. It does not own the bucket prefix,
+    /// so it may not write to the bucket.
     clone: Option<Arc<Node>>,
     acknowledged: Vec<Record>,
     /// Offset below which a user has deleted or discarded the records.
@@ -97,8 +98,8 @@ impl World {
         world.nodes = (0..3).map(|_| world.empty_node(&world.bucket)).collect();
         world.elect(0);
         if !world.policy.tier.enabled {
-            // Start like a new topic: no leader has run yet, so no earlier release can have tiered the
-            // partition.
+            // Start as a new topic does, without the suspicion that an earlier Milena version has uploaded
+            // records. No leader has run yet, so the bucket cannot have any.
             world.nodes.iter().for_each(|node| *node.remote.lock() = RemoteTracker::default());
             world.run_without_tiering();
         }
@@ -219,8 +220,9 @@ impl World {
     /// Erases the partition's [`RemoteState`] from the control plane and restarts all brokers, as after an
     /// upgrade from a release that did not store this state.
     fn drop_state(&mut self) {
-        // Skip the simulated upgrade if the tiered records were discarded. No real upgrade starts from that
-        // state, because earlier releases could not discard records while the bucket was unavailable.
+        // Skip the simulated upgrade if a user has discarded the tiered records. A real upgrade cannot start
+        // from there, because earlier Milena versions could not discard records while the bucket was
+        // unavailable.
         if self.leader().remote().is_discarded() {
             return;
         }

@@ -17,8 +17,8 @@ use crate::embedded::{
 };
 
 impl Store {
-    /// Creates missing KafkaTopics and updates those that Kafka has changed. Returns the ids of the new
-    /// topics.
+    /// Creates a KafkaTopic for each topic found in Apache Kafka's data directories, and updates the
+    /// KafkaTopics of topics that Apache Kafka has changed. Returns the ids of the new topics.
     pub fn adopt(&mut self, adoption: &Adoption) -> Result<BTreeSet<Uuid>, FileError> {
         let mut new = BTreeSet::new();
         for topic in &adoption.topics {
@@ -117,10 +117,10 @@ impl Store {
     /// Makes broker `me`, which has the logs, the leader of the partitions adopted from Apache Kafka. Call it
     /// after the controller has run.
     ///
-    /// A partition's leader epoch is never set below the latest epoch in its log. The newly adopted topics
-    /// (`new`) get exactly the log's epoch, which is safe because no client has seen these topics yet. The
-    /// epoch is kept this low in case Kafka later runs on these directories again: Kafka's next epoch must
-    /// then be higher than Milena's.
+    /// A partition's leader epoch is never set below the latest epoch in its log. Newly adopted topics
+    /// (`new`) get exactly that epoch, without the usual bump, which is safe because no client has seen them
+    /// yet. Avoiding the bump matters if Apache Kafka later runs on these directories again, because Kafka's
+    /// next leader epoch must be higher than Milena's.
     pub fn pin(
         &mut self,
         adoption: &Adoption,
@@ -152,8 +152,8 @@ impl Store {
             self.controller.apply_chunk(chunk, object.spec);
         }
         if let Some(position) = &adoption.position {
-            // Save last how far Kafka's metadata log has been read. If the adoption is interrupted before
-            // this write, the next start repeats it.
+            // As the final step, save how far Kafka's metadata log has been read. If the adoption is
+            // interrupted before this write, the next start repeats the adoption.
             self.files.put(KAFKA, "metadata", &KafkaRecord { position: position.clone() })?;
             self.kafka_position = Some(position.clone());
         }

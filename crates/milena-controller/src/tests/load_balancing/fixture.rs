@@ -15,7 +15,8 @@ use crate::{Broker, Cluster, MOVE_REASONS};
 
 pub(super) const MIB: u64 = 1 << 20;
 pub(super) const GIB: u64 = 1 << 30;
-/// Default number of samples, one per minute, for which an imbalance must persist.
+/// Default number of load measurements, one per minute, in which an imbalance must appear before partitions
+/// are moved.
 pub(super) const LONG: usize = 15;
 
 /// A partition's initial replicas, size and traffic.
@@ -25,7 +26,7 @@ pub(super) struct Fixture {
     pub world: World,
     /// By broker: the disk size, and the space used by data other than logs.
     pub disks: BTreeMap<i32, (u64, u64)>,
-    /// By partition of the topic `a`: size and traffic.
+    /// The size in bytes and the traffic in bytes per second of each partition of the topic `a`.
     pub loads: Vec<(u64, u64)>,
     /// By partition: the produce rate from each zone.
     pub producers: BTreeMap<i32, Vec<(&'static str, u64)>>,

@@ -24,7 +24,8 @@ impl<R> Group<R> {
             if let Ok(member_id) = &result {
                 cx.out.events.push(self.removed_event(member_id, "left the group"));
                 // An empty member id means that an admin is removing the member and wants its partitions
-                // reassigned. If the member leaves by itself, `vacate` may reserve them for a replacement.
+                // reassigned. If the member leaves by itself, it may be restarting, so `vacate` may reserve
+                // its partitions instead (`milena.restart.grace.ms`).
                 if member.member_id.is_empty() || !self.vacate(member_id, 0, cx) {
                     self.remove(member_id, Error::UnknownMemberId, cx);
                     last_gone = Some(member_id.clone());

@@ -14,9 +14,9 @@ use crate::groups::log::{
     TargetEpoch,
 };
 
-/// The sentinel metadata hash that marks a group as the local copy of a group in a mirror's source cluster.
-/// It differs from the hash of the real topics, so the first heartbeat that this cluster serves itself bumps
-/// the group epoch and reassigns all partitions.
+/// A sentinel value of the group's metadata hash. It marks the group as the local copy of a group that a
+/// mirror's source cluster coordinates. It never equals the hash of the subscribed topics, so the first
+/// heartbeat that this cluster serves itself bumps the group epoch and reassigns all partitions.
 const COPIED: i64 = 1;
 
 impl<R> Group<R> {
@@ -101,8 +101,9 @@ impl<R> Group<R> {
         self.put(ConsumerRecord::Current(id, Some(current)), records);
     }
 
-    /// Removes the partitions `taken` from all other members. The mirror's source reassigns a partition only
-    /// after its owner has revoked it or left.
+    /// Removes the partitions `taken`, which the mirror's source cluster has assigned to member `id`, from
+    /// all other members. That is safe, because the source reassigns a partition only after its previous
+    /// owner has revoked it or left.
     fn take_from_others(&mut self, id: &str, taken: &HeldPartitions, records: &mut Vec<ConsumerRecord>) {
         let others = self.state.members.iter().filter(|(other, _)| ***other != *id);
         let mut changed = Vec::new();
@@ -118,8 +119,9 @@ impl<R> Group<R> {
         changed.into_iter().for_each(|(other, next)| self.put_current_and_target(other, next, records));
     }
 
-    /// Records the topics assigned by the mirror's source cluster as matches of the member's `regex`. They
-    /// stand in until this coordinator resolves the regular expression itself.
+    /// Records the topics that the mirror's source cluster assigned to a member as the matches of the
+    /// member's subscription `regex`. These matches are used until this coordinator resolves the regular
+    /// expression itself.
     fn copy_matches(
         &mut self,
         regex: &str,

@@ -121,9 +121,9 @@ impl<R> Group<R> {
         match self.state.members.get(request.member_id.as_str()) {
             Some(member) => {
                 // If a mirror's cutover delays a heartbeat, librdkafka times out and retries with the old
-                // member epoch and without its owned partitions. Accept the retry as if the member owned
-                // nothing outside its assignment. That is safe, because the first attempt bumped the epoch
-                // only if all revocations were complete.
+                // member epoch and without its list of owned partitions. Treat the missing list as empty, so
+                // that the old epoch is accepted. That is safe, because the first attempt bumped the epoch
+                // only if the member had revoked everything that it had to.
                 let nothing_else = self.was_copy.then(Partitions::new);
                 member.check_epoch(request.member_epoch, request.owned.as_ref().or(nothing_else.as_ref()))
             }

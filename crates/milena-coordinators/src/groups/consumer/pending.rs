@@ -122,8 +122,8 @@ impl<R> Group<R> {
             interval_ms = interval_ms.min(SHORT_HEARTBEAT_INTERVAL_MS);
         }
         if self.assigning.is_none() && self.state.epoch() > self.state.target_epoch() {
-            // Shorten the interval, so that the member's next heartbeat arrives as soon as the next
-            // assignment is due.
+            // The assignor has yet to run for the current group epoch. Shorten the heartbeat interval, so
+            // that the member's next heartbeat arrives when that run is due.
             let left_ms = self
                 .assignment_due_ms(cx)
                 .saturating_sub(cx.now_ms)
@@ -138,9 +138,9 @@ impl<R> Group<R> {
             // member has given up partitions that it is in fact about to start consuming.
             interval_ms = usual_ms;
         }
-        // librdkafka waits only one heartbeat interval for a response, and does not notice that it missed
-        // one. If the previous response gave the member a shortened interval, the member may therefore miss
-        // this assignment. Repeat the assignment until the member reports owning it.
+        // librdkafka gives up on a response after one heartbeat interval, and does not notice that it missed
+        // an assignment. That is a risk if the previous response shortened the member's interval. In that
+        // case, repeat the assignment until the member reports owning it.
         if self.shortened_interval.remove(id) && has_changed {
             self.unconfirmed.insert(id.clone());
         }

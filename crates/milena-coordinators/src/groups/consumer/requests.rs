@@ -20,7 +20,7 @@ pub const AWAY: i32 = -2;
 pub struct HeartbeatRequest {
     /// The group id.
     pub group_id: String,
-    /// The member id. Empty in the first version 0 request.
+    /// The member id. In version 0, it is empty in a member's first request, and the coordinator assigns one.
     pub member_id: String,
     /// The id to assign if `member_id` is empty.
     pub new_member_id: Uuid,

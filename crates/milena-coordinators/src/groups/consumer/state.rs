@@ -31,7 +31,8 @@ pub(crate) struct State {
     /// The number of members that own each partition. It exceeds 1 only if a coordinator other than Milena's
     /// wrote the group's records.
     holders: HashMap<(Uuid, i32), usize>,
-    /// Whether the log has the group's partition metadata record, which only Kafka 4.0 reads.
+    /// Whether `__consumer_offsets` has a partition metadata record for this group. Only Kafka 4.0 reads that
+    /// type of record.
     has_partition_metadata: bool,
 }
 
@@ -152,7 +153,7 @@ impl State {
         }
     }
 
-    /// Returns whether the log has no state for this group.
+    /// Returns whether the group has neither an epoch nor members in `__consumer_offsets`.
     pub(crate) fn is_gone(&self) -> bool {
         self.epoch.is_none() && self.members.is_empty()
     }

@@ -48,7 +48,8 @@ pub enum WorkDone {
     TasksAssigned(streams::Assigned),
 }
 
-/// The target assignments, in the member order of the input.
+/// The assignor's result: one target assignment per member, in the order in which the members were passed to
+/// it.
 #[derive(Debug)]
 pub struct Assigned {
     pub(super) work: Arc<Assigning>,

@@ -39,7 +39,8 @@ impl<R> Coordinator<R> {
         self.run(&group_id, now_ms, effects, |slot, cx| slot.consumer_heartbeat(request, token, cx));
     }
 
-    /// Validates the request and creates the group unless a classic or consumer-protocol group exists.
+    /// Validates a ConsumerGroupHeartbeat, and creates its group if no classic or consumer-protocol group has
+    /// that id.
     fn admit_consumer(&mut self, request: &HeartbeatRequest) -> Result<(), Refusal> {
         request.check(&self.config)?;
         let texts = [&request.group_id, &request.member_id, &request.client_id, &request.client_host];

@@ -1,8 +1,9 @@
-//! Jobs that initialize, reset and delete a group's state at the share coordinators.
+//! Jobs that ask the share coordinators to initialize, reset or delete a share group's per-partition state.
 //!
-//! A job is sent only after a group record that lists its partitions is committed, so no state is ever
-//! orphaned. Each job has a higher state epoch than earlier jobs. So a delayed job from a former coordinator
-//! is fenced and cannot undo later acknowledgements.
+//! A job is sent only after the group has committed a record that lists the job's partitions, so the share
+//! coordinators never hold state that the group does not know about. Each job has a higher state epoch than
+//! earlier jobs. A delayed job from a former group coordinator is therefore fenced, and cannot undo later
+//! acknowledgements.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -38,7 +39,8 @@ pub struct StateJob {
 /// A change to the state of a share partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StateChange {
-    /// Reset the state to this start offset. -1 defers to `share.auto.offset.reset`.
+    /// Reset the state to this start offset. If it is -1, `share.auto.offset.reset` decides where the group
+    /// starts.
     Initialize(i64),
     /// Delete the state.
     Delete,
@@ -100,7 +102,7 @@ impl<R> Group<R> {
     }
 
     /// Returns whether the assignor must wait because the share coordinators are still changing the group's
-    /// share state. The retry of a failed initialization does not block the assignor, so that the group's
+    /// per-partition state. Returns false while a failed initialization is being retried, so that the group's
     /// other partitions can be assigned.
     pub(super) fn blocks_assignment(&self) -> bool {
         self.running.as_ref().is_some_and(|running| !matches!(running.purpose, Purpose::SubscribedAgain))

@@ -45,7 +45,8 @@ impl Config {
 }
 
 impl GroupConfig {
-    /// Returns the config values whose change bumps the group epoch, as Kafka writes them to the log.
+    /// Returns the configs that affect task assignment, in the format in which Kafka writes them to
+    /// `__consumer_offsets`. Changing one of them bumps the group epoch.
     pub(super) fn assignor_settings(&self) -> Pairs {
         let mut settings = vec![("num.standby.replicas".to_owned(), self.standby_replicas.to_string())];
         if !self.rack_tags.is_empty() {

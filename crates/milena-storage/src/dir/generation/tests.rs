@@ -72,7 +72,7 @@ fn a_directory_that_is_missing_is_remembered_until_it_is_back() {
     assert_eq!(replaced.lost, [OTHER].into(), "an empty replacement is a different directory");
     let back = start(vec![seen(ID, Some(one), true), seen(OTHER, Some(two), true)], "a");
     assert!(back.lost.is_empty());
-    // If all directories are new, the disk ID is new too.
+    // If all log directories are new, the broker's log generation gets a new disk ID.
     let new = start(vec![seen(Uuid::max(), None, false)], "a");
     assert_ne!(new.boots[0].generation.disk_id, back.boots[0].generation.disk_id);
 }

@@ -6,7 +6,8 @@ use super::AssignorGroup;
 use crate::groups::log::Partitions;
 
 pub(super) fn assign(group: &AssignorGroup) -> Vec<Partitions> {
-    // Sort static members first, by instance id, so that they keep their partitions under a new member id.
+    // Put static members first, ordered by instance id, so that they keep their partitions when they rejoin
+    // with a new member id.
     let mut order: Vec<_> = group.members.iter().enumerate().collect();
     order.sort_by_key(|(_, member)| (member.instance_id.is_none(), member.instance_id.as_ref(), &member.id));
     let mut subscribers = BTreeMap::<Uuid, (i32, Vec<usize>)>::new();

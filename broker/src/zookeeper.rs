@@ -36,16 +36,17 @@ use cluster_view::ClusterView;
 
 /// Maximum number of ZooKeeper client connections, and also of ZooKeeper sessions.
 const MAX_CLIENTS: usize = 10_000;
-/// One connection is allowed per this many bytes of the memory limit. This covers a connection's small
-/// frames, which `Shared::buffers` does not count.
+/// The number of client connections is capped at the memory limit divided by this number of bytes. The cap
+/// bounds the memory of the connections' small frames, which `Shared::buffers` does not count.
 const BYTES_PER_CLIENT: usize = 512 << 10;
 /// Limits on what clients may store: the number of znodes, and the bytes of znodes and watches.
 const LIMITS: Limits = Limits { nodes: 200_000, bytes: 128 << 20 };
-/// Maximum number of unsent frames before a client is disconnected. Each watch fires once, and the client
-/// sets its watches again when it reconnects.
+/// Maximum number of frames that may be queued for one client before it is disconnected. Each watch queues at
+/// most one event, and a client sets its watches again when it reconnects.
 const MAX_UNSENT_FRAMES: usize = 10_000;
 
-/// Returns the broker that executes cluster changes: the first running one in this process.
+/// A function that returns the broker that applies ZooKeeper clients' changes to the cluster: the first
+/// running broker in this process.
 pub type Serving = Arc<dyn Fn() -> Option<Arc<Node>> + Send + Sync>;
 
 /// State shared by all connections of the listener.
@@ -60,8 +61,8 @@ struct Shared {
     serving: Serving,
     started: Instant,
     connections: AtomicU64,
-    /// Wakes the task that expires sessions when a new session starts, because the new session may be the
-    /// next to expire.
+    /// Notified when a ZooKeeper session starts, so that the task that expires sessions recomputes its next
+    /// deadline.
     began: Notify,
 }
 

@@ -49,8 +49,8 @@ pub struct Context {
     pub metrics: Metrics,
     /// Namespace and name of the leader election Lease, which also identify this installation.
     pub lease: ObjectName,
-    /// Whether this operator replica is the leader. In the context of a single cluster's tasks, it is true
-    /// only if this operator installation also holds the Lease of that cluster's namespace.
+    /// Whether this operator replica is the leader. Tasks that manage one Kafka cluster get a stricter value:
+    /// this operator installation must also hold the Lease for that cluster's namespace.
     pub leader: watch::Receiver<bool>,
     /// Whether the initial lists of the core watches are complete.
     pub synced: watch::Receiver<bool>,

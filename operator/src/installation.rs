@@ -18,7 +18,7 @@ use crate::metrics::Metrics;
 
 /// Delay after a failed attempt to take over the CRDs from another Helm release.
 const ADOPTION_RETRY_DELAY: Duration = Duration::from_secs(10);
-/// How long the `helm test` check waits for a Lease renewal.
+/// How long the `helm test` check waits for an operator replica to renew the leader election Lease.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(90);
 /// Polling interval of the `helm test` check.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

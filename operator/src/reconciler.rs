@@ -96,7 +96,9 @@ type Create<R> = dyn Fn(&Arc<<R as Reconciler>::Object>) -> R + Send + Sync;
 struct Runner<R: Reconciler> {
     cache: Arc<Cache<R::Object>>,
     create: Box<Create<R>>,
-    /// The reconcilers that are not running. The controller never runs two reconciles of one object at once.
+    /// The reconciler of each object that is not being reconciled right now. A reconcile takes its reconciler
+    /// out of this map, which is safe because kube's controller never runs two reconciles of one object at
+    /// once.
     idle: Mutex<HashMap<ObjectName, Entry<R>>>,
 }
 
@@ -145,7 +147,8 @@ mod tests {
     use super::*;
     use crate::cache::tests::object;
 
-    /// A test reconciler that reports its reconciles and its drop. Its first reconcile fails.
+    /// A reconciler for tests. It sends an event for each reconcile and when it is dropped. Its first
+    /// reconcile fails.
     struct Probe {
         is_leader: watch::Receiver<bool>,
         events: mpsc::UnboundedSender<String>,
@@ -200,8 +203,8 @@ mod tests {
         expect(&["attempt 1 at generation 2", "attempt 2 at generation 2"]).await;
 
         cache.insert(object("y", 1, 3));
-        // Skip events until the old reconciler is dropped, because a retry of the replaced object may still
-        // be queued.
+        // The object was replaced by one with a new UID. A retry for the old object may still be queued, so
+        // skip events until the old object's reconciler is dropped.
         while events.recv().await.unwrap() != "dropped" {}
         for expected in ["created", "attempt 1 at generation 1", "attempt 2 at generation 1"] {
             assert_eq!(events.recv().await.unwrap(), expected);

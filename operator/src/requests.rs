@@ -26,10 +26,11 @@ pub struct HandledRequest<'a> {
     pub uid: Option<&'a str>,
     /// Name of the annotation.
     pub annotation: &'static str,
-    /// The pending requests in the annotation, as they were read before handling them. If they have changed
-    /// since, the annotation is not removed.
+    /// The user's pending requests in the annotation, as the operator read them before it handled them. If
+    /// the user has changed them since, the annotation is not removed.
     pub text: &'a str,
-    /// The part of the request annotation's value that the operator has handled and must not run again.
+    /// The requests from the annotation that the operator has handled. They are recorded in the status, so
+    /// that they do not run again.
     pub carried_out: &'a str,
     /// The part of the request annotation's value that the operator has not handled yet.
     pub left: Option<&'a str>,

@@ -172,7 +172,7 @@ def test_cluster_survives_killed_and_recreated_containers(project: Open) -> None
 
 
 def signal_tree(pid: int, number: signal.Signals) -> None:
-    """Signals a process and its descendants. A container's first process only waits for the one that does the work."""
+    """Signals a process and its descendants. In a container, the work is done by a child of PID 1."""
     os.kill(pid, number)
     children = subprocess.run(["pgrep", "-P", str(pid)], capture_output=True, text=True, check=False).stdout
     for child in children.split():

@@ -142,8 +142,8 @@ pub async fn delete(call: &Call, request: DeleteAclsRequest) -> DeleteAclsRespon
     };
     let found: Vec<_> = request.filters.iter().map(found).take_while(fits).collect();
     if call.memory.error().is_some() {
-        // The matching ACLs exceed the request's memory budget, so the client gets an error for the whole
-        // request instead of this response. Delete nothing.
+        // The matching ACLs do not fit in the request's memory budget, so delete nothing. The empty response
+        // is never sent, because the client gets the memory error for the whole request.
         return DeleteAclsResponse::default();
     }
     let remove: Vec<Binding> = found.iter().flatten().flatten().cloned().collect();
@@ -243,8 +243,9 @@ struct AclFilterCodes {
 impl AclFilterCodes {
     /// Returns the parsed filter, or `None` if it cannot match any ACL.
     fn filter(self) -> Result<Option<Filter>, Refusal> {
-        /// Validates one numeric field of an ACL filter. Returns `found`, its parsed value, or `None` if
-        /// `number` is the wildcard `ANY`.
+        /// Validates one numeric field of an ACL filter. `found` is the enum value that the protocol code
+        /// `number` stands for, if any. Returns `None` for the wildcard `ANY`, and an error for any other
+        /// unknown code.
         fn one<T>(number: i8, found: Option<T>, what: &str) -> Result<Option<T>, Refusal> {
             match found {
                 None if number != ANY => Err(invalid(format!("Unknown {what} {number} in the filter"))),

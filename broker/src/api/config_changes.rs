@@ -180,7 +180,8 @@ async fn apply_to_group(
     if validate_only || are_changes_applied(&changes, &set) {
         return Ok(());
     }
-    // Check the size limit for all group configs only if a key is set. Removing keys cannot exceed it.
+    // The configs of all groups together have a size limit. Check it only if this change sets a key, because
+    // removing keys only makes them smaller.
     if changes.values().any(Option::is_some) {
         groups.insert(name.to_owned(), after);
         settings::check_groups_fit(&groups).map_err(refused)?;

@@ -132,8 +132,11 @@ fn asking(call: &Call, request: &FetchRequest) -> FetchParams {
     }
 }
 
-/// Builds the Fetch response. `confirmed` is the broker ID to report as the preferred read replica when the
-/// consumer is not redirected, which keeps kafka-python reading from this follower.
+/// Builds the Fetch response.
+///
+/// kafka-python keeps reading from a follower only if every response names that follower as the preferred
+/// read replica. For such a client, `confirmed` is this broker's ID, which is reported for the partitions
+/// that are not redirected to another replica.
 fn answer(
     call: &Call,
     view: &View,

@@ -40,8 +40,8 @@ pub async fn handle(
         .await;
     let error = match beat {
         Ok(result) => result.err(),
-        // Report no error while the coordinator is loading, because sessions cannot expire until the group is
-        // loaded.
+        // While the coordinator is loading, report the heartbeat as successful. The member's session cannot
+        // expire until its group is loaded.
         Err(Error::CoordinatorLoadInProgress) => None,
         Err(error) => Some(error),
     };

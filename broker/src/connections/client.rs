@@ -176,9 +176,9 @@ impl Client {
         self.answer_request(frame, timer).await
     }
 
-    /// Completes a Produce request whose batches cannot be appended at once: they must wait for a KafkaMirror
-    /// or go to its source cluster, or the schema registry cache needs a refresh. Meanwhile, sends the
-    /// responses to earlier requests.
+    /// Completes a Produce request whose batches cannot be appended at once. That happens if they must wait
+    /// for a KafkaMirror, if they must be proxied to its source cluster, or if the schema registry cache
+    /// needs a refresh first. The responses to earlier requests are sent in the meantime.
     async fn divert(&mut self, request: &mut api::Appended) -> io::Result<()> {
         let (broker, mut relay) = (self.broker.clone(), self.relay.take().unwrap_or_default());
         {

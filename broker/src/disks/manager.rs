@@ -58,8 +58,8 @@ pub struct Manager {
     dirs: Arc<LogDirs>,
     me: Member,
     images: watch::Receiver<Arc<ClusterImage>>,
-    /// Replicas hidden from clients because their KafkaTopic is missing but no deletion is recorded (rule
-    /// 12).
+    /// Replicas of topics whose KafkaTopic is missing, by topic id. They are hidden from clients, but their
+    /// logs are kept until the control plane records that the topic was deleted (safety rule 12).
     hidden: HashMap<Uuid, Arc<HostedTopic>>,
     housekeeping: Housekeeping,
     /// Notified when a log directory goes offline.
@@ -72,8 +72,9 @@ pub struct Manager {
     orphans_scanned: bool,
     /// Topics that may have closed logs on disk; `None` before the first scan.
     closed_topics: Option<HashSet<Uuid>>,
-    /// Replicas of soft-deleted topics that were restored. They stay here until their partition has a leader,
-    /// which must abort the transactions that were left open.
+    /// Replicas of topics that were restored after a soft deletion. Each stays in this list until its
+    /// partition has a leader, because the leader must abort the transactions that were open when the topic
+    /// was deleted.
     returned: Vec<Arc<Partition>>,
     /// Whether the replica metrics are out of date.
     metrics_stale: bool,
@@ -83,8 +84,9 @@ pub struct Manager {
 }
 
 impl Manager {
-    /// Creates a manager. `peers` fetches records for the follower replicas. The partitions that
-    /// `coordinators` cannot load are reported to the control plane as unserved.
+    /// Creates a manager. `peers` fetches records for the follower replicas. If `coordinators` cannot load a
+    /// partition of an internal topic, the manager tells the control plane that this broker cannot serve that
+    /// partition.
     pub fn new(peers: Arc<Peers>, coordinators: Arc<Coordinators>, moves: Arc<Moves>) -> Manager {
         let node = peers.node.clone();
         let (dirs, images) = (node.dirs.clone(), node.control.image());
@@ -336,8 +338,8 @@ impl Manager {
         (hosted, moved)
     }
 
-    /// Deletes the logs of hidden topics once the control plane has recorded that the topic was deleted. A
-    /// topic is hidden from clients as soon as its KafkaTopic is missing.
+    /// Deletes the logs of each topic whose KafkaTopic is missing, once the control plane has recorded that
+    /// the topic was deleted. Until then, the topic is only hidden from clients.
     fn drop_deleted(&mut self, image: &ClusterImage) {
         let deleted: Vec<Uuid> =
             self.hidden.keys().copied().filter(|id| image.deleted.contains(id)).collect();
@@ -349,9 +351,8 @@ impl Manager {
         }
     }
 
-    /// Closes the logs of hidden topics, but keeps them on disk. A topic is hidden from clients when its
-    /// KafkaTopic goes missing. Its logs are closed once it is soft-deleted, is restored under a new name, or
-    /// loses its name to another topic.
+    /// Closes the logs of some topics whose KafkaTopic went missing, but keeps the logs on disk. This applies
+    /// if the topic was soft-deleted, was restored under a new name, or has lost its name to another topic.
     fn close_soft_deleted(&mut self, image: &ClusterImage) {
         let closes = |(id, hidden): (&Uuid, &Arc<HostedTopic>)| {
             let name = hidden.open.values().next().map(|replica| &replica.topic);
@@ -428,8 +429,8 @@ impl Manager {
             .filter(is_mine)
             .filter(|index| !open.open.contains_key(index) && !open.offline.contains_key(index))
             .collect();
-        // No config changed and no replica must be opened. Return early, because resolving every topic's
-        // config is slow when thousands of leaders change at once.
+        // Return early if the config is unchanged and all replicas are open. Resolving every topic's config
+        // would be slow when thousands of leaders change at once.
         if settled && missing.is_empty() {
             return Vec::new();
         }
@@ -520,8 +521,9 @@ fn lead(hosted: &Hosted, topics: &[Arc<Topic>], from_memory: bool) {
     let act = |part: &[(&Arc<Partition>, Option<&PartitionState>)]| {
         part.iter().for_each(|(replica, state)| match state {
             Some(state) => replica.act_on(state, source),
-            // The metadata image omits the partition's state if the control plane has an older state than
-            // this broker has already acted on, as after an etcd restore (safety rule 13).
+            // Suspend a replica whose partition has no state in the metadata image. The image omits a state
+            // that is older than one this broker has already acted on, as after an etcd restore (safety rule
+            // 13).
             None => replica.suspend(),
         });
     };

@@ -42,7 +42,8 @@ pub struct Moves {
 struct State {
     by_partition: HashMap<PartitionKey, Arc<Move>>,
     queue: VecDeque<Arc<Move>>,
-    /// Preferred directories of partitions that are not hosted yet, oldest first.
+    /// Log directories that clients requested for partitions that this broker does not host yet, oldest
+    /// request first.
     preferred_dirs: VecDeque<(PartitionKey, Arc<LogDir>)>,
     /// Whether a thread is processing the queue.
     busy: bool,
@@ -235,8 +236,8 @@ impl Move {
         let garbage = old.delete();
         match self.to.finish_move(&tp, &self.from) {
             Ok(rest) => clear(garbage.and(rest)),
-            // The move has succeeded despite this error: the destination log is in use, and the next start
-            // will recognize it as the current log.
+            // Only the cleanup failed, so the move still counts as successful. The destination log is already
+            // in use, and the broker's next start will recognize it as the current log.
             Err(error) => {
                 error!(partition = %tp, %error, "cannot remove the old log after the move; retrying at the next start")
             }
@@ -417,8 +418,9 @@ mod tests {
         }
     }
 
-    /// Builds a partial log copy from `epochs`, given as (leader epoch, batch count), and resumes it against
-    /// `source`. Returns the copy's end offset afterward, and whether the copy was reused.
+    /// Simulates resuming an interrupted move of `source` to another log directory. `epochs` describes the
+    /// partial copy that the move left, as (leader epoch, batch count) pairs. Returns the copy's end offset
+    /// afterward, and whether the copy was reused.
     fn resume(source: &Log, epochs: &[(i32, usize)]) -> (i64, bool) {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("copy");

@@ -204,9 +204,9 @@ impl Session {
                 break;
             }
             let Some(entry) = entry_of(&mut self.slots, number) else { break };
-            // Before Fetch version 3, a batch that exceeds the byte limit is normally cut off. The exception
-            // is a client whose own limit is higher than the broker's: it gets the whole batch. Otherwise
-            // that client could never read past a batch that exceeds the broker's limit.
+            // Before Fetch v3, a first batch that exceeds the byte limit is truncated, and the client must
+            // raise its own limit to read it. Raising it would not help if the broker's limit is the lower
+            // one, so send the whole batch in that case.
             let takes_whole =
                 asking.version >= FIRST_BATCH_WHOLE || entry.wanted.max_bytes > asking.max_bytes;
             let limits = ReadLimits {
@@ -222,7 +222,8 @@ impl Session {
             }
             round.bytes += entry.found;
             left = if in_memory < asking.memory_bytes { left.saturating_sub(entry.found) } else { 0 };
-            // Once the response has reached its memory limit, waiting for more records is pointless.
+            // If the records read so far fill the memory that one response may use, respond without waiting
+            // for more.
             round.is_urgent |= in_memory >= asking.memory_bytes;
             round.is_urgent |= outcome.as_ref().map_or(true, Fetched::is_urgent);
             round.reads_bucket |= outcome.as_ref().is_ok_and(|found| found.is_from_bucket);
@@ -256,8 +257,8 @@ impl Session {
     /// true, returns every partition. Otherwise returns only those that changed.
     pub fn commit(&mut self, round: Round, all: bool) -> Vec<PartitionResponse> {
         let mut answers = Vec::new();
-        // Partitions that got no records because of the byte limit stay at the front of the queue, so the
-        // next fetch reads them first.
+        // The partitions that got no records because the response was full. They go back to the front of the
+        // queue, so that the next fetch reads them first.
         let mut starved = Vec::new();
         for outcome in round.outcomes {
             let Some(number) = self.queue.pop_front() else { break };

@@ -1,6 +1,9 @@
-//! A minimal OAuth token endpoint (RFC 7523), so that librdkafka can use a token through configuration alone.
-//! librdkafka insists on getting its token from an OAuth server, so this endpoint validates the assertion and
-//! returns it as the access token.
+//! A minimal OAuth token endpoint (RFC 7523), which lets librdkafka log in with an existing token without
+//! custom code.
+//!
+//! librdkafka insists on getting its token from an OAuth server. The client therefore sends the token that it
+//! already has as the request's `assertion`. This endpoint validates the token and returns it unchanged as
+//! the access token.
 
 use std::{sync::Arc, time::Duration};
 
@@ -73,7 +76,8 @@ async fn answer(logins: &Logins, peer: &Peer, request: Request<Incoming>) -> Res
     }
 }
 
-/// Returns the form's assertion, or an OAuth error code and description.
+/// Returns the token in the `assertion` field of a URL-encoded request body, or an OAuth error code and
+/// description.
 fn asserted(form: &[u8]) -> Result<String, (&'static str, &'static str)> {
     let field = |name: &str| {
         let mut fields = form_urlencoded::parse(form);

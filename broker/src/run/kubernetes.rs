@@ -135,8 +135,8 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
         }
         reason = broker.node.failed() => Err(reason),
     };
-    // Stop the task that tells the operator whether this broker accepts leadership. Otherwise it could
-    // overwrite the request to hand over all leadership, which is made below.
+    // Stop the task that tells the operator whether this broker is willing to lead partitions. The broker is
+    // about to ask for its leaderships to be moved away, and the task could overwrite that request.
     willing.abort();
     let _ = willing.await;
     let left = outcome.is_ok().then(|| sleep(TERMINATION_DELAY));
@@ -249,9 +249,9 @@ async fn follow_registration(broker: Arc<Broker>, kubernetes: Arc<Kubernetes>, d
             broker.node.set_epoch(i64::from(epoch));
         }
         if let Some(snapshot) = state.outdated {
-            // The log directories were restored from a volume snapshot. Startup could not detect that,
-            // because the API server was down. Stop the broker, and give the directories a new log
-            // generation, which shows after the restart that they may have lost records.
+            // The log directories were restored from a volume snapshot, which startup could not detect
+            // because the API server was down. Give the directories a new log generation, which marks them as
+            // possibly missing records, and stop the broker.
             let noted =
                 block_in_place(|| snapshot.renew_generation(&dirs)).err().map(|error| error.to_string());
             broker.node.fail(noted.unwrap_or_else(|| snapshot.to_string()));
@@ -263,7 +263,7 @@ async fn follow_registration(broker: Arc<Broker>, kubernetes: Arc<Kubernetes>, d
     }
 }
 
-/// Returns the DNS names of the Service that leads to the web console.
+/// Returns the DNS names of the cluster's bootstrap Service, under which browsers reach the web console.
 fn service_names(place: &BrokerIdentity) -> Vec<String> {
     let (service, namespace) = (names::bootstrap_service(&place.cluster), &place.namespace);
     let rests = [

@@ -74,8 +74,8 @@ impl Scene {
         belongs_to(&second).await;
 
         // Simulate a restore into another Kubernetes cluster: the resources have the same names but new UIDs,
-        // and the volume is the same. The `takes-over` annotation is left over from an earlier restore, so it
-        // has the wrong UID.
+        // and the volume is the same. The `milena.dev/takes-over` annotation must name the KafkaCluster that
+        // owns the bucket prefix, but here it has an outdated UID from an earlier restore.
         assert!(broker.terminate());
         let before = owners();
         self.api::<KafkaPartitions>().delete("demo-0", &DeleteParams::default()).await.unwrap();
@@ -158,8 +158,9 @@ impl Scene {
 
         let mut backed_up = Value::Null;
         broker.kill_change_restart(|_| backed_up = read());
-        // Act as an original cluster that has lost its API server. It cannot replace its ownership token, so
-        // it only increments the heartbeat count in `owner.json`.
+        // Play the part of the original cluster, which still runs but cannot reach its API server. It cannot
+        // replace the token that proves its ownership of the bucket prefix, so it shows that it is alive by
+        // incrementing the heartbeat count in `owner.json`.
         let mut heartbeats = 0;
         wait_for("the backup yields", async || {
             let (mut record, next) = (read(), file.with_extension("next"));

@@ -115,9 +115,9 @@ async fn brokers_watch_lease_changes_but_not_renewals() {
     })
     .await;
 
-    // A new broker must discover the existing brokers, although its watch gets no events for their Lease
-    // renewals and their Leases do not change otherwise. The existing brokers must also discover the new
-    // broker.
+    // Start another broker, and check that it and the existing brokers discover each other. This must work
+    // although the existing brokers' Leases change only by renewals, which send no events to the new broker's
+    // watch.
     brokers.insert(0, scene.start_control_plane(0).await);
     let (first, second) = (&brokers[0].0, &brokers[1].0);
     for broker in [first, second] {
@@ -136,8 +136,8 @@ async fn brokers_watch_lease_changes_but_not_renewals() {
     let (leases, first) = (scene.api::<Lease>(), &brokers[0].0);
     wait_for("the broker is considered dead", async || {
         leases.patch("demo-2", &PatchParams::default(), &Patch::Merge(&mark)).await.unwrap();
-        // Once dead, broker 2 disappears from the metadata image, because the KafkaCluster's spec has only
-        // two brokers.
+        // A dead broker stays in the metadata image only if the KafkaCluster's spec calls for it. The spec
+        // has only two brokers, so broker 2 disappears once it counts as dead.
         if first.image().borrow().brokers.contains_key(&2) {
             Err(leases.get("demo-2").await.unwrap().annotations().clone())
         } else {

@@ -96,7 +96,7 @@ impl Scene {
         broker.alter_credentials("Alice", Box::new(|credentials| credentials.sha512 = None)).await.unwrap();
         sees(broker, |image| image.users.credentials.is_empty()).await;
 
-        // A KafkaUser created by a broker is deleted once it is empty.
+        // A KafkaUser that a broker created is deleted once it has no password, quotas or ACLs left.
         broker.alter_quotas(own, quota(None)).await.unwrap();
         broker.alter_quotas(of_others, quota(None)).await.unwrap();
         let remove = AclChanges { add: Vec::new(), remove: vec![binding()] };

@@ -92,7 +92,8 @@ fn share_fetch_skips_emptied_batches_and_compaction_gaps() {
     for batch in [BatchBuilder::new(0).producer(7, 0, 0), BatchBuilder::new(0), BatchBuilder::new(0)] {
         write(&mut client, topic_id, batch, b"0123456789", 1);
     }
-    // The second of these two writes rolls the segment.
+    // Make the log roll its segment, because only sealed segments are compacted. The second write triggers
+    // the roll.
     for key in [b"a", b"b"] {
         write(&mut client, topic_id, BatchBuilder::new(0), key, 600_000);
     }

@@ -14,7 +14,7 @@ use serde::Serialize;
 
 use crate::{Cluster, Error, Result, sasl};
 
-/// The iteration count for new credentials, the same as the default of Kafka's own tool.
+/// The iteration count for new credentials. It is twice the default of Kafka's `kafka-configs` tool.
 const SCRAM_ITERATIONS: NonZeroU32 = NonZeroU32::new(8192).unwrap();
 
 /// A user with SCRAM credentials.

@@ -28,9 +28,9 @@ use crate::Services;
 /// Interval between checks for metadata changes that call for a new restore point, and between attempts after
 /// a failure.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// Time for which consistent restore points (which capture all partitions and offsets at the same instant)
-/// must keep failing before inconsistent ones are written instead, so that newer records can still be
-/// restored.
+/// How long consistent restore points may keep failing before the broker falls back to inconsistent ones.
+/// Those do not capture all partitions and offsets at the same instant, but they make newer records
+/// restorable.
 const FALLBACK_DELAY: Duration = Duration::from_secs(10 * 60);
 /// Timeout for a broker to respond while a restore point is taken, for steps that do not access the bucket.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -111,7 +111,8 @@ async fn write_without_cut(storage: &Storage, broker: &Services) -> Result<(), S
     catalog.write(&storage.bucket, now_ms()).await.map_err(|error| error.to_string())
 }
 
-/// Deletes expired restore points, and finds the deleted topics that no remaining restore point contains.
+/// Deletes expired restore points. Then updates `storage.unreferenced_topics`, the deleted topics that none
+/// of the remaining restore points contains.
 async fn expire(storage: &Storage, broker: &Services) -> Result<(), String> {
     let (node, mut points) = (&broker.node, storage.restore_points.lock().await);
     let brokers = if supports_consistent_restore_points(broker) {
@@ -170,8 +171,9 @@ impl Cluster for Brokers<'_> {
         let frame = Bytes::from(question.encode()).split_off(size_of::<u32>());
         let answer = tokio::select! {
             answer = self.0.peers.ask_frame(broker, frame, timeout) => answer.map_err(|error| error.to_string()),
-            // Stop waiting once the broker is no longer live. A machine that fails silently would otherwise
-            // delay restore points for the whole timeout.
+            // Stop waiting once the metadata image shows the other broker as down. If its machine fails
+            // without closing the connection, the request would otherwise delay restore points for the whole
+            // timeout.
             Some(()) = self.0.node.wait_for(timeout, |view| view.image.live_broker(broker).is_none().then_some(())) => {
                 Err("it is down".to_owned())
             }

@@ -97,7 +97,8 @@ pub(super) fn has_had_bucket(node: &Node) -> bool {
 /// Returns whether the log directories contain any partition.
 pub(super) fn has_logs(node: &Node) -> bool {
     let mut names = node.dirs.in_service().flat_map(|dir| dir.partition_names().unwrap_or_default());
-    // Standalone mode's metadata directory is named like a partition, but does not count as one.
+    // Skip the directory in which standalone mode keeps the cluster's metadata. It is only named like a
+    // partition.
     names.any(|name| name.topic() != "__cluster_metadata")
 }
 
@@ -127,8 +128,9 @@ pub(super) async fn acquire_claim(storage: &Storage, node: &Node) -> Result<Clai
                 if known.is_none() {
                     check_prefix(bucket, node).await?;
                 }
-                // Do not update `cluster.json` during a restore. The restoring broker's conditional write
-                // that marks the restore as done would fail, and the restore would have to run again.
+                // Do not update `cluster.json` while the cluster is being restored. The restoring broker
+                // marks the restore as done with a conditional write to that file. An update in between would
+                // make that write fail, and the restore would have to run again.
                 let may_wait = claim.is_restoring() && claim.belongs_to(&own);
                 if may_wait || own.uids.iter().all(|uid| claim.uids.contains(uid)) {
                     break claim;
@@ -139,17 +141,18 @@ pub(super) async fn acquire_claim(storage: &Storage, node: &Node) -> Result<Clai
             }
             None => match known.clone().filter(|known| known.has_same_names(&own)) {
                 Some(known) => {
-                    // Accept an empty bucket prefix for a disposable copy of another cluster (`--copy-of`),
-                    // because deleting such a copy empties its prefix.
+                    // A bucket prefix that this cluster has claimed before should not be empty. Skip that
+                    // check for a disposable copy of another cluster (`--copy-of`), because deleting such a
+                    // copy empties its prefix.
                     if !known.is_copy() {
                         check_not_empty(bucket)
                             .await
                             .inspect_err(|error| storage.gate.set(Err(error.clone())))?;
                     }
-                    // `cluster.json` is missing and must be written again. An administrator may have deleted
-                    // it to let this cluster, which was fenced, take over the bucket prefix. The takeover
-                    // needs a new incarnation ID in the file, which invalidates the previous owner's token in
-                    // `owner.json`. So keep the old ID only if this cluster still owns the prefix.
+                    // `cluster.json` is missing, so write it again. If this cluster still owns the bucket
+                    // prefix, keep the file's incarnation ID. Otherwise an administrator may have deleted the
+                    // file to let this fenced cluster take over the prefix. Use a new ID in that case,
+                    // because it invalidates the previous owner's token in `owner.json`.
                     let is_owner =
                         storage.was_open.load(Ordering::Relaxed) && storage.ownership.fenced().is_none();
                     let incarnation = if is_owner { known.incarnation } else { own.incarnation };
@@ -207,8 +210,8 @@ fn check_owner(storage: &Storage, claim: &Claim, own: &Claim) -> Result<(), Buck
     ).replace("  ", " ")))
 }
 
-/// Plans the restore of a new cluster. A cluster that has served clients is never restored, whatever its
-/// flags say.
+/// Plans how a new cluster is restored from a backup. Returns `None` if no restore was requested, or if the
+/// cluster has already served clients, even if its flags request a restore.
 async fn plan_restore(storage: &Storage, node: &Node) -> Result<Option<RestorePlan>, BucketError> {
     let args = &storage.args;
     let me = Member { broker: node.id, generation: generation(&node.dirs) };
@@ -238,9 +241,9 @@ async fn plan_restore(storage: &Storage, node: &Node) -> Result<Option<RestorePl
 
 /// Returns whether the ISR of any of the topic's partitions lists this broker with its current disk.
 ///
-/// An ISR member has all committed records. So if this returns true and the disk has no logs, the topic has
-/// never been used. This happens when the topic was just created from a KafkaTopic that a deleted cluster of
-/// the same name left behind.
+/// The caller uses this to recognize a topic that has never been used: an ISR member has all committed
+/// records, so if its disk has no logs, there are no records. A new cluster can have such a topic if a
+/// deleted cluster of the same name left the KafkaTopic behind.
 fn is_in_any_isr(topic: &Topic, me: Member) -> bool {
     topic.partitions.iter().flatten().any(|state| state.isr.contains(&me))
 }
@@ -250,9 +253,10 @@ fn is_in_any_isr(topic: &Topic, me: Member) -> bool {
 pub(super) async fn open_gate(storage: &Storage, node: &Node) -> Result<(), BucketError> {
     let verdict = async {
         let claim = acquire_claim(storage, node).await?;
-        // A start after a crash or on an empty volume looks the same as a restore from a backup. If the
-        // backup is recent, it has the token that currently proves ownership of the bucket prefix. So wait
-        // before writing: if the original cluster still runs, it can replace the token meanwhile.
+        // After a crash or on an empty volume, this broker cannot tell whether it belongs to the original
+        // cluster or to one restored from a backup. A recent backup even has the token that currently proves
+        // ownership of the bucket prefix. So wait before writing, to give an original cluster that still runs
+        // the time to replace that token.
         if let Some(claimant) = &storage.claimant
             && !storage.has_yielded.load(Ordering::Relaxed)
             && !claim.is_restoring()
@@ -304,9 +308,10 @@ async fn renew_until_denied(
             renew_at = now + RENEW_INTERVAL;
         }
         let check = async {
-            // `cluster.json` identifies its owner by the UIDs of the KafkaCluster and of a KafkaPartitions
-            // resource. If one of them was re-created, add its new UID to the file at once. Otherwise, if the
-            // other were re-created next, no listed UID would identify this cluster.
+            // `cluster.json` recognizes its owner by either of two UIDs: the KafkaCluster's and a
+            // KafkaPartitions resource's. If one of these resources was re-created, write its new UID to the
+            // file at once. Otherwise the cluster would lose its ownership if the second resource were
+            // re-created too.
             if now >= settle_at
                 || storage.claimant.as_ref().is_some_and(|claimant| claimant.has_unlisted_uids())
             {

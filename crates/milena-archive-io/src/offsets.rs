@@ -60,8 +60,9 @@ pub(super) async fn fetch_all(broker: &Services) -> Result<BTreeMap<String, Grou
             // broker has not started loading, whereas ListGroups silently omits its groups.
             fetch(broker, id, &samples).await?;
             let groups = list(broker, id).await?;
-            // Repeat the check, because ListGroups also silently omits the groups of partitions that moved to
-            // another broker in the meantime.
+            // Check again with OffsetFetch that the broker still has all of its `__consumer_offsets`
+            // partitions. If a partition has just moved to another broker, ListGroups silently omitted its
+            // groups.
             fetch(broker, id, &samples).await?;
             fetch(broker, id, &groups).await
         };
@@ -197,7 +198,8 @@ pub(super) async fn commit(broker: &Services, group: &str, offsets: &GroupOffset
     let groups = &broker.coordinators.groups;
     match groups
         .ask(group, |shard, token, now_ms, effects| {
-            // The memory limit for new groups does not apply, because a restored group is existing state.
+            // Accept the group even if the coordinator is at its memory limit and rejects new groups, because
+            // this group is being restored from a backup.
             shard.refuse_new_groups(false);
             shard.commit(request, token, now_ms, effects);
         })

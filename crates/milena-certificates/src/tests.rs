@@ -107,7 +107,8 @@ fn an_authority_is_renewed_and_both_certificates_are_trusted() {
             verify_server(trusted, shown, "a", later).unwrap();
         }
     }
-    // A reloaded CA can be renewed again, which drops the expired certificate.
+    // A CA that was read back from its PEM text can be renewed again. This second renewal drops the CA's
+    // first certificate, which has expired by then.
     let read = Authority::read(new.certificates(), new.key()).unwrap();
     let last = read.renew(later + 8 * YEAR).unwrap().unwrap();
     assert_eq!(read_all(last.certificates()).unwrap().len(), 2);
@@ -117,8 +118,9 @@ fn an_authority_is_renewed_and_both_certificates_are_trusted() {
     assert!(Authority::read(new.certificates(), strange.key()).is_err());
 }
 
-/// cert-manager delivers an intermediate CA together with its parent. Here the parent is the newer
-/// certificate.
+/// cert-manager delivers an intermediate CA's certificate together with its parent CA's. Only the
+/// intermediate CA may be trusted for client certificates, even if the parent's certificate is newer, as it
+/// is here.
 #[test]
 fn certificates_from_a_parent_ca_do_not_authenticate() {
     let authority = |begin: i64| {
@@ -193,7 +195,8 @@ fn v1_and_directly_trusted_client_certificates_are_accepted() {
     let mut damaged = alice.to_vec();
     *damaged.last_mut().unwrap() ^= 1;
     assert_eq!(check(&damaged.into(), &trusted, NOW), Err(CertificateError::UnknownIssuer));
-    // `check_client` rejects even a valid CA-signed X.509 v3 certificate, because webpki verifies those.
+    // `check_client` handles only X.509 v1 and directly trusted certificates, and leaves the others to
+    // webpki. It therefore rejects this valid CA-signed v3 certificate.
     let newer = Authority::generate("demo", NOW).unwrap();
     let bob = pem(&newer.sign_user("bob", NOW).unwrap().certificate);
     assert_eq!(check(&bob[0], &pem(newer.certificates()), NOW), Err(CertificateError::UnknownIssuer));

@@ -127,8 +127,8 @@ impl Typed for Millionths {
     }
 }
 
-/// A rate in bytes per second, or `None` for unlimited. Kafka uses a double whose maximum value means
-/// unlimited.
+/// A rate in bytes per second, or `None` for unlimited. In Kafka's config the rate is a double, and
+/// `Double.MAX_VALUE` means unlimited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rate(pub Option<u64>);
 

@@ -35,8 +35,8 @@ const ISR_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of attempts to patch one KafkaPartitions object. Each retry omits the ISR changes that
 /// conflicted.
 const MAX_ATTEMPTS: u32 = 4;
-/// Number of KafkaPartitions objects that are written concurrently. The limit lets the first writes finish
-/// early, so their partitions need not wait for the rest.
+/// Maximum number of KafkaPartitions objects that are written concurrently. Without a limit, all writes would
+/// finish late together. With it, the ISR changes in the first objects take effect early.
 const MAX_CONCURRENT_WRITES: usize = 4;
 
 /// Maps each partition to the KafkaPartitions object that holds its state.
@@ -87,7 +87,8 @@ impl Isr {
 
     /// Writes the changes, and reports their outcomes to `answered` as each object completes.
     pub async fn change(&self, changes: &[IsrChange], mut answered: OutcomeCallback<'_>) {
-        // A partition without a known object was deleted, or the watch has not delivered it yet.
+        // The changes to partitions that are in no known KafkaPartitions object. Such a partition was
+        // deleted, or the watch has not delivered its object yet.
         let mut unknown = Vec::new();
         let mut by_object: BTreeMap<Arc<str>, Vec<usize>> = BTreeMap::new();
         {
@@ -111,9 +112,9 @@ impl Isr {
         }
     }
 
-    /// Stores in the KafkaPartitions objects whether partitions have tiered records in the bucket (safety
-    /// rule 18). `Ok` does not mean that every change was stored, so the caller retries a change until the
-    /// metadata image shows it.
+    /// Records in the KafkaPartitions objects whether each of these partitions has tiered records in the
+    /// bucket (safety rule 18). A conflicting change is skipped without an error, so the caller must retry
+    /// each change until the metadata image shows it.
     ///
     /// # Errors
     /// Tries all objects even if one fails, and returns the last failure.
@@ -142,8 +143,8 @@ impl Isr {
         if changes.iter().filter(|change| object.spec.change_remote(change)).count() == 0 {
             return Ok(());
         }
-        // `change_remote` has just checked that each change comes from the partition's current leader epoch.
-        // With the resourceVersion, the patch fails if the object has changed since that check.
+        // `object.spec.change_remote` above accepted only changes from a partition's current leader epoch.
+        // Include the resourceVersion, so that the patch fails if the object has changed since that check.
         let patch = json!({
             "metadata": { "resourceVersion": object.resource_version() },
             "spec": { "remote": object.spec.remote },
@@ -179,7 +180,8 @@ impl Isr {
                 return outcomes;
             }
         }
-        // The remaining changes are not known to conflict, so the caller retries them.
+        // Report the remaining ISR changes as `Unknown`, which makes the caller retry them. They were not
+        // seen to succeed or to conflict.
         outcomes.extend(left.into_iter().map(|index| (index, Outcome::Unknown)));
         outcomes
     }
@@ -287,7 +289,8 @@ mod tests {
         assert_eq!(first_object_index(7, 0), 0);
     }
 
-    /// The API server rejects a patch and then hangs.
+    /// If the API server rejects a patch and then stops responding, the outcome of the patch's ISR changes is
+    /// reported as unknown.
     #[tokio::test(start_paused = true)]
     async fn a_server_that_vanishes_leaves_changes_unknown() {
         use kube::client::Body;

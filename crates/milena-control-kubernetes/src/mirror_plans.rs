@@ -65,9 +65,9 @@ impl MirrorPlanCache {
         self.is_behind
     }
 
-    /// Saves the mirror plans in a metadata image to disk, and returns the image with the plans that the
-    /// broker may act on. If a new plan must not be applied yet, the previous plan takes its place. Blocks on
-    /// disk I/O if the plans changed.
+    /// Saves the image's mirror plans (the operator's instructions for each KafkaMirror) to disk, and returns
+    /// the image with the plans that the broker may act on. A mirror keeps its previous plan if the new plan
+    /// must not be applied yet. Blocks on disk I/O if the plans changed.
     pub fn admit(&mut self, image: Arc<ClusterImage>) -> Arc<ClusterImage> {
         if !image.from_memory && (self.is_behind || image.mirrors != self.shown) {
             let admit = |(name, plan): (&String, &MirrorPlan)| {
@@ -105,10 +105,10 @@ impl MirrorPlanCache {
     }
 }
 
-/// Returns whether `plan` ends a failback while this broker's partition states do not yet show all of the
-/// mirror's partitions as mirrored again (`mirror=`). This can happen because plans and partition states
-/// arrive on separate watches. If the broker applied the plan now, it would accept records that never reach
-/// the source cluster.
+/// Returns whether `plan` ends a failback before this broker sees all of the mirror's partitions marked as
+/// mirrored again (`mirror=` in the partition state). Plans and partition states arrive on separate watches,
+/// so the plan can come first. If the broker applied it now, it would accept writes to the unmarked
+/// partitions, and those records would never reach the source cluster.
 fn ends_failback_too_early(plan: &MirrorPlan, before: &MirrorPlan, image: &ClusterImage) -> bool {
     let topics = image.topics.values().filter(|topic| topic.mirror.as_deref() == Some(plan.name.as_str()));
     before.phase == Phase::Returning

@@ -63,10 +63,12 @@ pub struct ImagePublisher {
     /// Input for the startup check whether the volumes were restored from a snapshot, or `None` if no check
     /// is pending. The check reads the broker's Lease, so it stays pending while the API server is down.
     pub unchecked: Option<StartupEvidence>,
-    /// Whether the broker must acquire its Lease before it serves replicated partitions. Set if startup found
-    /// no witness file, a copy of the log end offsets that is kept outside the volume. Without that file,
-    /// only the Lease can show at the next startup that this process ran and may have acknowledged records
-    /// (safety rule 3).
+    /// Whether the broker must acquire its Lease before it serves replicated partitions. This is set if
+    /// startup found no witness file, which keeps a copy of the log end offsets outside the volume.
+    ///
+    /// If the volume is later restored from a snapshot, the next startup must notice that this process ran
+    /// and may have acknowledged records. Without the witness file, only the Lease shows that (safety rule
+    /// 3).
     pub needs_lease: bool,
     /// Whether the broker needs KafkaUsers and their credentials, because the KafkaCluster sets
     /// `spec.listeners` or `spec.authorization`. The KafkaCluster watch keeps this up to date.
@@ -104,7 +106,8 @@ impl ImagePublisher {
                     let gone_back = registered.borrow().restores;
                     if gone_back != restores {
                         // etcd was restored from a backup, so the watches list all objects again. Mark the
-                        // metadata image as incomplete before applying any of those objects.
+                        // metadata image as incomplete before applying any of the listed objects, so that it
+                        // is not published until the lists have finished.
                         (restores, seen) = (gone_back, None);
                         self.builder.start_relist();
                     }
@@ -132,15 +135,14 @@ impl ImagePublisher {
             if !self.builder.is_complete() {
                 continue;
             }
-            // Check whether the volume was restored from a snapshot before acting on partition states from
-            // the API server. Those states may list this broker as in sync although a restored volume lacks
-            // the latest records (safety rule 3).
+            // Before acting on partition states from the API server, check whether the volume was restored
+            // from a snapshot. A restored volume lacks the latest records, but the states may still list this
+            // broker in the ISR (safety rule 3).
             if let Some(found) = self.unchecked {
                 let Some(left) = read_previous_lease(&client, &place).await else { continue };
                 if found.judge(left.as_ref(), Timestamp::now()).is_some() {
-                    // The volume may have been restored from a snapshot, so publish no metadata image. There
-                    // is no need to stop the broker here: the thread that renews the Lease detects the
-                    // restore too, and stops it.
+                    // The volume may have been restored from a snapshot, so publish no metadata image. The
+                    // thread that renews the Lease detects the restore too, and stops the broker.
                     self.reporter.compared(self.memory.older(), restores);
                     continue;
                 }
@@ -171,8 +173,8 @@ impl ImagePublisher {
     }
 
     /// Returns whether the broker must acquire its Lease before it acts on the metadata image (see
-    /// `needs_lease`). A broker that hosts only single-replica partitions does not wait, because the Lease
-    /// only serves to protect other replicas from this broker's data loss.
+    /// `needs_lease`). Acquiring the Lease first protects a partition's other replicas if this broker later
+    /// loses data. A broker that hosts only single-replica partitions therefore does not wait.
     fn waits_for_lease(&self, image: &ClusterImage, broker: i32) -> bool {
         let mut states = image.topics.values().flat_map(|topic| topic.partitions.iter().flatten());
         self.needs_lease && states.any(|state| state.replicas.len() > 1 && state.replicas.contains(&broker))

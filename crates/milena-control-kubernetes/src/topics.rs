@@ -78,8 +78,9 @@ impl Topics {
         }
         let claimant = self.index.read().claims(&topic.name).map(str::to_owned);
         if let Some(object) = claimant {
-            // Ask the API server whether the KafkaTopic still exists. The local index lags behind deletions,
-            // and a client may re-create a topic right after deleting it.
+            // The watch cache has a KafkaTopic for this topic name. Ask the API server whether it still
+            // exists, because the cache lags behind and a client may re-create a topic right after deleting
+            // it.
             self.check_topic_absent(&object, &topic.name).await?;
         }
         let former = topic.earlier.as_ref().and_then(|earlier| earlier.object.clone());
@@ -93,7 +94,8 @@ impl Topics {
                 Err(failure) => return Err(failure.into()),
             }
             self.check_topic_absent(&name, &topic.name).await?;
-            // The object describes another topic, for example one of another cluster in this namespace.
+            // A KafkaTopic with this object name exists but describes another topic, for example one of
+            // another cluster in this namespace. Try the next object name.
         }
         let message = format!(
             "Cannot create a KafkaTopic for topic '{}': both possible object names are taken by other topics. \
@@ -168,7 +170,7 @@ impl Topics {
         .await
     }
 
-    /// Assigns a topic to a mirror.
+    /// Annotates a topic's KafkaTopic as belonging to a KafkaMirror.
     ///
     /// # Errors
     /// As [`Topics::create`].
@@ -208,7 +210,7 @@ impl Topics {
         };
         match with_retries(Retry::Always, || self.api.delete(&name, &parameters)).await {
             Ok(_) => Ok(deleted),
-            // The object was deleted, and possibly re-created by another client.
+            // The KafkaTopic is already deleted (404), or was re-created with another UID (409).
             Err(Failure::Refused(status)) if matches!(status.code, 404 | 409) => Ok(None),
             Err(failure) => Err(failure.into()),
         }
@@ -270,8 +272,8 @@ impl Topics {
         let mut conflicts = 0;
         while let Some(patch) = managed_fields::release_patch(MANAGER, before, &after).map(Patch::Merge) {
             match with_retries(Retry::Always, || self.api.patch(&name, &parameters, &patch)).await {
-                // A conflict is likely, because the operator reacts to the first write by updating the
-                // status.
+                // Retry after a conflict. One is likely, because the operator reacts to the preceding change
+                // of the KafkaTopic by updating its status.
                 Err(Failure::Refused(status)) if status.code == 409 && conflicts < MAX_CONFLICTS => {
                     conflicts += 1
                 }
@@ -326,7 +328,8 @@ pub(super) enum Merge {
     },
 }
 
-/// Annotation of KafkaTopics and KafkaUsers created for a Kafka client: the broker that handled the request.
+/// Annotation on the KafkaTopics and KafkaUsers that a broker creates at a Kafka client's request. Its value
+/// identifies that broker.
 pub(super) const CREATED_BY: &str = "milena.dev/created-by-client-of";
 
 fn parameters() -> PostParams {
@@ -354,9 +357,9 @@ where
             Ok(Ok(done)) => return Ok(done),
             Ok(Err(error)) => Failure::from(error),
             Err(_) => {
-                // The deadline interrupted this attempt, so it may or may not have taken effect. If the
-                // request is idempotent, that does not matter to the caller, so return the previous attempt's
-                // error instead of a timeout.
+                // The deadline interrupted this attempt, so it may or may not have taken effect. The caller
+                // needs to know that only if the request is not idempotent. For an idempotent request, return
+                // the previous attempt's error, which says more than a timeout.
                 let known = last.filter(|_| repeat == Retry::Always);
                 let silence = || Failure::Unknown(format!("no response within {TOPIC_REQUEST_TIMEOUT:?}"));
                 return Err(known.unwrap_or_else(silence));

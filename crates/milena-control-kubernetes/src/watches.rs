@@ -119,8 +119,8 @@ pub fn changes(
             .map(Change::Lease)
             .boxed(),
         watch_objects(client, namespace, of_cluster, &registered, None).map(Change::Partitions).boxed(),
-        // Watch all KafkaTopics instead of selecting by `spec.cluster`, because a KafkaTopic belongs to the
-        // cluster named in its status even if its spec names another.
+        // Watch all KafkaTopics in the namespace instead of selecting by `spec.cluster`. A KafkaTopic keeps
+        // belonging to the cluster named in its status, even if its spec is changed to name another cluster.
         watch_objects(client, namespace, Config::default(), &registered, None).map(Change::Topic).boxed(),
         watch_objects(client, namespace, Config::default(), &registered, optional.clone())
             .map(Change::User)
@@ -136,8 +136,9 @@ pub fn changes(
 /// An object that cannot be deserialized is skipped without affecting the others. An object that is removed
 /// together with its CRD keeps its last state, because nobody deleted it deliberately.
 ///
-/// The brokers' RBAC Role covers some kinds only while the cluster uses them. For such a kind, `needed` holds
-/// whether the cluster uses it, and a 403 is expected while it is false. For other kinds, `needed` is `None`.
+/// The brokers' RBAC Role allows reading some kinds, such as KafkaUsers, only while the cluster uses them.
+/// For such a kind, `needed` says whether the cluster currently uses it. A 403 is expected while `needed` is
+/// false. For all other kinds, pass `None`.
 pub fn watch_objects<K>(
     client: &Client,
     namespace: &str,
@@ -345,8 +346,10 @@ impl<K: Resource<DynamicType = ()>> Objects<K> {
         self.known.remove(&name).then_some(ObjectChange::Gone(name))
     }
 
-    /// Resolves the pending deletions once the CRD check has a result (`is_defined`). If the CRD still
-    /// exists, returns the deletions. If the CRD was deleted too, discards them, so that the objects keep
+    /// Decides whether to report the object deletions that were held back until the CRD had been checked.
+    /// `is_defined` says whether the CRD still exists.
+    ///
+    /// If it does, returns the deletions. If the CRD was deleted too, discards them, so that the objects keep
     /// their last state. If the check failed (`None`), schedules another check.
     fn settle(&mut self, is_defined: Option<bool>) -> Vec<ObjectChange<K>> {
         self.crd_check_at = is_defined.is_none().then(|| Instant::now() + CRD_CHECK_DELAY);

@@ -38,7 +38,8 @@ pub struct Assembler {
     remote: BTreeMap<PartitionKey, RemoteState>,
     /// Last contents of each KafkaPartitions object, for computing what an update changes.
     objects: HashMap<String, PartitionsEntry>,
-    /// ID of the etcd restore that an administrator has declared on the KafkaCluster, if any.
+    /// Value of the KafkaCluster annotation with which an administrator announces that etcd was restored from
+    /// a backup, if it is set.
     declared: Option<String>,
     /// Zone config of the KafkaCluster.
     zones: Zones,
@@ -157,8 +158,9 @@ impl Assembler {
         self.apply_topic_expecting(topic, 0);
     }
 
-    /// Applies a KafkaTopic whose partitions may arrive in several objects. The topic stays hidden until it has `min_partitions`,
-    /// because clients and coordinators hash keys by the number of partitions.
+    /// Applies a KafkaTopic whose partitions may be spread over several KafkaPartitions objects. The topic
+    /// stays hidden from clients until `min_partitions` partitions have arrived. Clients and coordinators
+    /// hash keys modulo the partition count, so a partial count would send keys to the wrong partitions.
     pub fn apply_topic_expecting(&mut self, topic: &KafkaTopic, min_partitions: i32) {
         let Some(id) = topic.topic_id() else { return };
         let (mirror, origin) = read_annotations(topic);
@@ -301,8 +303,9 @@ impl Assembler {
             return;
         };
         let count = states.keys().next_back().map_or(0, |last| last + 1);
-        // Hide a topic that has fewer than `min_partitions`, unless clients already see it and partitions are
-        // being added. That exception does not apply to internal topics, which never get more partitions.
+        // Hide a topic until it has `min_partitions` partitions. But keep showing a topic that clients
+        // already see, because it only falls short while partitions are being added to it. Internal topics
+        // never get more partitions, so they have no such exception.
         let may_grow = self.image.names.contains_key(&id) && !is_internal(&named.name);
         if count < named.min_partitions && !may_grow {
             self.image.remove_topic(id);
@@ -317,8 +320,8 @@ impl Assembler {
                 .range(key(0)..=key(i32::MAX))
                 .map(|(key, state)| (key.partition, *state))
                 .collect(),
-            // If the KafkaTopic has lost its mirror annotation, take the mirror's name from the partition
-            // states, because the topic belongs to the mirror until the cutover.
+            // A mirrored topic belongs to its mirror until the cutover, even if someone removes the mirror
+            // annotation from the KafkaTopic. In that case, take the mirror's name from the partition states.
             mirror: named.mirror.clone().or_else(|| states.values().find_map(|state| state.mirror.clone())),
             origin: named.origin.clone(),
             id,

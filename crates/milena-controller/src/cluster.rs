@@ -27,8 +27,8 @@ pub struct Cluster {
     pub config: Config,
     /// Defaults for the keys that `config` does not set.
     pub usual: Config,
-    /// Whether each topic's id is written to an annotation of its KafkaTopic, so that the id survives if only
-    /// the KafkaTopics are restored from a backup.
+    /// Whether to write each topic's id to an annotation of its KafkaTopic. The topic then keeps its id even
+    /// if a backup restores only the KafkaTopics.
     pub names_ids: bool,
     /// Topics that have data but no KafkaTopic, as listed in the status, with the time at which each was
     /// found missing.
@@ -41,8 +41,8 @@ pub struct Cluster {
     pub leaving: BTreeSet<i32>,
     /// The etcd restore that an administrator has declared, if any.
     pub restored: Option<DeclaredRestore>,
-    /// Brokers that have been through the rebalancing that moves partitions onto newly added brokers. Read
-    /// from the KafkaCluster's status, and `None` before that status is first written.
+    /// Brokers that do not count as new, because the automatic rebalancing after a scale-up has already been
+    /// done for them. Read from the KafkaCluster's status, and `None` before that status is first written.
     pub settled: Option<BTreeSet<i32>>,
     /// Whether the cluster is paused. No reassignment starts, and no soft-deleted or missing topic expires.
     pub paused: bool,

@@ -120,8 +120,8 @@ impl Controller {
         reassign(there, PartitionKey { topic_id, partition }, state, target, writes)
     }
 
-    /// Adjusts every partition to the topic's replication factor, except for the manually assigned partitions
-    /// in `asked`.
+    /// Adds or removes replicas so that each partition has `wanted` replicas. Skips the partitions in
+    /// `asked`, for which the user has requested specific brokers.
     fn change_replicas(
         &self,
         topic_id: Uuid,
@@ -153,8 +153,8 @@ impl Controller {
     }
 }
 
-/// Returns an instruction to the operator to remove `annotation` from a KafkaTopic, because the controller
-/// has handled the request in it (`text`).
+/// Returns a note that tells the operator to remove `annotation` from a KafkaTopic, because the controller
+/// has handled the request in it. `text` is the annotation's value.
 pub(crate) fn answer(
     name: &str,
     object: &KafkaTopic,

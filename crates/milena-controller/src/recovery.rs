@@ -84,9 +84,9 @@ impl Election<'_> {
         for member in &recovery.members {
             let (id, known) = (member.broker, self.brokers.get(&member.broker)?);
             let report = recovery.reports.get(&id)?;
-            // Skip the recovery election if a replica still has the log generation recorded in the ISR or
-            // ELR. That replica has lost no records, so a normal election chooses it once its Lease shows
-            // that generation.
+            // Hold no recovery election if a replica still has the log generation that the ISR or ELR records
+            // for it. That replica has lost no records, so a normal election can choose it. Also wait if a
+            // replica's report and its Lease disagree on the generation.
             if report.generation == member.generation || report.generation != known.generation {
                 return None;
             }
@@ -112,9 +112,9 @@ fn longest_log(candidates: &[(i32, Report)]) -> Option<(i32, Report)> {
 }
 
 impl Controller {
-    /// Returns the requests for log end offsets that the caller should send. For each broker, it lists the
-    /// partitions to report, each with the highest leader epoch that the broker must reject from then on.
-    /// Call this again until the result is empty.
+    /// Returns the log end offsets that recovery elections still need, as the partitions to ask each broker
+    /// about. Each partition comes with a leader epoch: the broker must reject that epoch and all lower ones
+    /// once it has responded. Call this again until the result is empty.
     #[must_use]
     pub fn wanted_log_ends(&self) -> BTreeMap<i32, Vec<(PartitionKey, i32)>> {
         let mut wanted: BTreeMap<i32, Vec<(PartitionKey, i32)>> = BTreeMap::new();

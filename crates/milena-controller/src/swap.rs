@@ -1,6 +1,6 @@
-//! Applies the changes that partition leaders make, by compare-and-swap on one partition's state (safety rule
-//! 1). Standalone mode uses this because it stores the KafkaPartitions objects itself. With an API server, a
-//! JSON Patch does the same.
+//! Applies partition leaders' state changes in standalone mode, which stores the KafkaPartitions objects
+//! itself. Each change is a compare-and-swap on one partition's state (safety rule 1). In Kubernetes, leaders
+//! get the same effect by sending a JSON Patch to the API server.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +11,9 @@ use crate::controller::Controller;
 use crate::plan::ChunkWrite;
 
 impl Controller {
-    /// Replaces each old partition state with its new state if the old state is still stored. Returns the
-    /// KafkaPartitions objects to write, and whether each change was applied.
+    /// Applies changes, given as (partition, old state, new state). A change applies only if the partition
+    /// still has the old state. Returns the KafkaPartitions objects to write, and whether each change was
+    /// applied.
     #[must_use]
     pub fn swap<'a>(
         &self,

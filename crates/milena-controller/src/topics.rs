@@ -39,8 +39,9 @@ impl Controller {
         let Some(entry) = self.topics.get(name) else { return };
         let object = Arc::clone(&entry.object);
         let id = object.topic_id();
-        // Restoring a soft-deleted topic takes one write per KafkaPartitions object. Ignore the topic's
-        // partitions until the last of these writes has succeeded.
+        // Ignore the topic's partitions while any KafkaPartitions object still lists the topic as
+        // soft-deleted. Restoring a topic takes one write per object, so some of its partitions may be back
+        // before others.
         let live_id = id.filter(|id| writes.deleted(*id).is_none());
         let found = live_id.map(|id| chunks.partitions(id)).unwrap_or_default();
         let refused = self.refuse(name, &object, id, &found, chunks, writes);
@@ -107,8 +108,8 @@ impl Controller {
         self.refuse_claim(name, object, id, chunks, writes).or_else(|| refuse_spec(object, id, found))
     }
 
-    /// Returns the reason why a KafkaTopic cannot use its Kafka topic name or topic id, such as an invalid
-    /// name or another KafkaTopic that has it.
+    /// Returns a not-ready status if a KafkaTopic cannot use its Kafka topic name or topic id, for example
+    /// because the name is invalid or another KafkaTopic already uses it.
     fn refuse_claim(
         &self,
         name: &str,
@@ -187,14 +188,14 @@ impl Controller {
             }
         }
         let from = i32::try_from(found.len()).unwrap_or(i32::MAX);
-        // If brokers already have logs with this topic id on disk, create at least as many partitions as
-        // those logs have.
+        // Brokers may already have logs with a new KafkaTopic's topic id on disk. Create enough partitions to
+        // cover those logs, even if the spec asks for fewer.
         let is_new = found.is_empty() || object.status.as_ref().is_none_or(|status| status.partitions == 0);
         let had = if is_new { self.disks.partitions(id).min(MAX_PARTITIONS) } else { 0 };
         let new = from..object.spec.partitions.max(had);
-        // An internal topic must not grow once it is complete, because groups and transactional ids are
-        // mapped to its partitions by hash modulo the partition count. It is complete if `status.partitions`,
-        // which is set once all partitions exist, equals the number of partitions found.
+        // Never add partitions to an internal topic once all of its initial partitions exist, because groups
+        // and transactional ids are mapped to partitions by hash modulo the partition count.
+        // `status.partitions` is set only after all initial partitions were created.
         let was_whole = from > 0 && object.status.as_ref().is_some_and(|status| status.partitions == from);
         if new.is_empty() || is_paused(object) || was_whole && names::is_internal(object.topic_name()) {
             return Created::Nothing;
@@ -239,9 +240,9 @@ impl Controller {
         let together = is_hashed.then(|| writes.room().assign_together(new.clone())).flatten();
         let runs = together.unwrap_or_else(|| writes.room().assign(new, last));
         // If the KafkaTopic reuses the id of an earlier topic, brokers may still have that topic's partition
-        // states, which must be recovered first (safety rule 13). A mirrored topic always reuses an id, that
-        // of the source's topic, so it needs the recovery only if a broker has logs or states with that id on
-        // disk.
+        // states, which must be recovered first (safety rule 13). A mirrored topic always has the id of its
+        // source topic, which need not have been used in this cluster. So it needs the recovery only if a
+        // broker has logs or states with that id on disk.
         let adopts = object.own_id() != Some(id) && (object.mirror().is_none() || self.disks.know(id));
         let mirror = self.mirror_of_new_partitions(object, found);
         if runs.iter().any(|(chunk, _)| runs.first().is_some_and(|(first, _)| first != chunk)) {
@@ -286,8 +287,9 @@ impl Controller {
     }
 }
 
-/// Returns the status for a KafkaTopic that may not keep the topic id `id`, because the resource was copied
-/// from another KafkaTopic or re-created. The topic gets a new id and starts empty.
+/// Returns the not-ready status for a KafkaTopic that must give up the topic id `id`, because the resource
+/// was copied from another KafkaTopic or re-created. The status assigns it a new id, so it starts as an empty
+/// topic.
 fn with_new_id(object: &KafkaTopic, id: Uuid, reason: &'static str, message: String) -> TopicReadiness {
     match object.own_id().filter(|own| *own != id) {
         Some(own) => TopicReadiness::not_ready(
@@ -343,7 +345,7 @@ fn refuse_replicas(replicas: i32) -> Option<TopicReadiness> {
 enum Created {
     /// No partitions were created.
     Nothing,
-    /// New partitions were added to the writes of the current call to [`Controller::plan`].
+    /// Partitions were created. They are stored with the writes that [`Controller::plan`] is about to return.
     Some,
     /// The partitions cannot be created yet, for this reason.
     Wait(TopicReadiness),

@@ -34,7 +34,8 @@ enum Destination {
     File(&'static [&'static str]),
     /// The client config entry becomes a line of `client.properties` in the mirror's Secret.
     Properties,
-    /// The client config entry is dropped, because other entries imply it.
+    /// The client config entry, such as `ssl.truststore.type`, is not copied anywhere, because the other
+    /// entries imply its value.
     Nowhere,
 }
 
@@ -216,7 +217,8 @@ impl<'a> Conversion<'a> {
             json!({ "bootstrapServers": source.address, "config": source.config, "secrets": source.secrets });
         let spec = json!({ "cluster": cluster.name, "source": compact(reached), "serving": "Source" });
         let mut mirror = cluster.object("KafkaMirror", &name, spec);
-        // Keep empty lists: an empty list matches nothing, but an absent field matches everything.
+        // Keep an empty `topics` or `groups` list in the spec. An empty list mirrors nothing, whereas
+        // omitting the field mirrors everything.
         if let Some(spec) = mirror.get_mut("spec").and_then(Value::as_object_mut) {
             spec.extend(patterns.into_iter().map(|(field, patterns)| (field.to_owned(), patterns.into())));
         }

@@ -31,8 +31,8 @@ pub enum Content {
     Map(Vec<(String, Node)>),
 }
 
-/// How much of an input field the conversion has consumed. Fields that were not consumed are reported as
-/// dropped.
+/// How far the conversion has processed a field of the input. The user is told about each field that was not
+/// processed, because it is missing from the output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Visit {
     Unseen,

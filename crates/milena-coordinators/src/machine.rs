@@ -18,7 +18,7 @@ pub trait Machine: Sized {
     type Response;
     /// An event for the caller to log or act on.
     type Event;
-    /// The error type, which can express that the coordinator is unavailable.
+    /// The error that a request can fail with. It includes the reasons in [`Unavailable`].
     type Error: From<Unavailable>;
     /// The coordinator's configuration.
     type Config;
@@ -60,7 +60,8 @@ pub trait Machine: Sized {
         effects: &mut Effects<Self::Token, Self::Response, Self::Event>,
     );
 
-    /// Tells the coordinator that the control plane has recorded the deletion of these topics.
+    /// Tells the coordinator that these topics were deleted. Call this only once the control plane has
+    /// recorded the deletion.
     fn topics_deleted(
         &mut self,
         topics: &[DeletedTopic],

@@ -19,7 +19,8 @@ pub const MAX_RESPONSE: usize = 16 * 1024 * 1024;
 pub enum GroupName {
     /// The group id.
     Id(String),
-    /// A prefix of the SHA-256 hash of the group id, in lowercase hexadecimal.
+    /// The first digits of the group id's SHA-256 hash, in lowercase hexadecimal. Identifies the group
+    /// without spelling out its id.
     Sha256(String),
 }
 

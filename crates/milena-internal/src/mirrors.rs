@@ -1,5 +1,5 @@
-//! Fetches the progress of a broker's mirrors, for their status and for the phases of a cutover (safety rule
-//! 15).
+//! The request with which the operator asks a broker for the progress of its mirrors. The operator uses the
+//! response for the KafkaMirrors' status, and to advance a cutover to its next phase (safety rule 15).
 //!
 //! The request is `{}`. The response is `{"broker": 1, "mirrors": [{"name": "old-kafka", "phase": "Holding",
 //! "round": 2, …}]}`.

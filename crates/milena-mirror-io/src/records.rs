@@ -1,9 +1,11 @@
-//! Moves records between the source and the mirrored partitions that this broker leads.
+//! Moves records between the source cluster and the mirrored partitions that this broker leads.
 //!
-//! Each such partition has a [`slot`] that holds its state. The [`supervisor`] creates the slots and reports
-//! on them. [`route`] assigns each slot to the [`link`] that fetches from its leader at the source. The
-//! [`proxy`] sends producers' batches in the other direction. [`end_offsets`] reads the source's end offsets
-//! during and after cutover.
+//! - A [`slot`] holds the mirroring state of one partition.
+//! - The [`supervisor`] creates the slots and reports their progress.
+//! - A [`link`] is the task that fetches from one broker of the source cluster.
+//! - The [`route`] task assigns each partition to the link of its leader at the source.
+//! - The [`proxy`] forwards local producers' batches to the source.
+//! - The [`end_offsets`] task reads the source's end offsets during and after a cutover.
 
 mod end_offsets;
 mod link;
@@ -51,8 +53,8 @@ pub struct Records {
     in_flight: AtomicUsize,
     /// This broker's share of the mirror's rate limit.
     throttle: Throttle,
-    /// Partitions that received records in the source cluster after the cutover, as (topic, partition, offset
-    /// of the first such record).
+    /// Partitions to which a client wrote in the source cluster after the cutover. Each entry has the topic,
+    /// the partition and the offset of the first such record.
     written: Mutex<Vec<(Arc<str>, i32, i64)>>,
 }
 

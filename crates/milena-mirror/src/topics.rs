@@ -128,8 +128,8 @@ pub enum Difference<'a> {
     Grown(&'a Topic, &'a SourceTopic),
     /// The source has fewer partitions.
     Shrunk(&'a Topic, &'a SourceTopic),
-    /// A local topic has the same name but is not known to be a copy of the source's. The mirror can take it
-    /// over (claim it) if the logs match.
+    /// A local topic has the same name as the source topic, but was not created by this mirror. If their logs
+    /// match, the mirror can take over (claim) the local topic and continue mirroring into it.
     Unclaimed(&'a Topic, &'a SourceTopic),
     /// The local topic belongs to another mirror.
     Taken(&'a Topic),
@@ -162,9 +162,10 @@ pub fn belongs_to(plan: &MirrorPlan, topic: &Topic) -> bool {
 
 /// Returns whether a topic must not be mirrored because this cluster serves it after a cutover.
 ///
-/// If another mirror cut the topic over, a user can have it mirrored again with the annotation
-/// [`names::RECLAIM_TOPICS`]. The annotation is ignored for topics that this mirror cut over, because a
-/// forgotten annotation would undo the next cutover. Only a failback returns those topics to the source.
+/// If another mirror cut the topic over, a user can list it in the annotation [`names::RECLAIM_TOPICS`] to
+/// have this mirror copy it again. The annotation is ignored for topics that this mirror cut over itself,
+/// because a leftover annotation would otherwise undo the next cutover. Only a failback returns those
+/// topics to the source.
 #[must_use]
 pub fn stays_local(plan: &MirrorPlan, topic: &Topic) -> bool {
     topic.is_cut_over() && (topic.mirror.as_deref() == Some(&plan.name) || !plan.reclaim.matches(&topic.name))
@@ -183,10 +184,12 @@ pub fn skipped_after_cutover(differences: &[Difference<'_>]) -> Option<MirrorIss
     Some(warning_trouble("TopicsCutOver", message))
 }
 
-/// Detects a mirror plan that may be outdated: the mirror has topics, but none of their partitions is known
-/// to be copying from the source. That happens if the plan was restored from a backup taken before the
-/// cutover. Returns a status report that says that the mirror is waiting, and the caller must then create and
-/// change nothing.
+/// Detects that the operator's instructions for a mirror (`plan`) may be outdated, as when they were restored
+/// from a backup taken before the cutover. The sign is that the mirror has topics, but none of their
+/// partitions is marked as mirrored from the source.
+///
+/// In that case, returns a status report that says that the mirror is waiting. The caller must then not
+/// create or change anything.
 #[must_use]
 pub fn outdated_plan(plan: &MirrorPlan, image: &ClusterImage) -> Option<MirrorFindings> {
     let own = || image.topics.values().filter(|topic| topic.mirror.as_deref() == Some(&plan.name));
@@ -251,8 +254,9 @@ pub fn compare<'a>(
             return None;
         }
         match topic.origin {
-            // The mirror began to take over this existing local topic, but cannot finish because the source
-            // does not list the topic. No records are fetched for it meanwhile.
+            // The mirror started to take over a local topic that existed before. It cannot finish, because
+            // the source does not list a topic of that name. Until then, no records are fetched for the
+            // topic.
             None => topic.mirror.is_some().then_some(Difference::Unsettled(&topic.name)),
             Some(_) => (is_taken && belongs_to(plan, topic)).then_some(Difference::Unlisted(topic)),
         }
@@ -260,7 +264,7 @@ pub fn compare<'a>(
     Ok(listed.chain(unlisted).collect())
 }
 
-/// Returns how a topic that the source lists differs from the local topic.
+/// Compares the source topic `name` with the local topic of the same name, and returns how they differ.
 #[must_use]
 pub fn compare_listed<'a>(
     plan: &MirrorPlan,

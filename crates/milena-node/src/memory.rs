@@ -45,11 +45,11 @@ const SMALL_BUDGET: usize = 128;
 /// The in-memory records of one fetch response, to a consumer or a follower, may use the memory limit divided
 /// by this number.
 const ONE_RESPONSE: usize = 128;
-/// A batch counts as small if its decompressed size is at most the memory limit divided by this number. Small
-/// batches are decompressed without waiting for a permit.
+/// A batch counts as small if its decompressed size is at most the memory limit divided by this number. Only
+/// a few larger batches may be decompressed at a time, but small batches never wait.
 const SMALL_BATCH: usize = 512;
-/// One decoded request with its response, or one parsed schema, may use the memory limit divided by this
-/// number.
+/// A decoded request and its response together may use the memory limit divided by this number. The same
+/// limit applies to parsing one schema.
 const ONE_REQUEST: usize = 4;
 /// One YAML document may use the memory limit divided by this number. Validation makes several copies of the
 /// document.
@@ -61,8 +61,8 @@ const ONE_SIDE_RESPONSE: usize = 16;
 const CLIENT_STATE: usize = 8;
 /// Producer, transaction and group state together may use the memory limit divided by this number.
 const ALL_CLIENT_STATE: usize = 4;
-/// The memory limit divided by this number stays available for large requests, even when producer,
-/// transaction and group state have filled their budget.
+/// Requests share a budget with producer, transaction and group state. Even if that state is at its maximum,
+/// the memory limit divided by this number stays available for large requests.
 const REQUEST_HEADROOM: usize = 16;
 
 /// The memory limit to assume, in bytes, when sizing the request memory pools of a broker that has no limit.
@@ -70,10 +70,11 @@ const REQUEST_HEADROOM: usize = 16;
 const ASSUMED_MEMORY: usize = 4 * (1 << 30);
 /// Estimated memory that a fetch session uses for each of its partitions, in bytes.
 const SESSION_PARTITION_BYTES: usize = 200;
-/// `max.connections` is capped at the memory limit divided by this number of bytes. The next two constants
-/// cap the numbers of worker threads and blocking threads in the same way.
+/// `max.connections` is capped at the memory limit divided by this number of bytes.
 const BYTES_PER_CONNECTION: usize = 32 << 10;
+/// The number of worker threads is capped at the memory limit divided by this number of bytes.
 const BYTES_PER_WORKER: usize = 32 << 20;
+/// The number of blocking threads is capped at the memory limit divided by this number of bytes.
 const BYTES_PER_BLOCKING_THREAD: usize = 2 << 20;
 /// Linux's default maximum receive buffer, in bytes.
 const USUAL_RECEIVE_BUFFER: usize = 6 << 20;
@@ -88,7 +89,8 @@ const LARGEST_BATCH: usize = 128 << 20;
 static BROKER_BUDGETS: OnceLock<Budgets> = OnceLock::new();
 static PROCESS_BUDGETS: OnceLock<Budgets> = OnceLock::new();
 
-/// HTTP responses of the schema registry and the web console that clients have not read yet.
+/// Memory pool for the HTTP responses of the schema registry and the web console that clients have not read
+/// yet.
 pub static HTTP_RESPONSES: LazyLock<Arc<MemoryPool>> = LazyLock::new(|| process_budgets().side_pool());
 
 /// The budgets into which a memory limit is divided.
@@ -142,8 +144,9 @@ impl Budgets {
         self.limit.map_or(usize::MAX, |limit| limit / divisor)
     }
 
-    /// Creates a memory pool with the memory limit divided by `divisor`. Without a limit it assumes one
-    /// (`ASSUMED_MEMORY`), because even a small request can need any amount of memory.
+    /// Creates a memory pool whose size is the memory limit divided by `divisor`. If the broker has no memory
+    /// limit, uses `ASSUMED_MEMORY` instead. The pool must always be bounded, because handling even a small
+    /// request can take any amount of memory.
     fn pool(self, divisor: usize) -> Arc<MemoryPool> {
         let assumed = || milena_system::available_memory().unwrap_or(usize::MAX).min(ASSUMED_MEMORY);
         MemoryPool::new(self.limit.unwrap_or_else(assumed) / divisor)

@@ -59,13 +59,15 @@ pub struct Metrics {
     pub full_log_directories: Gauge,
     /// 1 if the broker's log directories were, or may have been, restored from a snapshot before this start.
     pub restored_from_snapshot: Gauge,
-    /// Seconds of wall-clock time that retention ignores for now, because the clock may have jumped ahead.
+    /// Size in seconds of a suspected forward jump of the wall clock. Retention ignores that much time for
+    /// now, so that the jump does not delete records early.
     pub clock_doubted: Gauge,
     /// Seconds by which the clock is ahead of the API server's.
     pub clock_ahead: Gauge,
     /// Logs on disk that belong to no known topic. They are kept but not served.
     pub unknown_logs: Gauge,
-    /// Partitions for which this broker remembers a newer leader and ISR state than the API server has.
+    /// Partitions for which this broker has cached a newer leader and ISR than the API server has, as after
+    /// an etcd restore.
     pub older_states: Gauge,
     /// Log compaction metrics.
     pub cleaner: Arc<CleanerMetrics>,
@@ -76,7 +78,8 @@ pub struct Metrics {
     /// Under-replicated partitions that this broker leads with exactly `min.insync.replicas` in sync. One
     /// more failure blocks `acks=all` writes.
     pub at_min_isr: Gauge,
-    /// Lower bound of the largest follower lag among led partitions, in records.
+    /// Largest follower lag, in records, among the partitions that this broker leads. The true lag can be
+    /// higher if a follower has not fetched from this leader yet.
     pub replication_lag: Gauge,
     /// ISR shrinks.
     pub isr_shrinks: Counter,
@@ -349,7 +352,8 @@ impl Metrics {
         &mut self.registry
     }
 
-    /// Updates the replica gauges, and logs them if they changed.
+    /// Updates the gauges of hosted, leading and failed replicas, and logs the three counts if any of them
+    /// changed.
     pub fn show_replicas(&self, broker: i32, hosted: &Hosted) {
         let count = |number: usize| i64::try_from(number).unwrap_or(i64::MAX);
         let (replicas, leaders, failed) = hosted.counts();

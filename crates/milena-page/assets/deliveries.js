@@ -6,7 +6,8 @@ import { link } from "./place.js";
 import { table } from "./parts.js";
 import { linkToRecord } from "./record.js";
 
-// Maximum number of in-flight rows. The rows with the highest delivery count are shown.
+// Maximum number of rows in a share group's table of in-flight records. Those with the most deliveries come
+// first.
 const SHOWN_IN_FLIGHT = 50;
 
 const STATES = { acquired: "acquired", available: "awaiting redelivery", archiving: "archiving", archived: "archived" };

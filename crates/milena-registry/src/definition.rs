@@ -110,11 +110,11 @@ impl Definition {
         Schema::parse(format, &self.text, &resolver.found).map_err(|error| self.invalid(&error))
     }
 
-    /// Returns a hash that is equal for texts that count as the same version of a subject. `canonical` is the text as
-    /// it would be stored.
+    /// Returns a hash of the schema text. Texts with the same hash count as the same version of a subject.
+    /// `canonical` is the text as it would be stored.
     ///
-    /// For Avro, the hash ignores the order of properties and whether referenced types are inlined, as they are in
-    /// generated classes.
+    /// For Avro, the hash ignores the order of properties. It is also the same whether a type is referenced
+    /// or inlined, because generated classes inline all referenced types.
     pub fn text_hash(&self, schema: &Schema, canonical: &str) -> u128 {
         if self.kind != Format::Avro.name() {
             return hash_text(canonical);

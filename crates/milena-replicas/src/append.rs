@@ -1,4 +1,5 @@
-//! Appends on the leader, and their acknowledgement once they are flushed and replicated as required.
+//! Appends records on a partition's leader, and acknowledges them once they are flushed and replicated as
+//! required.
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -55,11 +56,11 @@ pub enum Acks {
 }
 
 impl Partition {
-    /// Appends a producer's batch. `all` is set for `acks=all`.
+    /// Appends a producer's batch. `all` is true for `acks=all`.
     ///
     /// # Errors
-    /// NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS, invalid records, a storage error, or a transaction that
-    /// `guard` does not allow.
+    /// NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS, invalid records or a storage error. A transactional batch
+    /// also fails if it does not pass the check that `guard` selects.
     pub fn produce(
         &self,
         records: Bytes,
@@ -82,7 +83,8 @@ impl Partition {
         guard: Guard,
         check_schemas: &dyn Fn(SchemaValidation, &Batch<'_>) -> Result<(), PartitionError>,
     ) -> Result<Produced, PartitionError> {
-        // Reject before validating, because clients retry often while they look for new leaders.
+        // Check leadership before validating the records. Clients retry often while they look for a new
+        // leader, and validating each retry would waste CPU time.
         if !self.is_leader() {
             return Err(self.not_leader());
         }
@@ -128,8 +130,8 @@ impl Partition {
         self.write_guarded_batch(batch, Guard::Epoch)
     }
 
-    /// Like [`Partition::write_coordinator_batch`], for a batch that may arrive after its transaction has
-    /// ended.
+    /// Like [`Partition::write_coordinator_batch`], but for a transactional batch. `guard` selects the check
+    /// that rejects the batch if its transaction has already ended.
     ///
     /// # Errors
     /// As [`Partition::produce`].
@@ -175,8 +177,9 @@ impl Partition {
             && self.log.lock().as_ref().is_some_and(|log| !log.producers().knows(producer_id))
     }
 
-    /// Checks that a coordinator on this broker may write on behalf of a producer. If `marker_epoch` is set,
-    /// checks that a transaction coordinator with that epoch may end the producer's transaction.
+    /// Checks that the producer's epoch is not fenced in this partition, before a coordinator on this broker
+    /// writes on the producer's behalf. For a transaction marker, pass the transaction coordinator's epoch as
+    /// `marker_epoch` to check that epoch too.
     ///
     /// # Errors
     /// INVALID_PRODUCER_EPOCH or TRANSACTION_COORDINATOR_FENCED.

@@ -27,9 +27,9 @@ impl Partition {
     pub(super) fn reserve_offsets(&self, replica: &mut Replica, log: &mut Log) {
         let mut placeholders = std::mem::take(&mut *self.mirroring.placeholders.lock());
         let Some(leader_epoch) = replica.leader().map(|leader| leader.epoch()) else { return };
-        // The list that `plan_placeholders` stored may be outdated if the source cluster was unreachable at
-        // the cutover. So rely on the local log's producer state, not on the list, for the open transactions
-        // that have records in this partition.
+        // For transactions that have records in this partition, ask the local log's producer state which ones
+        // are open. The list from `plan_placeholders` may be outdated if the source cluster was unreachable
+        // at the cutover.
         let open = log.producers().active().filter(|one| one.current_txn_first_offset.is_some());
         let with_records: Vec<Placeholder> = open
             .map(|one| {

@@ -24,8 +24,9 @@ pub(super) struct Remote {
     /// Whether `tracker` says that the partition has, or may have, a manifest. If false, requests need not
     /// lock `tracker`.
     is_relevant: AtomicBool,
-    /// Whether the log is empty and waits to learn its start offset, either from the manifest in the bucket
-    /// or from the partition's leader. It serves no requests until then (safety rule 20).
+    /// Whether the log was created empty although the partition may have tiered records in the bucket, so its
+    /// start offset is not known yet. The replica serves no requests until it learns that offset from the
+    /// bucket's manifest or from the leader (safety rule 20).
     pub(super) is_held: AtomicBool,
 }
 
@@ -80,9 +81,9 @@ impl Partition {
             && self.remote().may_have_records(self.reader().log_start_offset())
     }
 
-    /// Updates what this leader knows about whether the partition has records in the bucket, without
-    /// accessing the bucket. `shown` is what the control plane currently records about that. Returns the
-    /// change to write to the control plane, if one is needed.
+    /// Returns the change to write to the control plane, if its record of whether the partition has tiered
+    /// records in the bucket needs updating. `shown` is the control plane's current record. First updates
+    /// this leader's own knowledge, without accessing the bucket.
     pub fn next_remote_change(&self, shown: Option<RemoteState>) -> Option<RemoteChange> {
         let (leader_epoch, config) = (self.state().leader_epoch, self.config.load());
         if !self.leads_in(leader_epoch) {
@@ -129,8 +130,8 @@ impl Partition {
         if !self.is_held() {
             return false;
         }
-        // If the marker file cannot be removed, the only effect is that the next startup reads the tiered
-        // storage manifest again.
+        // Ignore a failure to remove the file. If it stays, the next startup only has to read the log's start
+        // offset from the bucket again.
         let _ = fs::remove_file(log.dir().join(HOLD_FILE));
         self.remote.is_held.swap(false, Ordering::AcqRel)
     }

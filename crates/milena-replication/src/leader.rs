@@ -15,11 +15,11 @@ pub use isr::{Change, Outcome, PeerHealth};
 /// How a broker became the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Leadership {
-    /// The running broker process was elected in this leader epoch.
+    /// The broker was elected after its current process started.
     Elected,
-    /// The broker restarted during an epoch in which it was already the leader. An ISR change from its
-    /// previous incarnation may still be in flight, so it proposes no changes and its high watermark waits
-    /// for every replica (safety rule 10).
+    /// The broker was already the leader in this leader epoch before it restarted. An ISR change that it sent
+    /// before the restart may still take effect. The broker therefore proposes no ISR changes, and advances
+    /// the high watermark only over records that every replica has (safety rule 10).
     Resumed,
 }
 
@@ -123,8 +123,9 @@ impl Leader {
         self.high_watermark
     }
 
-    /// Returns whether the latest offset may be reported to clients. Once this is true, the reported offset
-    /// cannot go backward (safety rule 4).
+    /// Returns whether this leader may report the latest offset to clients. A new leader must wait until its
+    /// high watermark reaches the offset at which it took over. Before that, it could report a lower offset
+    /// than the previous leader did (safety rule 4).
     pub fn can_report_latest_offset(&self) -> bool {
         self.high_watermark >= self.start || !is_enabled(Rule::TellsFromStart)
     }
@@ -321,8 +322,8 @@ fn check_divergence(fetch: &FollowerFetch, log: &impl LogView) -> Option<LeaderR
         return (!fits).then_some(LeaderResponse::StartsLater { log_start });
     }
     // If the follower's log ends exactly where the leader's log starts, the logs have no record in common to
-    // compare, and the follower's last records may never have been committed. The follower may keep those
-    // records only if this leader wrote them, or if they have the same epoch as the leader's first record.
+    // compare. The follower's last records may then be uncommitted ones from an earlier leader. Trust them
+    // only if their leader epoch is the current one, or is the epoch of the leader's first record.
     let vouched = fetch.last_epoch == fetch.leader_epoch || log.epoch_at(log_start) == Some(fetch.last_epoch);
     if fetch.offset < log_start || (fetch.offset == log_start && !vouched) {
         return Some(LeaderResponse::StartsLater { log_start });

@@ -42,7 +42,8 @@ const RETRY_DELAYS: ExponentialBuilder = ExponentialBuilder::new()
     .without_max_times();
 /// Timeout for replicating one append, in milliseconds.
 const REPLICATION_TIMEOUT_MS: u16 = 10_000;
-/// Timeout and poll interval for reading a record from the bucket.
+/// Timeout and poll interval for reading a failed record from tiered storage, to copy it to the dead-letter
+/// topic.
 const BUCKET_WAITS: (Duration, Duration) = (Duration::from_secs(30), Duration::from_millis(20));
 const PRODUCE_VERSION: i16 = 9;
 /// Maximum size of a batch of dead letters, in bytes.
@@ -78,8 +79,9 @@ pub(super) async fn write_all(queues: &Queues, queue: &Queue) {
     }
 }
 
-/// Makes one attempt to write the pending dead letters. If the configuration does not allow dead letters, the
-/// failed records move to the Archived state (never delivered again) without them, as in Kafka.
+/// Makes one attempt to write the share partition's failed records to the dead-letter topic. If the
+/// configuration does not allow that, nothing is written. As in Kafka, the records still move to the Archived
+/// state and are never delivered again.
 async fn write_waiting(queues: &Queues, queue: &Queue) -> Result<(), Refusal> {
     let (mut all, mut version) = (Vec::new(), 0);
     queue.look(&mut |records| {

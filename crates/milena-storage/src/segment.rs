@@ -320,8 +320,8 @@ impl Segment {
         Ok(self.finish_lookup(found, holds)?.map_or(0, |entry| u64::from(entry.position)))
     }
 
-    /// Returns the index entry that the in-memory search found, or else searches the index file. The file is
-    /// read without holding the index lock.
+    /// Completes an index lookup. If the search of the in-memory entries (`found`) had no result, searches
+    /// the index file. This is a separate step so that the file is read without holding the index lock.
     fn finish_lookup<E: IndexEntry>(
         &self,
         found: Lookup<E>,
@@ -343,8 +343,9 @@ impl Segment {
         let entry = self.finish_lookup(found, holds)?;
         let offset = entry.map_or(0, |entry| i64::from(entry.relative)).saturating_add(self.base_offset);
         if offset > from && self.max_timestamp_of_batch_at(offset)? >= timestamp {
-            // The time index is wrong, because it was built from a batch header whose `max_timestamp` is too
-            // low. Scan from offset `from` instead.
+            // The time index would skip a batch that has a matching timestamp. That happens if the index was
+            // built from a batch header whose `max_timestamp` is too low. Ignore the time index, and scan
+            // from offset `from`.
             return self.position_before(from);
         }
         self.position_before(offset.max(from))

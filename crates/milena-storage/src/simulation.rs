@@ -20,9 +20,9 @@ const FIXED_SEEDS: u64 = 100;
 const RANDOM_SEEDS: u64 = 100;
 /// Regression seeds, with the bugs that they found.
 const REGRESSION_SEEDS: [u64; 8] = [
-    // A batch rejected because of a full disk reappeared after a power loss.
+    // An append failed because the disk was full, but its batch reappeared in the log after a power loss.
     9_692_046_896_646,
-    // Index entries partially written to a full disk stayed in the file after truncation.
+    // A full disk left partly written entries in an index file, and truncating the log did not remove them.
     7_257_226_176_361,
     // A full disk prevented checkpointing a leader epoch. The segment then rolled, so recovery no longer
     // scanned it, and the epoch was lost.
@@ -31,8 +31,8 @@ const REGRESSION_SEEDS: [u64; 8] = [
     8_408_891_638_095,
     // A power loss dropped one byte of a leader epoch, which no checksum covers.
     16_252_534_613_440,
-    // A full disk prevented checkpointing a lowered recovery point, but the write counted as done. Recovery
-    // trusted the old value and missed a gap in the log.
+    // A lowered recovery point could not be written to its checkpoint file because the disk was full, but the
+    // write counted as done. Recovery trusted the old, higher value and missed a gap in the log.
     8_973_267_545_473,
     // Segments whose deletion failed were dropped from the segment list and never synced. After a power loss,
     // recovery found them incomplete and truncated the log there.

@@ -1,4 +1,5 @@
-//! Verifies client certificates. Accepts those that webpki accepts, plus some that only Kafka accepts.
+//! Verifies client certificates. Accepts those that webpki accepts. For compatibility with Kafka, also
+//! accepts X.509 v1 certificates and client certificates that are themselves in the trust store.
 
 use std::sync::Arc;
 

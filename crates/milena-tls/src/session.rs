@@ -161,9 +161,9 @@ impl Session {
         self.send_message(held, Outgoing::CloseNotify, outgoing)
     }
 
-    /// Encrypts `what` into `outgoing`. `held` is the received input that is not consumed yet. It must be
-    /// passed when sending too, because rustls expects to find any partially received message in it. Nothing
-    /// new is read from it.
+    /// Encrypts `what` into `outgoing`. `held` is the received input that [`Session::receive`] has not
+    /// consumed yet. rustls needs it even for sending, because it expects to find any partially received
+    /// message there. This call consumes none of it.
     fn send_message(
         &mut self,
         held: &mut [u8],
@@ -264,8 +264,8 @@ fn encrypt<Data>(
     })
 }
 
-/// Appends to `outgoing` by calling `write` with at least `room` bytes of spare space. Retries once if
-/// `write` asks for more.
+/// Lets `write` append TLS data to `outgoing`, by passing it at least `room` bytes of free space. If `write`
+/// reports that it needs more space, calls it once more with that much.
 fn write_with_retry(
     outgoing: &mut Buffer,
     room: usize,

@@ -36,7 +36,8 @@ pub enum Step {
     Written(Stat),
     /// The node has the expected version.
     Checked,
-    /// The operation failed. The code is `None` if it was rolled back because a later operation failed.
+    /// The operation failed with this error code. The code is `None` if the operation itself succeeded, but
+    /// was rolled back because a later operation in the same transaction failed.
     Failed(Option<Code>),
 }
 

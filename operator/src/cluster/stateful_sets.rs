@@ -19,12 +19,13 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::state::OwnedName;
 
-/// The resource name under which StatefulSets are cached.
+/// The plural resource name of StatefulSets, which identifies them in the cache of a cluster's objects.
 pub const STATEFUL_SETS: &str = "statefulsets";
 /// Pod label with the StatefulSet revision that created the pod.
 const REVISION: &str = "controller-revision-hash";
-/// Time past a pod's deletion deadline after which the pod's node counts as lost. If a wrong clock makes this
-/// happen too early, no harm is done, because a broker that the partitions need is never restarted.
+/// Time by which a pod may overrun its deletion deadline before its Kubernetes node counts as lost. Clock
+/// skew can make a node count as lost too early. That is harmless, because a rolling restart never restarts a
+/// broker that a partition still needs.
 const POD_END_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
 
 /// The StatefulSets of one cluster, by name.

@@ -110,17 +110,18 @@ impl Worker<'_> {
     }
 }
 
-/// Returns whether a worker has these Secret values, or None if it cannot validate configs of this class. A
-/// worker that lacks a value would pass the raw placeholder to the connector.
+/// Returns whether these Secret values are already mounted in a Connect worker, or None if the worker cannot
+/// validate configs of the connector class. A worker that lacks a value would pass the unresolved placeholder
+/// to the connector.
 ///
-/// The check validates a `tasks.max` that consists of one placeholder per value, followed by `1`. Each
-/// placeholder refers to a marker file that contains `0` and is mounted together with the value. The result
-/// is only a valid number once the worker has all marker files.
+/// Each value is mounted together with a marker file that contains `0`. This function asks the worker to
+/// validate a `tasks.max` that consists of one placeholder per marker file, followed by `1`. If the worker
+/// has all the files, that resolves to a valid number such as `001`.
 pub async fn has_secrets(worker: SocketAddr, class: &str, found: &[&SecretValue]) -> Option<bool> {
     const SETTING: &str = "tasks.max";
     let markers: String = found.iter().map(|found| placeholder(&found.marker())).collect();
-    // Send only the connector class and `tasks.max`. Given the full config, the worker would validate it by
-    // connecting to the system that the connector reads from or writes to.
+    // Send only the connector class and `tasks.max`. With the full config, validation would make the worker
+    // connect to the connector's external system, such as a database.
     let body = json!({ "connector.class": class, SETTING: format!("{markers}1") });
     let simple_name = class.rsplit(|one: char| !one.is_ascii_alphanumeric()).next()?;
     let path = format!("/connector-plugins/{simple_name}/config/validate");

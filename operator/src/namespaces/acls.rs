@@ -8,11 +8,11 @@ use milena_crds::{KafkaClusterSpec, KafkaUserSpec};
 
 /// Maximum number of dropped ACL rules listed in a message.
 const MAX_LISTED_RULES: usize = 5;
-/// Maximum size in bytes of the ACL rules of a delegate, the copy of a KafkaUser that the operator keeps in
-/// the cluster's namespace.
+/// Maximum size in bytes of one user's ACL rules. The operator stores them in a copy of the KafkaUser in the
+/// Kafka cluster's namespace (the *delegate*).
 ///
 /// The rules can grow large, because a rule that matches many topics expands to one rule per topic. Without a
-/// limit, the delegate could become too large to write, and its old ACLs would stay in effect.
+/// limit, the copy could become too large to write, and the user's old ACLs would stay in effect.
 const MAX_BYTES: usize = 400_000;
 
 /// Restricts a user's ACLs to the namespace's own resources. `topics` has the Kafka names of its topics.

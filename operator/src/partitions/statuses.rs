@@ -24,15 +24,17 @@ use crate::watch::trim;
 /// Maximum number of concurrent writes. With 16 writers, the API server handles about 1,000 small writes per
 /// second.
 const CONCURRENT_STATUS_WRITES: usize = 16;
-/// Maximum number of concurrent minor writes, which only report out-of-sync replicas. A failure causes
-/// thousands of them, and they must not delay the partition changes that end the failure.
+/// Maximum number of concurrent status writes that only report out-of-sync replicas (*minor* writes). A
+/// broker failure causes thousands of them, and they must not delay the leader elections and ISR changes that
+/// the failure requires.
 const CONCURRENT_MINOR_WRITES: usize = 2;
 /// Delay of a status write that only reports out-of-sync replicas. A broker restart causes thousands of such
 /// writes, and they become obsolete moments later.
 const MINOR_WAIT: Duration = Duration::from_secs(5);
 /// Delay after a failed write.
 const STATUS_WRITE_RETRY_DELAY: Duration = Duration::from_millis(500);
-/// Optional fields, which a merge patch must set to null to remove them.
+/// The optional fields of a KafkaTopic's status. If one is unset, the merge patch must set it to null, or the
+/// old value would stay.
 const OPTIONAL: [&str; 3] = ["observedGeneration", "topicId", "topicName"];
 
 /// The pending status writes. There is at most one per topic, because the controller only issues the next
@@ -49,12 +51,11 @@ struct Queues {
     due: VecDeque<StatusWrite>,
     /// Due writes that only report out-of-sync replicas (minor writes). They run with low concurrency.
     due_minor: VecDeque<StatusWrite>,
-    /// Topics with a delayed write that only reports out-of-sync replicas, ordered by when to evaluate them
-    /// again.
+    /// Topics whose status write was put off by [`MINOR_WAIT`], because it only reports out-of-sync replicas.
+    /// Each has the time at which to evaluate its status again, earliest first.
     minor: VecDeque<(Instant, String)>,
-    /// Topics whose status write about out-of-sync replicas has just been delayed by [`MINOR_WAIT`], each
-    /// with an expiry time. If the controller issues the write again before that time, the write is not
-    /// delayed a second time.
+    /// Topics whose [`MINOR_WAIT`] delay has just ended, each with a deadline. If the controller issues the
+    /// topic's status write again before the deadline, the write is not delayed a second time.
     waited: HashMap<String, Instant>,
 }
 
@@ -82,8 +83,8 @@ impl Queues {
         let count = self.minor.partition_point(|(until, _)| *until <= now);
         let names: Vec<String> = self.minor.drain(..count).map(|(_, name)| name).collect();
         if !names.is_empty() {
-            // Drop expired entries from `waited`. An entry is normally removed by the topic's next status
-            // write, but most topics are back in sync after the delay and have nothing to write.
+            // Drop expired entries from `waited`. A topic's next status write removes its entry, but for most
+            // topics no write follows, because their replicas caught up during the delay.
             self.waited.retain(|_, until| now < *until);
             self.waited.extend(names.iter().map(|name| (name.clone(), now + MINOR_WAIT)));
         }
@@ -139,7 +140,8 @@ async fn until(time: Option<Instant>) {
     }
 }
 
-/// Makes the controller evaluate these topics again, and issue new writes for the statuses that still differ.
+/// Makes the controller recompute the status of these topics. It issues a new write for each status that
+/// still differs from the stored one.
 fn reevaluate(handle: &Handle, names: &[String]) {
     if !names.is_empty() {
         let mut state = handle.state();
@@ -172,8 +174,8 @@ async fn write_status(
             if !error.is_benign() {
                 tracing::warn!(topic = write.name, %error, "failed to write a KafkaTopic's status");
             }
-            // Delay the retry after routine errors too. If the KafkaTopic is gone or this operator replica is
-            // no longer the leader, a fast retry would not help.
+            // Wait before retrying even after an expected error, such as a deleted KafkaTopic or lost
+            // operator leadership. An immediate retry would fail in the same way.
             tokio::time::sleep(STATUS_WRITE_RETRY_DELAY).await;
             None
         }
@@ -192,8 +194,8 @@ async fn patch(context: &Context, api: &Api<KafkaTopic>, write: &StatusWrite) ->
         }
     }
     if let Some(id) = write.id {
-        // Write the topic id annotation only if the KafkaTopic is unchanged, because a concurrent change may
-        // have set a different id.
+        // Include the resourceVersion, so that the topic id annotation is written only if the KafkaTopic is
+        // unchanged. A concurrent change may have set a different id.
         let annotations = json!({ names::TOPIC_ID: id.as_hyphenated().to_string() });
         let metadata =
             json!({ "uid": write.uid, "resourceVersion": write.version, "annotations": annotations });
@@ -230,8 +232,8 @@ mod tests {
         // The next write is delayed again.
         queues.put(write("behind", true), begun + MINOR_WAIT);
         assert_eq!((queues.due.len(), queues.due_minor.len()), (1, 1));
-        // No write for the topic "passing" is issued again when its delay ends, as if it were back in sync. A
-        // later write for that topic is therefore delayed again.
+        // The replicas of the topic "passing" catch up during the delay, so its status write is not issued
+        // again. A much later write for that topic counts as new, and is delayed too.
         assert_eq!(queues.take_elapsed(begun + 2 * MINOR_WAIT), ["passing", "behind"]);
         queues.put(write("passing", true), begun + 3 * MINOR_WAIT);
         assert_eq!((queues.due_minor.len(), queues.minor.len()), (1, 1));

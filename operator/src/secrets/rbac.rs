@@ -30,8 +30,9 @@ const ACCESS_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_max_delay(Duration::from_secs(15))
     .without_max_times();
 
-/// Obtains access to Secrets in a cluster's namespace if necessary. If that is forbidden, later requests for
-/// Secrets fail and report the problem.
+/// Creates a RoleBinding that gives the operator access to the Secrets in a cluster's namespace, unless it
+/// already has access. Returns `Ok` even if the operator may not create the binding, because later requests
+/// for Secrets then fail and report the problem.
 pub async fn obtain(context: &Context, cluster: &Owner) -> Result<(), Error> {
     let namespace = &cluster.namespace;
     if has_access(&context.client, namespace).await? {
@@ -88,9 +89,10 @@ async fn delete_if_of_another_installation(
     }
 }
 
-/// Adds the backup Secret as a second owner of the RoleBinding that gives the operator access to Secrets,
-/// because the operator must read and delete the backup Secrets after the KafkaCluster is gone. Each cluster
-/// has its own binding, so deleting one cluster does not affect another.
+/// Keeps the operator's access to Secrets after a KafkaCluster is deleted, because the operator must still
+/// read and delete the cluster's backup Secrets. It does so by adding the backup Secret as a second owner of
+/// the RoleBinding that grants the access. Each cluster has its own binding, so deleting one cluster does not
+/// affect another.
 pub async fn add_backup_owner(context: &Context, copies: &Owner) -> Result<(), Error> {
     if matches!(context.scope, Scope::Only(_)) {
         return Ok(());
@@ -98,18 +100,19 @@ pub async fn add_backup_owner(context: &Context, copies: &Owner) -> Result<(), E
     context.may_write()?;
     let Some(binding) = binding(&context.client, copies).await? else { return Ok(()) };
     let api = Api::<RoleBinding>::namespaced(context.client.clone(), &copies.namespace);
-    // Use a different field manager, so that server-side apply adds the backup Secret as an owner instead of
-    // replacing the KafkaCluster.
+    // Use a separate field manager, so that server-side apply keeps the KafkaCluster's owner reference and
+    // adds the backup Secret's. With the same manager, the new reference would replace the old one.
     let parameters = PatchParams::apply(&format!("{MANAGER}-copies")).force();
     match with_timeout(api.patch(&name_of(copies), &parameters, &Patch::Apply(&binding))).await {
-        // The chart's ClusterRole is missing or cannot be bound, so the operator's access to Secrets comes
-        // from other roles.
+        // It is not an error if the Helm chart's ClusterRole is missing or the operator may not bind it. The
+        // operator's access to Secrets then comes from other roles, which do not depend on this binding.
         Ok(_) | Err(Error::Refused(_) | Error::NotFound) => Ok(()),
         Err(error) => Err(error),
     }
 }
 
-/// Waits until the operator has access to the namespace's Secrets, regardless of which replica obtained it.
+/// Waits until the operator has access to the namespace's Secrets. The RoleBinding that grants the access may
+/// be created by another operator replica.
 pub async fn wait_until_granted(client: &Client, namespace: &str) {
     let mut waits = ACCESS_BACKOFF.build();
     while !matches!(has_access(client, namespace).await, Ok(true)) {

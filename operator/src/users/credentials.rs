@@ -21,8 +21,8 @@ use crate::secrets::Secrets;
 #[derive(Debug, Default)]
 pub struct Entries {
     version: String,
-    /// For each entry, the version of the user's password Secret that it was derived from, or None if a
-    /// broker wrote the entry.
+    /// For each user's entry in the credentials Secret, the name and version of the password Secret that the
+    /// entry was derived from. The value is None if a broker wrote the entry.
     made_from: HashMap<String, Option<String>>,
 }
 
@@ -85,8 +85,9 @@ impl Entries {
             changes.iter().map(|(key, text)| (key, text.as_ref().map(bytes))).collect();
         let name = names::credentials_secret(&cluster.cluster);
         let patch = json!({ "data": data });
-        // Do not remember the resourceVersion that the patch returns, because that version may include
-        // changes by other writers. The Secret is then read again when the watch reports the new version.
+        // Keep the old `self.version` instead of the resourceVersion that the patch returns. The new version
+        // may include changes by other writers, so the Secret must be read again when the watch reports that
+        // version.
         Secrets::new(context, &cluster.namespace).patch(&name, patch).await?;
         for (key, text) in changes {
             match text {

@@ -32,7 +32,7 @@ def many_partitions(start, plan):
 
 
 def killed(start, plan):
-    """Measures startup after SIGKILL with `plan.open_bytes` in active segments."""
+    """Measures startup after SIGKILL, when `plan.open_bytes` of records in active segments need recovery."""
     with start() as server:
         topic = server.create(OPEN_SEGMENTS, segment_bytes=1 << 30)
         client.produce(server.bootstrap, topic, 1000, plan.open_bytes)

@@ -39,7 +39,8 @@ pub fn manifest(input: &[u8]) {
     manifest.cut(15, 0);
 }
 
-/// Checks that a partition's backup history can be read at any restore point, extended and pruned.
+/// Decodes the input as a partition's backup history. Checks that reading it at any restore point, adding
+/// restore points and pruning it do not panic, and that the result can be decoded again.
 pub fn history(input: &[u8]) {
     let Ok(mut history) = History::decode(input) else { return };
     let contents = [0, 1, 2, u64::MAX].map(|sequence| history.at(sequence));
@@ -55,8 +56,9 @@ pub fn ownership(input: &[u8]) {
     acquire(input);
 }
 
-/// Splits the input into an `owner.json` and a data directory's file of ownership tokens. Returns whether
-/// those tokens let a broker acquire and renew ownership of the bucket prefix.
+/// Splits the input into two files: a bucket's `owner.json`, and the file in which a broker saves its
+/// ownership tokens. Returns whether the tokens let the broker acquire and renew ownership of the bucket
+/// prefix.
 pub fn acquire(input: &[u8]) -> bool {
     let parts = files::split(input);
     let [(_, owner), (_, file), ..] = parts.as_slice() else { return false };

@@ -106,8 +106,9 @@ impl Fetch {
             Kind::Incremental { session, epoch } => {
                 let mut state = session.state();
                 if state.epoch != *epoch {
-                    // A newer request has arrived in this fetch session. This request may have consumed a
-                    // wake-up that was meant for the newer request, so repeat the wake-up.
+                    // A newer request has replaced this one in the fetch session. Both wait on the same
+                    // mailbox, so this request may have consumed a wake-up that was meant for the newer
+                    // request. Repeat the wake-up.
                     state.session.mailbox().pass_on();
                     return Err(ResponseError::InvalidFetchSessionEpoch);
                 }

@@ -130,7 +130,7 @@ async fn correct_password_authenticates() {
     let answer = client.prove(b"\0alice\0secret").await;
     assert_eq!((answer.error_code, answer.session_lifetime_ms), (0, 0));
     assert!(client.is_served().await);
-    // The session never expires, so re-authentication is not allowed.
+    // The broker allows re-authentication only for SASL sessions that expire, and this session does not.
     assert_eq!(client.choose("PLAIN").await.0, ILLEGAL);
     assert!(client.is_served().await);
 }

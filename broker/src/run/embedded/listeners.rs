@@ -106,9 +106,8 @@ impl Listeners {
         self.all.first().map_or(0, |(_, port)| *port)
     }
 
-    /// Binds a broker's ports for the second and later listeners; its port for the first listener is already
-    /// bound. They are bound before the broker starts, so that all of its ports accept connections from the
-    /// same moment.
+    /// Binds a broker's ports for all listeners except the first, whose port is already bound. Call this
+    /// before the broker starts, so that all of its ports accept connections from the same moment.
     ///
     /// # Errors
     /// A port is in use.

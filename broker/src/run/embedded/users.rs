@@ -13,7 +13,7 @@ use crate::cli::Cli;
 
 /// File with the `--user` names of the last start, one per line.
 const GIVEN_USERS_FILE: &str = "given-users";
-/// File with every name ever passed to `--initial-user`.
+/// Name of the file that lists every user name ever passed to `--initial-user`, one per line.
 const INITIAL_USERS_FILE: &str = "initial-users";
 
 /// Kafka's built-in authorizers, which all use ACLs.
@@ -48,8 +48,9 @@ pub async fn set_passwords(embedded: &Embedded, dir: &Path, cli: &Cli) -> Result
             set(name, UserCredentials::default()).await?;
         }
     }
-    // Save the list of `--user` names before setting their passwords. Otherwise a crash could leave a
-    // password for a user that is not in the list, and no later start would remove it.
+    // Save the `--user` names before setting their passwords. A later start uses the saved list to remove the
+    // passwords of users that `--user` no longer names. In the other order, a crash could leave a password
+    // that is never removed.
     if names != before {
         write(GIVEN_USERS_FILE, &names)?;
     }

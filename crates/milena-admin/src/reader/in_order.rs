@@ -35,7 +35,8 @@ impl InOrder {
         InOrder(readers.into_iter().map(topic).collect())
     }
 
-    /// Returns the readers, switched to following new records. Call this after all records were read.
+    /// Removes and returns the topics' readers, which from now on wait for new records instead of stopping at
+    /// the end offsets. Call this after [`InOrder::next`] has returned `None`.
     pub fn take_followers(&mut self) -> Vec<Reader> {
         self.0.iter_mut().for_each(|topic| topic.reader.follow());
         self.0.drain(..).map(|topic| topic.reader).collect()

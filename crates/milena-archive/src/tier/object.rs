@@ -23,7 +23,7 @@ use crate::manifest::Segment;
 pub const CHUNK_BYTES: usize = 4 << 20;
 const MAGIC: &[u8; 8] = b"MILENA01";
 
-/// Whole batches that are read by one request.
+/// An entry in a segment object's index: a range of whole batches that one request reads from the bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Chunk {
     pub(super) position: u64,
@@ -72,9 +72,10 @@ impl Index {
         self.chunks.get(self.chunks.partition_point(|chunk| chunk.end <= offset)..).unwrap_or_default()
     }
 
-    /// Appends whole batches to the index, and returns the offset after them. Verifies each batch's checksum,
-    /// because the other replicas delete their local copies of uploaded records. A corrupt upload would then
-    /// be the only copy.
+    /// Adds whole batches to the index, and returns the offset after them.
+    ///
+    /// Verifies each batch's checksum, so that corrupt data is not uploaded. The other replicas delete their
+    /// local copies of uploaded records, so a corrupt upload would become the only copy.
     pub(super) fn add_batches(&mut self, batches: &[u8]) -> Result<Option<i64>, RecordsError> {
         let (mut end, mut newest_ms) = (None, -1);
         for batch in Batches::new(batches) {

@@ -14,8 +14,9 @@ use crate::manifest::Manifest;
 
 impl Keeper {
     /// Determines whether the local log diverges from the bucket by comparing their batches. `log` is the
-    /// local log's offset range. `by_epochs` is the result of comparing only leader epochs, which can be
-    /// wrong after a prefix takeover.
+    /// local log's offset range. `by_epochs` is the result of comparing only leader epochs. It can be wrong
+    /// if this cluster took over the bucket prefix from another copy of the cluster, which counted its epochs
+    /// independently.
     pub(super) async fn compare_records(
         &self,
         manifest: &Manifest,

@@ -101,15 +101,16 @@ impl Names {
         self.exact.get(name).unwrap_or_else(|| self.longest_prefix_entry(name)).from(host)
     }
 
-    /// Returns the permissions that apply to every name with this prefix.
+    /// Returns the permissions that a client at `host` has on every resource whose name starts with
+    /// `beginning`.
     pub fn of_all(&self, beginning: &str, host: IpAddr) -> Rights {
         self.longest_prefix_entry(beginning).from(host)
     }
 
     /// Returns the entry of the longest matching prefix, or the wildcard entry if no prefix matches.
     fn longest_prefix_entry(&self, name: &str) -> &ByHost {
-        // Find the last prefix entry that sorts at or before `name`. That entry starts with every entry that
-        // matches `name`, so following its `shorter` links finds the longest match.
+        // Find the last ACL prefix that sorts at or before `name`. It may not match `name` itself, but every
+        // prefix that does match is also a prefix of it. So follow its `shorter` links to the longest match.
         let before = self.prefixes.partition_point(|prefix| *prefix.text <= *name);
         let mut next = before.checked_sub(1);
         while let Some(prefix) = next.and_then(|index| self.prefixes.get(index)) {

@@ -135,8 +135,9 @@ fn a_new_topic_is_hidden_until_it_has_all_partitions() {
             apply_topic(&mut scene, name, 300, in_status);
             assert_eq!(visible_after(&mut scene, "demo-0", 0..256), None);
             assert_eq!(visible_after(&mut scene, "demo-1", 256..300), Some(300));
-            // Ask for 400 partitions in the spec, while the status stays at 300. For an internal topic, this
-            // means that the operator declined the change. For an ordinary topic, it has not acted yet.
+            // Raise the spec to 400 partitions, while the status stays at 300. Clients must keep seeing 300
+            // partitions, whether the operator has declined the change (internal topic) or has not acted on
+            // it yet (ordinary topic).
             apply_topic(&mut scene, name, 400, 300);
             assert_eq!(visible_after(&mut scene, "demo-1", 256..300), Some(300));
         }
@@ -290,7 +291,8 @@ fn topics_come_and_go_with_their_objects() {
     scene.take(Change::Partitions(ObjectChange::Applied(Box::new(partitions(&[ID])))));
     scene.take(Change::Topic(ObjectChange::Applied(Box::new(topic("orders", ID)))));
     assert!(scene.builder.image().topic("orders").is_some());
-    // Re-created while the watch was down: the old topic is gone, and the new one has no partitions yet.
+    // The KafkaTopic was re-created while the watch was down, so it has a new topic id. Clients see neither
+    // the old topic nor the new one, which has no partitions yet.
     scene.take(Change::Topic(ObjectChange::Applied(Box::new(topic("orders", OTHER)))));
     assert!(scene.builder.image().topic("orders").is_none());
     scene.take(Change::Partitions(ObjectChange::Applied(Box::new(partitions(&[ID, OTHER])))));
@@ -374,8 +376,9 @@ fn a_broker_of_the_first_release_that_takes_over_has_no_key_and_none_of_the_new_
         (broker.internal, broker.operator, broker.features.clone())
     };
     assert_eq!(seen(&told), (Some(endpoint('b')), Some(endpoint('c').key), Features::own()));
-    // Simulate a restart of the broker with an older Milena version. That version leaves the annotations that
-    // it does not know on the Lease, so they are stale and must be ignored.
+    // Simulate a restart of the broker with an older Milena version, which raises the Lease's broker epoch.
+    // That version does not update the newer annotations (endpoint, operator key and features), so their
+    // values are stale and must be ignored.
     told.spec.as_mut().unwrap().lease_transitions = Some(2);
     assert_eq!(seen(&told), (None, None, Features::default()));
 }
@@ -418,7 +421,8 @@ fn without_renewals_a_broker_lives_until_its_lease_says_otherwise() {
     assert_eq!(scene.alive(), [0, 2]);
     scene.second(&[0, 1]);
     assert_eq!(scene.alive(), [0, 1, 2], "a single write revives it");
-    // Simulate a rollback to an older operator version, which does not mark the Leases of dead brokers.
+    // Simulate a downgrade to an operator version that does not annotate the Leases of dead brokers. This
+    // broker must then detect expired Leases itself.
     judged_by_operator(&mut scene, "False");
     scene.second(&[0, 1]);
     assert_eq!(scene.alive(), [0, 1, 2], "the expiry timer restarts");

@@ -57,7 +57,8 @@ pub struct LeaseReport {
     pub phase: Phase,
     /// Partitions that this broker cannot lead.
     pub offline: Offline,
-    /// Partitions whose cached state is newer than the state in the API server.
+    /// Partitions for which this broker's metadata cache has a newer state than the API server, as after an
+    /// etcd restore.
     pub older: Offline,
     /// Topics to delete permanently instead of soft-deleting them.
     pub deleted_for_good: PermanentDeletions,
@@ -67,12 +68,12 @@ pub struct LeaseReport {
     /// bucket is configured.
     pub object_storage: Option<String>,
     /// The random tokens with which this broker proves that its cluster owns the bucket prefix (safety rule
-    /// 22). If the list is empty, the Lease keeps the previous process's tokens, because they may have been
-    /// lost with that process's volume.
+    /// 22). An empty list leaves the tokens in the Lease unchanged, because the Lease has the only copy if
+    /// the broker has lost its volume.
     pub owner_tokens: Vec<Uuid>,
-    /// The number of etcd restores that this broker had detected when it last compared the API server's
-    /// partition states with its metadata cache. `None` before the first comparison. After another restore,
-    /// the broker does not renew its Lease until it has compared the states again.
+    /// How many etcd restores this broker had detected when it last compared the API server's partition
+    /// states with its metadata cache, or `None` before the first comparison. If the broker detects a further
+    /// restore, it stops renewing its Lease until it has repeated the comparison.
     pub compared: Option<u32>,
 }
 
@@ -81,7 +82,7 @@ pub struct LeaseReport {
 pub enum Holder {
     /// This process.
     Me,
-    /// No process: the Lease was released on a clean shutdown.
+    /// Nobody holds the Lease, because its last holder released it on a clean shutdown.
     Free,
     /// Another process.
     Other {
@@ -157,12 +158,12 @@ impl Incarnation {
     }
 }
 
-/// Adds the label `milena.dev/renewal` to the Lease if only its renewal time changes. Other brokers do not
-/// watch Leases with that label, so they are spared the renewals.
+/// Adds the label `milena.dev/renewal` to the Lease if this write changes only its renewal time. The other
+/// brokers' watches exclude Leases with that label, so they get no event for a plain renewal.
 ///
 /// `before` is the Lease being replaced, and `written` has the annotations that this process last wrote. If
-/// another writer changed the Lease while it had the label, the other brokers missed that change. The label
-/// is then omitted, so that they receive it now.
+/// another writer, such as the operator, changed the Lease while it had the label, the other brokers missed
+/// that change. This write then omits the label, so that their watches deliver the changed Lease.
 pub fn label_renewal(lease: &mut Lease, before: &Lease, written: &BTreeMap<String, String>) {
     let say_the_same = |one: &BTreeMap<String, String>, other: &BTreeMap<String, String>| {
         // Compare the annotations without `milena.dev/bytes-to-send`, because it changes constantly and only

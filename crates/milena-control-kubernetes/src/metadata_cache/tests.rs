@@ -115,8 +115,8 @@ fn topics_of_the_cluster_that_the_volumes_come_from_stay_known() {
     let mut moved = ClusterImage { cluster_id: Arc::from("another"), ..image(&[]) };
     memory.remember(&moved);
     assert_eq!(missing(&memory), topics);
-    // The new cluster creates `a` with a new topic ID, and `b` with its old ID. Only the old `a` is still
-    // missing.
+    // The new cluster creates topic `a` with a new topic ID, and topic `b` with its old ID. The cache then
+    // reports only the old cluster's `a` as missing.
     let anew = topic(3, "a", &[Some(state(0, 0))]);
     moved.put_topic(anew);
     moved.put_topic(topics[1].clone());
@@ -164,8 +164,8 @@ fn a_new_log_generation_cannot_start_from_the_cache() {
         MetadataCache::open(vec![CacheLocation::file(dir.path().join("memory"))], 0, LOST).unwrap();
     assert!(again.resume().is_none());
     assert_eq!(again.broker_epoch(), 7);
-    // The log generation has changed, so the broker cannot start from the cached metadata. It still rejects
-    // partition states that are older than the cached states.
+    // The cache was reopened with a different log generation, as after data loss, so the broker cannot start
+    // from it. The cache still hides partition states that are older than the cached states.
     let shown = again.remember(&image(&[topic(1, "a", &[Some(state(3, 9))])]));
     assert_eq!(shown.topic("a").unwrap().partitions, [None]);
 }
@@ -196,8 +196,9 @@ fn stale_states_are_reported_until_a_newer_state_arrives() {
     let key = PartitionKey { topic_id: id, partition: 0 };
     memory.remember(&image(&[topic(1, "a", &[Some(state(5, 8)), Some(state(1, 1))])]));
     assert!(memory.older().is_empty());
-    // A state with a higher leader epoch is not newer unless its partition epoch is higher too. It may
-    // descend from a state that is older than the cached one.
+    // A higher leader epoch alone does not make a partition state newer than the cached state, because the
+    // state may derive from an older one that an etcd restore brought back. Its partition epoch must be
+    // higher too.
     for (leader_epoch, partition_epoch) in [(5, 7), (6, 7), (6, 8), (4, 9)] {
         let shown =
             memory.remember(&image(&[topic(1, "a", &[Some(state(leader_epoch, partition_epoch)), None])]));
@@ -304,7 +305,8 @@ fn a_failed_write_freezes_this_brokers_partitions() {
     let mut memory = open(&dir);
     let first = image(&[topic(1, "a", &[Some(state(1, 1)), Some(state(5, 5))]), elsewhere(2, "b", 1)]);
     memory.remember(&first);
-    // Both appending to the file and replacing it fail.
+    // Make both ways of saving the cache fail: appending to its file, and replacing the file through
+    // `memory.new`.
     memory.copies.let_writes_fail(0);
     fs::create_dir(dir.path().join("memory.new")).unwrap();
     let second = image(&[
@@ -320,7 +322,8 @@ fn a_failed_write_freezes_this_brokers_partitions() {
         assert!(memory.behind().load(Ordering::Acquire));
     }
     assert!(memory.remember(&image(&[])).topics.is_empty(), "deletions still apply, to free disk space");
-    // The disk has the states that the broker acted on.
+    // The cache file still has the partition states from before the failed write, which are the last ones
+    // that the broker acted on.
     assert_eq!(open(&dir).resume().unwrap().topics, first.topics);
     fs::remove_dir(dir.path().join("memory.new")).unwrap();
     assert_eq!(memory.remember(&second).topics, second.topics);

@@ -1,8 +1,9 @@
-//! Verifies the brokers of a metadata image against the members object: the KafkaPartitions object whose
-//! annotations register each broker's address and public key.
+//! Verifies the address and public key of each broker in a metadata image. Brokers register both in
+//! annotations of the KafkaPartitions object `<cluster>-members` (the *members object*).
 //!
-//! Verification starts once the KafkaCluster's `Members` condition is true. Until then the operator is of an
-//! earlier release, and the addresses and keys in the brokers' Leases are trusted.
+//! Verification starts once the KafkaCluster's `Members` condition is true. An operator of an earlier Milena
+//! version does not set that condition, and the addresses and keys in the brokers' Leases are then trusted
+//! instead.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -22,14 +23,14 @@ type Brokers = OrdMap<i32, BrokerInfo>;
 /// The registered addresses and keys of the cluster's brokers and operator, as last seen.
 pub struct Members {
     place: BrokerIdentity,
-    /// Whether the KafkaCluster's `Members` condition is true, which means that the registry of addresses and
-    /// keys is complete.
+    /// Whether the KafkaCluster's `Members` condition is true, which means that all brokers and the operator
+    /// are registered in the KafkaPartitions object `<cluster>-members`.
     are_known: bool,
     /// The addresses and keys from the KafkaPartitions object `<cluster>-members`; `None` until that object
     /// has been seen.
     named: Option<members::Members>,
-    /// Input and output of the last call to `confirm`, kept as a cache: the brokers as their Leases describe
-    /// them, and the same brokers with their registered addresses and keys.
+    /// Caches the last call to `confirm`. The first map has the brokers as their Leases describe them. The
+    /// second has the same brokers with their registered addresses and keys.
     shown: Option<(Brokers, Brokers)>,
 }
 
@@ -77,9 +78,9 @@ impl Members {
         Arc::new(ClusterImage { brokers, ..(*image).clone() })
     }
 
-    /// Replaces the address and key from a broker's Lease (`told`) with those that the broker has registered,
-    /// because anyone may have written the Lease. The advertised host is derived from the broker ID. Returns
-    /// `None` if the broker is not registered.
+    /// Returns the broker info from a Lease (`told`) with the address and key that the broker registered in
+    /// `<cluster>-members`. The Lease's own values are not trusted, because users can write Leases too. The
+    /// advertised host is derived from the broker ID. Returns `None` if the broker is not registered.
     fn confirm_broker(&self, id: i32, told: &BrokerInfo) -> Option<BrokerInfo> {
         let operator = self.named.as_ref().and_then(|named| named.operator);
         if id == self.place.broker {
@@ -97,8 +98,8 @@ impl Members {
         })
     }
 
-    /// Returns this broker's address and public key for the given broker epoch, if it still has to register
-    /// them in the KafkaPartitions object `<cluster>-members`.
+    /// Returns the registration (address, public key and broker epoch) that this broker must write to the
+    /// KafkaPartitions object `<cluster>-members`, or `None` if there is nothing to write now.
     pub fn unwritten(&self, image: &ClusterImage, epoch: i32) -> Option<Registration> {
         let address = self.place.pod_ip.as_ref().and_then(|address| address.parse::<IpAddr>().ok());
         let endpoint = image.brokers.get(&self.place.broker)?.internal;
@@ -211,8 +212,8 @@ mod tests {
         assert_eq!(shown.brokers[&2].features, Features::default());
         assert_eq!(known(0).2, told('0').internal, "a broker trusts its own endpoint");
         assert!(members.confirm(seen.clone()).brokers.ptr_eq(&shown.brokers), "nothing is new");
-        // A registration in any object but the members object is ignored, and so is a different key in a
-        // broker's Lease.
+        // Only the keys in `demo-members` count. A registration in another KafkaPartitions object is ignored,
+        // and so is a different key in a broker's Lease.
         name(&mut members, "demo-0", &[("broker-3", format!("epoch=1 port=9091 key={}", key('3')))]);
         let seen = image(&[(0, told('0')), (1, told('d'))]);
         assert_eq!(members.confirm(seen).brokers[&1].internal, endpoint);

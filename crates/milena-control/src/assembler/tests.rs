@@ -119,8 +119,9 @@ fn held_partitions_have_no_state() {
         (sample.partition(0).is_some(), sample.partition(1).is_some(), sample.partition_count(), held)
     };
     assert_eq!(known(&assembler), (true, true, 2, 0));
-    // An administrator declares an etcd restore. Until the operator records it in the KafkaPartitions object,
-    // all partition states are hidden.
+    // An administrator annotates the KafkaCluster to announce an etcd restore. The metadata image hides all
+    // partition states until the operator copies the annotation's value to `spec.restored` of the
+    // KafkaPartitions object.
     assembler.set_declared(Some("true".to_owned()));
     assert_eq!(known(&assembler), (false, false, 2, 2));
     object.spec.restored = "true".to_owned();
@@ -131,7 +132,8 @@ fn held_partitions_have_no_state() {
     assembler.apply_partitions(&object);
     assembler.set_declared(None);
     assert_eq!(known(&assembler), (true, true, 2, 0));
-    // The operator puts partition 0 on hold, because broker 2 knows a newer state than the stored state.
+    // Broker 2 knows a newer state of partition 0 than the stored state, so the operator lists the partition
+    // in `spec.held`. That hides its state again.
     object.spec.held = [(key(ID, 0), "broker 2".to_owned())].into();
     assembler.apply_partitions(&object);
     assert_eq!(known(&assembler), (false, true, 2, 1));

@@ -48,9 +48,9 @@ pub(super) fn admit(
     }
     let mut record = known.cloned().unwrap_or_else(|| first_record(mirror, snapshot));
     let uid = mirror.object.metadata.uid.clone().unwrap_or_default();
-    // A re-created KafkaMirror (new uid) inherits the persisted state of its predecessor. If the cutover has
-    // already happened or can no longer be aborted, `serving: Source` in the new spec probably comes from an
-    // old manifest. Mark the spec as stale, so that it does not start a failback.
+    // A re-created KafkaMirror (new uid) inherits the persisted state of the deleted one. If that state is
+    // past the point where the cutover can be aborted, `serving: Source` in the new spec probably comes from
+    // an old manifest. Mark the spec as stale, so that it does not start an unintended failback.
     record.has_stale_spec |= record.plan.uid != uid && (record.decided || record.plan.phase == Phase::Here);
     let annotations = mirror.object.metadata.annotations.as_ref();
     let annotation = |key: &str| annotations.and_then(|all| all.get(key)).map_or("", |value| value.trim());

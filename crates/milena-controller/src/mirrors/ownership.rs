@@ -12,8 +12,9 @@ use super::snapshot::MirrorSnapshot;
 /// Secret that holds the state of all mirrors.
 const MAX_DIVERGED_TOPICS: usize = 5_000;
 
-/// Corrects the mirror's persisted state (`record`) from its partition states before the next cutover or
-/// failback step. Returns an Event if the mirror turns out to be cut over already.
+/// Corrects the mirror's persisted state (`record`) if it contradicts the states of the mirror's partitions,
+/// as after an etcd restore. Call this before the next cutover or failback step. Returns a Kubernetes Event
+/// to publish if the mirror turns out to be cut over already.
 pub(super) fn reconcile(
     record: &mut MirrorRecord,
     spec: &KafkaMirrorSpec,
@@ -22,16 +23,17 @@ pub(super) fn reconcile(
     let note = detect_cutover(record, snapshot);
     resume_failback(record, snapshot);
     track_diverged(record, snapshot);
-    // `has_stale_spec` means that `spec.serving: Source` is left over from before the cutover and must not
-    // start a failback. Clear the flag as soon as the spec no longer asks for a failback. If it asks for one
-    // again later, a user has changed it on purpose.
+    // `has_stale_spec` keeps a `spec.serving: Source` that is left over from before the cutover from starting
+    // a failback. Clear the flag once the spec stops asking for a failback, because any later request for one
+    // is a deliberate change by a user.
     record.has_stale_spec &= spec.serving == Serving::Source && spec.keep_source_in_step;
     note
 }
 
-/// Detects a cutover that the mirror's persisted state has forgotten, as after an etcd restore: the state
-/// says that the source serves clients, but no partition follows the source. A broker must confirm this,
-/// because the operator's partition states may merely lag behind a recent failback.
+/// Detects a cutover that is missing from the mirror's persisted state, as after an etcd restore. The sign is
+/// that the state says that the source serves clients, although no partition is mirrored from the source. A
+/// broker must confirm this, because the operator may just not have seen the partition states from a recent
+/// failback yet.
 fn detect_cutover(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) -> Option<MirrorNote> {
     let plan = &mut record.plan;
     let is_before_cutover = !matches!(plan.phase, Phase::Here | Phase::Returning) && !record.decided;
@@ -47,9 +49,9 @@ fn detect_cutover(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) -> O
     Some(MirrorNote { mirror, warning: true, reason, message: message.to_owned() })
 }
 
-/// Puts the mirror back into the failback phase if the failback completed too early. That happens if a topic
-/// was added to the mirror just before the failback ended, and does not follow the source yet. Brokers stay
-/// in the failback phase until that topic follows the source too.
+/// Puts the mirror back into the failback phase if the operator ended that phase too early. That happens if a
+/// topic was added to the mirror just before the end, and is not mirrored from the source yet. The brokers
+/// notice that topic and keep reporting the failback phase until it is mirrored too.
 fn resume_failback(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) {
     let round = record.plan.round;
     if record.plan.phase == Phase::Following
@@ -69,8 +71,8 @@ fn resume_failback(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) {
 /// retention, and would empty its log.
 fn track_diverged(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) {
     let plan = &mut record.plan;
-    // Leave the list unchanged during a cutover or failback, because any change to `record.plan` makes the
-    // brokers restart their work on the current phase.
+    // Do not update the list of diverged partitions during a cutover or failback. The list is part of
+    // `record.plan`, and any change to the plan makes the brokers restart their work on the current phase.
     if !matches!(plan.phase, Phase::Following | Phase::Here) {
         return;
     }

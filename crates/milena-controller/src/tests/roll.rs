@@ -123,8 +123,8 @@ fn outdated_broker_that_is_down_restarts_immediately() {
     let down = old(Stage::Unready);
     assert_eq!(next(&world, &[down; 3]), Next::Restart(2));
     assert_eq!(next(&world, &[down, down, old(Stage::Ending)]), Next::Restart(1));
-    // The controller considers brokers 0 and 1 dead, but their pods are still ready, so the brokers have only
-    // stalled briefly. Waiting for them is faster than restarting them.
+    // The controller considers brokers 0 and 1 dead, but their pods are still ready. That indicates a brief
+    // stall, so the rolling restart waits for these brokers, which is faster than restarting them.
     assert!(matches!(next(&world, &[OLD, OLD, old(Stage::Ending)]), Next::Wait(_)));
     // Liveness is unknown because the operator has just started.
     (0..3).for_each(|id| world.set_liveness(id, Liveness::Unknown));
@@ -183,7 +183,8 @@ fn evictions_are_limited_to_keep_partitions_available() {
     world.start(3, true);
     settle(&mut world);
     assert_eq!(evictable(&world), Evictable::Any);
-    // Broker 1 is catching up on one partition while another partition depends on it.
+    // No broker may be evicted: broker 1 is out of sync in the first partition, but the second partition
+    // needs it to reach `min.insync.replicas`.
     let states = [state(&[0, 1, 2], &[0, 2]), state(&[0, 1, 3], &[0, 1])];
     let mut controller = controller(4, &[], &states, 2);
     controller.plan(world.now);

@@ -29,8 +29,8 @@ pub(crate) struct World {
     pub writes: (usize, usize),
     /// Number of unclean elections that were written.
     pub unclean: u64,
-    /// The value of the KafkaCluster's `milena.dev/restored` annotation, once recovery is complete and the
-    /// annotation may be removed.
+    /// The value of the `milena.dev/restored` annotation that the controller has asked to remove from the
+    /// KafkaCluster. It asks once all partition states have been recovered after an etcd restore.
     pub restored: Option<String>,
     uids: u128,
 }
@@ -178,8 +178,8 @@ impl World {
         !self.write_cluster_status() && idle
     }
 
-    /// Saves the brokers that have received their share of partitions, as the KafkaCluster's status does.
-    /// Returns true if they changed.
+    /// Simulates the write of the KafkaCluster's status, which lists the brokers that have already received
+    /// their share of partitions. Returns true if that list changed.
     fn write_cluster_status(&mut self) -> bool {
         let settled = Some(self.controller.summary().settled);
         let Some(cluster) = self.cluster.clone().filter(|cluster| cluster.settled != settled) else {
@@ -298,8 +298,8 @@ impl World {
         self.condition(name).reason
     }
 
-    /// Returns the index of the KafkaPartitions object for each group of up to [`RUN`] consecutive partitions
-    /// of a topic.
+    /// Returns the indexes of the KafkaPartitions objects that hold a topic's partitions. An object's index
+    /// appears once for every [`RUN`] partitions that it holds, rounded up.
     pub fn objects_of(&self, name: &str) -> Vec<u32> {
         let prefix = self.id(name).to_string();
         let has =

@@ -72,8 +72,8 @@ pub fn convert(kafka: &Object<'_>, pools: &[&Object<'_>], cluster: &str) -> Valu
         set(Some(&mut only.broker_template), "brokers", only.brokers.into());
         return only.broker_template.take();
     }
-    // Put every group of brokers in `spec.pools`, and none at the top level of the spec. Pools inherit unset
-    // fields from the top level, so a group there would pass its settings on to the other groups.
+    // Convert each group of brokers to an entry of `spec.pools`. Do not use the top level of the spec for one
+    // of them, because pools inherit unset fields from there and would pick up that group's settings.
     let storage = groups.first().and_then(|first| first.broker_template.get("storage")).cloned();
     let has_room = groups.len() <= 10 && groups.iter().all(|group| group.brokers <= 100);
     let (mut pools, mut names, mut first_id) = (Vec::new(), Vec::new(), 0);

@@ -43,7 +43,8 @@ pub struct Config {
     pub offset_commit_timeout_ms: i64,
 }
 
-/// Timeouts of a consumer-protocol group. Share groups use the same keys with `share` in place of `consumer`.
+/// Timeouts of a consumer-protocol group or a share group. The fields name the config keys for consumer
+/// groups. For share groups, replace `consumer` with `share` in each key.
 #[derive(Debug, Clone, Copy)]
 pub struct Timeouts {
     /// `group.consumer.session.timeout.ms`, or the group's own `consumer.session.timeout.ms`.

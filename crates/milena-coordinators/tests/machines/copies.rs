@@ -16,7 +16,8 @@ use uuid::Uuid;
 use crate::support::{TopicList, World, eager};
 
 const PARTITIONS: i32 = 6;
-/// Members below this index connect to the local cluster, and the others directly to the source.
+/// Number of group members that connect to the local cluster. Members with this index or a higher one connect
+/// directly to the source cluster.
 const CONNECTED_HERE: usize = 3;
 
 fn world() -> World<usize> {
@@ -254,8 +255,8 @@ impl Mirrored {
         self.members[who] = Member::default();
     }
 
-    /// Cuts over. Requests pending at the source are retried locally, and the directly connected member is
-    /// dropped.
+    /// Simulates the cutover to the local cluster. Members resend the requests that were pending at the
+    /// source. The member that was connected directly to the source disappears.
     fn cut_over(&mut self) {
         self.is_cut_over = true;
         self.members[CONNECTED_HERE] = Member::default();

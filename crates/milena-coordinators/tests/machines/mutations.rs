@@ -51,7 +51,8 @@ fn mutated_records_round_trip_or_fail() {
         let key = if random.below(4) == 0 { mutate(random, key) } else { key.clone() };
         let mut value = mutate(random, value);
         if random.below(2) == 0 && value.len() > 2 {
-            // Also try the other format versions, which the broker only reads.
+            // Overwrite the value's version prefix, to also cover the record versions that the broker can
+            // read but never writes.
             value[..2].copy_from_slice(&[0, u8::try_from(random.below(6)).unwrap()]);
         }
         if let Ok(record) = Record::decode(&key, Some(&value))

@@ -62,7 +62,8 @@ impl Scenario {
     }
 }
 
-/// Returns the batches that a broker reads for these offsets, which is at least one batch.
+/// Returns the whole batches that a broker would read for this offset range. If no batch overlaps the range,
+/// returns the next batch after it.
 pub fn read<'a>(log: &'a [LogBatch], offsets: &Range<i64>) -> &'a [LogBatch] {
     let rest = &log[log.partition_point(|batch| batch.offsets.end <= offsets.start)..];
     let count = rest.partition_point(|batch| batch.offsets.end < offsets.end) + 1;

@@ -14,11 +14,12 @@ use crate::endpoint::field;
 use crate::frame::malformed;
 use crate::{DecodeError, Endpoint, Member, PublicKey};
 
-/// Type of the KafkaCluster condition that is true once the public keys of all brokers and the operator are
-/// in the key registry (see [`object_name`]). From then on, keys in Leases no longer authenticate a peer.
+/// Type of the KafkaCluster condition that is true once all brokers and the operator have registered their
+/// public keys in the KafkaPartitions object `<cluster>-members`. From then on, keys in Leases no longer
+/// authenticate a peer.
 ///
-/// After a downgrade to a release whose brokers register only in Leases, the operator's first status update
-/// removes the condition.
+/// Brokers of older Milena versions publish their keys only in Leases. After a downgrade to such a version,
+/// the operator's first status update removes the condition.
 pub const CONDITION: &str = "Members";
 
 /// Prefix of the annotations that hold the public keys of the brokers and the operator.
@@ -85,8 +86,8 @@ impl Members {
 }
 
 impl Registration {
-    /// Returns whether this registration should replace `other`, the broker's stored registration. It does if
-    /// it differs from `other` and its broker epoch is not older.
+    /// Returns whether this registration should replace `other`, the one that is stored for the broker. That
+    /// is the case if none is stored, or if the two differ and this one's broker epoch is at least as high.
     #[must_use]
     pub fn replaces(&self, other: Option<&Self>) -> bool {
         other.is_none_or(|other| other != self && other.epoch <= self.epoch)
@@ -110,7 +111,8 @@ impl FromStr for Registration {
         let epoch =
             field(text, "epoch").and_then(|epoch| epoch.parse().ok()).ok_or_else(|| malformed(text))?;
         let address = field(text, "address").map(str::parse).transpose().map_err(|_| malformed(text))?;
-        // A malformed key must not be treated as an absent key.
+        // Fail on a malformed public key instead of ignoring it, because a registration without a key lets
+        // the broker be identified by its IP address alone.
         let endpoint = field(text, "key").map(|_| text.parse()).transpose()?;
         Ok(Self { epoch, address, endpoint })
     }

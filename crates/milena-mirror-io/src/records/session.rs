@@ -17,9 +17,11 @@ use uuid::Uuid;
 
 use super::{route::SourcePartition, slot::Slot, topic_name};
 
-/// Versions of Fetch: the first with sessions, the last with topic names, and the first with topic ids.
+/// First Fetch version with fetch sessions.
 const WITH_SESSIONS: i16 = 7;
+/// Last Fetch version that identifies topics by name.
 pub(super) const BY_NAME: i16 = 12;
+/// First Fetch version that identifies topics by id.
 const BY_ID: i16 = 13;
 
 /// A topic name and a partition index.
@@ -31,8 +33,8 @@ pub(super) struct Entry {
     pub ticket: u64,
     pub place: SourcePartition,
     pub cursor: Cursor,
-    /// The number of the last fetch request that moved this partition's fetch offset. Requests list the
-    /// partitions that have waited longest first, so that the response size limit starves no partition.
+    /// Sequence number of the last Fetch request that advanced this partition's fetch offset. Requests list
+    /// the partitions with the lowest numbers first, so that the response size limit starves no partition.
     served: u64,
 }
 
@@ -59,9 +61,11 @@ impl Session {
     pub fn add(&mut self, slot: Arc<Slot>, ticket: u64, place: SourcePartition, cursor: Cursor) {
         let key = (slot.replica.topic.clone(), slot.replica.index);
         let is_first_without_id = place.topic_id.is_nil() && !self.has_topic_without_id;
-        // Start a new session with a full fetch if the session must switch from topic ids to names, or if the
-        // source's session may already have this partition. An incremental response would omit the partition
-        // while it is unchanged, but a response is needed to compare the local log with the source's.
+        // Start a new session with a full fetch in two cases:
+        // - The topic has no id, so the session must switch from topic ids to names.
+        // - The source's session may already have this partition. Incremental responses would omit it while
+        //   it is unchanged, but the mirror needs a response for it to compare the local log with the
+        //   source's.
         if is_first_without_id || self.forgotten.contains_key(&key) || self.entries.contains_key(&key) {
             self.epoch = 0;
         }
@@ -82,8 +86,8 @@ impl Session {
         self.entries.iter_mut()
     }
 
-    /// Returns the session key of partition 0 of a topic in a Fetch response, or `None` if the topic id is
-    /// unknown. The caller fills in the actual partition index.
+    /// Returns the (topic name, partition) key for a topic in a Fetch response, or `None` if the topic id is
+    /// unknown. The partition is always 0, and the caller replaces it with each actual partition index.
     pub fn topic_of(&self, topic: &FetchableTopicResponse) -> Option<Key> {
         let name = if topic.topic_id.is_nil() {
             topic.topic.as_str().into()

@@ -46,8 +46,8 @@ pub enum Fault {
         /// The local log end offset.
         here: i64,
     },
-    /// The source's log starts after the local log ends. The source topic may have been re-created, and there
-    /// is no topic id to rule that out.
+    /// The source's log starts after the local log ends, so the two have no records in common. Without a
+    /// topic id, the mirror cannot rule out that the source topic was re-created.
     Disjoint {
         /// The source's log start offset.
         there: i64,
@@ -61,7 +61,8 @@ pub enum Fault {
         /// The source's log start offset.
         to: i64,
     },
-    /// The source compacted away a transaction marker before it was fetched.
+    /// Compaction at the source removed a transaction's commit or abort marker before the mirror fetched it,
+    /// so the transaction's outcome is unknown.
     Undecided {
         /// The first offset of the transaction whose marker is missing.
         offset: i64,
@@ -81,13 +82,13 @@ pub enum Fault {
     EndedDuringCutover,
     /// A client wrote to the source after the cutover.
     WrittenAfterCut {
-        /// The first offset that the client wrote at the source.
+        /// Offset of the first record that a client wrote to the source cluster after the cutover.
         offset: i64,
     },
 }
 
 impl Fault {
-    /// Returns whether the local log has records that the source lost.
+    /// Returns whether this fault means that the local log has records that the source cluster has lost.
     pub fn is_loss(&self) -> bool {
         matches!(self, Fault::Differs { .. } | Fault::Shorter { .. } | Fault::Disjoint { .. })
     }

@@ -1,4 +1,5 @@
-//! Tests a cursor against a source log that undergoes elections, truncation, retention and compaction.
+//! Tests [`Cursor`], the mirror's fetch position in a source partition, while the source's log undergoes
+//! leader elections, truncation, retention and compaction.
 
 use bytes::Bytes;
 use milena_records::{Batch, BatchBuilder, Batches, Compression, MessageFormat, down_convert};

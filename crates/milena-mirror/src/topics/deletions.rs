@@ -90,8 +90,9 @@ fn state_in_response(topic: &Topic, answer: &MetadataResponse) -> SourceTopicSta
 pub struct Deletions(HashMap<Uuid, Duration>);
 
 impl Deletions {
-    /// Records the states of all unlisted topics, and returns the topics to delete. `now` is a monotonic
-    /// time.
+    /// Returns the local topics to delete, because the source has reported them as gone for long enough.
+    /// `fates` has the current state at the source of every mirrored topic that is missing from `listing`.
+    /// `now` is a monotonic time.
     pub fn decide(
         &mut self,
         fates: &[(Uuid, SourceTopicState)],
@@ -110,13 +111,13 @@ impl Deletions {
 pub enum Review {
     /// Soft-delete the topics with these ids, if any, and continue.
     Proceed(Vec<Uuid>),
-    /// Stop the mirror and delete nothing. The issue for the mirror's status is `None` until the source has
-    /// confirmed that the topics are gone.
+    /// Stop the mirror and delete nothing. The value is the issue to show in the mirror's status. It is
+    /// `None` until a repeated check has confirmed that the topics are gone from the source.
     Stop(Option<MirrorIssue>),
 }
 
-/// Stops a mirror if its source seems to have lost its topics, until the user confirms that the local copies
-/// should be deleted too.
+/// Keeps a mirror from deleting what may be the only copy of topics that its source has lost. The mirror
+/// stops instead, until the user confirms that the local topics should be deleted too.
 ///
 /// The guard needs no durable state. The local topics are kept, so after a restart the broker again finds
 /// that the source lacks them.
@@ -170,8 +171,8 @@ impl DeletionGuard {
     }
 
     /// Returns the value that a user must put in the `confirm-deletions` annotation to confirm the pending
-    /// deletions. The value is derived from their topic ids, so a leftover annotation does not confirm later
-    /// deletions.
+    /// topic deletions. The value depends on the ids of the topics, so a leftover annotation does not confirm
+    /// the deletion of other topics later.
     fn token(&self) -> String {
         let sum =
             self.unconfirmed.iter().fold(0_u128, |sum, id| sum.rotate_left(7).wrapping_add(id.as_u128()));

@@ -44,7 +44,8 @@ fn offsets(coordinators: &Coordinators, name: &GroupName, only: Option<&str>) ->
         let mut topics: BTreeMap<String, HashMap<i32, i64>> =
             only.map(|topic| (topic.to_owned(), HashMap::new())).into_iter().collect();
         for topic in coordinator.fetch_all(&group, false) {
-            // Skip topics that the group no longer consumes, because their offsets remain for days.
+            // Skip topics that the group no longer consumes. Their committed offsets remain for days, and
+            // would count as lag.
             if only.map_or_else(|| coordinator.may_read(&group, &topic.name), |only| only == topic.name) {
                 let committed = topic.partitions.iter().filter(|one| one.offset >= 0);
                 topics.insert(topic.name, committed.map(|one| (one.partition, one.offset)).collect());

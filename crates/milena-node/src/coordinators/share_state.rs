@@ -30,7 +30,8 @@ const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(10), Duration:
 /// Maximum number of concurrent requests to one broker. Each uses its own connection.
 const MAX_REQUESTS_PER_BROKER: usize = 32;
 
-/// All share partitions of a partition of `__share_group_state`.
+/// The share coordinator for one partition of `__share_group_state`. It holds the state of every share
+/// partition that is stored there.
 pub type ShareCoordinator = Coordinator<oneshot::Sender<Response>>;
 
 /// Limits on concurrent requests to remote share coordinators, by broker.
@@ -49,7 +50,7 @@ impl HostedMachine for ShareCoordinator {
         Config {
             updates_per_snapshot: config.share_state_updates_per_snapshot,
             write_timeout_ms: i64::try_from(config.share_state_write_timeout.as_millis()).unwrap_or(i64::MAX),
-            // At least a second, because each pass scans all share partitions.
+            // Use intervals of at least 1 second, because both periodic tasks scan all share partitions.
             prune_interval_ms: config.share_state_prune_interval_ms.max(1_000),
             cold_snapshot_interval_ms: config.share_state_cold_snapshot_interval_ms.max(1_000),
         }
@@ -169,7 +170,8 @@ impl Coordinators {
         self.node.catch_up_unless(has_topic).await.map_err(|refusal| unavailable(refusal.message))?;
         if !has_topic(&self.node.view().image) {
             match request {
-                // Boxed, so that the futures of frequent requests stay small.
+                // Box the large future that creates the topic. Otherwise it would enlarge this function's
+                // future for every request.
                 Request::Initialize { .. } => {
                     Box::pin(topics::ensure(&self.node, SHARE_STATE_TOPIC))
                         .await

@@ -35,7 +35,8 @@ impl Node {
             }
             Ok(())
         };
-        // Boxed, so that the futures of frequent requests stay small.
+        // Box this large future. Otherwise it would enlarge the future of every request handler that may call
+        // this function.
         Box::pin(timeout(CATCH_UP_TIMEOUT, caught_up)).await.unwrap_or_else(|_| {
             let message = format!(
                 "Broker {} has not received current metadata within {CATCH_UP_TIMEOUT:?}. Try again, and check its connection \

@@ -61,12 +61,12 @@ pub struct Fetcher {
     next: u32,
     /// Partitions that need a fetch request, by their slot number in the replication session.
     due: Vec<u32>,
-    /// Partitions that this broker no longer fetches from the leader, which has not been notified yet. Each
-    /// entry has the partition's number in the session and its new leader, if known.
+    /// Partitions that this follower has stopped fetching but has not yet told the leader about. Each entry
+    /// has the partition's slot number in the replication session, and its new leader if known.
     left: Vec<(u32, Option<Successor>)>,
-    /// Whether the leader's protocol level lets this follower report that a partition has a new leader. A
-    /// leader that is cut off from the API server steps down on such a report. Otherwise it would keep acting
-    /// as leader while clients wait.
+    /// Whether the leader's version of the replication protocol lets this follower report that a partition
+    /// has a new leader. An old leader that cannot reach the API server steps down on such a report.
+    /// Otherwise it would keep acting as the leader while clients wait.
     supports_successors: bool,
     /// Whether the leader's protocol level lets this follower report that it is rebuilding a replica from an
     /// empty log.

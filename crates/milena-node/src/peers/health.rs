@@ -25,11 +25,12 @@ const SILENT_FOLLOWER_WAIT_MS: i64 = 1_000;
 /// ISR removals and leader elections (safety rule 7).
 const OPERATOR_GRACE: Duration = Duration::from_secs(1);
 
-/// Shortened [`OPERATOR_GRACE`] that applies once all partitions that a dead broker led have new leaders.
+/// Replaces [`OPERATOR_GRACE`] once the operator has elected new leaders for all partitions that a dead
+/// broker led.
 ///
-/// If the dead broker is still in a partition's ISR at that point, the operator will not remove it, because
-/// that partition's leader did not respond to the operator in time. The wait is short, because `acks=all`
-/// writes block until the broker is removed.
+/// The operator removes the dead broker from the ISRs in the same writes, but skips partitions whose leader
+/// did not respond to it in time. Those leaders must remove the broker themselves. They should do so soon,
+/// because `acks=all` writes block until then.
 const POST_ELECTION_GRACE: Duration = Duration::from_millis(50);
 
 /// Maximum time that a request waits for a new leader after the old leader has disconnected. When a broker
@@ -42,16 +43,16 @@ const ELECTION_WAIT: Duration = Duration::from_millis(500);
 /// a connection. Afterward, responses again name the leaders in the cluster metadata.
 const REPORTED_DOWN_TIME: Duration = Duration::from_millis(250);
 
-/// Time for which a broker that is down stays in the broker list of metadata responses, because it usually
-/// returns soon.
+/// Time for which metadata responses keep listing a broker that is down. Such a broker usually returns soon,
+/// and listing it leaves clients an address to try if the other brokers go down too.
 ///
-/// It must exceed 1 second: librdkafka drops its state for an unlisted broker, including new leaders that it
-/// learns in the same response, and asks again only a second later. Listing the broker also leaves clients an
-/// address to try if the other brokers go down. It is shorter than the 9 seconds that Kafka takes to notice a
-/// dead broker, because kafka-python raises an error if several listed brokers are down.
+/// The time must exceed 1 second. When a broker disappears from the list, librdkafka drops its state for that
+/// broker, including new leaders that it learns in the same response, and asks again only a second later. The
+/// time is shorter than the 9 seconds that Kafka takes to notice a dead broker, because kafka-python raises
+/// an error if several listed brokers are down.
 ///
-/// This is also the gap that separates two outages of a broker. Reconnection attempts are at most 500 ms
-/// apart, so a longer time between two connection failures means that the broker was up in between.
+/// Two connection failures that are further apart than this time also count as separate outages. Reconnection
+/// attempts are at most 500 ms apart, so the broker must have been up in between.
 const STAY_LISTED_TIME: Duration = Duration::from_millis(1_500);
 
 /// The health of all other brokers.
@@ -59,8 +60,9 @@ const STAY_LISTED_TIME: Duration = Duration::from_millis(1_500);
 pub struct Health {
     brokers: BTreeMap<i32, BrokerHealth>,
     silence: Option<Silence>,
-    /// Whether unresponsive followers stay in the ISR for now. It is set while this broker seems to be
-    /// isolated and is giving up leadership, so that one of those followers can be elected.
+    /// Whether this broker leaves unresponsive followers in the ISR for now. This is set while the broker
+    /// seems to be cut off from the network and is giving up leadership. The followers are then probably
+    /// healthy, and must stay in the ISR so that one of them can be elected.
     pub keeps_silent_followers_in_isr: bool,
 }
 
@@ -104,7 +106,8 @@ struct Disconnect {
 enum Death {
     /// The operator is expected to remove the dead broker from the ISRs before this deadline.
     LeftToOperator(Instant),
-    /// This broker must remove the dead broker from the ISRs of the partitions that it leads.
+    /// The operator has not removed the dead broker in time. This broker must remove it from the ISRs of the
+    /// partitions that this broker leads.
     LeftToThisBroker,
 }
 
@@ -121,8 +124,8 @@ struct Activity {
 #[derive(Clone, Copy, Debug)]
 struct Silence {
     rounds: u32,
-    /// How long a follower may send nothing, in milliseconds. A silent follower that lags by more than this
-    /// is removed from the ISR.
+    /// The same time in milliseconds. A silent follower is removed from the ISR once it has lagged behind the
+    /// leader for longer than this.
     patience_ms: i64,
 }
 
@@ -192,9 +195,11 @@ impl Health {
         is_new
     }
 
-    /// Advances the followers' silence timers by one health check interval, of length `round`. `expected`
-    /// lists the brokers that should be fetching from this broker; each counts as silent once it has sent
-    /// nothing for the duration `silence`. The timers of all other brokers are reset.
+    /// Handles one periodic health check. `round` is the interval between checks.
+    ///
+    /// `expected` lists the brokers that should be fetching from this broker. Each of them counts as silent
+    /// once it has sent nothing for the duration `silence`. The silence timers of all other brokers are
+    /// reset.
     pub fn on_round(&mut self, expected: &BTreeSet<i32>, round: Duration, silence: Duration) {
         for broker in expected {
             let heard = &mut self.brokers.entry(*broker).or_default().heard;
@@ -254,7 +259,8 @@ impl Health {
     }
 
     /// Returns whether this broker may have to shrink the ISRs of partitions that it leads. That is the case
-    /// if a broker has offline replicas, or is dead and the operator's time to remove it has run out.
+    /// if another broker has offline replicas, or if the operator has not removed a dead broker from the ISRs
+    /// in time.
     pub fn requires_isr_removals(&self) -> bool {
         self.brokers.values().any(|record| {
             record.death == Some(Death::LeftToThisBroker)
@@ -290,8 +296,8 @@ impl Health {
         went.into_iter().flatten().any(|at| now.duration_since(at) < STAY_LISTED_TIME)
     }
 
-    /// Returns the brokers that have just disconnected. For each, also returns until when requests should
-    /// wait for the partitions that it led to get new leaders.
+    /// Returns the brokers that have just disconnected, each with a deadline. Until the deadline, requests
+    /// should wait for new leaders to be elected for that broker's partitions.
     pub fn elections(&self, now: Instant) -> Vec<(i32, Instant)> {
         let ends = |(id, record): (&i32, &BrokerHealth)| Some((*id, record.hung_up?.first + ELECTION_WAIT));
         self.brokers.iter().filter_map(ends).filter(|(_, end)| *end > now).collect()
@@ -304,8 +310,8 @@ impl BrokerHealth {
     fn update_death(&mut self, now: Instant) {
         self.death = match self.lease {
             Lease::Renewed(_) if !self.has_no_process => None,
-            // The broker is missing from the metadata image. Leaders remove such a broker from the ISRs at
-            // once, so do not start waiting for the operator.
+            // The broker is missing from the metadata image. Partition leaders remove such a broker from
+            // their ISRs at once, so do not start a grace period for the operator to remove it.
             Lease::Unknown => self.death,
             _ => self.death.or(Some(Death::LeftToOperator(now + OPERATOR_GRACE))),
         };

@@ -27,7 +27,7 @@ impl Throttled {
 /// fast producers write.
 #[derive(Debug, Default)]
 pub(super) struct Growth {
-    /// Log size in bytes at the last update.
+    /// Size of the partition's log in bytes at the last call to [`Growth::look`].
     size: Option<u64>,
     /// The remaining allowance: newly produced bytes that may be sent in addition to the throttle rate.
     /// Negative after sending a batch that was larger than the allowance.
@@ -43,17 +43,18 @@ impl Growth {
         self.unsent = self.unsent.saturating_add_unsigned(grown);
     }
 
-    /// Returns how many bytes may be sent without counting against the throttle rate.
+    /// Returns the remaining allowance for newly produced bytes, which may be sent to the follower without
+    /// counting against the throttle rate.
     pub(super) fn unsent(&self) -> usize {
         usize::try_from(self.unsent).unwrap_or(0)
     }
 
     /// Records that `bytes` were sent to the follower, and returns how many of them count against the
-    /// throttle rate. The others are deducted from the allowance for newly produced bytes.
+    /// throttle rate. The rest is deducted from the allowance for newly produced bytes.
     ///
-    /// If the throttle rate was used up (`rate_has_room` is false), all bytes are deducted from the
-    /// allowance, which may become negative. Otherwise each small produced record would let a whole large
-    /// batch bypass the throttle.
+    /// If the throttle rate was already used up (`rate_has_room` is false), only the allowance permitted this
+    /// send. All bytes are then deducted from the allowance, even if it becomes negative. Without that debt,
+    /// each small produced record would let a whole large batch bypass the throttle.
     pub(super) fn send(&mut self, bytes: usize, rate_has_room: bool) -> usize {
         let own = if rate_has_room { bytes.min(self.unsent()) } else { bytes };
         self.unsent = self.unsent.saturating_sub(i64::try_from(own).unwrap_or(i64::MAX));

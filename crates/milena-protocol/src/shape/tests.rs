@@ -92,9 +92,10 @@ fn shapes_and_decoders_agree() {
     for_each_api(&Agreement);
 }
 
-/// Maximum bytes that decoding may allocate per byte of the body.
+/// Maximum number of bytes that decoding may allocate per byte of the request body.
 ///
-/// The worst case is a structure that has only an unknown tagged field, which costs one tree node.
+/// The worst case is a structure that contains only an unknown tagged field. It takes a few bytes on the
+/// wire, but the decoder allocates a whole tree node to store the field.
 const ALLOWED_PER_BYTE: usize = 256;
 
 /// Maximum bytes that an error may allocate for its message and, if enabled, its backtrace.
@@ -145,8 +146,8 @@ fn costs_no_more_than_allowed<R: ApiRequest>(version: i16, body: &[u8]) {
     match outcome {
         Ok(_) => assert!(has_shape, "{}", context()),
         Err(error) if has_shape => {
-            // A body that passes the layout check may fail to decode only because of invalid UTF-8 or a
-            // tagged field of another version.
+            // The body has a valid layout but failed to decode. That is acceptable only for invalid UTF-8, or
+            // for a tagged field that does not exist in this API version.
             let error = error.to_string().to_lowercase();
             assert!(error.contains("utf-8") || error.contains("tag "), "{error} for {}", context());
         }

@@ -153,7 +153,8 @@ fn all_wrappers_share_one_limit() {
 fn every_flipped_bit_of_a_message_is_found() {
     for format in FORMATS {
         let bytes = bytes_of(&[Message { key: Some(b"k"), ..plain(format, b"value") }]);
-        // The CRC covers neither the offset nor the length, but a wrong length does not match the fields.
+        // Skip the first 8 bytes, which hold the offset, because the CRC does not cover them. It does not
+        // cover the length either, but a wrong length is detected because the fields no longer add up to it.
         for at in 8..bytes.len() {
             for bit in 0..8 {
                 let mut flipped = bytes.clone();

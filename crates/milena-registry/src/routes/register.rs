@@ -54,9 +54,9 @@ impl<'a> Handler<'a> {
             true => self.prepare_import(subject, given)?,
             false => self.prepare_version(subject, given, &config, number, wanted_number != 0)?,
         };
-        // Search again for an identical version, now that the definition is complete. If the request has only
-        // metadata or rules, its schema text was filled in just above, so the earlier search
-        // (`find_registered`) could not recognize a repeated request.
+        // Check once more whether an identical version exists. A request with only metadata or rules has just
+        // had its schema text filled in, so `find_registered` could not recognize it as a repeat of an
+        // earlier request.
         let is_same = |it: &&Arc<Version>| {
             !it.is_deleted && it.definition == definition && wanted_id.is_none_or(|id| id == it.id)
         };
@@ -262,8 +262,8 @@ impl<'a> Handler<'a> {
         let mut allowed = Ok(());
         for reference in &mut given.references {
             let name = qualify(context_of(subject), &reference.subject);
-            // Check access to every reference even after one is denied. That way, the authorization callback
-            // (`Rights`) is asked for all the permissions that this request needs in a single pass.
+            // Keep checking the remaining references after one is denied, so that the authorization callback
+            // (`Rights`) learns in a single pass about all permissions that this request needs.
             allowed = allowed.and(self.require(Access::Read, &name));
             if reference.version == LATEST && allowed.is_ok() {
                 let latest = self.registry.version(&name, LATEST, false);
@@ -277,10 +277,12 @@ impl<'a> Handler<'a> {
         self.request.flag("normalize") || config.flag("normalize") == Some(true)
     }
 
-    /// Returns the forms in which a schema is looked up, in order: `true` is normalized, `false` is as given.
+    /// Returns the lookups to try for a schema, in order: `true` looks up its normalized text, and `false`
+    /// its text as given.
     ///
-    /// If only the config asks for normalization, the subject may have versions that are not normalized. They were imported,
-    /// or registered before the config applied.
+    /// Both are tried if the subject's config asks for normalization but the request does not. The subject
+    /// may have versions that are not normalized, because they were imported or were registered before the
+    /// config was set.
     fn lookup_forms(&self, config: &Config) -> &'static [bool] {
         match (self.request.flag("normalize"), self.normalizes(config)) {
             (true, _) => &[true],

@@ -14,9 +14,9 @@ use tokio::{
 use super::*;
 use crate::testing::{TEST_TIMEOUT, until};
 
-/// Returns the shared test runtime, which has two worker threads and the stall watchdog. Waits until the
-/// watchdog no longer reports a blocked thread. The mutex lets only one test use the runtime at a time,
-/// because a test may block both workers.
+/// Locks and returns the shared test runtime, which has two worker threads and the watchdog that detects
+/// blocked threads. Tests take turns, because a test may block both workers. Returns only once the watchdog
+/// has stopped reporting a thread that the previous test blocked.
 pub fn two_threads() -> MutexGuard<'static, Runtime> {
     static RUNTIME: LazyLock<Mutex<Runtime>> = LazyLock::new(|| {
         let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();

@@ -45,7 +45,8 @@ impl World {
         }
     }
 
-    /// Deletes a broker's log if its partition state no longer lists it as a replica.
+    /// Deletes a broker's log of a partition if the partition was reassigned away, according to the partition
+    /// state that the broker knows.
     pub fn delete_reassigned_log(&mut self, broker: usize, partition: usize) {
         let node = &mut self.nodes[broker];
         let process = node.process.as_mut().unwrap();
@@ -60,8 +61,8 @@ impl World {
         self.trace(|| format!("broker {broker} deletes the log of reassigned partition {partition}"));
     }
 
-    /// If [`Broken::LeavesInSync`] is set, returns a change that completes a reassignment without waiting for
-    /// the target replicas to catch up.
+    /// Injects the bug [`Broken::LeavesInSync`], if this simulation run tests it. Returns a state change that
+    /// completes a reassignment before the target replicas have caught up.
     pub fn leave_early(&self, broker: usize, partition: usize) -> Option<Change> {
         let leader = self.nodes[broker].leader(partition)?;
         let old = leader.state().clone();

@@ -38,7 +38,8 @@ pub struct Operator {
     writing: Option<(ChunkWrite, i64)>,
     /// Sequence number of the last write.
     writes: u32,
-    /// The last seen `min.insync.replicas` and requested assignment of the KafkaTopic.
+    /// The KafkaTopic as this operator last saw it: its `min.insync.replicas`, and the replica assignment
+    /// that it requests.
     topic: Option<(usize, RequestedAssignment)>,
     pub paused: bool,
     /// Clock skew, in milliseconds.
@@ -154,7 +155,8 @@ impl World {
         }
     }
 
-    /// Runs each of an operator's tasks once, on the latest state.
+    /// Brings the operator with index `at` up to date with the API server, and then runs each of its tasks
+    /// once.
     pub fn operate_all(&mut self, at: usize) {
         let newest = self.store.newest();
         self.watch_topic(at);
@@ -296,8 +298,8 @@ impl World {
     }
 
     /// Asks the running brokers for their log generation, which changes whenever a broker may have lost
-    /// records. The operator needs such a confirmation from a broker before it removes the other brokers from
-    /// an ISR (safety rule 7).
+    /// records. The operator may remove a dead leader from the ISR only if the new leader has just confirmed
+    /// its generation in this way (safety rule 7).
     fn confirm_live_brokers(&mut self, at: usize) -> BTreeMap<i32, Generation> {
         let id = |broker: usize| i32::try_from(broker).unwrap();
         if self.broken == Some(Broken::LeaderShrinks) {
@@ -320,8 +322,8 @@ impl World {
         }
     }
 
-    /// Injects the bug [`Broken::LeaderEndsMoves`], if this run tests it. Returns a write in which the
-    /// operator completes a reassignment that only the partition's leader should complete.
+    /// Injects the bug [`Broken::LeaderEndsMoves`], if this simulation run tests it. Returns a write in which
+    /// the operator completes a reassignment, although only the partition's leader may do that.
     fn illegal_write(&self, decided_on: usize) -> Option<ChunkWrite> {
         let version = self.store.version(decided_on);
         let may_end = |state: &PartitionState| {
@@ -331,8 +333,8 @@ impl World {
         meddles.then(|| ChunkWrite { chunk: CHUNK, create: false, spec: version.spec.clone() })
     }
 
-    /// If this run deliberately breaks a safety rule (`self.broken`), rewrites the controller's decision so
-    /// that it violates the rule.
+    /// Injects the bug in `self.broken`, if any, by rewriting the controller's decision so that it violates a
+    /// safety rule. This shows that the simulation detects the violation.
     fn break_rule(&mut self, decided_on: usize, spec: &mut KafkaPartitionsSpec, brokers: &Brokers) {
         let alive = |id: i32| brokers.get(&id).filter(|broker| broker.liveness == Liveness::Alive);
         let min = self.min_in_sync;
@@ -383,7 +385,8 @@ impl World {
         }
     }
 
-    /// Handles the response to a write. A response to a write that has timed out is ignored.
+    /// Handles the API server's response to an operator's write of the KafkaPartitions object. Ignores the
+    /// response if the write has already timed out or the operator has restarted.
     pub fn handle_put_response(&mut self, at: usize, life: u32, id: u32, version: Option<usize>) {
         let operator = &self.operators[at];
         if operator.life == life && operator.writes == id && operator.writing.is_some() {

@@ -33,9 +33,11 @@ pub struct Lease {
     pub draining: bool,
     /// Whether a clean shutdown released the Lease.
     pub released: bool,
-    /// Partitions for which the API server has an older state than the last state that this broker knows.
+    /// Partitions for which this broker knows a newer state than the API server has, as after an etcd
+    /// restore.
     pub older: BTreeSet<usize>,
-    /// Whether an operator has marked the broker as dead. A renewal clears the mark.
+    /// Whether an operator has marked this Lease to say that its broker is dead. The broker's next renewal
+    /// clears the mark.
     pub believed_dead: bool,
 }
 
@@ -46,11 +48,11 @@ pub struct Store {
     pub leases: Vec<Vec<Lease>>,
     /// Whether writes are compare-and-swap (safety rule 1).
     swaps: bool,
-    /// The oldest version of the KafkaPartitions object that a list can return. An etcd restore restarts the
-    /// API server, which clears its caches.
+    /// The oldest version of the KafkaPartitions object that a stale read can return. An etcd restore raises
+    /// it to the latest version, because the restore restarts the API server and so clears its caches.
     pub floor: usize,
-    /// By partition: the latest state that any broker knows. It is set only from an etcd restore until the
-    /// operator has recovered that state.
+    /// For each partition whose state an etcd restore has rolled back, the latest state that any broker
+    /// knows. The entry is `None` again once the operator has recovered that state.
     pub truth: Vec<Option<PartitionState>>,
     /// Number of etcd restores so far.
     restores: u32,
@@ -116,7 +118,8 @@ impl Store {
         Some(self.newest())
     }
 
-    /// Replaces the KafkaPartitions object if `decided_on` is still the latest version.
+    /// Replaces the KafkaPartitions object with a compare-and-swap. `decided_on` is the version that the
+    /// writer read. Returns the new version, or `None` on a conflict.
     pub fn put(&mut self, decided_on: usize, spec: KafkaPartitionsSpec) -> Option<usize> {
         if self.swaps && decided_on != self.newest() {
             return None;
@@ -149,7 +152,7 @@ impl Store {
         self.floor = self.newest();
     }
 
-    /// Removes the restore annotation if it still equals `text`.
+    /// Removes the KafkaCluster annotation that announces an etcd restore, if its value is still `text`.
     pub fn undeclare(&mut self, text: &str) {
         let newest = self.version(self.newest());
         if newest.declared.as_deref() == Some(text) {

@@ -160,9 +160,9 @@ fn frozen_replica_accepts_only_newer_epochs() {
 fn late_freeze_does_not_fence_recovered_state() {
     let mut replica = Replica::new(member(ME), 2, false);
     assert_eq!(replica.freeze(0), 2);
-    // Simulate a restart. A follower that already has the recovered partition state then sends leader epoch
-    // 4. The second call to `freeze` must reject only epochs up to 3, so that the replica can still lead in
-    // epoch 4.
+    // Simulate a restart, after which the replica sees leader epoch 4 in a message from a follower. The
+    // operator has already recovered the partition in that epoch. A repeated call to `freeze` must therefore
+    // fence only the epochs up to 3, so that the replica can still lead in epoch 4.
     let mut replica = Replica::new(member(ME), 2, false);
     replica.saw_epoch(4);
     assert_eq!(replica.freeze(0), 3);

@@ -191,7 +191,8 @@ impl Encoder<'_> {
         let mut attempts: Vec<_> =
             branches.iter().enumerate().map(|(index, of)| (index, *of, value)).collect();
         self.budget.spend(branches.len() / 16)?;
-        // Try lossy branches last: a float would round a number, and bytes would read text as Latin-1.
+        // Try the union's lossy branches last. A `float` or `double` branch would round a number, and a
+        // `bytes` or `fixed` branch would encode text as Latin-1.
         attempts.sort_by_key(|(_, of, _)| match (&schema.get(*of).kind, schema.get(*of).logical) {
             (Kind::Double, _) => 1,
             (Kind::Float | Kind::Bytes | Kind::Fixed(_), None) => 2,
@@ -202,8 +203,9 @@ impl Encoder<'_> {
             let exact = attempts.iter().find(|(_, of, _)| schema.get(*of).label() == name);
             let short = || attempts.iter().find(|(_, of, _)| schema.get(*of).has_label(name));
             if let Some((index, of, _)) = exact.or_else(short).copied() {
-                // The value names a record branch, so do not try map branches. If the record does not match,
-                // a map would accept `{"RecordName": …}` as one entry.
+                // The value has the form `{"RecordName": …}`, so do not try the union's map branches. If the
+                // content is invalid for that record, a map would otherwise accept the value as a map with
+                // one entry.
                 if matches!(schema.get(of).kind, Kind::Record { .. }) {
                     attempts.retain(|(_, of, _)| !matches!(schema.get(*of).kind, Kind::Map(_)));
                 }

@@ -246,8 +246,8 @@ impl<'a> Parser<'a> {
             None => {}
         }
         let aliases = parse_aliases(json)?;
-        // Charge the work budget, because each alias gets a copy of the namespace, which the memory estimate
-        // does not cover.
+        // Each alias gets its own copy of the namespace. The schema's memory estimate does not include those
+        // copies, so limit them by counting them against the parser's work budget.
         self.budget.spend(aliases.len() * namespace.len() / 2)?;
         let new = Type {
             name: name.clone(),

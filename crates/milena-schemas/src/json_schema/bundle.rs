@@ -19,9 +19,9 @@ use crate::{Error, check_memory};
 
 /// URI of the bundled document in the resource registry of the `jsonschema` crate.
 pub const BUNDLE_URI: &str = "urn:milena:bundle";
-/// A custom JSON Schema keyword that is added to every subschema as a hook. When validation reaches the
-/// keyword, it checks its limits on nesting depth and total work before it continues with the subschema. The
-/// keyword's value is the relative cost of validating against the subschema.
+/// A custom JSON Schema keyword that is added to every subschema to bound the cost of validation. Each time
+/// the validator reaches the keyword, the limits on nesting depth and total work are checked. The keyword's
+/// value is the estimated work of validating against the subschema.
 pub const GUARD_KEYWORD: &str = "x-guard";
 /// Estimated peak memory for compiling one subschema, in bytes.
 const BYTES_PER_SUBSCHEMA: usize = 8 << 10;
@@ -152,9 +152,9 @@ impl<'a> Bundler<'a> {
         base: &Rc<str>,
     ) -> Result<Option<Value>, Error> {
         Ok(Some(match (keyword, value) {
-            // Keep a boolean inline here, although other subschemas are replaced by a `$ref`. The
-            // `jsonschema` crate names the unexpected properties in its error only if the keyword's value is
-            // literally `false`.
+            // Keep `true` or `false` as the keyword's value, instead of replacing it with a `$ref` like other
+            // subschemas. The `jsonschema` crate names the unexpected properties in its error only if the
+            // value is literally `false`.
             ("additionalProperties" | "unevaluatedProperties", Json::Bool(allows)) => (*allows).into(),
             (
                 "additionalProperties"

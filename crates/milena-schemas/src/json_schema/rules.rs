@@ -58,7 +58,8 @@ pub const BOUNDS: [Bound; 12] = [
     lower("minContains", "MIN_CONTAINS_ADDED", "MIN_CONTAINS_INCREASED"),
 ];
 
-/// The kinds of incompatible change that exist for both object properties and array items.
+/// The keywords and incompatibility names for one kind of content: an object's properties or an array's
+/// items. The same compatibility check handles both.
 pub struct ContentRules {
     pub additional: &'static str,
     pub additional_removed: Rule,

@@ -19,7 +19,8 @@ impl Schema {
         schema.link_fields(&file.package, &mut [], &mut file.scope.extensions)?;
         let mut others = std::mem::take(&mut schema.others);
         for (_, other) in &mut others {
-            // Errors are ignored, because a referenced schema was checked when it was registered.
+            // Ignore errors in the extensions of a referenced schema, because that schema was validated when
+            // it was registered.
             drop(schema.link_fields(&other.package, &mut [], &mut other.scope.extensions));
         }
         schema.others = others;
@@ -58,9 +59,9 @@ impl Schema {
             schema.extensions.extend(names.map(|name| (format!("confluent.{name}_meta"), false)));
         }
         schema.file = file;
-        // Check that a schema sent as a descriptor can be parsed again once it is printed as a `.proto` file.
-        // A descriptor can contain names that are invalid in a `.proto` file, and no client could then read
-        // the stored text.
+        // A schema that was sent as a Base64 descriptor is stored as `.proto` text, so check that this text
+        // can be parsed. A descriptor can contain names that are invalid in a `.proto` file, and no client
+        // could then read the schema.
         if !text.contains(['{', ';']) {
             let printed = schema.print(false);
             check_memory(estimate_memory(Format::Protobuf, &printed))?;
@@ -88,9 +89,9 @@ impl Schema {
             if let Kind::Message(id) = field.kind
                 && let Some(group) = self.messages.get_mut(id).filter(|_| field.is_group)
             {
-                // In a `.proto` file, a proto2 group declares its message type inside the field. The field
-                // can therefore be printed as a group only if that message is declared in this scope and no
-                // other group field already declares it.
+                // The syntax of a proto2 `group` field declares the field's message type in place. So print
+                // the field as a group only if its message type is declared in the same scope, and is not
+                // already printed as part of another group field.
                 field.is_group =
                     !group.is_implied && group.name == qualify(scope, super::short_name(&field.type_name));
                 group.is_implied |= field.is_group;

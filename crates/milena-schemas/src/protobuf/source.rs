@@ -29,8 +29,8 @@ pub struct Source {
     /// Whether the `.proto` text has a `syntax` statement. The descriptor does not show this for proto2,
     /// because it omits the syntax even if the text states it.
     pub names_syntax: bool,
-    /// The descriptor paths of the reserved numbers, reserved names and extension ranges that do not start a
-    /// new statement, such as the `2` in `reserved 1, 2;`. A descriptor keeps only flat lists.
+    /// The descriptor paths of the items that continue a `reserved` or `extensions` statement, such as the
+    /// `2` in `reserved 1, 2;`. The descriptor itself does not record which items were in the same statement.
     pub continuations: HashSet<Vec<i32>>,
 }
 
@@ -57,9 +57,9 @@ impl Source {
         let starts: BTreeSet<_> = locations.iter().map(|at| (at.path.as_slice(), at.span.get(..2))).collect();
         let mut continuations = HashSet::new();
         let mut earlier_items = Vec::new();
-        // Find the list items that are in the same statement as the previous item. `starts` is sorted by
-        // descriptor path, so each item is visited after the previous item of its list and after that item's
-        // children.
+        // Find the items of `reserved` and `extensions` lists that are in the same statement as the item
+        // before them. `starts` is sorted by descriptor path, so the loop visits the items of each list in
+        // order, with each item's children in between.
         for (path, start) in &starts {
             let Some((index, list)) = path.split_last() else { continue };
             earlier_items.resize(path.len(), None);

@@ -11,7 +11,8 @@ pub const VALUE: &str = "google.protobuf.Value";
 pub const NULL_VALUE: &str = "google.protobuf.NullValue";
 pub const DECIMAL: &str = "confluent.type.Decimal";
 
-/// Messages of `google.protobuf` whose JSON form is not an object of their fields, except for `Any`.
+/// Messages of `google.protobuf` that have a special JSON form instead of an object with their fields. `Any`
+/// also has one, but is not listed here.
 pub const SPECIAL_JSON: &[&str] = &[
     "Timestamp",
     "Duration",
@@ -30,7 +31,8 @@ pub const SPECIAL_JSON: &[&str] = &[
     "BytesValue",
 ];
 
-/// Well-known Protobuf message types and their fields. Fields are numbered from 1 unless a number is given.
+/// Definitions of well-known Protobuf messages, as (full name, fields). Fields are numbered in order from 1,
+/// unless the text gives a number.
 const MESSAGES: &[(&str, &str)] = &[
     ("google.type.Color", "float red, float green, float blue, google.protobuf.FloatValue alpha"),
     ("google.type.Date", "int32 year, int32 month, int32 day"),

@@ -10,7 +10,8 @@ use crate::{
 };
 
 const FILE_NAME: &str = "broker-epoch";
-/// Digits of the largest epoch. The file has a fixed size, so that it can be overwritten on a full disk.
+/// Number of digits to which the epoch is zero-padded, enough for any epoch. The file then has a fixed size,
+/// so that it can be overwritten on a full disk.
 const WIDTH: usize = 10;
 
 /// Returns the stored epoch, or 0 if it is unknown.

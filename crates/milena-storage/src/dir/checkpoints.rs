@@ -106,9 +106,9 @@ struct Content {
     is_malformed: bool,
     /// Whether the file may be out of date, for example because the last write failed.
     may_be_stale: bool,
-    /// Offsets to which logs were truncated since the file was last rewritten in full. The next full rewrite
-    /// stores no higher offsets for these logs, because its input may have been collected before the
-    /// truncation.
+    /// The offset to which each log was truncated, for truncations since the file was last rewritten in full.
+    /// The next full rewrite caps each log's entry at this offset, because the entry may have been read
+    /// before the truncation.
     lowered: BTreeMap<TopicPartition, i64>,
 }
 
@@ -207,7 +207,8 @@ fn to_offset_map<'a>(
 }
 
 impl LogDir {
-    /// Returns the parameters for opening a log, based on the checkpoints.
+    /// Returns the parameters for opening a partition's log, including its checkpointed recovery point and
+    /// log start offset.
     pub fn log_start(&self, tp: &TopicPartition) -> LogStart {
         LogStart {
             mode: self.open_mode(),

@@ -14,9 +14,10 @@ const METADATA_TOPIC: &str = "__cluster_metadata";
 /// Directory of the KRaft metadata log.
 const METADATA_DIR: &str = "__cluster_metadata-0";
 
-/// Returns whether Apache Kafka has written to a data directory. That is the case if the directory has the
-/// KRaft metadata log. Only one of a broker's directories has that log, so a directory also counts if it has
-/// partitions although Milena has never opened it (`was_here` is false).
+/// Returns whether Apache Kafka has written to a data directory. There are two signs:
+///
+/// - The directory has the KRaft metadata log. Only one of a broker's directories has that log.
+/// - The directory has partitions, although Milena has never opened it (`was_here` is false).
 pub(super) fn has_written(dir: &Path, was_here: bool) -> Result<bool, StorageError> {
     Ok(dir.join(METADATA_DIR).is_dir() || (!was_here && partitions::has_partition_dirs(dir)?))
 }

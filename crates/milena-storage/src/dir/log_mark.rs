@@ -2,8 +2,9 @@
 //! 3). It holds a counter that increases while records are written, plus the file's own inode number and
 //! mount ID.
 //!
-//! The broker publishes each counter value in its Lease after writing it to disk. A directory with a lower
-//! value than the Lease was therefore restored.
+//! The broker writes each new counter value to disk first, and then publishes it in its Lease. If a
+//! directory's counter is lower than the one in the Lease, the directory must have been restored from a
+//! snapshot.
 
 use std::{
     os::unix::fs::MetadataExt as _,
@@ -27,8 +28,8 @@ pub enum VolumeContinuity {
     /// The directory has its original files, and its file system has stayed mounted since the broker last
     /// ran. It cannot have been restored.
     Stayed,
-    /// The directory may be the original volume or a block-level snapshot of it. The two look the same after
-    /// a remount.
+    /// The volume has been remounted, so it may be the original or a block-level snapshot. The two cannot be
+    /// told apart.
     Unknown,
     /// The files or the subvolume are not the original ones, so the directory is a copy and may lack recent
     /// records.
@@ -52,8 +53,8 @@ pub struct LastIncarnation {
 /// One directory's `log-mark` file, whose counter reveals a restore from a volume snapshot.
 #[derive(Debug)]
 pub(super) struct LogMark {
-    /// The counter in the `log-mark` file at startup, and whether the directory then looked like the original
-    /// or a copy.
+    /// What startup found: the counter in the `log-mark` file, and whether the directory looked like the
+    /// original or a restored copy.
     found: (u64, VolumeContinuity),
     /// Current value of the counter in the `log-mark` file.
     number: AtomicU64,
@@ -112,7 +113,8 @@ impl LogDir {
         self.mark.number.load(Ordering::Acquire)
     }
 
-    /// Allows updates of the `log-mark` file from now on. Called when the broker registers in its Lease.
+    /// Lets this process update the `log-mark` file from now on. Call this once the broker has acquired its
+    /// Lease, because until then the file's old content is needed to detect a restore from a snapshot.
     pub(super) fn start_maintaining_mark(&self) -> Result<(), StorageError> {
         if self.mark.is_maintained.swap(true, Ordering::AcqRel) { Ok(()) } else { self.write_mark(0) }
     }
@@ -149,8 +151,8 @@ impl LogDirs {
         }
     }
 
-    /// Returns whether records were written since the `log-mark` counter was last raised. The counter cannot
-    /// reveal a restore from a volume snapshot that loses only those records.
+    /// Returns whether records were written since the `log-mark` counter was last raised. Until the counter
+    /// is raised again, a restore from a snapshot could lose those records without being detected.
     pub fn is_beyond_mark(&self) -> bool {
         self.dirs_maintaining_mark().any(|dir| dir.disk.has_written())
     }

@@ -191,7 +191,8 @@ fn recreated_topic_ignores_old_checkpoints() {
     first.write_log_start_offsets([(&tp, 1000)].into_iter()).unwrap();
     first.delete_partition(&tp).unwrap().remove().unwrap();
     first.create_log(&tp, crate::ids::random(), config.clone(), 0).unwrap();
-    // Simulate a kill while the checkpoint files have not been rewritten for the new topic.
+    // Simulate a kill before the checkpoint files are next rewritten. The re-created log must not get the
+    // deleted log's start offset.
     drop(first);
     let second = open(dir.path());
     assert_eq!(second.open_log(&tp, config, 0).unwrap().0.log_start_offset(), 0);

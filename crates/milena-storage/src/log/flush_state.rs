@@ -10,7 +10,7 @@ use std::{
 
 /// A log's pending flush requests, and the listener that is notified when a flush ends.
 pub(crate) struct FlushState {
-    /// Whether the log is queued for the next group commit round.
+    /// Whether the log is queued for the flush thread's next sync.
     queued: AtomicBool,
     /// Whether the log's sealed segments are queued for a sync.
     sealed: AtomicBool,
@@ -44,7 +44,8 @@ impl FlushState {
         self.queued.swap(false, Ordering::AcqRel);
     }
 
-    /// Marks the sealed segments as queued. Returns whether they already were.
+    /// Marks the log's sealed segments as queued for a sync to disk. Returns whether they were already
+    /// queued.
     pub(crate) fn mark_sealed_queued(&self) -> bool {
         self.sealed.swap(true, Ordering::AcqRel)
     }
@@ -56,7 +57,8 @@ impl FlushState {
 
     /// Lowers the `flush.ms` deadline to `at_ms`. Returns whether the deadline was already that early.
     pub(crate) fn lower_deadline(&self, at_ms: u64) -> bool {
-        // Most appends find the deadline set. Loading first avoids writing to a shared cache line.
+        // Try a plain load first, because most appends find an earlier deadline already set. `fetch_min`
+        // would write to a cache line that other threads share.
         self.due_ms.load(Ordering::Relaxed) <= at_ms
             || self.due_ms.fetch_min(at_ms, Ordering::AcqRel) <= at_ms
     }

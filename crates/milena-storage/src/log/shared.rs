@@ -186,8 +186,8 @@ impl Shared {
         self.truncations.load(Ordering::SeqCst)
     }
 
-    /// Returns a shared handle to the truncation counter. A file slice that is sent after the read has
-    /// returned uses it to detect a truncation.
+    /// Returns a shared handle to the counter of log truncations. A response that is sent directly from the
+    /// log file keeps the handle, to detect that the log was truncated after the read.
     pub(crate) fn changes(&self) -> Arc<AtomicU64> {
         self.truncations.clone()
     }
@@ -219,13 +219,14 @@ impl Shared {
         self.change_undecided(|undecided| *undecided = Undecided::of(producers));
     }
 
-    /// Publishes the oldest open transaction after a transactional append.
+    /// Updates the readers' view of the oldest open transaction, which limits the last stable offset. Call
+    /// this after a transactional append.
     pub(crate) fn publish_open_transaction(&self, producers: &ProducerState) {
         self.change_undecided(|undecided| undecided.set_open(producers));
     }
 
-    /// Records for readers that a transaction has ended. The last stable offset advances once the high
-    /// watermark passes its marker.
+    /// Tells the log's readers that a transaction has ended. The last stable offset moves past the
+    /// transaction once the high watermark passes its commit or abort marker.
     pub(crate) fn publish_transaction_end(&self, ended: &EndedTransaction, producers: &ProducerState) {
         self.change_undecided(|undecided| {
             undecided.end(ended.first_offset, ended.marker);
@@ -308,8 +309,8 @@ impl Shared {
         result.inspect_err(|error| self.sync_failed(error))
     }
 
-    /// Passes `result` through. If it is an error from an operation that may have modified the log, first
-    /// makes the log reject all further writes.
+    /// Returns `result` unchanged. If it is an error that may have left the log partly modified, also makes
+    /// the log reject all further writes.
     pub(crate) fn guard<T>(&self, result: Result<T, StorageError>) -> Result<T, StorageError> {
         if let Err(error) = &result
             && !error.leaves_log_intact()

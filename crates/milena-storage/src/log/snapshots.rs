@@ -51,7 +51,8 @@ impl Snapshots {
         }
     }
 
-    /// Moves the producer snapshots for whose offsets `gone` returns true to `garbage`, for later removal.
+    /// Adds producer snapshot files to `garbage`, which deletes them later. `gone` selects the snapshots by
+    /// their offset.
     pub(super) fn take_where(
         &mut self,
         dir: &Path,
@@ -126,7 +127,8 @@ impl Log {
             return;
         }
         self.snapshots.offsets.insert(offset);
-        // Like Kafka, keep the snapshots at segment boundaries, because truncation may need them.
+        // Delete the older producer snapshots. Like Kafka, keep those at segment boundaries, because they are
+        // needed to rebuild the producer state after a truncation.
         let segments = self.shared.segments();
         let at_segment = |at| segments.binary_search_by_key(&at, |segment| segment.base_offset).is_ok();
         let tidied = self.snapshots.remove_where(&dir, |at| at != offset && !at_segment(at));

@@ -112,7 +112,8 @@ fn end_transaction(state: &mut ProducerState, epoch: i16) {
     state.end_txn(&marker, EndTxnMarker { commit: false, coordinator_epoch: 0 });
 }
 
-/// librdkafka reuses sequence numbers, because it treats abandoned batches as never sent.
+/// After a transaction is aborted, librdkafka treats its batches as never sent and reuses their sequence
+/// numbers. The new batches must not be mistaken for retries of the aborted ones.
 #[test]
 fn sequences_reused_after_an_abort_are_not_duplicates() {
     let sent = |sequence, records| transactional(header(0, sequence, records));

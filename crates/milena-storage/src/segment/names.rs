@@ -20,7 +20,7 @@ pub(crate) enum SegmentFile {
     Cut,
     /// `.deleted`, `.cleaned` or `.tmp`: left over from an interrupted operation
     Garbage,
-    /// `.log.swap`: a cleaned segment whose sources may already be deleted
+    /// `.log.swap`: a compacted segment that replaces older segments, which may already be deleted
     Swap(i64),
     /// Any other file
     Other,

@@ -27,7 +27,8 @@ pub(crate) struct Scanned {
 }
 
 impl Scanned {
-    /// Replaces the header's maximum timestamp with that of the records if it is evidently wrong.
+    /// Recomputes the header's `max_timestamp` from the records in `bytes` if it is provably wrong, because
+    /// it is lower than the first record's timestamp.
     pub(crate) fn with_corrected_timestamp(self, bytes: &[u8]) -> Scanned {
         Scanned { header: Batch { header: self.header, bytes }.corrected_header(), ..self }
     }
@@ -79,7 +80,8 @@ pub(crate) struct Scan {
     buffer: Vec<u8>,
     buffer_at: u64,
     stopped: Option<String>,
-    /// Magic byte of the entry at the scan's position, if a newer release may have written it.
+    /// Magic byte of the entry at the scan's position, if the entry has an unknown format that a newer Milena
+    /// version may have written.
     newer_format: Option<i8>,
 }
 
@@ -106,7 +108,8 @@ impl Scan {
         }
     }
 
-    /// Declares that the scan starts directly after a legacy message, and that `next_offset` follows it.
+    /// Tells the scan that it starts directly after a legacy message (magic 0 or 1). `next_offset` is the
+    /// offset after that message.
     pub(crate) fn following_message(mut self, next_offset: i64) -> Scan {
         (self.next_offset, self.messages_to) = (next_offset, Some(self.position));
         self

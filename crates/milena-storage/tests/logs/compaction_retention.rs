@@ -192,8 +192,8 @@ proptest! {
     }
 }
 
-/// A cleaner run covers the segments that exist when it starts. If retention is applied during the run, an
-/// old value must not escape compaction because a segment was deleted.
+/// A compaction run works on the segments that exist when it starts. If retention deletes one of them during
+/// the run, a key's old value must not survive while its tombstone is removed.
 #[test]
 fn retention_during_compaction_resurrects_no_value() {
     let dir = scratch();

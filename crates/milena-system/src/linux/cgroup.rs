@@ -10,11 +10,12 @@ pub(super) fn cgroup_limit() -> Option<usize> {
     lowest_limit(Path::new(MOUNT), &read_to_string("/proc/self/cgroup").unwrap_or_default())
 }
 
-/// Returns the lowest limit under `mount`, given the contents of `/proc/self/cgroup` in `groups`. The value
-/// `max` means no limit.
+/// Returns the lowest memory limit of the process's cgroup and its ancestors. `mount` is where the cgroup
+/// file system is mounted, and `groups` is the content of `/proc/self/cgroup`. The value `max` means no
+/// limit.
 ///
-/// Checks every ancestor directory, because a container may see its own cgroup at the root of the mount,
-/// whatever path `groups` gives.
+/// The root of `mount` is checked too. A container may find its own cgroup there, even if `groups` names a
+/// longer path.
 fn lowest_limit(mount: &Path, groups: &str) -> Option<usize> {
     let versions = [("", "memory.max"), ("memory", "memory.limit_in_bytes")];
     let limit_of = |(controller, file): (&str, &str)| {

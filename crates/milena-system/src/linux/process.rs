@@ -43,8 +43,9 @@ pub fn tune_allocator(limit: usize) {
         let number = |value: usize| i32::try_from(value).unwrap_or(i32::MAX);
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         let heaps = (processors / CPUS_PER_ARENA).min(limit >> 29).max(1);
-        // Larger blocks get their own `mmap`, which costs a page fault per page but does not fragment the
-        // heap. With a memory limit of 1 GiB, typical requests stay below this threshold.
+        // Allocations of at least this size get their own `mmap`. That costs a page fault per page, but does
+        // not fragment the heap. With a memory limit of 1 GiB, the threshold is 2 MiB, which is more than a
+        // typical request needs.
         let mapped_from = (limit / 512).clamp(128 << 10, 32 << 20);
         // SAFETY: this only sets allocator parameters, and no other thread is running yet.
         unsafe {
@@ -94,7 +95,8 @@ impl Thread {
     /// blocked.
     pub fn is_waiting(&self) -> bool {
         let stat = read_to_string(&self.stat).unwrap_or_default();
-        // The state follows the thread name, which is in parentheses.
+        // In the `stat` file, the thread's state follows its name in parentheses. `R` means running or
+        // runnable.
         stat.rsplit(") ").next().is_some_and(|rest| !rest.starts_with('R'))
     }
 }

@@ -106,8 +106,8 @@ impl<C: Cluster> Server<C> {
         if matches!(place, NodeKind::ClientNode | NodeKind::Root) {
             self.zxid += 1;
             let step = self.step(requester, request, now);
-            // Commit the znode changes even if the operation failed. This is safe, because a failed operation
-            // changes nothing.
+            // Commit before checking the operation's result. A failed operation changes no znodes, so there
+            // is nothing to roll back.
             self.commit_and_notify();
             return Ok(Outcome::Reply(match step? {
                 Step::Created(path, stat) => Reply::Path(path, stat),

@@ -400,7 +400,8 @@ fn empty_result_is_explained_on_a_terminal() {
         let mut child = command(&broker, words).stderr(theirs).spawn().unwrap();
         assert!(child.wait().unwrap().success());
         let mut said = String::new();
-        // Reading a pseudo-terminal whose other end is closed fails after the last byte, so ignore the error.
+        // Ignore the error. Once the child has closed its end of the pseudo-terminal, the read fails after
+        // the last byte instead of reporting the end of the file.
         let _ = File::from(ours).read_to_string(&mut said);
         said
     };

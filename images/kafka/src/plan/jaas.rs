@@ -60,8 +60,8 @@ fn own_login((_, options): &Module) -> Option<(String, String)> {
 
 fn users_of(module @ (class, options): &Module) -> Vec<(String, String)> {
     if class.ends_with("ScramLoginModule") {
-        // A SCRAM module lists no users, only the inter-broker credentials. In any working cluster those
-        // credentials belong to an existing user, so return that user.
+        // A `ScramLoginModule` entry has no user list, only the name and password that brokers use with each
+        // other. That user must exist for the cluster to work, so return it.
         return own_login(module).into_iter().collect();
     }
     let named = options

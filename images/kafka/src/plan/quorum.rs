@@ -16,8 +16,8 @@ const SINGLE_BROKER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Config keys that imply a minimum number of brokers.
 const REPLICATION_FACTORS: [&str; 2] = ["offsets.topic.replication.factor", "default.replication.factor"];
 
-/// The rendezvous point: the controller or ZooKeeper address at which the containers of a cluster find out
-/// which of them is the host, and so runs all brokers.
+/// The controller or ZooKeeper address at which the containers of a cluster meet. There they choose the
+/// *host*, the one container that runs all brokers.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Rendezvous {
     /// The address of the first controller or the first ZooKeeper server.
@@ -33,12 +33,13 @@ pub struct Rendezvous {
 /// A container's role in a multi-container cluster.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Role {
-    /// This container is always the host, which runs the brokers of all containers. Either its config refers
-    /// to no other container, or it is the first KRaft voter, so the other containers connect to its
-    /// controller port.
+    /// This container is always the host, which runs the brokers of all containers. That applies if its
+    /// config refers to no other container. It also applies to the first KRaft voter, because the other
+    /// containers connect to that voter's controller port.
     Host,
-    /// This container becomes either the host, which runs all brokers, or a guest, which proxies its clients
-    /// to the host. The containers elect the host at the controller's or ZooKeeper's address.
+    /// This container's role is decided at startup, when the containers meet at the controller's or
+    /// ZooKeeper's address. One becomes the host, which runs all brokers. The others become guests, which
+    /// proxy their clients to the host.
     Member(Rendezvous),
     /// A controller without a broker.
     Controller,
@@ -70,9 +71,9 @@ impl Quorum {
         let controllers = voters.len().max(list(&servers).count());
         let first = voters.first().map(|(_, address)| address.clone());
         let first = first.or_else(|| list(&servers).min().and_then(Address::parse));
-        // Limit the wait for the first controller if this node may be the only controller. The voter list may
-        // name this node by a host name that it does not recognize, and the node would then wait for itself
-        // forever.
+        // If this node may be the cluster's only controller, limit how long it waits to reach the first
+        // controller. The voter list may refer to this node by a host name that it does not recognize as its
+        // own, and it would then wait for itself forever.
         let patience = (id <= 1 && has("controller") && controllers < 2).then_some(SINGLE_BROKER_TIMEOUT);
         let at_first = |address| Role::Member(Rendezvous { address, chroot: None, patience });
         let is_first = voters.first().is_some_and(|(first, _)| *first == id);

@@ -113,8 +113,8 @@ pub async fn run(words: &[String]) -> CliResult {
     Ok(())
 }
 
-/// Saves passwords for the broker to load at startup, because start scripts add users to ZooKeeper before
-/// they start the broker. Returns whether the broker will load them.
+/// Saves a user's passwords for a broker that has not started yet, and returns whether the broker will load
+/// them. Container start scripts for Kafka often create users in ZooKeeper before they start the broker.
 async fn save_passwords_for_startup(user: &str, changes: &Changes) -> CliResult<bool> {
     let settings = container_settings();
     let is_brokers_container = ["listeners", "advertised.listeners"]
@@ -134,8 +134,9 @@ async fn save_passwords_for_startup(user: &str, changes: &Changes) -> CliResult<
         return Ok(false);
     }
     scram::save(credentials)?;
-    // The container's main process reads the saved credentials after it opens the control socket. If the
-    // socket is still closed, the main process has not read them yet and will see the new passwords.
+    // Check again, because the container's main process may have started meanwhile. It opens the control
+    // socket before it reads the saved passwords. So if the socket is still closed, it will see the new
+    // passwords.
     let is_in_time = !control::is_listening().await;
     if is_in_time {
         eprintln!("The user will be created when this container's broker starts.");

@@ -63,7 +63,8 @@ fn pass_checked(fixture: &mut Fixture, left: &mut BTreeSet<(usize, i32)>) {
     assert!(filled.iter().zip(fixture.percentages()).all(|(old, new)| new <= *old || new <= 85));
 }
 
-/// Runs until nothing has moved for longer than an imbalance must persist. Returns the number of moves.
+/// Runs load balancing until it has stopped moving partitions, and returns the number of moves. Balancing
+/// reacts only to an imbalance that lasts `LONG` minutes, so the quiet period must be longer than that.
 fn converge(fixture: &mut Fixture) -> usize {
     let (first, mut left) = (fixture.moves().len(), BTreeSet::new());
     let mut quiet = 0;
@@ -90,8 +91,8 @@ proptest! {
     fn balancing_converges_across_operator_restarts(cluster in cluster()) {
         let mut fixture = build_fixture(&cluster);
         converge(&mut fixture);
-        // Skip ahead 8 days at a time, so that partitions may return to brokers that they left. Balancing
-        // must still come to rest.
+        // For a week, balancing does not move a partition back to a broker that it left. Skip ahead 8 days at
+        // a time to lift that restriction, and check that the moves still stop.
         let rests = (0..4).any(|_| {
             fixture.world.now += SignedDuration::from_hours(8 * 24);
             fixture.world.restart_controller();

@@ -29,8 +29,8 @@ struct Run {
     operators: [Operator; 2],
     /// The mirror plan that each broker acts on.
     plans: [MirrorPlan; 2],
-    /// Partitions in which one cluster has a record that the other lacks. The value is true if the partition
-    /// was being mirrored from the source when that record was written.
+    /// Partitions in which the source cluster or the local cluster has a record that the other lacks. The
+    /// value says whether the partition was being mirrored from the source when that record was written.
     unshared: BTreeMap<PartitionKey, bool>,
     random: u64,
 }
@@ -190,7 +190,7 @@ fn cutover_and_failback_lose_no_records() {
             run.act(sleeper);
             run.check(seed);
         }
-        // Once the faults stop, the phase converges to `spec.serving`.
+        // Stop injecting faults. The mirror must then end up in the phase that `spec.serving` asks for.
         for _ in 0..100 {
             run.plans.fill(run.fixture.plan().clone());
             run.unshared.clear();

@@ -24,7 +24,8 @@ impl<R> Group<R> {
             // their producer epoch fences them.
             return Ok(());
         }
-        // A request without generation and member id fails here, because the group has members.
+        // The group has members, so this check also rejects commits from admin clients and manually assigned
+        // consumers, which send no member id.
         self.validate_member(&request.member_id, request.group_instance_id.as_deref())?;
         if generation_id != self.generation_id {
             return Err(Error::IllegalGeneration);

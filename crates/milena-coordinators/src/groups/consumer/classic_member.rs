@@ -171,8 +171,9 @@ impl<R> Group<R> {
         {
             return Err(Error::InconsistentGroupProtocol);
         }
-        // Let a member that must revoke partitions sync even if there is a newer target assignment. It has
-        // already rejoined, and the SyncGroup response tells it which partitions it keeps.
+        // A newer target assignment normally makes the member rejoin. Make an exception for a member that
+        // must revoke partitions: it has just rejoined, and needs the SyncGroup response to learn which
+        // partitions it keeps.
         let has_joined = member.current.state == MemberState::UnrevokedPartitions;
         if self.has_newer_target(member, cx) && !has_joined {
             return Err(Error::RebalanceInProgress);

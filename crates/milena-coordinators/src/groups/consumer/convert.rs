@@ -32,9 +32,9 @@ impl<R> Group<R> {
         for (id, metadata, _) in &members {
             group.put(ConsumerRecord::Member(id.clone(), Some(metadata.clone())), &mut records);
         }
-        // If the classic group had partitions reserved for members that are restarting, store a metadata hash
-        // that does not match the topics. The next heartbeat sees the mismatch and bumps the group epoch,
-        // which reassigns the reserved partitions.
+        // Partitions that the classic group had reserved for restarting members must be reassigned. To
+        // trigger that, store a wrong hash of the topic metadata. The next heartbeat sees the mismatch and
+        // bumps the group epoch.
         let metadata_hash = if has_reservations { 0 } else { group.state.metadata_hash(topics) };
         group.put(ConsumerRecord::Epoch(Some(GroupEpoch { epoch, metadata_hash })), &mut records);
         for (id, _, current) in &members {
@@ -67,8 +67,8 @@ impl<R> Group<R> {
             };
             MigratingMember { value, protocols: classic.protocols }
         });
-        // Use the members' own epochs for the classic generation, because the group epoch may be higher than
-        // any epoch that they know.
+        // Use the highest member epoch as the classic group's generation id. The group epoch may be higher
+        // than any epoch that the members have seen.
         let epochs = self.state.members.values().map(|member| member.current.epoch);
         Handover {
             generation_id: epochs.max().unwrap_or(0),

@@ -30,7 +30,8 @@ impl<R> Group<R> {
         let has_all = || request.topics.iter().all(|topic| member.owned_since(topic, request.generation_id));
         match request.generation_id.cmp(&member.current.epoch) {
             Ordering::Equal => Ok(()),
-            // The member epoch was bumped while the request was in flight (KIP-1251).
+            // Accept an older member epoch if the member already owned these partitions in that epoch. The
+            // epoch may have been bumped while the request was in flight (KIP-1251).
             Ordering::Less if request.generation_id >= 0 && has_all() => Ok(()),
             Ordering::Less | Ordering::Greater => Err(member.stale()),
         }

@@ -22,9 +22,9 @@ use crate::groups::classic::Context;
 use crate::groups::effects::Event;
 use crate::groups::log::{ConsumerRecord, CurrentAssignment, MemberMetadata, MemberState, Partitions};
 
-/// Placeholder topic id that marks a spare: a new member that waits to take over a leaving member's
-/// partitions. A spare's target assignment has only this id, so that the log distinguishes it from a member
-/// with an empty assignment. The next assignor run removes the id.
+/// Placeholder topic id that marks a *spare*: a new member that waits to take over a leaving member's
+/// partitions. The spare's target assignment contains only this id. After a reload from `__consumer_offsets`,
+/// that tells a spare apart from a member with an empty assignment. The next assignor run removes the id.
 const SPARE_MARK: Uuid = Uuid::nil();
 
 /// Returns whether two members can take over each other's partitions in a rolling restart. They must have the
@@ -97,8 +97,8 @@ impl<R> Group<R> {
             let mut spares = others.filter(|(other, _)| self.is_spare(other));
             let has_successor =
                 spares.any(|(_, spare)| is_interchangeable(&spare.metadata, &member.metadata));
-            // If a spare is already waiting for this member's partitions, reserve them for at least 2
-            // heartbeat intervals, because the spare takes them over only with its next heartbeat.
+            // If a new member is already waiting to take over this member's partitions, reserve them for at
+            // least 2 heartbeat intervals. The new member takes them over only with its next heartbeat.
             let to_learn_ms = cx.config.timeouts(&self.group_id).heartbeat_interval_ms;
             let least_ms = if has_successor { i64::from(to_learn_ms).saturating_mul(2) } else { 0 };
             let wait_ms = grace_ms.saturating_sub(silent_ms).max(least_ms);
@@ -114,8 +114,9 @@ impl<R> Group<R> {
         true
     }
 
-    /// Returns all members if every one of them has left and only reserves its assignment, and otherwise
-    /// none. Removing them empties the group, so that its offsets can be reset.
+    /// Returns the ids of all members if every member has left and stays in the group only to reserve its
+    /// assignment. Otherwise returns an empty list. Removing these members empties the group, so that its
+    /// offsets can be reset.
     pub(super) fn orphaned_vacancies(&self) -> Vec<Arc<str>> {
         let members = &self.state.members;
         if members.values().all(|member| member.is_vacancy()) {
@@ -133,8 +134,9 @@ impl<R> Group<R> {
         }
         let active = self.state.members.iter().filter(|(id, _)| !self.is_spare(id)).map(|(_, member)| member);
         let mut alike = active.clone().filter(|member| is_interchangeable(&member.metadata, metadata));
-        // A rolling restart never adds more members at once than the group already has. If more join, the
-        // group is being scaled up, and its partitions must be reassigned.
+        // Treat the join as part of a rolling restart only while fewer new members are waiting for partitions
+        // than the group has active members. More joins mean that the group is being scaled up, so its
+        // partitions must be reassigned.
         let is_roll = self.spares_until_ms.len() < active.count();
         let may_wait = is_roll && self.state.epoch() == self.state.target_epoch();
         alike.any(|member| may_wait || member.is_away())
@@ -183,8 +185,9 @@ impl<R> Group<R> {
         });
         let until_ms = |id: &Arc<str>| self.deadlines.get(id).map(|deadlines| deadlines.session_ms);
         let Some(gone) = fitting.map(|(id, _)| id).min_by_key(|id| until_ms(id)).cloned() else { return };
-        // The group epoch does not change, so the member would not notice its new target assignment. The
-        // state `UnreleasedPartitions` makes it reconcile anyway.
+        // A member normally picks up a new target assignment when the group epoch changes, but the epoch
+        // stays the same here. Put the member in the state `UnreleasedPartitions`, which also makes it
+        // reconcile its assignment.
         let current = CurrentAssignment { state: MemberState::UnreleasedPartitions, ..spare.current.clone() };
         let target = self.state.target(&gone);
         self.delete_member(&gone, records);
@@ -200,8 +203,8 @@ impl<R> Group<R> {
         });
     }
 
-    /// Restarts the `milena.restart.grace.ms` timer of each member that waits to take over another member's
-    /// partitions. Called after the coordinator has loaded the group from its log.
+    /// Restarts the `milena.restart.grace.ms` timers of the new members that are waiting to take over the
+    /// partitions of a leaving member. Call this after loading the group from `__consumer_offsets`.
     pub(super) fn restart_grace_periods(&mut self, cx: &Context<'_, R>) {
         self.spares_until_ms.clear();
         if self.state.epoch() == self.state.target_epoch() {

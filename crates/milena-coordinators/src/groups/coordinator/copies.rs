@@ -26,8 +26,9 @@ use crate::transactions::Producer;
 pub(super) enum Copied {
     Classic {
         generation: CopiedGeneration,
-        /// Whether `generation` has been queued for writing to the local `__consumer_offsets` since it last
-        /// changed. With this flag, members whose responses arrive together share one write.
+        /// Whether the latest change to `generation` is already queued for writing to the local
+        /// `__consumer_offsets`. If several members get their responses from the source cluster together, the
+        /// group is then written only once.
         is_written: bool,
     },
     Consumer,
@@ -74,9 +75,9 @@ pub struct OffsetChange {
     pub topic: Arc<str>,
     /// The partition.
     pub partition: i32,
-    /// Offset in `__consumer_offsets` of the group's latest local commit when the source cluster was queried,
-    /// or `None` if there was no such commit. If the group has committed locally since then, this change is
-    /// skipped, so that it does not overwrite the newer commit.
+    /// Position in the local `__consumer_offsets` log of the commit that this change replaces, or `None` if
+    /// there was no commit. It is read when the source cluster is queried. If the group has committed locally
+    /// since then, the change is skipped, so that it does not overwrite the newer commit.
     pub replaces: Option<i64>,
     /// The committed offset in the mirror's source cluster, or `None` if it has none.
     pub value: Option<OffsetValue>,
@@ -119,7 +120,8 @@ impl<R> Coordinator<R> {
         self.groups.get(group_id).is_some_and(|slot| slot.copied.is_some())
     }
 
-    /// Returns the locally connected members of a group that a mirror's source coordinates.
+    /// Returns the members that are connected to this cluster, for a group whose coordinator is in a mirror's
+    /// source cluster.
     #[must_use]
     pub fn copied_members(&self, group_id: &str) -> Vec<CopiedMember> {
         let member = |id: &str, instance_id: &Option<String>, client_id: &str, host: &str| CopiedMember {
@@ -148,8 +150,8 @@ impl<R> Coordinator<R> {
         if self.groups.get(group_id).is_none_or(|slot| slot.copied.is_none()) {
             return;
         }
-        // The takeover is not written to the log, because a coordinator that loads the copy's records gets
-        // the same ordinary group anyway.
+        // Nothing needs to be written to `__consumer_offsets`. The local copy of a group is stored like an
+        // ordinary group, so a coordinator that reloads the log gets the same result.
         self.run(group_id, now_ms, effects, |slot, cx| match slot.copied.take().as_deref() {
             Some(Copied::Classic { generation, .. }) => {
                 slot.group = Group::Classic(generation.resume(slot.group.group_id().clone(), cx));
@@ -175,7 +177,8 @@ impl<R> Coordinator<R> {
         }
     }
 
-    /// Stores offsets that a mirror's source has accepted. The response is a [`Response::Commit`].
+    /// Stores an offset commit in the local copy of a group, after the mirror's source cluster has accepted
+    /// the commit. The response is a [`Response::Commit`].
     pub fn copy_commit(
         &mut self,
         request: CommitRequest,

@@ -53,7 +53,7 @@ pub struct ShareAssignment {
     pub assigned: Partitions,
 }
 
-/// The partitions for which share coordinators keep state for a group.
+/// The topic partitions for which a share group has, or may have, delivery state in `__share_group_state`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct StatePartitions {
     /// Partitions whose initialization in `__share_group_state` has begun. They may have state there, which

@@ -86,7 +86,7 @@ def worker(address, login, way, token, end, counts):
     counts.put(done)
 
 
-def processor_time(pid):
+def read_cpu_seconds(pid):
     fields = Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
@@ -97,7 +97,7 @@ def main(seconds):
         pid = scene.broker.process.pid
         print(f"{'way':15} {'logins/s':>9} {'broker ms each':>15}")
         for way in WAYS:
-            counts, before, end = multiprocessing.Queue(), processor_time(pid), time.monotonic() + seconds
+            counts, before, end = multiprocessing.Queue(), read_cpu_seconds(pid), time.monotonic() + seconds
             arguments = (scene.address(way), scene.login(way), way, scene.token.read_text(), end, counts)
             workers = [multiprocessing.Process(target=worker, args=arguments) for _ in range(PROCESSES)]
             for one in workers:
@@ -105,7 +105,7 @@ def main(seconds):
             done = sum(counts.get() for _ in workers)
             for one in workers:
                 one.join()
-            cost = (processor_time(pid) - before) / done * 1000
+            cost = (read_cpu_seconds(pid) - before) / done * 1000
             print(f"{way:15} {done / seconds:9.0f} {cost:15.2f}")
         scene.close()
 

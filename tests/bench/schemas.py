@@ -51,7 +51,7 @@ def body(number, version):
     return {"schema": json.dumps({"type": "record", "name": f"Event{number}", "fields": fields})}
 
 
-def processor_time(pid):
+def read_cpu_seconds(pid):
     fields = Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
@@ -95,9 +95,9 @@ def load(port, pid, subjects, seconds, folder):
         script = folder / "load.lua"
         script.write_text(SCRIPT.format(count=subjects, bodies=bodies, method=method, path=path))
         command = ["wrk", "-t1", "-c16", f"-d{seconds}s", "--timeout=60s", "-s", script, f"http://127.0.0.1:{port}"]
-        before = processor_time(pid)
+        before = read_cpu_seconds(pid)
         said = subprocess.run(command, capture_output=True, text=True, check=True).stdout
-        spent = processor_time(pid) - before
+        spent = read_cpu_seconds(pid) - before
         assert "Non-2xx" not in said and "Socket errors" not in said, said
         figures[f"{name}, per second"] = float(re.search(r"Requests/sec:\s+([\d.]+)", said)[1])
         figures[f"{name}, per CPU second"] = int(re.search(r"(\d+) requests in", said)[1]) / spent

@@ -27,12 +27,12 @@ class Java:
     def do(self, op, **arguments):
         return self.driver.call(op, **arguments)
 
-    def refuses(self, code, says, op, **arguments):
-        """Asserts that the call fails with this code and a message that contains every word in `says`."""
+    def refuses(self, code, words, op, **arguments):
+        """Asserts that the call fails with this code and a message that contains every word in `words`."""
         with pytest.raises(ClientError) as raised:
             self.driver.call(op, **arguments)
         assert raised.value.code == code, raised.value
-        missing = [word for word in says if word not in raised.value.message]
+        missing = [word for word in words if word not in raised.value.message]
         assert not missing, f"{raised.value.message!r} does not contain {missing}"
 
 
@@ -63,11 +63,11 @@ REFUSED = {
 
 @pytest.mark.parametrize("wrong", REFUSED)
 def test_invalid_topic_is_rejected_and_not_created(java, name, wrong):
-    partitions, replicas, config, code, says = REFUSED[wrong]
+    partitions, replicas, config, code, words = REFUSED[wrong]
     for validate_only in (True, False):
         java.refuses(
             code,
-            says,
+            words,
             "create_topic",
             topic=name,
             partitions=partitions,
@@ -128,8 +128,8 @@ def test_partitions_grow_and_never_shrink(java, admin, name):
     java.do("create_topic", topic=name, partitions=1, replicas=1)
     admin.produce(name, numbered(2))
     java.do("create_partitions", topic=name, total=3)
-    for total, says in [(3, ["3"]), (2, ["3", "2"]), (0, ["3", "0"])]:
-        java.refuses(INVALID_PARTITIONS, says, "create_partitions", topic=name, total=total)
+    for total, words in [(3, ["3"]), (2, ["3", "2"]), (0, ["3", "0"])]:
+        java.refuses(INVALID_PARTITIONS, words, "create_partitions", topic=name, total=total)
     java.refuses(UNKNOWN_TOPIC, [], "create_partitions", topic=f"{name}-none", total=3)
     assert len(java.do("describe_topic", topic=name)["partitions"]) == 3
     assert len(admin.consume(name, count=2)) == 2

@@ -17,4 +17,6 @@ def test_connect_resources_are_skipped_with_one_note(start_broker, admin_of, tmp
     file.write_text("\n---\n".join(json.dumps({"apiVersion": "milena.dev/v1alpha1", **one}) for one in objects))
     broker = start_broker(arguments=["--apply", str(file)])
     assert len(admin_of(broker).partitions("orders")) == 3
-    assert broker.says("skipped KafkaConnect workers, KafkaConnector sink").count("skipped KafkaConnect") == 1
+    assert (
+        broker.wait_for_output("skipped KafkaConnect workers, KafkaConnector sink").count("skipped KafkaConnect") == 1
+    )

@@ -70,7 +70,7 @@ def test_wrong_credentials_cause_an_authentication_error(secured, open_client, n
     with pytest.raises(ClientError) as refused:
         user.produce(secured.address(way), name, numbered(1))
     assert refused.value.kind == "SaslAuthenticationException"
-    said = secured.broker.says("audit: login refused")
+    said = secured.broker.wait_for_output("audit: login refused")
     assert "guess" not in said and (way == "oauth" or 'login refused principal="User:alice"' in said)
 
 
@@ -78,7 +78,7 @@ def test_authentication_is_audited(secured, open_client, name):
     """The audit log has the principal and the client address."""
     user = open_client(clients.BY_NAME["franz-go 1.22.3"], secured.login("tls"))
     user.produce(secured.address("tls"), name, numbered(1))
-    said = secured.broker.says('object="listener/tls" mechanism="TLS"')
+    said = secured.broker.wait_for_output('object="listener/tls" mechanism="TLS"')
     assert re.search(r'audit: login principal="User:alice" address=127\.0\.0\.1:\d+ object="listener/tls"', said)
 
 

@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from harness import clients, released, wait
-from harness.backups import TIERED, milena, moments, next_restore_point, wait_in_bucket
+from harness.backups import TIERED, list_restore_points, milena, next_restore_point, wait_in_bucket
 from harness.broker import Broker
 from harness.records import Record, contents, numbered
 
@@ -105,7 +105,7 @@ def test_lost_cluster_is_restored_from_its_bucket_alone(start_broker, admin_of, 
     assert [admin.committed("ahead", topic) for topic in ("orders", "local")] == [20, 0], "no new record is skipped"
     assert values(admin, "orders") == expected(first)
     assert values(admin, "local") == []
-    new.says("because they were not tiered: local")
+    new.wait_for_output("because they were not tiered: local")
     assert [len(replicas) for _, replicas, _ in admin.partitions("orders")] == [2, 2]
     config = admin.call("describe_config", topic="orders")
     assert [config[name][0] for name in ("max.message.bytes", "retention.ms")] == ["77777", str(720 * 3_600_000)]
@@ -168,19 +168,19 @@ def test_prefix_belongs_to_one_cluster_and_mistakes_are_reported(start_broker, a
     first = start_broker(config=TIERED, arguments=["--object-storage", urls("first")])
     admin_of(first).create("orders")
     assert first.stop() == 0
-    assert moments(urls("first"))[-1]["topics"] == 1, "shutdown writes a final restore point"
+    assert list_restore_points(urls("first"))[-1]["topics"] == 1, "shutdown writes a final restore point"
     before = files(tmp_path / "first")
 
     second = start_broker(config=TIERED, arguments=["--object-storage", urls("first")])
     admin = admin_of(second)
     admin.produce(admin.create("orders"), numbered(3))
-    second.says("belongs to the cluster", "restoreFrom")
+    second.wait_for_output("belongs to the cluster", "restoreFrom")
     assert len(admin.read_all("orders")) == 3
     assert second.stop() == 0
     assert files(tmp_path / "first") == before
 
     own, origin = ["--object-storage", urls("own")], ["--restore-from", urls("first")]
-    for arguments, says in [
+    for arguments, error_text in [
         (origin, "--object-storage"),
         (["--object-storage", "records/prefix"], "s3://bucket/prefix"),
         (["--object-storage", urls("first/within"), *origin], "needs a separate prefix"),
@@ -188,7 +188,7 @@ def test_prefix_belongs_to_one_cluster_and_mistakes_are_reported(start_broker, a
         ([*own, *origin, "--restore-point", "2001-01-01T00:00:00Z"], "the first restore point in"),
         ([*own, *origin, "--topics", "order"], "no topic is named order "),
     ]:
-        assert says in refusal(*arguments)
+        assert error_text in refusal(*arguments)
     assert "only a new cluster" in refusal(*own, *origin, data_dir=second.data_dir)
     assert f"such as {urls('first')}" in milena("backup", "list", f"file://{tmp_path}", check=False).stderr
 
@@ -336,7 +336,7 @@ def test_a_restore_names_the_topics_whose_objects_are_missing(start_broker, admi
             path.unlink()
 
     new = restore("new")
-    new.says("objects are missing from the bucket: damaged\n", "RestoreIncomplete")
+    new.wait_for_output("objects are missing from the bucket: damaged\n", "RestoreIncomplete")
     assert values(admin_of(new), "whole") == expected(numbered(3, "whole"))
 
 
@@ -344,12 +344,12 @@ def test_restore_points_of_the_previous_release_restore_with_a_warning(admin_of,
     """The archive has two restore points. After the first, `prices` was overwritten and compacted."""
     with tarfile.open(released.ARCHIVES / "buckets/restore-points-without-cuts.tar.xz") as packed:
         packed.extractall(tmp_path / "main", filter="data")
-    first, last = moments(urls("main"))
+    first, last = list_restore_points(urls("main"))
     assert last["sequence"] is None
 
     new = restore("new")
     admin = admin_of(new)
-    new.says("is not a consistent cut", "in these topics: orders, prices")
+    new.wait_for_output("is not a consistent cut", "in these topics: orders, prices")
     assert values(admin, "orders") == [(number, b"%d" % number) for number in range(5)]
     assert (admin.committed("readers", "orders"), state(admin, "prices")) == (3, {b"k": b"bad"})
-    restore("earlier", first["moment"]).says("were compacted after the restore point", "replaced: prices")
+    restore("earlier", first["moment"]).wait_for_output("were compacted after the restore point", "replaced: prices")

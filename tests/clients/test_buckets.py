@@ -230,7 +230,7 @@ def test_every_record_survives_transient_faults(proxy, tiered, admin_of):
     "kind", [kind if kind in ("writes denied", "412") else pytest.param(kind, marks=long) for kind in PERSISTENT_FAULTS]
 )
 def test_clients_are_unaffected_while_the_bucket_fails(proxy, tiered, admin_of, kind):
-    broker, (fault, says) = tiered(), PERSISTENT_FAULTS[kind]
+    broker, (fault, error_text) = tiered(), PERSISTENT_FAULTS[kind]
     admin, early, late = admin_of(broker), numbered(10, "early"), numbered(10, "late")
     admin.produce(admin.create("orders"), early)
     wait_in_bucket(broker, "orders", 10)
@@ -241,7 +241,7 @@ def test_clients_are_unaffected_while_the_bucket_fails(proxy, tiered, admin_of, 
 
     proxy.fault = fault or hang
     admin.produce("orders", late[:5])
-    broker.says(says, "uploads to the bucket are")
+    broker.wait_for_output(error_text, "uploads to the bucket are")
     wait.until(lambda: broker.metric("milena_bucket_failing") == 1, "the alert's metric")
     assert "ObjectStorage" in milena("-b", broker.bootstrap, "health", check=False).stdout
     # The broker also starts while the bucket is unavailable.
@@ -265,7 +265,7 @@ def test_a_server_that_ignores_conditions_gets_no_records(proxy, tiered, admin_o
     broker = tiered()
     admin = admin_of(broker)
     admin.produce(admin.create("orders"), numbered(3))
-    broker.says("ignores write preconditions")
+    broker.wait_for_output("ignores write preconditions")
     assert {path.rpartition("/")[2] for method, path in proxy.requests if method != "GET"} == {"cluster.json"}
 
 
@@ -292,14 +292,14 @@ def test_a_server_that_rejects_quoted_etags_and_ignores_others_gets_no_records(p
     broker = tiered()
     admin = admin_of(broker)
     admin.produce(admin.create("orders"), numbered(3))
-    broker.says("ignores write preconditions")
+    broker.wait_for_output("ignores write preconditions")
     assert not any(path.endswith(".segment") for _, path in proxy.requests)
 
 
 @pytest.mark.parametrize("proxy", [pytest.param(Azurite, marks=long)], indirect=True)
 def test_an_immutable_container_is_a_permanent_error(proxy, tiered):
     proxy.fault = refusal(409, "BlobImmutableDueToPolicy", has_if_match)
-    tiered().says("an immutability policy", "Denied")
+    tiered().wait_for_output("an immutability policy", "Denied")
 
 
 def test_writes_get_checksums_if_object_lock_demands_them(proxy, tiered, admin_of):
@@ -325,7 +325,7 @@ def test_a_manifest_that_cannot_be_written_is_reported_while_other_writes_succee
     broker = tiered()
     admin = admin_of(broker)
     admin.produce(admin.create("orders"), numbered(3))
-    broker.says("PartitionFailing", "orders-0", "manifest.json")
+    broker.wait_for_output("PartitionFailing", "orders-0", "manifest.json")
     assert sum(path.endswith(".segment") for _, path in proxy.requests) < 30, "retries back off"
 
 
@@ -335,7 +335,7 @@ def test_a_secret_is_replaced_while_the_broker_runs(tiered, admin_of, tmp_path):
     broker = tiered("", "--object-storage-credentials", str(tmp_path), credentials={})
     admin = admin_of(broker)
     admin.produce(admin.create("orders"), numbered(3))
-    broker.says("SignatureDoesNotMatch")
+    broker.wait_for_output("SignatureDoesNotMatch")
     (tmp_path / "new").write_text(Minio.credentials["AWS_SECRET_ACCESS_KEY"])
     (tmp_path / "new").rename(tmp_path / "AWS_SECRET_ACCESS_KEY")
     wait_in_bucket(broker, "orders", 3)
@@ -347,24 +347,24 @@ def test_https_server_is_trusted_once_the_secret_has_its_ca(proxy, tiered, admin
     server = proxy.server
     proxy.endpoint, secret = f"https://{server.address}", tmp_path / "secret"
     secret.mkdir()
-    issuer.authority(tmp_path, "another")[0].rename(secret / "ca.crt")
+    issuer.create_ca(tmp_path, "another")[0].rename(secret / "ca.crt")
     broker = tiered("", "--object-storage-credentials", str(secret))
     admin, records = admin_of(broker), large(18)
     produce_one_segment(admin, "orders", records)
-    broker.says("the server's certificate is not trusted", "ca.crt")
+    broker.wait_for_output("the server's certificate is not trusted", "ca.crt")
     assert not (server.root / "data" / buckets.BUCKET / name).exists()
 
-    (tmp_path / "ca.crt").write_text(server.authority.read_text())
+    (tmp_path / "ca.crt").write_text(server.ca.read_text())
     (tmp_path / "ca.crt").rename(secret / "ca.crt")
     wait_in_bucket(broker, "orders", len(records))
     assert values(admin.read_all("orders")) == values(records)
     for variable in ("AWS_CA_BUNDLE", "SSL_CERT_FILE"):
-        assert next_restore_point(proxy.url(name), proxy.env() | {variable: str(server.authority)})["tieredTopics"] == 1
+        assert next_restore_point(proxy.url(name), proxy.env() | {variable: str(server.ca)})["tieredTopics"] == 1
 
 
 @long
 @pytest.mark.parametrize(
-    ("proxy", "endpoint", "authority", "says"),
+    ("proxy", "endpoint", "ca", "error_text"),
     [
         (SecureMinio, "https://127.0.0.1", None, "the server's certificate is not trusted"),
         (SecureMinio, "https://localhost", "authority.crt", "the server's certificate is for other names"),
@@ -375,10 +375,10 @@ def test_https_server_is_trusted_once_the_secret_has_its_ca(proxy, tiered, admin
     ],
     indirect=["proxy"],
 )
-def test_https_mistakes_are_reported(proxy, name, endpoint, authority, says):
+def test_https_mistakes_are_reported(proxy, name, endpoint, ca, error_text):
     proxy.endpoint = f"{endpoint}:{proxy.server.port}"
-    env = proxy.env() | ({"AWS_CA_BUNDLE": str(proxy.server.root / authority)} if authority else {})
-    assert says in milena("backup", "list", proxy.url(name), env=env, check=False).stderr
+    env = proxy.env() | ({"AWS_CA_BUNDLE": str(proxy.server.root / ca)} if ca else {})
+    assert error_text in milena("backup", "list", proxy.url(name), env=env, check=False).stderr
 
 
 @pytest.mark.parametrize(

@@ -56,12 +56,12 @@ def run(*arguments, **env):
     )
 
 
-def refused(done, *says):
-    """Asserts that the broker failed without a panic, with one line that contains all words in `says`."""
+def refused(done, *words):
+    """Asserts that the broker failed without a panic, with one line that contains all words in `words`."""
     assert done.returncode not in (0, -signal.SIGABRT), done
     lines = [line for line in done.stderr.splitlines() if line.strip()]
     assert "panicked" not in done.stderr and "RUST_BACKTRACE" not in done.stderr
-    missing = [word for word in says if word not in done.stderr]
+    missing = [word for word in words if word not in done.stderr]
     assert not missing, f"the error lacks {missing}: {done.stderr}"
     assert len(lines) == 1, f"expected 1 line, got {len(lines)}: {done.stderr}"
 
@@ -87,7 +87,7 @@ def test_help():
 
 
 def test_startup_banner_shows_address_data_directory_and_next_step(own_broker):
-    own_broker.says(f":{own_broker.port}", str(own_broker.data_dir), "kafka-topics.sh")
+    own_broker.wait_for_output(f":{own_broker.port}", str(own_broker.data_dir), "kafka-topics.sh")
 
 
 def test_a_port_in_use(own_broker, tmp_path):
@@ -110,7 +110,7 @@ def test_a_data_directory_that_cannot_be_written(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("setting", "says"),
+    ("setting", "words"),
     [
         ("num.partition=3", ["num.partition"]),
         ("num.partitions=many", ["num.partitions", "many"]),
@@ -119,8 +119,8 @@ def test_a_data_directory_that_cannot_be_written(tmp_path):
         ("auto.create.topics.enable=perhaps", ["auto.create.topics.enable", "perhaps"]),
     ],
 )
-def test_invalid_config_is_rejected(tmp_path, setting, says):
-    refused(run("--listen", "127.0.0.1:0", "--data-dir", tmp_path / "data", "--config", setting), *says)
+def test_invalid_config_is_rejected(tmp_path, setting, words):
+    refused(run("--listen", "127.0.0.1:0", "--data-dir", tmp_path / "data", "--config", setting), *words)
     assert not (tmp_path / "data").exists(), "an invalid config must not create the data directory"
 
 
@@ -190,7 +190,7 @@ class TestApply:
         )
 
     @pytest.mark.parametrize(
-        ("change", "line", "says"),
+        ("change", "line", "words"),
         [
             (("partitions: 3", "partitions: 0"), "14", ["spec.partitions"]),
             (("partitions: 3", "partitions: three"), "14", ["partitions"]),
@@ -205,10 +205,10 @@ class TestApply:
         ],
         ids=lambda value: None if isinstance(value, (list, tuple)) else f"line-{value}",
     )
-    def test_an_error_names_file_line_and_field(self, tmp_path, change, line, says):
+    def test_an_error_names_file_line_and_field(self, tmp_path, change, line, words):
         path = self.file(tmp_path, OBJECTS.replace(*change, 1))
         done = run("--listen", "127.0.0.1:0", "--data-dir", tmp_path / "data", "--apply", path)
-        refused(done, f"{path}:{line}", *says)
+        refused(done, f"{path}:{line}", *words)
         assert not (tmp_path / "data" / "sample-0").exists(), "nothing of the file is applied"
 
     def test_a_file_that_is_missing(self, tmp_path):
@@ -250,5 +250,5 @@ def test_probes_metrics_and_json_logs(start_broker, admin_of, name):
     assert get("/livez")[0] == get("/readyz")[0] == 200
     metrics = get("/metrics")[1]
     assert "# TYPE" in metrics and "milena_" in metrics
-    lines = [line for line in broker.says("{", "}\n").splitlines() if line.startswith("{")]
+    lines = [line for line in broker.wait_for_output("{", "}\n").splitlines() if line.startswith("{")]
     assert all("level" in json.loads(line) for line in lines)

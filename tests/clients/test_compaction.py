@@ -116,7 +116,7 @@ def test_a_log_that_cannot_be_read_is_left_alone(watched, admin_of, name):
         admin.call("alter_config", topic=topic, changes={"cleanup.policy": "compact"})
     wait.until(lambda: metric(address, "uncleanable_partitions") == 1, "the corruption report")
     wait.until(lambda: metric(address, "cleaner_runs_total") >= 1, "the other log compacted")
-    broker.says(f"{damaged}-0", "DAMAGE")
+    broker.wait_for_output(f"{damaged}-0", "DAMAGE")
     sizes = [sum(file.stat().st_size for file in broker.segments(topic)) for topic in (healthy, damaged)]
     assert sizes[0] < sizes[1] / 2, sizes
     admin.produce(damaged, keyed([("k", b"still taken")]))

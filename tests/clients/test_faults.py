@@ -262,7 +262,7 @@ def test_data_truncated_by_recovery_is_kept_for_inspection(start_broker, admin_o
     assert len(admin.read_all(name)) == 4
     [kept] = path.parent.glob("*.cut")
     assert kept.read_bytes() == lost
-    broker.says("truncated the log during recovery", kept.name)
+    broker.wait_for_output("truncated the log during recovery", kept.name)
     wait.until(lambda: f"milena_set_aside_bytes {len(lost)}\n" in text_of(f"http://{figures}/metrics"), "the metric")
     # Inspect the file as the documentation describes.
     copy = tmp_path / f"{kept.name.split('.')[0]}.log"
@@ -327,7 +327,7 @@ def test_a_full_disk(start_broker, admin_of, small_disk, name):
         acked.append(value)
     assert refusal == 56, "expected KAFKA_STORAGE_ERROR, because 30 MB do not fit into 12 MB"
     assert broker.process.poll() is None, "the broker exited"
-    broker.says("DISK FULL", "log.dir.reserved.bytes")
+    broker.wait_for_output("DISK FULL", "log.dir.reserved.bytes")
     for offset in range(1, 40):  # commits use the reserved space
         admin.call("commit_alone", group=f"{name}-g", topic=name, partition=0, offset=offset)
     assert admin.committed(f"{name}-g", name) == 39

@@ -52,7 +52,7 @@ def health(broker):
 
 
 def assert_fenced(broker, cause):
-    broker.says("fenced", cause)
+    broker.wait_for_output("fenced", cause)
     report = wait.until(lambda: cause in (found := health(broker)).stdout and found, "milena health to name the cause")
     assert report.returncode != 0 and "Unhealthy" in report.stdout
     wait.until(lambda: broker.metric("milena_bucket_failing"), "the condition")
@@ -97,7 +97,7 @@ def test_a_copy_is_fenced_although_it_starts_first(start, original, tmp_path, st
     assert original.stop() == 0
     before = objects(tmp_path)
     copy.admin.call("delete_topic", topic="orders")
-    copy.says("deleted partition=orders-0")
+    copy.wait_for_output("deleted partition=orders-0")
     assert copy.stop() == 0
     assert objects(tmp_path) == before
 
@@ -198,7 +198,7 @@ def test_an_empty_mount_point_gets_no_objects(original, tmp_path):
     (tmp_path / "bucket").mkdir()
     original.start()
     original.admin.produce(original.admin.create("new"), ORIGINAL)
-    original.says("is empty, although this cluster has written to it")
+    original.wait_for_output("is empty, although this cluster has written to it")
     (tmp_path / "volume").rename(tmp_path / "bucket")
     wait_in_bucket(original, "new", 10)
     assert contents(original.admin.read_all("new"), "value") == contents(ORIGINAL, "value")

@@ -54,7 +54,7 @@ def test_a_job_fails_and_is_killed_and_copies_each_record_once(broker, admin, na
         admin.produce(f"{name}-in", [Record(b"fail")])
         sent.append(b"fail")
         wanted = send("c")
-        job.says("fails")
+        job.wait_for_output("fails")
         job.until(lambda: copied() == wanted, "all records after a failure")
         wanted = send("d")
         job.kill()
@@ -116,7 +116,7 @@ def test_each_record_is_copied_once_when_brokers_are_killed_in_a_transaction(thr
         send("fail")
         three.restart(kill=True)
         pause.unlink()
-        job.says("fails")
+        job.wait_for_output("fails")
         wait_for_copy()
 
         pause = pause_in_transaction("restore")

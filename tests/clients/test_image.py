@@ -464,9 +464,9 @@ def normalize(output):
 @pytest.mark.long
 def test_script_output_matches_kafkas(container):
     ours, theirs = ports(2)
-    rights = {"KAFKA_AUTHORIZER_CLASS_NAME": "AclAuthorizer", "KAFKA_SUPER_USERS": "User:ANONYMOUS"}
+    authorization = {"KAFKA_AUTHORIZER_CLASS_NAME": "AclAuthorizer", "KAFKA_SUPER_USERS": "User:ANONYMOUS"}
     kafka, _ = (
-        container({"KAFKA_LISTENERS": f"PLAINTEXT://:{port}", **rights}).start().wait_for(STARTED)
+        container({"KAFKA_LISTENERS": f"PLAINTEXT://:{port}", **authorization}).start().wait_for(STARTED)
         for port in (ours, theirs)
     )
     said, expected = {}, {}

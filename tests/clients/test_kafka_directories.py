@@ -372,7 +372,7 @@ def test_a_directory_without_metadata(kafka, start_broker, admin_of):
     tools.abort_transaction(milena.bootstrap, "payments", partition, offset)
     payments(admin, paid)
     assert admin.committed("readers", "orders", 1) == 42
-    milena.says("with default configs")
+    milena.wait_for_output("with default configs")
 
 
 @pytest.mark.long

@@ -122,7 +122,7 @@ def test_failed_disk_affects_only_its_partitions(three_disks, admin_of, name):
     found = describe(broker)
     assert found[paths[1]] == ("KafkaStorageException", set(), set())
     assert [found[path][0] for path in (paths[0], paths[2])] == [None, None]
-    assert broker.says("LOG DIRECTORY OFFLINE").count("LOG DIRECTORY OFFLINE") == 1
+    assert broker.wait_for_output("LOG DIRECTORY OFFLINE").count("LOG DIRECTORY OFFLINE") == 1
     admin.create(f"{name}-new", partitions=4)
     found = describe(broker)
     assert all(any(part.startswith(f"{name}-new-") for part in found[paths[index]][1]) for index in (0, 2))
@@ -161,7 +161,7 @@ def test_a_partition_in_two_directories_is_reported_and_not_served(start_broker,
     with wire.Connection(broker.bootstrap) as connection:
         assert connection.produce_once(name, 0, wire.batch([b"no"]))[0] == STORAGE_ERROR
         assert connection.produce_once(name, 1, wire.batch([b"yes"])) == (0, 1)
-    broker.says("it is in several log directories")
+    broker.wait_for_output("it is in several log directories")
     broker.stop()
     shutil.rmtree(there / f"{name}-0")
     broker.start()
@@ -278,7 +278,7 @@ def test_move_resumes_after_a_restart(start_broker, admin_of, tmp_path, name):
     admin.produce(name, values[30:], acks="all")
     broker.restart()
     wait.until(lambda: (there / f"{name}-0").is_dir() and not (here / f"{name}-0").exists(), "the end of the move")
-    broker.says("resuming the move to another log directory")
+    broker.wait_for_output("resuming the move to another log directory")
     read = admin.consume(name, count=50)
     assert [record.value for record in read] == [record.value for record in values]
     wait.until(lambda: not list(there.glob("*-future")), "no copy is left")
@@ -356,5 +356,5 @@ def test_unreadable_disk_moves_leadership(three_brokers, admin_of, name):
     disk.fail()
     read = admin.consume(name, partitions=range(partitions), count=records)
     assert sorted(record.value for record in read) == sorted(record.value for record in values)
-    assert broker.says("LOG DIRECTORY OFFLINE").count("LOG DIRECTORY OFFLINE") == 1
+    assert broker.wait_for_output("LOG DIRECTORY OFFLINE").count("LOG DIRECTORY OFFLINE") == 1
     assert broker.process.poll() is None

@@ -78,7 +78,7 @@ def test_cutover_without_the_source_lists_possible_data_loss(source):
     with Mirroring(source, config=FEW_PARTITIONS) as here:
         mirror = follow(here, source)
         source.kill()
-        here.tells("SourceUnreachable")
+        here.wait_for_condition("SourceUnreachable")
         wait.until(lambda: source.bootstrap in refused(*mirror, "cut", "--timeout", "0s"), "the cutover's blocker")
         asked = refused(*mirror, "cut", "--without-source")
         assert "orders: 0 records, plus any that the source accepted" in asked and "--yes" in asked
@@ -106,15 +106,15 @@ def test_converted_manifests_can_be_applied(sample, source, tmp_path):
     broker, _ = applying(tmp_path, source, stdin=text)
     try:
         broker.start()
-        broker.says("kafkamirror/", "Stop with Ctrl-C")
+        broker.wait_for_output("kafkamirror/", "Stop with Ctrl-C")
     finally:
         broker.close()
 
 
 def test_strimzi_users_keep_their_credentials(source, tmp_path):
-    authority = issuer.authority(tmp_path)
-    certificate, key = issuer.certificate(tmp_path, "admin", authority, "/CN=admin")
-    trusted = {"ca.crt": authority[0].read_text()}
+    ca = issuer.create_ca(tmp_path)
+    certificate, key = issuer.certificate(tmp_path, "admin", ca, "/CN=admin")
+    trusted = {"ca.crt": ca[0].read_text()}
     secrets = [
         secret("shop-clients-ca-cert", **trusted),
         secret("shop-cluster-ca-cert", **trusted),

@@ -49,7 +49,7 @@ def test_mirror_survives_restarts_and_invalid_manifests(own_broker, admin_of):
         write(own_broker, "orders")
         here.has(own_broker, "orders", range(2))
         here.apply(serving="Elsewhere")
-        here.says("spec.serving", "mirrors are unchanged")
+        here.wait_for_output("spec.serving", "mirrors are unchanged")
         kept = [path for path in here.data_dir.rglob("*.yaml") if "s3cret" in path.read_text()]
         assert kept and all(stat.S_IMODE(path.stat().st_mode) == 0o600 for path in kept)
         assert "s3cret" not in here.output()
@@ -80,7 +80,7 @@ def test_mirror_is_deleted_and_recreated(own_broker, admin_of):
         write(own_broker, "orders")
         here.has(own_broker, "orders")
         delete()
-        here.says("MirrorMissing", "Create it again")
+        here.wait_for_output("MirrorMissing", "Create it again")
         assert (offset(here, "orders"), following(here)) == (1, 1)
         write(own_broker, "orders")
         here.cut()
@@ -88,7 +88,7 @@ def test_mirror_is_deleted_and_recreated(own_broker, admin_of):
 
         delete()
         here.apply(serving="Source")
-        here.tells("SourceNotInStep")
+        here.wait_for_condition("SourceNotInStep")
         assert (write(here, "orders"), offset(own_broker, "orders")) == (3, 2)
 
 
@@ -124,7 +124,7 @@ def test_leaders_are_found_behind_two_silent_addresses(own_broker, admin_of):
         for port in ports:
             stack.enter_context(socket.create_server(("127.0.0.1", port)))
         own_broker.kill()
-        here.tells("SourceUnreachable")
+        here.wait_for_condition("SourceUnreachable")
         own_broker.start()
         write(own_broker, "orders")
         here.has(own_broker, "orders")
@@ -139,7 +139,7 @@ def test_cutover_of_two_thousand_partitions(own_broker, admin_of):
         for topic in topics:
             write(own_broker, topic, 99)
             here.has(own_broker, topic, (99,))
-        here.tells("'reason': 'CaughtUp'")
+        here.wait_for_condition("'reason': 'CaughtUp'")
         assert following(here) == 2000
         here.set_serving("Here")
         waits = []

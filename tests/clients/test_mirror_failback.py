@@ -88,7 +88,7 @@ def test_failback_is_refused_after_a_direct_write_to_the_source(own_broker, admi
         there.produce("orders", numbered(1, "stranger"))
         admin_of(here).produce("orders", numbered(2, "ours"))
         here.apply(keepSourceInStep=True, serving="Source")
-        here.tells("SourceNotInStep", "did not come from this cluster")
+        here.wait_for_condition("SourceNotInStep", "did not come from this cluster")
         assert (here.status()["serving"], offset(source, "orders")) == ("Here", 4)
         there.call("delete_topic", topic="orders")
         here.serves("Source")
@@ -120,7 +120,7 @@ def test_first_cluster_mirrors_the_cluster_that_took_over(admin_of):
         first.start()
         first.has(second, "prefix")
         assert committed(old, "prefix") == committed(new, "prefix")
-        first.tells("RecordsOnlyHere", "tail")
+        first.wait_for_condition("RecordsOnlyHere", "tail")
         assert [record.value for record in old.read_all("tail")][3:] == [b"only-old0", b"only-old1"]
         old.call("delete_topic", topic="tail")
         first.has(second, "tail")

@@ -238,7 +238,7 @@ def test_transaction_with_an_unmirrored_id_is_rejected(source, name):
         admin, records = Admin(here.bootstrap), [Record(b"never").wire()]
         with pytest.raises(ClientError):
             admin.call("transaction", id="stranger", topic=name, records=records, offsets=[], commit=True)
-        here.tells("TransactionNotPassedOn", "stranger")
+        here.wait_for_condition("TransactionNotPassedOn", "stranger")
 
 
 def test_local_members_take_over_from_members_left_on_the_source(source, name):
@@ -252,7 +252,7 @@ def test_local_members_take_over_from_members_left_on_the_source(source, name):
         shares(admin, group, [2, 2])
         here.cut()
         assert [member["client"] for member in shares(admin, group, [4])] == ["a"]
-        here.tells("MembersAtSource", group)
+        here.wait_for_condition("MembersAtSource", group)
 
 
 @pytest.mark.parametrize("library", [LIBRDKAFKA, pytest.param(JAVA, marks=pytest.mark.long)])
@@ -365,7 +365,7 @@ def test_members_at_the_source_block_a_failback_that_would_replay_records(source
         member.join()
         member.sync()
         here.set_serving("Source")
-        here.tells("'type': 'Ready'", "'reason': 'MembersAtSource'", f"group/{group}")
+        here.wait_for_condition("'type': 'Ready'", "'reason': 'MembersAtSource'", f"group/{group}")
         assert (here.status()["serving"], there.committed(group, name)) == ("Here", 3)
         member.leave()
         here.serves("Source")
@@ -395,7 +395,7 @@ def test_idle_groups_follow_a_source_that_does_not_list_them(start_broker, name)
         SourceProxy(source, ListGroups=hide_idle) as proxy,
         mirror.Mirroring(proxy, config=SMALL, groups=[named, f"{name}-s*"]) as here,
     ):
-        here.tells("IdleGroupsNotListed", named)
+        here.wait_for_condition("IdleGroupsNotListed", named)
         wait.until(lambda: is_listed(here, seen), "the active group")
         is_leaving.set()
         wait.until(has_left.is_set, "the group to become idle")
@@ -420,7 +420,7 @@ def test_a_share_group_keeps_its_backlog_through_cutover_and_failback(start_brok
         there.produce(*[1] * 10)
         assert share_groups.ShareGroup(there).reset(**{name: {0: 2}})["ErrorCode"] == 0
         here = stack.enter_context(mirror.Mirroring(source, config=config, keepSourceInStep=True))
-        here.tells("ShareGroupsNotProxied", name)
+        here.wait_for_condition("ShareGroupsNotProxied", name)
         here.has(source, name)
         assert share_groups.ShareGroup(there).reset(**{name: {0: 4}})["ErrorCode"] == 0
         here.cut()
@@ -448,7 +448,7 @@ def test_a_share_group_that_started_past_its_backlog_blocks_the_cutover(start_br
         group = share_groups.ShareGroup(queue)
         assert group.reset(**{name: {0: 10}})["ErrorCode"] == 0
         here.apply(groups=["*"], serving="Here")
-        here.tells("'type': 'Ready'", "'reason': 'ShareGroupSkipsRecords'", f"{name}-0: 2")
+        here.wait_for_condition("'type': 'Ready'", "'reason': 'ShareGroupSkipsRecords'", f"{name}-0: 2")
         assert group.delete()["ErrorCode"] == 0
         here.serves("Here")
         assert queue.start_offset() == 2

@@ -60,7 +60,7 @@ def test_limits_block_the_cutover_until_each_is_raised_or_skipped(start_broker, 
     Admin(source.bootstrap).create("orders")
     with Mirroring(source, brokers=brokers, config=SMALL) as here:
         remedies = [f"set {key}={value}" for key, value in limits.items()]
-        here.tells("PreflightFailed", *remedies)
+        here.wait_for_condition("PreflightFailed", *remedies)
         here.is_ready()
         listed = done("-b", here.bootstrap, "mirror")
         assert all(remedy in listed for remedy in remedies), listed
@@ -81,10 +81,10 @@ def test_limits_block_the_cutover_until_each_is_raised_or_skipped(start_broker, 
 def test_a_limit_raised_just_before_the_cutover_blocks_it(start_broker):
     source = start_broker(config=SMALL)
     with Mirroring(source, config=SMALL) as here:
-        here.tells("'reason': 'CaughtUp'")
+        here.wait_for_condition("'reason': 'CaughtUp'")
         set_config(source, BROKER, "", message_max_bytes=5_000_000)
         here.set_serving("Here")
-        here.tells("'type': 'Ready'", "'reason': 'PreflightFailed'", "message.max.bytes")
+        here.wait_for_condition("'type': 'Ready'", "'reason': 'PreflightFailed'", "message.max.bytes")
 
 
 def test_a_source_that_needs_no_acls_blocks_a_cluster_that_does(start_broker, tmp_path):
@@ -92,7 +92,7 @@ def test_a_source_that_needs_no_acls_blocks_a_cluster_that_does(start_broker, tm
     file.write_text(json.dumps(WITH_ACLS))
     source = start_broker(config={**SMALL, ALLOW_EVERYONE: "true"}, arguments=["--apply", str(file)])
     with Mirroring(source, config=SMALL, objects=[WITH_ACLS]) as here:
-        here.tells("PreflightFailed", f"set {ALLOW_EVERYONE}=true")
+        here.wait_for_condition("PreflightFailed", f"set {ALLOW_EVERYONE}=true")
         is_blocked(here, "PreflightFailed")
     with Mirroring(source, config=SMALL) as here:
         here.cut()
@@ -108,8 +108,8 @@ def test_a_source_that_hides_its_configs_is_judged_by_its_transactions(start_bro
     Admin(source.bootstrap).create("orders")
     init_transactions(source, "flink-0", FLINK_TIMEOUT_MS)
     with SourceProxy(source, DescribeConfigs=deny) as proxy, Mirroring(proxy, config=SMALL) as here:
-        here.tells("PreflightIncomplete", "CLUSTER_AUTHORIZATION_FAILED")
-        here.tells("PreflightFailed", "flink-0", f"set {MAX_TIMEOUT}={FLINK_TIMEOUT_MS}")
+        here.wait_for_condition("PreflightIncomplete", "CLUSTER_AUTHORIZATION_FAILED")
+        here.wait_for_condition("PreflightFailed", "flink-0", f"set {MAX_TIMEOUT}={FLINK_TIMEOUT_MS}")
         here.apply(skipChecks=[MAX_TIMEOUT])
         here.cut()
         assert int(setting(Admin(here.bootstrap), "orders", "max.message.bytes")) >= 5_000_000
@@ -119,7 +119,7 @@ def test_a_source_that_hides_its_configs_is_judged_by_its_transactions(start_bro
 @pytest.mark.parametrize("release", mirror.RELEASES)
 def test_default_apache_kafka_passes(release):
     with ApacheKafka(release) as source, Mirroring(source, config=SMALL, objects=[WITH_ACLS]) as here:
-        here.tells("'reason': 'CaughtUp'")
+        here.wait_for_condition("'reason': 'CaughtUp'")
         assert conditions(here).keys() == {"Ready", "CaughtUp"}
         here.cut()
 
@@ -147,7 +147,7 @@ super.users=User:ANONYMOUS
         login = {"client": {"security.protocol": "SASL_PLAINTEXT"}, "secret": secret}
         with Mirroring(f"127.0.0.1:{source.spare}", config=SMALL, objects=[WITH_ACLS], **login) as here:
             if is_open:
-                here.tells("PreflightFailed", ALLOW_EVERYONE, "hides its value")
+                here.wait_for_condition("PreflightFailed", ALLOW_EVERYONE, "hides its value")
                 is_blocked(here, "PreflightFailed")
                 here.apply(skipChecks=[ALLOW_EVERYONE])
             here.cut()
@@ -200,7 +200,7 @@ def test_missed_tombstones_block_the_cutover_across_restarts(start_broker):
         there.produce("state", [Record(None, key=b"deleted")])
         wait.until(is_compacted, "the tombstone to be removed")
         here.start()
-        here.tells("TombstonesMissed", "topic/state")
+        here.wait_for_condition("TombstonesMissed", "topic/state")
         here.has(source, "state")
         here.restart()
         is_blocked(here, "TombstonesMissed")

@@ -47,11 +47,11 @@ def source(request, tmp_path_factory):
         server = mirror.ApacheKafka(request.param)
     else:
         folder = tmp_path_factory.mktemp("keys")
-        authority = issuer.authority(folder)
-        certificate, key = issuer.certificate(folder, "server", authority, "/CN=broker")
+        ca = issuer.create_ca(folder)
+        certificate, key = issuer.certificate(folder, "server", ca, "/CN=broker")
         (folder / "both.pem").write_text(key.read_text() + certificate.read_text())
         server = mirror.ApacheKafka(request.param, SECURED.format(keys=folder / "both.pem"))
-        server.authority = authority[0].read_text()
+        server.ca = ca[0].read_text()
     server.kind = request.param
     with contextlib.closing(server):
         server.start()
@@ -267,7 +267,7 @@ def test_a_writer_at_the_source_is_noticed(source, name):
         here.cut()
         write(here, name, b"here")
         write(source, name, b"there")
-        here.tells("SourceStillWritten", f"{name}-0", "from offset 0")
+        here.wait_for_condition("SourceStillWritten", f"{name}-0", "from offset 0")
 
 
 @pytest.mark.long
@@ -278,7 +278,7 @@ def test_cutover_waits_for_a_writer_at_the_source(own_broker, name):
         writer = Writer(own_broker, name)
         here.is_ready()
         here.set_serving("Here")
-        here.tells("a client writes directly to the source")
+        here.wait_for_condition("a client writes directly to the source")
         answers = writer.stop()
         here.serves("Here")
         assert offset(here, name) == len(answers)
@@ -323,12 +323,12 @@ def test_a_source_that_loses_records_stops_the_partition(own_broker, name, watch
             here.kill()
         lose_last_batches(source, name, 3)
         if watched:
-            here.tells("SourceLostRecords", f"{name}-0", "ends at offset 2")
+            here.wait_for_condition("SourceLostRecords", f"{name}-0", "ends at offset 2")
         for number in range(6):
             write(source, name, b"new %d" % number)
         if not watched:
             here.start()
-            here.tells("SourceLostRecords", f"{name}-0", "a different record at offset 4")
+            here.wait_for_condition("SourceLostRecords", f"{name}-0", "a different record at offset 4")
         write(source, name, b"its neighbour goes on", partition=1)
         here.has(source, name, [1])
         with wire.Connection(here.bootstrap) as connection:
@@ -350,10 +350,10 @@ def test_retention_at_the_source_overtakes_the_mirror(source, name):
         delete_records(source, name, 3)
         here.start()
         if source.kind == "1.1.0":
-            here.tells("SourceLostRecords", "no topic ids")
+            here.wait_for_condition("SourceLostRecords", "no topic ids")
             assert [record.value for record in Admin(here.bootstrap).read_all(name)] == [b"mirrored"]
             return
-        here.tells("RecordsMissed", "offsets 1 to 2")
+        here.wait_for_condition("RecordsMissed", "offsets 1 to 2")
         is_same(here, source, name)
 
 
@@ -364,7 +364,7 @@ def test_source_goes_down_and_returns_as_another_cluster(own_broker, name):
     with mirroring(source, name) as here:
         here.has(source, name)
         source.kill()
-        here.tells("SourceUnreachable")
+        here.wait_for_condition("SourceUnreachable")
         wait.until(lambda: here.metric("milena_mirror_lag_seconds", topic=name), "lag")
         source.start()
         write(here, name, b"two")
@@ -375,7 +375,7 @@ def test_source_goes_down_and_returns_as_another_cluster(own_broker, name):
         source.start()
         Admin(source.bootstrap).create(name)
         write(source, name, b"1", b"2", b"3")
-        here.tells("SourceMadeAnew")
+        here.wait_for_condition("SourceMadeAnew")
         wait.until(lambda: here.metric("milena_mirror_stopped_partitions", topic=name), "the partition to stop")
         assert batches(here, name) == kept
 
@@ -404,7 +404,7 @@ def test_unresponsive_source(own_broker, name):
     with mirroring(own_broker, name) as here:
         write(here, name, b"one")
         own_broker.process.send_signal(signal.SIGSTOP)
-        here.tells("SourceUnreachable")
+        here.wait_for_condition("SourceUnreachable")
         own_broker.process.send_signal(signal.SIGCONT)
         write(here, name, b"two")
         is_same(here, own_broker, name)
@@ -433,10 +433,10 @@ def test_mirroring_is_throttled_and_lag_is_reported(own_broker, name):
 
 def test_source_authentication_and_tls(tmp_path, name):
     with contextlib.closing(secured.Secured(tmp_path)) as server:
-        source, authority = server.broker, {"ca.crt": server.authority[0].read_text()}
+        source, ca = server.broker, {"ca.crt": server.ca[0].read_text()}
         Admin(source.bootstrap).create(name)
-        login = {**authority, "username": "alice", "password": secured.PASSWORD}
-        certificate = {**authority, "tls.crt": server.alice[0].read_text(), "tls.key": server.alice[1].read_text()}
+        login = {**ca, "username": "alice", "password": secured.PASSWORD}
+        certificate = {**ca, "tls.crt": server.alice[0].read_text(), "tls.key": server.alice[1].read_text()}
         for way, secret, client in [
             ("scram-sha-512", login, {"sasl.mechanism": "SCRAM-SHA-512"}),
             ("tls", certificate, {}),
@@ -445,14 +445,14 @@ def test_source_authentication_and_tls(tmp_path, name):
                 write(here, name, way.encode())
                 is_same(here, source, name)
         with mirroring(server.address("plain"), name, secret={**login, "password": "wrong"}) as here:
-            here.tells("authentication failed")
+            here.wait_for_condition("authentication failed")
 
 
 def test_sasl_session_with_apache_kafka_expires(source, name):
-    if not hasattr(source, "authority"):
+    if not hasattr(source, "ca"):
         pytest.skip("this source has no SASL listener")
     Admin(source.bootstrap).create(name)
-    secret = {"ca.crt": source.authority, "username": "alice", "password": "open"}
+    secret = {"ca.crt": source.ca, "username": "alice", "password": "open"}
     with mirroring(f"localhost:{source.spare}", name, secret=secret) as here:
         # Write for longer than 2 SASL sessions last.
         for _ in range(20):
@@ -482,7 +482,7 @@ def test_legacy_messages_and_a_recreated_topic_without_ids(source, name):
         there.create(name)
         write(source, name, *[b"other"] * 30)
         here.start()
-        here.tells("SourceLostRecords", "re-created")
+        here.wait_for_condition("SourceLostRecords", "re-created")
         assert offset(here, name) == 18
 
 

@@ -133,7 +133,7 @@ def follows(source, here, admin_of):
     here.has(source, "orders", range(3))
 
 
-def passes_on(source, here, admin_of):
+def check_admin_requests_are_proxied(source, here, admin_of):
     there, ours = admin_of(source), admin_of(here)
     ours.call("create_topic", topic="checked", partitions=1, replicas=1, validate_only=True)
     ours.call("create_topic", topic="made", partitions=2, replicas=-1, config={"segment.ms": "700000"})
@@ -184,7 +184,7 @@ def test_topics_and_configs_are_synced(start_broker, admin_of):
 
 def test_changes_are_proxied_until_the_cutover(own_broker, admin_of):
     with Mirroring(own_broker, topics=["*", "!tmp-*"]) as here:
-        passes_on(own_broker, here, admin_of)
+        check_admin_requests_are_proxied(own_broker, here, admin_of)
         here.cut()
         admin_of(here).create("after")
         admin_of(here).call("delete_topic", topic="by-the-way")
@@ -207,7 +207,7 @@ def test_only_a_deletion_at_the_source_deletes(own_broker, admin_of):
         source.stop()
         shutil.rmtree(source.data_dir)
         source.start()
-        here.tells("SourceMadeAnew")
+        here.wait_for_condition("SourceMadeAnew")
         assert topics(ours).keys() == {"anew", "left-out", "stays"}
         assert values(ours, "stays") == values(ours, "left-out") == ["r0", "r1", "r2"]
 
@@ -223,7 +223,7 @@ def test_an_empty_topic_is_taken_over_and_one_with_records_is_not(own_broker, ad
         here.has(source, "from-git", range(3))
         ours.produce(ours.create("own"), numbered(1, "own"))
         here.apply(topics=["*"])
-        here.tells("TopicExists", "own")
+        here.wait_for_condition("TopicExists", "own")
         assert (values(ours, "own"), topics(ours)["own"]) == (["own0"], 1)
         ours.call("delete_topic", topic="own")
         here.has(source, "own", range(3))
@@ -271,7 +271,7 @@ def test_several_vanished_topics_stop_the_mirror_until_confirmed(own_broker, adm
             there.call("delete_topic", topic=name)
         there.produce(there.create("orders"), numbered(1, "new"))
         here.start()
-        message = here.tells("SourceLostTopics", "orders, payments")["message"]
+        message = here.wait_for_condition("SourceLostTopics", "orders, payments")["message"]
         assert values(admin_of(here), "orders") == values(admin_of(here), "payments") == ["r0", "r1", "r2"]
         health = milena(here, "health")
         assert (health.returncode, "SourceLostTopics" in health.stdout) == (1, True), health.stdout
@@ -299,7 +299,7 @@ def test_source_that_lost_its_logs_moves_no_offset_and_empties_no_log(start_brok
         for path in source.data_dir.glob("*-checkpoint"):
             path.unlink()
         source.start()
-        here.tells("SourceLostRecords")
+        here.wait_for_condition("SourceLostRecords")
         here.stop()
         admin_of(source).produce("orders", numbered(9, "new"))
         request = struct.pack(">i", 1) + wire.string("orders") + struct.pack(">iiqi", 1, 0, 8, wait.PATIENCE * 1000)
@@ -308,7 +308,7 @@ def test_source_that_lost_its_logs_moves_no_offset_and_empties_no_log(start_brok
         admin_of(source).create("later")
         here.start()
         here.has(source, "later")
-        here.tells("SourceLostRecords")
+        here.wait_for_condition("SourceLostRecords")
         here.cut(without_source=True)
         assert (values(admin_of(here), "orders"), committed(here, "orders")) == (["r0", "r1", "r2"], 2)
 
@@ -337,7 +337,7 @@ def test_records_written_during_a_claim_are_kept(own_broker, admin_of, brokers):
             ours.produce(name, numbered(1, "new"))
         for name in names:
             if values(there, name)[-1] != "new0":
-                here.tells("TopicExists")
+                here.wait_for_condition("TopicExists")
             assert values(ours, name)[-1] == "new0"
         assert values(there, names[-1]) == ["r3", "new0"]
 
@@ -372,7 +372,7 @@ def test_cut_over_topic_stays_local(start_broker, admin_of, mistake):
                 here.manifest.write_text("")
                 wait.until(lambda: not here.status(), "the mirror to go")
                 here.manifest.write_text(original)
-            here.tells("AlreadyCutOver")
+            here.wait_for_condition("AlreadyCutOver")
         assert admin_of(here).produce("orders", numbered(1, "local")) == [[0, 3]]
         assert (values(admin_of(here), "orders"), committed(here, "orders")) == (["r0", "r1", "r2", "local0"], 3)
 
@@ -390,7 +390,7 @@ def test_cut_over_topic_is_mirrored_again_on_request(own_broker, admin_of):
         here.has(source, "orders")
 
 
-def rights_follow(source, here, version=1):
+def check_acls_are_mirrored(source, here, version=1):
     change_acl(source, CREATE_ACLS, "alice", "from-there", version)
     wait.until(lambda: may_read(here, "alice", "from-there"), "an ACL")
     change_acl(here, CREATE_ACLS, "alice", "from-here")
@@ -415,11 +415,11 @@ def test_acls_and_quotas_are_synced_and_losing_access_deletes_nothing(start_brok
     admin_of(source).create("secret")
     with Mirroring(source, objects=[WITH_ACLS]) as here:
         here.has(source, "secret")
-        rights_follow(source, here)
+        check_acls_are_mirrored(source, here)
         quotas_follow(source, here)
         # Once the topic has an ACL, other users can no longer see it.
         change_acl(source, CREATE_ACLS, "alice", "secret")
-        here.tells("TopicHidden", "secret")
+        here.wait_for_condition("TopicHidden", "secret")
         assert "secret" in topics(admin_of(here))
 
 
@@ -433,8 +433,8 @@ def test_apache_kafka_as_source(release, admin_of):
         Mirroring(source, objects=[WITH_ACLS], topics=["*", "!tmp-*"]) as here,
     ):
         follows(source, here, admin_of)
-        passes_on(source, here, admin_of)
-        rights_follow(source, here, version=0 if is_old else 1)
+        check_admin_requests_are_proxied(source, here, admin_of)
+        check_acls_are_mirrored(source, here, version=0 if is_old else 1)
         if not is_old:
             quotas_follow(source, here)
         here.is_ready()

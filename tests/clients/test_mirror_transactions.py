@@ -147,10 +147,10 @@ def test_transaction_at_the_source_is_named_and_no_round_begins(source, name, pe
         direct.send_offset(f"{name}-g", name, 1)
     named = direct.id if can_list_transactions(source) else f"producer id {direct.producer[0]}"
     with mirroring(source, name) as here:
-        here.tells("TransactionsAtSource", named)
+        here.wait_for_condition("TransactionsAtSource", named)
         here.is_ready()
         here.set_serving("Here")
-        here.tells("'type': 'Ready'", "TransactionsAtSource", named)
+        here.wait_for_condition("'type': 'Ready'", "TransactionsAtSource", named)
         command = ["milena", "-b", here.bootstrap, "mirror"]
         assert named in subprocess.run(command, executable=BINARY, capture_output=True, text=True, check=True).stdout
         assert Transaction(here, f"{name}-other").write(name, b"other").end(True) == 0
@@ -243,7 +243,7 @@ def test_local_output_follows_the_offsets_at_the_source(source, name, then):
             here.cut()
         elif then == "timeout" and hasattr(source, "release") and can_list_transactions(source):
             # The tests' Apache Kafka looks for timed-out transactions only once an hour, so the target waits.
-            here.tells("TransactionsOverdue", name)
+            here.wait_for_condition("TransactionsOverdue", name)
             Transaction(here, name)
         if "timeout" not in then:
             Transaction(here, name)
@@ -262,7 +262,7 @@ def test_unknown_outcome_of_a_moved_producer_waits_for_the_annotation(start_brok
         assert transaction.end(True) == 0
         assert transaction.send_offset(name, name, 2).end(False) == 0
         here.start()
-        message = here.tells("'type': 'Ready'", "CommitOutcomeUnknown", name)["message"]
+        message = here.wait_for_condition("'type': 'Ready'", "CommitOutcomeUnknown", name)["message"]
         token = re.search(r"token (\d+-\d+-\d+)", message)[1]
         here.apply({"milena.dev/resolve-commits": f"{token}=commit"})
         assert values(here, local) == [b"whole"]
@@ -273,7 +273,7 @@ def leave_commit_in_doubt(source, here, transaction, is_committed):
     source.kill()
     with wire.Connection(here.bootstrap) as connection:
         connection.send(END_TXN, 0, transaction.head + b"\1")
-        here.tells("CommitsInDoubt", transaction.id)
+        here.wait_for_condition("CommitsInDoubt", transaction.id)
         here.kill()
     source.start()
     transaction.server = source
@@ -314,7 +314,7 @@ def test_commit_with_unknown_outcome_waits_for_the_annotation(start_broker, name
             successor = Transaction(source, name)
         assert successor.producer[1] == transaction.producer[1] + 2
         here.start()
-        message = here.tells("'type': 'Ready'", "CommitOutcomeUnknown", name)["message"]
+        message = here.wait_for_condition("'type': 'Ready'", "CommitOutcomeUnknown", name)["message"]
         token = re.search(r"token (\d+-\d+)", message)[1]
         here.restart(kill=True)
         wait.until(lambda: offset(here, local) == 1, "the pending record")
@@ -336,7 +336,7 @@ def test_commit_reaches_local_topics_after_producer_and_coordinator_die(start_br
         transaction = Transaction(here, name).write(name, b"whole").write(local, b"whole")
         with paused(source), wire.Connection(here.bootstrap) as connection:
             connection.send(END_TXN, 0, transaction.head + b"\1")
-            here.tells("CommitsInDoubt", name)
+            here.wait_for_condition("CommitsInDoubt", name)
             here.kill()
         if then == "cutover without the source":
             source.kill()
@@ -377,8 +377,8 @@ def test_failback_waits_for_a_prepared_transaction_and_names_it(source, name, br
         here.cut()
         prepared = Transaction(here, f"{name}-sink").write(name, b"prepared")
         here.set_serving("Source")
-        here.tells("'type': 'Ready'", "failback waits", prepared.id)
-        here.tells("'type': 'Ready'", "CatchingUp", prepared.id)
+        here.wait_for_condition("'type': 'Ready'", "failback waits", prepared.id)
+        here.wait_for_condition("'type': 'Ready'", "CatchingUp", prepared.id)
         rounds = here.output().count("ReturnGivenUp")
         assert Transaction(here, f"{name}-other").write(name, b"other", (1,)).end(True) == 0
         assert (here.status()["phase"], here.output().count("ReturnGivenUp")) == ("Here", rounds)
@@ -422,7 +422,7 @@ def test_failback_succeeds_after_deleting_a_source_topic_with_a_marker_at_a_reco
         assert Transaction(source, name).add(name).end(False) == 0
         wait.until(lambda: offset(source, name) == 1, "the marker")
         here.apply(keepSourceInStep=True, serving="Source")
-        here.tells("SourceNotInStep", "Delete the topic at the source")
+        here.wait_for_condition("SourceNotInStep", "Delete the topic at the source")
         there.call("delete_topic", topic=name)
         here.serves("Source")
         assert committed(source, name) == [(0, b"here")]
@@ -438,7 +438,7 @@ def test_failback_is_refused_if_the_source_aborted_what_is_committed_here(source
         Transaction(source, name)
         assert carried.end(True) == 0
         here.apply(keepSourceInStep=True, serving="Source")
-        here.tells("SourceNotInStep", f"aborted the transaction of {name}")
+        here.wait_for_condition("SourceNotInStep", f"aborted the transaction of {name}")
         assert here.status()["serving"] == "Here"
         there.call("delete_topic", topic=name)
         here.serves("Source")
@@ -453,7 +453,7 @@ def test_failback_after_a_cutover_that_left_a_transaction_open_at_the_source(sou
     direct = Transaction(source, name).write(name, b"open")
     with mirroring(source, name) as here:
         here.has(source, name)
-        here.tells("TransactionsAtSource")
+        here.wait_for_condition("TransactionsAtSource")
         here.cut(without_source=True)
         write(here, name, b"here")
         if is_aborted_first:

@@ -57,7 +57,7 @@ def test_new_members_take_the_places_of_old_ones(client, own_broker, admin_of, n
         before = read_by(members, admin, topic, "before")
         set_grace(own_broker, group, 1_800_000)
         # Wait for the broker to log the config change. All earlier rebalances have been logged by then.
-        own_broker.says(f"group/{group}", "milena.restart.grace.ms")
+        own_broker.wait_for_output(f"group/{group}", "milena.restart.grace.ms")
         so_far = rebalances(own_broker)
 
         # With a surge, the new pod starts before the old one stops.

@@ -22,7 +22,7 @@ OTHER = "Authentication failed: Client requested an authorization id that is dif
 class Client(wire.Connection):
     """A connection that returns responses as (error code, message, ...), or None if it was closed."""
 
-    def told(self, api, version, body):
+    def try_ask(self, api, version, body):
         try:
             return self.ask(api, version, body)
         except OSError:
@@ -30,14 +30,14 @@ class Client(wire.Connection):
 
     def choose(self, mechanism, version=1):
         self.chosen_at = time.monotonic()
-        answer = self.told(HANDSHAKE, version, wire.string(mechanism))
+        answer = self.try_ask(HANDSHAKE, version, wire.string(mechanism))
         if answer is None:
             return None
         code, count = struct.unpack_from(">hi", answer)
         return code, count
 
     def prove(self, message):
-        answer = self.told(AUTHENTICATE, 1, struct.pack(">i", len(message)) + message)
+        answer = self.try_ask(AUTHENTICATE, 1, struct.pack(">i", len(message)) + message)
         if answer is None:
             return None
         code, size = struct.unpack_from(">hh", answer)
@@ -46,7 +46,7 @@ class Client(wire.Connection):
         return code, text, lifetime > 0
 
     def is_served(self):
-        return self.told(METADATA, 1, struct.pack(">i", 0)) is not None
+        return self.try_ask(METADATA, 1, struct.pack(">i", 0)) is not None
 
 
 class TooSlow(Exception):
@@ -178,8 +178,8 @@ def test_each_sasl_response_matches_kafka(server, tmp_path):
 
 def test_token_for_another_audience_is_rejected(start_broker, tmp_path):
     """A listener without a configured audience accepts tokens whose audience includes Milena or is missing."""
-    authority = issuer.authority(tmp_path)
-    tokens, first = issuer.Issuer(tmp_path, authority), wait.free_ports(2)
+    signer = issuer.create_ca(tmp_path)
+    tokens, first = issuer.Issuer(tmp_path, signer), wait.free_ports(2)
     ca = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "ca"}}
     trusted = [{"secretName": "ca", "certificate": "ca.crt"}]
     way = {"type": "oauth", "allowPlainText": True, "validIssuerUri": tokens.uri, "tlsTrustedCertificates": trusted}
@@ -187,7 +187,7 @@ def test_token_for_another_audience_is_rejected(start_broker, tmp_path):
     spec = {"storage": {"size": "1Gi"}, "listeners": listeners}
     cluster = {"apiVersion": "milena.dev/v1alpha1", "kind": "KafkaCluster", "metadata": {"name": "test"}, "spec": spec}
     manifest = tmp_path / "cluster.yaml"
-    manifest.write_text("\n---\n".join(map(json.dumps, [{**ca, "stringData": {"ca.crt": authority[0].read_text()}}, cluster])))
+    manifest.write_text("\n---\n".join(map(json.dumps, [{**ca, "stringData": {"ca.crt": signer[0].read_text()}}, cluster])))
     broker = start_broker(arguments=["--apply", str(manifest)], port=first)
     taken = {}
     for audience in ("milena", None, "others", ["others", "milena"], ["others"]):
@@ -200,4 +200,4 @@ def test_token_for_another_audience_is_rejected(start_broker, tmp_path):
             taken[str(audience)] = client.is_served()
     tokens.close()
     assert [audience for audience, is_taken in taken.items() if is_taken] == ["milena", "None", "['others', 'milena']"]
-    broker.says("the listener's authentication.audience is")
+    broker.wait_for_output("the listener's authentication.audience is")

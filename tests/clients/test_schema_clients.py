@@ -99,7 +99,9 @@ def test_kafkaschemas_of_a_file_are_registered_or_refused(tmp_path):
         """Starts and stops the broker. Returns its output lines about KafkaSchemas, and the subject's versions."""
         broker.log.write_text("")
         broker.start()
-        said = [line for line in broker.says("Stop with Ctrl-C").splitlines() if line.startswith("kafkaschema/")]
+        said = [
+            line for line in broker.wait_for_output("Stop with Ctrl-C").splitlines() if line.startswith("kafkaschema/")
+        ]
         versions = answer(port, "GET", "/subjects/orders-value/versions")
         broker.stop()
         return said, versions

@@ -87,7 +87,7 @@ def shared():
 def test_first_write_creates_the_topic_and_a_kill_loses_nothing(start_broker):
     registry = Registry()
     broker = start_broker(arguments=registry.arguments)
-    broker.says(f"Schema registry: http://localhost:{registry.port}")
+    broker.wait_for_output(f"Schema registry: http://localhost:{registry.port}")
     assert registry.must("GET", "/subjects") == []
     assert registry.refusal("POST", "/subjects/a/versions", {"schema": "{"}) == 42201
     assert not broker.segments("_schemas")
@@ -278,7 +278,7 @@ class Guarded(Secured):
             yield one
 
     def client(self, authorization=None, certificate=None):
-        tls = ssl.create_default_context(cafile=self.authority[0])
+        tls = ssl.create_default_context(cafile=self.ca[0])
         tls.verify_flags &= ~ssl.VERIFY_X509_STRICT
         if certificate:
             tls.load_cert_chain(*certificate)
@@ -292,7 +292,7 @@ def basic(user, password):
 @pytest.fixture(scope="module")
 def guarded(tmp_path_factory):
     scene = Guarded(tmp_path_factory.mktemp("guarded"))
-    scene.broker.says("Schema registry")
+    scene.broker.wait_for_output("Schema registry")
     yield scene
     scene.close()
 
@@ -314,14 +314,14 @@ def test_registry_uses_listener_authentication_and_topic_acls(guarded, way):
     assert alice.refusal("POST", "/subjects/salaries-value/versions", avro("Salary", "more")) == 40301
     assert alice.refusal("DELETE", f"/subjects/orders-{way}-value") == 40301
     assert alice.refusal("PUT", "/config", {"compatibility": "NONE"}) == 40301
-    guarded.broker.says(f"registry/subjects/orders-{way}-value/versions", 'refused principal="User:alice"')
+    guarded.broker.wait_for_output(f"registry/subjects/orders-{way}-value/versions", 'refused principal="User:alice"')
 
 
 def test_wrong_credentials_are_rejected_and_missing_ones_are_anonymous(guarded, tmp_path):
     for authorization in (basic("alice", "guess"), f"Bearer {guarded.tokens.token(aud='others')}"):
         assert guarded.client(authorization).refusal("GET", "/subjects") == 401
-    assert "guess" not in guarded.broker.says("audit: login refused")
-    stranger = issuer.certificate(tmp_path, "alice", issuer.authority(tmp_path), "/O=Shop/CN=alice")
+    assert "guess" not in guarded.broker.wait_for_output("audit: login refused")
+    stranger = issuer.certificate(tmp_path, "alice", issuer.create_ca(tmp_path), "/O=Shop/CN=alice")
     with pytest.raises(OSError):
         guarded.client(certificate=stranger).ask("GET", "/subjects")
     # Without TLS, the registry ignores credentials and treats the client as anonymous.

@@ -326,7 +326,7 @@ def test_dead_letters_respect_the_size_limit_and_opt_in_of_their_topic(milena, n
     assert [value for value, _ in queue.dead_letters(3)] == [*values[:2], None]
     queue.configure(errors_deadletterqueue_topic_name=f"dlq.{name}.closed")
     assert member.acknowledge((3, 3, REJECT)) == 0
-    milena.says(f"'dlq.{name}.closed' needs errors.deadletterqueue.group.enable=true")
+    milena.wait_for_output(f"'dlq.{name}.closed' needs errors.deadletterqueue.group.enable=true")
     wait.until(lambda: queue.start_offset() == 4, "the queue to advance")
 
 

@@ -65,7 +65,7 @@ def test_a_query_resumes_from_its_checkpoint(own_broker, admin_of, name, tmp_pat
 
         interrupted = [*batch("interrupted"), Record(b"block")]
         send(interrupted)
-        query.says("blocked in a batch")
+        query.wait_for_output("blocked in a batch")
         query.kill()
         send(batch("while-down"))
         query = copy(log="second")

@@ -23,9 +23,9 @@ def has_committed_input(admin, name):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("stands_still", [None, 31], ids=["runs-on", "is-killed"])
+@pytest.mark.parametrize("stalls_at", [None, 31], ids=["runs-on", "is-killed"])
 @pytest.mark.parametrize("release", ["4.2.0", "3.2.4"])
-def test_each_number_is_squared_once(broker, admin, name, tmp_path, release, stands_still):
+def test_each_number_is_squared_once(broker, admin, name, tmp_path, release, stalls_at):
     """Runs drivers/spring's Squares.java with two Spring Kafka versions. Version 3.2.4 uses the Kafka 3.7 client."""
 
     def start(*arguments, log):
@@ -34,10 +34,10 @@ def test_each_number_is_squared_once(broker, admin, name, tmp_path, release, sta
 
     for topic in ("numbers", "squares"):
         admin.create(f"{name}-{topic}", partitions=PARTITIONS)
-    run = [start(COUNT, stands_still, log="first")]
+    run = [start(COUNT, stalls_at, log="first")]
     try:
-        if stands_still:
-            run[0].says("stands still")
+        if stalls_at:
+            run[0].wait_for_output("stands still")
             run.pop().kill()
             run.append(start(0, None, log="second"))
         run[0].until(lambda: has_committed_input(admin, name), "all numbers to be read")

@@ -374,7 +374,7 @@ def test_mirror_proxies_members_and_they_rejoin_after_cutover_and_failback(start
         assert group.commit("two", 0, A, group.told[A]["MemberEpoch"]) == 0
         there.join(B)
         assert [[one["MemberId"] for one in side.describe()["Members"]] for side in (group, there)] == [[A, B]] * 2
-        here.tells("MembersAtSource", "app")
+        here.wait_for_condition("MembersAtSource", "app")
         there.send(B, -1)
 
         for offset, side in enumerate(["Here", "Source"], start=1):

@@ -126,7 +126,7 @@ class Cluster:
         except FileNotFoundError:
             return -1
 
-    def figure(self, name):
+    def read_metric(self, name):
         with urllib.request.urlopen(f"http://{self.figures}/metrics", timeout=wait.PATIENCE) as answer:
             lines = answer.read().decode().splitlines()
         return next(int(line.split()[1]) for line in lines if line.startswith(f"milena_{name} "))
@@ -207,7 +207,7 @@ def test_old_records_are_read_and_searched_in_the_bucket(cluster):
     times = [now - 1000 + number if number != 70 else now for number in range(300)]
     written = one.tier([Record(b"%d" % at + b"." * 9000, timestamp=at) for at in times])
     wait.until(lambda: one.bytes_on_disks() == 0, "empty disks")
-    assert one.figure("remote_copy_bytes_total") == one.figure("remote_log_size_bytes") > 0
+    assert one.read_metric("remote_copy_bytes_total") == one.read_metric("remote_log_size_bytes") > 0
 
     one.alter({"local.retention.bytes": -2, "remote.log.copy.disable": "true"})
     one.admin.produce(one.topic, [Record(b"new", timestamp=now - 1)])
@@ -276,14 +276,14 @@ def test_tiering_configs_behave_as_in_kafka(cluster, admin, name):
     one = cluster(log_remote_storage_enable="true")
     one.admin.create(name, local_retention_ms=1)
     one.tier(numbered(5))
-    for changes, says in [
+    for changes, error_text in [
         ({"remote.storage.enable": "false"}, "remote.log.delete.on.disable=true"),
         ({"retention.ms": 5000, "local.retention.ms": 5001}, "more than retention.ms"),
         ({"retention.bytes": 5000, "local.retention.bytes": -1}, "more than retention.bytes"),
         ({"remote.log.copy.disable": "true"}, "must be identical"),
         ({"remote.copy.lag.ms": 2}, "more than local.retention.ms"),
     ]:
-        with pytest.raises(ClientError, match=says) as refused:
+        with pytest.raises(ClientError, match=error_text) as refused:
             one.alter(changes)
         assert refused.value.code == INVALID_CONFIG
     one.alter({"remote.storage.enable": "false", "remote.log.delete.on.disable": "true"})
@@ -319,14 +319,16 @@ def test_records_stay_on_disk_while_the_bucket_is_unavailable(cluster):
     new = numbered(5, "new")
     one.admin.produce(one.topic, new)
     assert [record.offset for record in one.admin.consume(one.topic, start=5, count=5)] == [5, 6, 7, 8, 9]
-    wait.until(lambda: one.figure("remote_copy_lag_segments") and one.figure("remote_failing_partitions"), "the lag")
+    wait.until(
+        lambda: one.read_metric("remote_copy_lag_segments") and one.read_metric("remote_failing_partitions"), "the lag"
+    )
     assert one.offset(EARLIEST_LOCAL) == 5
     assert one.ask_offset(EARLIEST)[0] == OFFSET_NOT_AVAILABLE, "a consumer that began at 5 would miss records"
 
     away.rename(one.bucket)
     one.until_off_the_disks()
     assert one.values() == old + [record.value for record in new]
-    assert one.figure("remote_copy_lag_bytes") == 0
+    assert one.read_metric("remote_copy_lag_bytes") == 0
 
 
 def test_partition_recovers_from_the_bucket_after_its_only_disk_is_lost(cluster):

@@ -76,7 +76,7 @@ def test_protocol_mismatch_fails_immediately(start_broker):
     context = ssl.create_default_context()
     with pytest.raises(ssl.SSLError), socket.create_connection(("127.0.0.1", broker.port)) as tcp:
         context.wrap_socket(tcp, server_hostname="localhost")
-    broker.says("sent plaintext, but this port expects TLS", "looks like a TLS hello")
+    broker.wait_for_output("sent plaintext, but this port expects TLS", "looks like a TLS hello")
 
 
 def test_client_that_distrusts_the_certificate_is_logged(start_broker):
@@ -85,7 +85,7 @@ def test_client_that_distrusts_the_certificate_is_logged(start_broker):
     address = "127.0.0.1", broker.port + 1
     with pytest.raises(ssl.SSLCertVerificationError), socket.create_connection(address) as tcp:
         context.wrap_socket(tcp, server_hostname="localhost")
-    broker.says("does not trust the certificate")
+    broker.wait_for_output("does not trust the certificate")
 
 
 def shown(broker: Broker) -> bytes:
@@ -101,7 +101,7 @@ def shown(broker: Broker) -> bytes:
 
 def test_a_certificate_is_renewed_under_load(start_broker, name, tmp_path):
     """A producer and a consumer are unaffected by the renewal, and an invalid file is ignored."""
-    authority = issuer.authority(tmp_path)
+    ca = issuer.create_ca(tmp_path)
     served = tmp_path / "served.crt", tmp_path / "served.key"
 
     def put(made: tuple[Path, Path]) -> None:
@@ -109,19 +109,19 @@ def test_a_certificate_is_renewed_under_load(start_broker, name, tmp_path):
             shutil.copy(new, f"{place}.new")
             Path(f"{place}.new").rename(place)
 
-    put(issuer.certificate(tmp_path, "first", authority, "/CN=broker"))
+    put(issuer.certificate(tmp_path, "first", ca, "/CN=broker"))
     arguments = ["--tls-cert", str(served[0]), "--tls-key", str(served[1])]
     broker = start_broker(arguments=arguments, port=wait.free_ports(2))
-    client = clients.BY_NAME["confluent-kafka 2.16.1"].logged_in(Login(ca=str(authority[0])))
+    client = clients.BY_NAME["confluent-kafka 2.16.1"].logged_in(Login(ca=str(ca[0])))
     driver = client.open(encrypted(broker))
     try:
         driver.call("create_topic", topic=name, partitions=1, replicas=1, config={})
         driver.call("flood", name="load", topic=name, partitions=1, pause=0.001)
         before = shown(broker)
         served[0].write_text("no certificate")
-        broker.says("the new certificates are invalid")
+        broker.wait_for_output("the new certificates are invalid")
         assert shown(broker) == before
-        put(issuer.certificate(tmp_path, "second", authority, "/CN=broker"))
+        put(issuer.certificate(tmp_path, "second", ca, "/CN=broker"))
         wait.until(lambda: shown(broker) != before, "the new certificate")
         outcome = driver.call("flood_stop", name="load")
         assert not outcome["failed"] and outcome["acked"], outcome["failed"][:3]
@@ -136,9 +136,9 @@ def test_a_certificate_is_renewed_under_load(start_broker, name, tmp_path):
 
 @pytest.mark.parametrize("names", ["DNS:localhost", None], ids=["version-3", "version-1"])
 def test_kafka_ssl_configs_enable_tls(names, start_broker, tmp_path, name):
-    authority = issuer.authority(tmp_path)
-    server = issuer.certificate(tmp_path, "server", authority, "/CN=localhost", names)
-    alice = issuer.certificate(tmp_path, "alice", authority, "/CN=alice", names)
+    ca = issuer.create_ca(tmp_path)
+    server = issuer.certificate(tmp_path, "server", ca, "/CN=localhost", names)
+    alice = issuer.certificate(tmp_path, "alice", ca, "/CN=alice", names)
     both = tmp_path / "both.pem"
     both.write_text(server[1].read_text() + server[0].read_text())
     first = wait.free_ports(2)
@@ -147,11 +147,11 @@ def test_kafka_ssl_configs_enable_tls(names, start_broker, tmp_path, name):
         "ssl.keystore.type": "PEM",
         "ssl.keystore.location": both,
         "ssl.truststore.type": "PEM",
-        "ssl.truststore.location": authority[0],
+        "ssl.truststore.location": ca[0],
         "ssl.client.auth": "required",
     }
     broker = start_broker(config=config, port=first)
-    login = Login(ca=str(authority[0]), certificate=str(alice[0]), key=str(alice[1]))
+    login = Login(ca=str(ca[0]), certificate=str(alice[0]), key=str(alice[1]))
     client = clients.BY_NAME["confluent-kafka 2.16.1"].logged_in(login)
     try:
         records = numbered(10)
@@ -159,9 +159,9 @@ def test_kafka_ssl_configs_enable_tls(names, start_broker, tmp_path, name):
         assert contents(client.consume(encrypted(broker), name, count=10), "value") == contents(records, "value")
     finally:
         client.close()
-    asked = ["openssl", "s_client", "-connect", encrypted(broker), "-CAfile", str(authority[0])]
+    asked = ["openssl", "s_client", "-connect", encrypted(broker), "-CAfile", str(ca[0])]
     subprocess.run(asked, stdin=subprocess.DEVNULL, capture_output=True, check=False)
-    broker.says("requires a client certificate")
+    broker.wait_for_output("requires a client certificate")
 
 
 def test_three_brokers_have_ports_of_their_own(start_broker, name, tmp_path):

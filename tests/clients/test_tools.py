@@ -32,7 +32,7 @@ def test_topics(tool, broker, name):
 
 @pytest.mark.long
 @pytest.mark.parametrize(
-    ("arguments", "says"),
+    ("arguments", "error_text"),
     [
         (["--create", "--topic", "bad name"], "Topic name is invalid"),
         (["--create", "--topic", "unborn", "--replication-factor", "3"], "InvalidReplicationFactorException"),
@@ -41,9 +41,9 @@ def test_topics(tool, broker, name):
         (["--describe", "--topic", "unborn"], "does not exist"),
     ],
 )
-def test_topics_refused(broker, arguments, says):
+def test_topics_refused(broker, arguments, error_text):
     done = tools.run("topics", "--bootstrap-server", broker.bootstrap, *arguments)
-    assert done.returncode != 0 and says in done.stdout + done.stderr
+    assert done.returncode != 0 and error_text in done.stdout + done.stderr
 
 
 def test_configs(tool, admin, name):
@@ -92,7 +92,7 @@ def test_the_log_level_of_one_module_changes_while_the_broker_runs(start_broker)
     host, port = broker.bootstrap.rsplit(":", 1)
     with socket.create_connection((host, int(port))) as client:
         client.sendall(struct.pack(">ihhih", 10, 12, -1, 1, -1))  # Heartbeat with an invalid version
-        broker.says("DEBUG", "unsupported API or version")
+        broker.wait_for_output("DEBUG", "unsupported API or version")
     loggers("--alter", "--delete-config", "milena_broker.api")
     assert "milena_broker.api=INFO" in loggers("--describe")
 

@@ -27,7 +27,7 @@ class ZooKeeperBroker(Broker):
 
 
 @pytest.fixture(scope="module")
-def room() -> Iterator[ZooKeeperBroker]:
+def emulation() -> Iterator[ZooKeeperBroker]:
     broker = ZooKeeperBroker()
     broker.start()
     yield broker
@@ -52,58 +52,58 @@ def configs(server: ZooKeeperBroker | ZooKeeper, *arguments: str) -> str:
     return tools.run("1.1.0", "kafka.admin.ConfigCommand", "--zookeeper", server.address, *arguments).stdout
 
 
-def test_kafka_topics(room: ZooKeeperBroker, admin_of, name: str) -> None:
+def test_kafka_topics(emulation: ZooKeeperBroker, admin_of, name: str) -> None:
     one = ["--replication-factor", "1", "--topic", name]
-    made = topics(room, "--create", "--partitions", "1", "--config", "retention.ms=60000", *one)
+    made = topics(emulation, "--create", "--partitions", "1", "--config", "retention.ms=60000", *one)
     assert made.stdout == f'Created topic "{name}".\n'
-    assert name in topics(room, "--list").stdout.split()
-    assert topics(room, "--describe", "--topic", name).stdout.splitlines() == [
+    assert name in topics(emulation, "--list").stdout.split()
+    assert topics(emulation, "--describe", "--topic", name).stdout.splitlines() == [
         f"Topic:{name}\tPartitionCount:1\tReplicationFactor:1\tConfigs:retention.ms=60000",
         f"\tTopic: {name}\tPartition: 0\tLeader: 0\tReplicas: 0\tIsr: 0",
     ]
-    assert f"Topic '{name}' already exists" in topics(room, "--create", "--partitions", "1", *one).stdout
-    grown = topics(room, "--alter", "--partitions", "3", "--topic", name)
+    assert f"Topic '{name}' already exists" in topics(emulation, "--create", "--partitions", "1", *one).stdout
+    grown = topics(emulation, "--alter", "--partitions", "3", "--topic", name)
     assert "Adding partitions succeeded!" in grown.stdout
     # A topic created through ZooKeeper works with Kafka clients like any other.
-    admin = admin_of(room)
+    admin = admin_of(emulation)
     assert len(admin.partitions(name)) == 3
     admin.produce(name, numbered(3))
-    topics(room, "--delete", "--topic", name)
-    assert name not in topics(room, "--list").stdout.split()
+    topics(emulation, "--delete", "--topic", name)
+    assert name not in topics(emulation, "--list").stdout.split()
 
 
-def test_kafka_configs(room: ZooKeeperBroker, admin_of, name: str) -> None:
-    admin_of(room).create(name)
+def test_kafka_configs(emulation: ZooKeeperBroker, admin_of, name: str) -> None:
+    admin_of(emulation).create(name)
     topic = ["--entity-type", "topics", "--entity-name", name]
-    configs(room, *topic, "--alter", "--add-config", "retention.ms=5000,cleanup.policy=compact")
-    assert "cleanup.policy=compact,retention.ms=5000" in configs(room, *topic, "--describe")
-    configs(room, *topic, "--alter", "--delete-config", "retention.ms")
-    described = tools.must("configs", "--bootstrap-server", room.bootstrap, *topic, "--describe")
+    configs(emulation, *topic, "--alter", "--add-config", "retention.ms=5000,cleanup.policy=compact")
+    assert "cleanup.policy=compact,retention.ms=5000" in configs(emulation, *topic, "--describe")
+    configs(emulation, *topic, "--alter", "--delete-config", "retention.ms")
+    described = tools.must("configs", "--bootstrap-server", emulation.bootstrap, *topic, "--describe")
     assert "cleanup.policy=compact" in described and "retention.ms" not in described
     broker, rate = ["--entity-type", "brokers", "--entity-name", "0"], "leader.replication.throttled.rate"
-    configs(room, *broker, "--alter", "--add-config", f"{rate}=10000")
-    assert f"{rate}=10000" in configs(room, *broker, "--describe")
-    configs(room, *broker, "--alter", "--delete-config", rate)
-    assert rate not in configs(room, *broker, "--describe")
+    configs(emulation, *broker, "--alter", "--add-config", f"{rate}=10000")
+    assert f"{rate}=10000" in configs(emulation, *broker, "--describe")
+    configs(emulation, *broker, "--alter", "--delete-config", rate)
+    assert rate not in configs(emulation, *broker, "--describe")
 
 
 @pytest.mark.long
-def test_the_old_console_consumer(room: ZooKeeperBroker, admin_of, name: str) -> None:
+def test_the_old_console_consumer(emulation: ZooKeeperBroker, admin_of, name: str) -> None:
     """The old consumer keeps its members, offsets and watches in ZooKeeper."""
-    admin_of(room).create(name, partitions=2)
-    admin_of(room).produce(name, numbered(5))
-    command = ["1.1.0", "kafka.tools.ConsoleConsumer", "--zookeeper", room.address, "--topic", name]
+    admin_of(emulation).create(name, partitions=2)
+    admin_of(emulation).produce(name, numbered(5))
+    command = ["1.1.0", "kafka.tools.ConsoleConsumer", "--zookeeper", emulation.address, "--topic", name]
     read = tools.must(*command, "--from-beginning", "--max-messages", "5")
     assert sorted(line for line in read.splitlines() if re.fullmatch(r"r\d", line)) == [f"r{i}" for i in range(5)]
 
 
-def test_pykafka_balances_partitions(room: ZooKeeperBroker, admin_of, name: str) -> None:
+def test_pykafka_balances_partitions(emulation: ZooKeeperBroker, admin_of, name: str) -> None:
     """Balanced consumers coordinate through ZooKeeper. They share partitions and take over from a killed member."""
-    admin = admin_of(room)
+    admin = admin_of(emulation)
     admin.create(name, partitions=4)
     driver = [venvs.python("pykafka-2.8.0"), DRIVERS / "pykafka_driver.py"]
     members = []
-    kazoo = Driver([venvs.python("kazoo-2.11.0"), DRIVERS / "kazoo_driver.py"], room.address)
+    kazoo = Driver([venvs.python("kazoo-2.11.0"), DRIVERS / "kazoo_driver.py"], emulation.address)
 
     def owners() -> list[str]:
         # On Python 3, PyKafka writes the topic name as a bytes literal.
@@ -114,7 +114,7 @@ def test_pykafka_balances_partitions(room: ZooKeeperBroker, admin_of, name: str)
 
     try:
         for number in range(2):
-            one = Driver(driver, room.bootstrap, zookeeper=room.address)
+            one = Driver(driver, emulation.bootstrap, zookeeper=emulation.address)
             one.call("join", name=str(number), group="g", topics=[name])
             members.append(Member(one, str(number)))
             # Start members one at a time, because PyKafka gives up a contended rebalance after 5 attempts.
@@ -134,30 +134,30 @@ def test_pykafka_balances_partitions(room: ZooKeeperBroker, admin_of, name: str)
         kazoo.close()
 
 
-SCENARIOS = ["nodes", "rights", "transactions", "watches", "locks", "recipes", "sessions"]
+SCENARIOS = ["nodes", "acls", "transactions", "watches", "locks", "recipes", "sessions"]
 
 
 @pytest.mark.parametrize("scenario", SCENARIOS)
-def test_kazoo_results_match_a_real_zookeeper(room: ZooKeeperBroker, zookeeper: ZooKeeper, scenario: str) -> None:
-    def told_by(server: ZooKeeperBroker | ZooKeeper) -> list:
+def test_kazoo_results_match_a_real_zookeeper(emulation: ZooKeeperBroker, zookeeper: ZooKeeper, scenario: str) -> None:
+    def run_scenario(server: ZooKeeperBroker | ZooKeeper) -> list:
         driver = Driver([venvs.python("kazoo-2.11.0"), DRIVERS / "kazoo_driver.py"], server.address)
         try:
             return driver.call(scenario)
         finally:
             driver.close()
 
-    assert told_by(room) == told_by(zookeeper)
+    assert run_scenario(emulation) == run_scenario(zookeeper)
 
 
-def test_invalid_zookeeper_request_closes_the_connection(room: ZooKeeperBroker) -> None:
-    def told(sent: bytes) -> bytes:
-        with socket.create_connection(("127.0.0.1", int(room.address.split(":")[1])), wait.PATIENCE) as connection:
+def test_invalid_zookeeper_request_closes_the_connection(emulation: ZooKeeperBroker) -> None:
+    def exchange(sent: bytes) -> bytes:
+        with socket.create_connection(("127.0.0.1", int(emulation.address.split(":")[1])), wait.PATIENCE) as connection:
             connection.sendall(sent)
             return connection.recv(100)
 
     for strange in [b"\x7f\xff\xff\xff", b"\xff\xff\xff\xfb", b"\0\0\0\5hello", b"GET "]:
-        assert told(strange) == b"", strange
-    assert told(b"ruok") == b"imok"
+        assert exchange(strange) == b"", strange
+    assert exchange(b"ruok") == b"imok"
 
 
 def test_sessions_expire_when_the_broker_restarts() -> None:
@@ -206,6 +206,6 @@ spec:
 """)
         broker = start_broker(arguments=["--apply", str(cluster)], port=first)
         if not allowed:
-            broker.says("spec.zookeeper.allowAnonymous")
+            broker.wait_for_output("spec.zookeeper.allowAnonymous")
         with socket.socket() as tool:
             assert (tool.connect_ex(("127.0.0.1", first + 2)) == 0) == allowed

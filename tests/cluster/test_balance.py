@@ -14,7 +14,7 @@ PARTITIONS = 6
 EAGER = {"afterSeconds": 10, "trafficFloorBytesPerSecond": 1000}
 
 
-def says(space, reason):
+def await_balanced_reason(space, reason):
     def has():
         conditions = space.get("kafkacluster", "demo")["status"]["conditions"]
         return next((one for one in conditions if (one["type"], one["reason"]) == ("Balanced", reason)), None)
@@ -43,10 +43,10 @@ def load(space):
 
 
 def test_leaders_move_for_traffic_unless_they_are_pinned_or_paused(space, load):
-    assert "broker 0 has" in says(space, "NoMoveHelps")["message"]
+    assert "broker 0 has" in await_balanced_reason(space, "NoMoveHelps")["message"]
     assert space.get("kafkatopic", "busy")["metadata"]["annotations"]["milena.dev/pinned"] == f"0-{PARTITIONS - 1}"
     space.run("annotate", "kafkacluster", "demo", "milena.dev/paused=true")
-    says(space, "Paused")
+    await_balanced_reason(space, "Paused")
     space.run("annotate", "kafkatopic", "busy", "milena.dev/pinned-")
     load.flows()
     assert leaders(space) == {0: PARTITIONS}
@@ -54,18 +54,18 @@ def test_leaders_move_for_traffic_unless_they_are_pinned_or_paused(space, load):
     space.run("annotate", "kafkacluster", "demo", "milena.dev/paused-")
     until("every broker leads", lambda: len(leaders(space)) == 3 and leaders(space)[0] <= PARTITIONS // 2)
 
-    def told():
+    def move_messages():
         return {one["message"] for one in space.events("demo") if one["reason"] == "LeaderMoves"}
 
-    until("an Event names each move", lambda: len(told()) >= PARTITIONS - leaders(space)[0])
-    assert all("busy-" in message and "/s of traffic" in message for message in told())
+    until("an Event names each move", lambda: len(move_messages()) >= PARTITIONS - leaders(space)[0])
+    assert all("busy-" in message and "/s of traffic" in message for message in move_messages())
     load.flows()
     load.end()
 
 
 def test_a_paused_cluster_elects_leaders(space, load):
     space.run("annotate", "kafkacluster", "demo", "milena.dev/paused=true")
-    says(space, "Paused")
+    await_balanced_reason(space, "Paused")
     space.delete("pod", "demo-0")
     until("other brokers lead", lambda: not leaders(space).keys() & {0, None})
     load.flows()

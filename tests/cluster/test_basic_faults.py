@@ -79,7 +79,7 @@ def test_another_replica_of_the_operator_takes_over(demo, operator):
         machine.kill_pod_process(holder, operator.name, signal.SIGCONT)
 
     def works_alone():
-        working = [pod for pod in operators.pods(operator) if operators.figures(pod)["milena_operator_leader"]]
+        working = [pod for pod in operators.pods(operator) if operators.read_metrics(pod)["milena_operator_leader"]]
         return [pod["metadata"]["name"] for pod in working] == [operators.holder(operator)]
 
     until("only the Lease holder reports being the leader", works_alone)

@@ -22,11 +22,11 @@ class Company:
     """
 
     def __init__(self, folder):
-        self.authority, self.next = (certificates.authority(folder, name) for name in ("company", "next"))
+        self.ca, self.next = (certificates.create_ca(folder, name) for name in ("company", "next"))
         hosts = ("renewal-bootstrap.renewal.svc", "*.renewal.svc")
-        self.first, self.second = (certificates.server(folder, name, self.authority, *hosts) for name in ("first", "second"))
+        self.first, self.second = (certificates.server(folder, name, self.ca, *hosts) for name in ("first", "second"))
         trusted = folder / "ca.crt"
-        trusted.write_text(self.authority.certificate.read_text() + self.next.certificate.read_text())
+        trusted.write_text(self.ca.certificate.read_text() + self.next.certificate.read_text())
         self.security = {"security_protocol": "SSL", "ssl_cafile": str(trusted)}
 
 
@@ -39,7 +39,7 @@ def company(tmp_path_factory):
 def renewal(operator, company):
     """Two brokers whose CA and one listener certificate come from user-provided Secrets."""
     with namespace("renewal") as space:
-        space.apply(company.authority.secret("renewal-ca"), company.first.secret("kafka-tls"))
+        space.apply(company.ca.secret("renewal-ca"), company.first.secret("kafka-tls"))
         topics = [topic(name, "renewal", 2, replicas=2) for name in ("signed", "brought")]
         space.apply(cluster("renewal", 2, listeners=LISTENERS), *topics)
         space.wait_ready("kafkacluster", "renewal")

@@ -14,7 +14,7 @@ def test_lint_passes():
 
 
 @pytest.mark.parametrize(
-    "value, says",
+    "value, error_text",
     [
         ("operator.replicas=none", "replicas"),
         ("operator.replicas=0", "replicas"),
@@ -28,10 +28,10 @@ def test_lint_passes():
         ("networkPolicy.clients[0].pods=all", "networkPolicy"),
     ],
 )
-def test_invalid_value_is_rejected(value, says):
+def test_invalid_value_is_rejected(value, error_text):
     with pytest.raises(Refused) as refused:
         helm("install", "other", CHART, "--dry-run=client", "--set", value)
-    assert says in str(refused.value)
+    assert error_text in str(refused.value)
 
 
 def test_notes_say_what_to_do_next():

@@ -29,12 +29,12 @@ def security(space: Namespace, name: str, folder: Path) -> dict[str, str]:
     secret = entries(space, "secret", name)
     for file, text in {"ca.crt": entries(space, "configmap", "secure-ca")["ca.crt"], **secret}.items():
         (folder / f"{name}-{file}").write_text(text)
-    authority = {"ssl_cafile": str(folder / f"{name}-ca.crt")}
+    trust = {"ssl_cafile": str(folder / f"{name}-ca.crt")}
     if "user.crt" in secret:
         return {"security_protocol": "SSL", "ssl_certfile": str(folder / f"{name}-user.crt"),
-                "ssl_keyfile": str(folder / f"{name}-user.key"), **authority}
+                "ssl_keyfile": str(folder / f"{name}-user.key"), **trust}
     return {"security_protocol": "SASL_SSL", "sasl_mechanism": "SCRAM-SHA-512", "sasl_plain_username": name,
-            "sasl_plain_password": secret["password"], **authority}
+            "sasl_plain_password": secret["password"], **trust}
 
 
 @pytest.fixture(scope="module")
@@ -52,11 +52,11 @@ def secure(operator: Namespace) -> Iterator[Namespace]:
 
 def bootstrap(space: Namespace, listener: str) -> str:
     """Returns a listener's bootstrap servers from the cluster status."""
-    def told() -> str:
+    def read_bootstrap_servers() -> str:
         listeners = space.get("kafkacluster", "secure")["status"]["listeners"]
         return {one["name"]: one["bootstrapServers"] for one in listeners}[listener]
 
-    return until(f"the status names the listener {listener}", told)
+    return until(f"the status names the listener {listener}", read_bootstrap_servers)
 
 
 @pytest.mark.parametrize(("listener", "name"), [("words", "alice"), ("certs", "carol"), ("outside", "alice")])

@@ -19,4 +19,4 @@ def test_a_thousand_topics(space, operator):
         return sum(one is not None and one["status"] == "True" for one in conditions) == COUNT
 
     until("all are ready", are_ready)
-    assert operators.figures(operators.working(operator))["milena_operator_resident_memory_bytes"] < 100 * 2**20
+    assert operators.read_metrics(operators.working(operator))["milena_operator_resident_memory_bytes"] < 100 * 2**20

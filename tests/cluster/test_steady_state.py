@@ -33,7 +33,7 @@ def api_writes():
 
 def work(operator):
     """Returns the operator's reconcile counts and its API write counts, except for Leases."""
-    counts = operators.figures(operators.working(operator))
+    counts = operators.read_metrics(operators.working(operator))
     return {name: value for name, value in counts.items()
             if "reconciles" in name or "api_writes" in name and 'resource="leases"' not in name}
 

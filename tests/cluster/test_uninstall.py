@@ -35,14 +35,14 @@ def test_second_release_waits_and_takes_over(demo):
     def brokers():
         return {pod["metadata"]["uid"] for pod in demo.list("pods", "milena.dev/cluster=demo")}
 
-    def said():
+    def list_other_operator_events():
         return demo.run("get", "events", "--field-selector=reason=OtherOperator", "-o", "name")
 
     before = brokers()
     second = ("second", operators.CHART, "-n", "second", "--create-namespace", *operators.VALUES, "--wait")
     helm("install", *second)
     try:
-        until("the second operator records an OtherOperator Event", said)
+        until("the second operator records an OtherOperator Event", list_other_operator_events)
         helm("uninstall", "milena", "-n", operators.SYSTEM, "--wait")
         demo.apply(topic("taken-over"))
         demo.wait_ready("kafkatopic", "taken-over")

@@ -20,11 +20,11 @@ BAD_TOPICS = [
 ]
 
 
-@pytest.mark.parametrize("what, wrong, says", BAD_TOPICS, ids=[one[0] for one in BAD_TOPICS])
-def test_invalid_topic_is_rejected(what, wrong, says):
+@pytest.mark.parametrize("what, wrong, error_text", BAD_TOPICS, ids=[one[0] for one in BAD_TOPICS])
+def test_invalid_topic_is_rejected(what, wrong, error_text):
     with pytest.raises(Refused) as refused:
         Namespace().apply(wrong)
-    assert says in str(refused.value)
+    assert error_text in str(refused.value)
 
 
 CHANGES = [
@@ -55,14 +55,14 @@ def test_unsupported_topic_changes_are_reported(demo):
 
 
 def test_cluster_validation(space):
-    for wrong, says in (
+    for wrong, error_text in (
         (cluster("bad", 1001), "brokers"),
         (cluster("bad", 1, config={"num.partitions": "many"}), "num.partitions"),
         (cluster("bad", 1, config={"no.such.setting": 1}), "no.such.setting"),
     ):
         with pytest.raises(Refused) as refused:
             space.apply(wrong)
-        assert says in str(refused.value)
+        assert error_text in str(refused.value)
     space.apply(cluster("good", 0, "2Gi"))
     space.wait_ready("kafkacluster", "good")
     space.patch("kafkacluster", "good", {"spec": {"storage": {"size": "1Gi"}}})

@@ -104,23 +104,23 @@ def test_a_broker_with_a_health_check_and_a_container_that_makes_topics(project:
     assert "PartitionCount: 3" in files.exec("kafka", "kafka-topics --bootstrap-server kafka:29092 --describe")
     assert "first-start.sh" not in files.run("logs", "kafka"), "only Bitnami's image runs it"
 
-    def make_anew() -> None:
+    def recreate() -> None:
         files.run("stop", "--timeout", str(PATIENCE))
         assert files.exit_code("kafka") == 0
         files.up("--force-recreate", "kafka")
 
-    keeps_records_and_offsets(files, [1], make_anew)
+    keeps_records_and_offsets(files, [1], recreate)
 
 
 def test_bitnamis_scripts_run_once_and_its_volume_outlives_the_container(project: Open) -> None:
     files = project("bitnami")
     files.up()
 
-    def make_anew() -> None:
+    def recreate() -> None:
         files.run("down")
         files.up()
 
-    keeps_records_and_offsets(files, [7], make_anew)
+    keeps_records_and_offsets(files, [7], recreate)
     assert files.exec("kafka", "cat /bitnami/starts") == "once\n"
 
 

@@ -68,10 +68,10 @@ def test_records_are_written_and_exported_by_schema(page: Page, shop: Site) -> N
 
     page.get_by_role("button", name="Produce").click()
     dialog = page.get_by_role("dialog")
-    for value, says in [('{"total": "many"}', "does not match version 2"), ('{"total": 1}', "at offset 2")]:
+    for value, error_text in [('{"total": "many"}', "does not match version 2"), ('{"total": 1}', "at offset 2")]:
         dialog.get_by_label("Value").fill(value)
         dialog.get_by_role("button", name="Produce").click()
-        expect(dialog).to_contain_text(says)
+        expect(dialog).to_contain_text(error_text)
     dialog.get_by_role("button", name="Close").click()
     page.get_by_label("Values").select_option("bytes")
     expect(page.get_by_role("table", name="Records")).to_contain_text("00 00 00 00 02 02 00")
@@ -99,7 +99,7 @@ def test_registry_accepts_broker_credentials(page: Page, tmp_path: Path) -> None
                 if mechanism
                 else ["security.protocol=SSL"]
             )
-            settings = [f"-X{one}" for one in [*login, *protocol, f"ssl.ca.location={cluster.authority[0]}"]]
+            settings = [f"-X{one}" for one in [*login, *protocol, f"ssl.ca.location={cluster.ca[0]}"]]
             alice = ["-b", cluster.address(way), *settings]
             assert site.milena("schemas", "-o", "name", *alice) == "alices-orders-value\n", way
             assert site.milena("consume", "alices-orders", "--template", "{value}", *alice) == '{"total":7}', way

@@ -58,39 +58,39 @@ def nodes():
     told = []
     with client() as one, client() as other:
 
-        def tell(call, *arguments, **more):
+        def record(call, *arguments, **more):
             told.append(outcome(call, *arguments, **more))
 
-        tell(one.create, "/n/a", b"1")
-        tell(one.create, "/n")
-        tell(one.create, "/n")
-        tell(one.create, "/n/a", b"1")
+        record(one.create, "/n/a", b"1")
+        record(one.create, "/n")
+        record(one.create, "/n")
+        record(one.create, "/n/a", b"1")
         for _ in range(2):
-            tell(one.create, "/n/s-", b"", sequence=True)
-        tell(one.create, "/n/e", b"x", ephemeral=True)
-        tell(one.create, "/n/e/f")
-        tell(one.delete, "/n")
-        tell(one.delete, "/n/missing")
-        tell(one.delete, "/n/a", version=4)
-        tell(one.set, "/n/a", b"22", version=7)
+            record(one.create, "/n/s-", b"", sequence=True)
+        record(one.create, "/n/e", b"x", ephemeral=True)
+        record(one.create, "/n/e/f")
+        record(one.delete, "/n")
+        record(one.delete, "/n/missing")
+        record(one.delete, "/n/a", version=4)
+        record(one.set, "/n/a", b"22", version=7)
         told.append(numbers(one.set("/n/a", b"22", version=0)))
-        tell(one.set, "/missing", b"")
+        record(one.set, "/missing", b"")
         data, stat = one.get("/n/a")
         told += [data.decode(), numbers(stat), stat.mzxid > stat.czxid, stat.last_modified >= stat.created]
         told += [numbers(other.exists("/n/e")), other.exists("/missing"), sorted(other.get_children("/n"))]
         children, stat = other.get_children("/n", include_data=True)
         told += [sorted(children), numbers(stat)]
-        tell(one.get_children, "/missing")
-        tell(one.get_children, "/n/a/")
-        tell(one.sync, "/n")
-        tell(one.create, "/n/bad\x01name")
-        tell(one.ensure_path, "/n/deep/er/still")
+        record(one.get_children, "/missing")
+        record(one.get_children, "/n/a/")
+        record(one.sync, "/n")
+        record(one.create, "/n/bad\x01name")
+        record(one.ensure_path, "/n/deep/er/still")
         one.delete("/n", recursive=True)
-        tell(one.exists, "/n")
+        record(one.exists, "/n")
     return told
 
 
-def rights():
+def access_control():
     """Tests ACLs with an anonymous and an authenticated client."""
     told = []
     with client() as anybody, client(auth_data=[("digest", "me:secret")]) as me:
@@ -139,27 +139,27 @@ def watches():
     """Returns the watch events, in order."""
     told = []
 
-    def tell(event):
+    def record(event):
         told.append([event.type, event.path])
 
     with client() as one, client() as other:
         one.create("/w", b"")
 
-        def heard(change, count=1):
+        def await_events(change, count=1):
             before = len(told)
             change()
             until(lambda: len(told) == before + count)
 
-        one.exists("/w/a", watch=tell)
-        one.get_children("/w", watch=tell)
-        heard(lambda: other.create("/w/a", b"1"), 2)
-        one.get("/w/a", watch=tell)
-        one.get("/w/a", watch=tell)
-        heard(lambda: other.set("/w/a", b"2"))
-        one.get("/w/a", watch=tell)
-        one.get_children("/w/a", watch=tell)
-        one.get_children("/w", watch=tell)
-        heard(lambda: other.delete("/w/a"), 3)
+        one.exists("/w/a", watch=record)
+        one.get_children("/w", watch=record)
+        await_events(lambda: other.create("/w/a", b"1"), 2)
+        one.get("/w/a", watch=record)
+        one.get("/w/a", watch=record)
+        await_events(lambda: other.set("/w/a", b"2"))
+        one.get("/w/a", watch=record)
+        one.get_children("/w/a", watch=record)
+        one.get_children("/w", watch=record)
+        await_events(lambda: other.delete("/w/a"), 3)
         seen = []
         one.DataWatch("/w", lambda data, stat: seen.append(data.decode() if data else None))
         one.ChildrenWatch("/w", lambda children: seen.append(sorted(children)))
@@ -312,7 +312,7 @@ serve(
         "data": lambda path: KEPT[0].get(path)[0].decode(),
         "data_below": data_below,
         "nodes": nodes,
-        "rights": rights,
+        "acls": access_control,
         "transactions": transactions,
         "watches": watches,
         "locks": locks,

@@ -22,7 +22,7 @@ CLIENT["metadata.recovery.strategy"] = "none"
 stop = threading.Event()
 
 
-def tell(kind, *what):
+def report(kind, *what):
     print(json.dumps([time.monotonic(), kind, *what]), flush=True)
 
 
@@ -33,9 +33,9 @@ def numbers(pause):
 def write_idempotently():
     def delivered(error, message):
         if error:
-            tell("error", str(error))
+            report("error", str(error))
         else:
-            tell("acknowledged", message.partition(), message.offset(), message.value().decode())
+            report("acknowledged", message.partition(), message.offset(), message.value().decode())
 
     producer = Producer({**CLIENT, "enable.idempotence": True, "message.timeout.ms": 0})
     for number in numbers(0.01):
@@ -67,14 +67,14 @@ def write_transactions():
         if number % 4 != 3:
             try:
                 with_retries(producer.commit_transaction)
-                tell("committed", f"{name}/{number}")
+                report("committed", f"{name}/{number}")
                 continue
             except KafkaException as error:
-                tell("error", str(error))
+                report("error", str(error))
                 if not error.args[0].txn_requires_abort():
                     raise
         with_retries(producer.abort_transaction)
-        tell("aborted", f"{name}/{number}")
+        report("aborted", f"{name}/{number}")
 
 
 def read(protocol):
@@ -85,21 +85,21 @@ def read(protocol):
     consumer = Consumer({**CLIENT, **group, "auto.offset.reset": "earliest", "fetch.wait.max.ms": 50})
     consumer.subscribe(
         [topic],
-        on_assign=lambda _, partitions: tell("assigned", [one.partition for one in partitions]),
-        on_lost=lambda *_: tell("error", "its partitions are lost"),
+        on_assign=lambda _, partitions: report("assigned", [one.partition for one in partitions]),
+        on_lost=lambda *_: report("error", "its partitions are lost"),
     )
     while not stop.is_set():
         messages = consumer.consume(100, 0.1)
         for message in messages:
             if message.error():
-                tell("error", str(message.error()))
+                report("error", str(message.error()))
             else:
-                tell("read", message.partition(), message.offset(), message.value().decode())
+                report("read", message.partition(), message.offset(), message.value().decode())
         if any(not message.error() for message in messages):
             try:
                 consumer.commit(asynchronous=False)
             except KafkaException as error:
-                tell("error", str(error))
+                report("error", str(error))
     consumer.close()
 
 

@@ -40,7 +40,7 @@ class Application:
 
         return wait.until(checked, what, every=0.2)
 
-    def says(self, text):
+    def wait_for_output(self, text):
         self.until(lambda: text in self.output(), f"the application to print {text!r}")
 
     def ends(self):

@@ -35,15 +35,17 @@ def milena(*arguments, env=None, check=True):
     return done.stdout if check else done
 
 
-def moments(url, env=None):
+def list_restore_points(url, env=None):
     return json.loads(milena("backup", "list", url, "-o", "json", env=env))
 
 
 def next_restore_point(url, env=None):
     """Waits for a restore point that was started after this call, and returns it."""
     for _ in range(2):
-        last = wait.until(lambda: moments(url, env), "a restore point")[-1]["moment"]
-        found = wait.until(lambda last=last: (now := moments(url, env)[-1])["moment"] > last and now, "a newer one")
+        last = wait.until(lambda: list_restore_points(url, env), "a restore point")[-1]["moment"]
+        found = wait.until(
+            lambda last=last: (now := list_restore_points(url, env)[-1])["moment"] > last and now, "a newer one"
+        )
     return found
 
 

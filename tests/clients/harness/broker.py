@@ -99,7 +99,7 @@ class Broker:
     def output(self):
         return self.log.read_text(errors="replace") if self.log.exists() else ""
 
-    def says(self, *texts):
+    def wait_for_output(self, *texts):
         """Waits until the output contains all `texts`, and returns it. Log lines can lag behind responses."""
         return wait.until(lambda: (said := self.output()) and all(text in said for text in texts) and said, texts)
 

@@ -124,11 +124,11 @@ class Minio(Server):
 
 
 class SecureMinio(Minio):
-    """MinIO with HTTPS. Its certificate is signed by the CA in `authority` and is valid only for 127.0.0.1."""
+    """MinIO with HTTPS. Its certificate is signed by the CA in `ca` and is valid only for 127.0.0.1."""
 
     def prepare(self):
-        signer = issuer.authority(self.root)
-        self.authority, certs = signer[0], self.root / "certs"
+        signer = issuer.create_ca(self.root)
+        self.ca, certs = signer[0], self.root / "certs"
         certs.mkdir()
         certificate, key = issuer.certificate(self.root, "server", signer, "/CN=bucket", "IP:127.0.0.1")
         certificate.rename(certs / "public.crt")
@@ -136,7 +136,7 @@ class SecureMinio(Minio):
         return super().prepare()
 
     def connect(self):
-        context = ssl.create_default_context(cafile=self.authority)
+        context = ssl.create_default_context(cafile=self.ca)
         context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         return http.client.HTTPSConnection(self.address, timeout=wait.PATIENCE, context=context)
 

@@ -21,7 +21,7 @@ def b64(data):
     return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
 
 
-def authority(folder, name="authority"):
+def create_ca(folder, name="authority"):
     """Creates a CA and returns (certificate, key)."""
     certificate, key = folder / f"{name}.crt", folder / f"{name}.key"
     made = ["-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", 2]
@@ -47,7 +47,7 @@ class Issuer:
 
     def __init__(self, folder, issued_by):
         self.folder, self.keys, self.asked = folder, [], []
-        self.authority = issued_by[0]
+        self.ca = issued_by[0]
         port = wait.free_ports()
         self.uri = f"https://localhost:{port}/realm"
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

@@ -52,14 +52,14 @@ class Karapace:
                 [PROGRAM], stdin=subprocess.DEVNULL, stdout=output, stderr=output, env={**os.environ, **variables}
             )
 
-    def says(self, path, field):
+    def get_field(self, path, field):
         """Returns the field of the response, or False while Karapace is not listening."""
         if self.process.poll() is not None:
             raise RuntimeError(f"Karapace exited:\n{self.log.read_text()[-4000:]}")
         return wait.answers(f"127.0.0.1:{self.port}") and answer(self.port, "GET", path)[field]
 
     def wait_until_it_writes(self):
-        wait.until(lambda: self.says("/master_available", "master_available"), "Karapace to lead", every=0.2)
+        wait.until(lambda: self.get_field("/master_available", "master_available"), "Karapace to lead", every=0.2)
 
     def __enter__(self):
         return self

@@ -107,7 +107,7 @@ class Mirroring(Broker):
         self.set_serving("Here", without_source)
         self.serves("Here")
 
-    def tells(self, *texts):
+    def wait_for_condition(self, *texts):
         """Waits for a condition whose type, reason or message contains all `texts`, and returns it."""
 
         def find(status):

@@ -48,10 +48,10 @@ class Secured:
 
     def __init__(self, folder):
         self.folder = folder
-        self.authority = issuer.authority(folder)
-        self.tokens = issuer.Issuer(folder, self.authority)
-        self.server = issuer.certificate(folder, "server", self.authority, "/CN=broker")
-        self.alice = issuer.certificate(folder, "alice", self.authority, "/O=Shop/CN=alice")
+        self.ca = issuer.create_ca(folder)
+        self.tokens = issuer.Issuer(folder, self.ca)
+        self.server = issuer.certificate(folder, "server", self.ca, "/CN=broker")
+        self.alice = issuer.certificate(folder, "alice", self.ca, "/O=Shop/CN=alice")
         first = wait.free_ports(len(WAYS) + 2)
         self.ports = {way: first + number for number, way in enumerate(WAYS, 1)}
         figures = f"127.0.0.1:{first + len(WAYS) + 1}"
@@ -66,7 +66,7 @@ class Secured:
 
     def objects(self, open_port):
         yield secret("server", **{"tls.crt": self.server[0].read_text(), "tls.key": self.server[1].read_text()})
-        yield secret("authority", **{"ca.crt": self.authority[0].read_text()})
+        yield secret("authority", **{"ca.crt": self.ca[0].read_text()})
         yield secret("alice", password=PASSWORD)
         listeners = [{"name": "open", "port": open_port}, *map(self.listener, WAYS)]
         spec = {"storage": {"size": "1Gi"}, "listeners": listeners}
@@ -95,7 +95,7 @@ class Secured:
             "oauth": {"token": str(self.token)},
             "tls": {"certificate": str(self.alice[0]), "key": str(self.alice[1])},
         }.get(way, {"user": "alice", "password": PASSWORD})
-        return Login(**{"mechanism": WAYS[way], "ca": str(self.authority[0]), **shown, **changes})
+        return Login(**{"mechanism": WAYS[way], "ca": str(self.ca[0]), **shown, **changes})
 
     def address(self, way):
         return f"localhost:{self.ports[way]}"

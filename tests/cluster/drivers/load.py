@@ -19,12 +19,12 @@ stop = threading.Event()
 threading.Thread(target=lambda: (sys.stdin.read(), stop.set()), daemon=True).start()
 
 
-def tell(partition, offset, what):
+def report_record(partition, offset, what):
     # Write each line with a single call, because several threads print.
     os.write(1, b"%.3f %d %d %s\n" % (time.monotonic(), partition, offset, what))
 
 
-def moan(what):
+def report_error(what):
     print(what, file=sys.stderr, flush=True)
 
 
@@ -42,10 +42,10 @@ def produce_librdkafka(partitions, name, pause):
     producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True, "log_level": 0,
                          "message.timeout.ms": PATIENCE * 1000, **of_librdkafka(bootstrap)})
     for number, partition in numbers(partitions, pause):
-        def told(error, message, number=number):
+        def on_delivery(error, message, number=number):
             offset = -1 if message.offset() is None else message.offset()
-            moan(f"{number}: {error}") if error else tell(message.partition(), offset, b"%d" % number)
-        producer.produce(topic, f"{name}-{number}".encode(), partition=partition, on_delivery=told)
+            report_error(f"{number}: {error}") if error else report_record(message.partition(), offset, b"%d" % number)
+        producer.produce(topic, f"{name}-{number}".encode(), partition=partition, on_delivery=on_delivery)
         producer.poll(0)
     producer.flush(PATIENCE)
 
@@ -56,8 +56,8 @@ def produce_kafka_python(partitions, name, pause):
     producer = KafkaProducer(bootstrap_servers=bootstrap, enable_idempotence=True, **PATIENT, **SECURITY)
     for number, partition in numbers(partitions, pause):
         future = producer.send(topic, f"{name}-{number}".encode(), partition=partition)
-        future.add_callback(lambda found, number=number: tell(found.partition, found.offset, b"%d" % number))
-        future.add_errback(lambda error, number=number: moan(f"{number}: {error!r}"))
+        future.add_callback(lambda found, number=number: report_record(found.partition, found.offset, b"%d" % number))
+        future.add_errback(lambda error, number=number: report_error(f"{number}: {error!r}"))
     producer.flush(PATIENCE)
 
 
@@ -70,9 +70,9 @@ def consume_librdkafka(group):
     while not stop.is_set():
         for message in consumer.consume(500, 0.1):
             if message.error():
-                moan(f"{message.error()}")
+                report_error(f"{message.error()}")
             else:
-                tell(message.partition(), message.offset(), message.value())
+                report_record(message.partition(), message.offset(), message.value())
     consumer.close()
 
 
@@ -92,7 +92,7 @@ def consume_kafka_python(group):
             continue
         for records in found.values():
             for record in records:
-                tell(record.partition, record.offset, record.value)
+                report_record(record.partition, record.offset, record.value)
     consumer.close()
 
 

@@ -26,19 +26,19 @@ def connect():
 
 
 def acknowledged(number):
-    def tell(_):
+    def report(_):
         room.release()
         # Write each line with a single call: callbacks run on two threads, and `print` writes the newline
         # separately.
         os.write(1, b"%d\n" % number)
-    return tell
+    return report
 
 
-def given_up(number):
-    def tell(error):
+def failed(number):
+    def report(error):
         room.release()
         print(f"{number}: {error!r}", file=sys.stderr, flush=True)
-    return tell
+    return report
 
 
 producer, number, room = again(connect), 0, threading.Semaphore(WAITING)
@@ -47,9 +47,9 @@ while not stop.is_set():
         continue
     try:
         future = producer.send(topic, key=b"%d" % number, value=b"%d" % number)
-        future.add_callback(acknowledged(number)).add_errback(given_up(number))
+        future.add_callback(acknowledged(number)).add_errback(failed(number))
     except KafkaError as error:
-        given_up(number)(error)
+        failed(number)(error)
     number += 1
     time.sleep(0.001)
 producer.flush(PATIENCE)

@@ -26,7 +26,7 @@ class Made:
                 "stringData": entries}
 
 
-def authority(folder, name):
+def create_ca(folder, name):
     made = Made(folder, name)
     openssl(*made.new, "-subj", f"/CN={name}", "-addext", "keyUsage=critical,keyCertSign,cRLSign")
     return made

@@ -16,7 +16,7 @@ class Checker:
     def __enter__(self):
         self.process = machine.start_inside(
             *machine.python("writer.py", self.bootstrap, self.topic), security=self.security)
-        self.threads = [threading.Thread(target=self._read, daemon=True), threading.Thread(target=self._moan, daemon=True)]
+        self.threads = [threading.Thread(target=self._read, daemon=True), threading.Thread(target=self._read_errors, daemon=True)]
         for thread in self.threads:
             thread.start()
         self.more(1)
@@ -26,7 +26,7 @@ class Checker:
         for line in self.process.stdout:
             self.acknowledged.append(line.strip())
 
-    def _moan(self):
+    def _read_errors(self):
         for line in self.process.stderr:
             self.trouble.append(line)
 

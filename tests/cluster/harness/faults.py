@@ -160,14 +160,14 @@ def volume_lost(scene, broker, number=0):
     process = machine.find_pid(scene.pod(broker), scene.space.name)
     scene.space.run("delete", "persistentvolumeclaim", disk.claim, "--wait=false")
     scene.space.run("delete", "pod", scene.pod(broker), "--force", "--grace-period=0", "--wait=false")
-    until("the claim is deleted or re-created", lambda: is_anew(scene, disk))
+    until("the claim is deleted or re-created", lambda: is_claim_unbound(scene, disk))
     disk.destroy()
     disk.make()
     yield
     scene.await_restart(broker, process)
 
 
-def is_anew(scene, disk):
+def is_claim_unbound(scene, disk):
     claim = scene.space.get("persistentvolumeclaim", disk.claim)
     return not claim or claim["status"]["phase"] != "Bound"
 

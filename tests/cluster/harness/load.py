@@ -19,7 +19,7 @@ class Client:
         self.trouble = []
         self.times = collections.defaultdict(list)
         self.process = start(kind, role, *arguments)
-        self.threads = [threading.Thread(target=task, daemon=True) for task in (self._read, self._moan)]
+        self.threads = [threading.Thread(target=task, daemon=True) for task in (self._read, self._read_errors)]
         for thread in self.threads:
             thread.start()
 
@@ -29,7 +29,7 @@ class Client:
             self.note(int(partition), int(offset), what)
             self.times[int(partition)].append(float(at))
 
-    def _moan(self):
+    def _read_errors(self):
         for line in self.process.stderr:
             self.trouble.append(line.strip())
 

@@ -86,7 +86,7 @@ def busy_nodes(operator):
     return {pod["spec"]["nodeName"] for pod in needed}
 
 
-def figures(pod):
+def read_metrics(pod):
     """Returns an operator pod's metrics, keyed by name and labels."""
     text = machine.http_get(pod["status"]["podIP"], 8080, "metrics")
     return {line.rsplit(" ", 1)[0]: float(line.rsplit(" ", 1)[1]) for line in text.splitlines() if not line.startswith("#")}

@@ -14,7 +14,7 @@ from harness.wait import PATIENCE, Refused
 
 
 @functools.cache
-def door():
+def proxy_port():
     """Starts `kubectl proxy`, which handles the address and credentials, and returns its port."""
     proxy = subprocess.Popen(["kubectl", "proxy", "--port=0"], stdout=subprocess.PIPE, text=True)
     atexit.register(proxy.kill)
@@ -23,7 +23,7 @@ def door():
 
 def read(path, **query):
     """Returns the JSON at an API path, or None for a 404."""
-    connection = http.client.HTTPConnection("127.0.0.1", door(), timeout=PATIENCE)
+    connection = http.client.HTTPConnection("127.0.0.1", proxy_port(), timeout=PATIENCE)
     try:
         connection.request("GET", f"{path}?{urlencode(query)}")
         answer = connection.getresponse()

@@ -86,11 +86,11 @@ def test_a_broker_is_ready_once_it_is_in_sync(scene, load):
     def lacks():
         return any(0 not in state.isr for state in replicas.of_topic(scene.space, scene.topic).values())
 
-    def says(page):
+    def probe(page):
         return machine.http_get(scene.address(0), 9404, page, check=False)
 
-    until("it serves, and is out of sync", lambda: says("livez") and lacks())
-    assert not says("readyz") and lacks()
+    until("it serves, and is out of sync", lambda: probe("livez") and lacks())
+    assert not probe("readyz") and lacks()
     until("the pod is reported as not ready", lambda: not is_serving(scene.space.get("pod", scene.pod(0))))
     throttle(scene, None)
     until("it is in sync, and ready", lambda: not lacks() and is_serving(scene.space.get("pod", scene.pod(0))))

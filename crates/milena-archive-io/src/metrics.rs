@@ -38,7 +38,7 @@ pub fn metrics_text(node: &Node) -> String {
     show("written_bytes_total", "Bytes written to the bucket", &one(counters.bytes_written()));
     show(
         "failing",
-        "Whether the ObjectStorage condition is false for this broker",
+        "1 if object storage is failing for this broker (the ObjectStorage condition is false), otherwise 0",
         &one(outlook.condition.is_some().into()),
     );
     show(

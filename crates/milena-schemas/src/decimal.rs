@@ -2,7 +2,8 @@
 
 use num_bigint::BigInt;
 
-/// Maximum number of digits. Conversion takes quadratic time, and a large scale is written out as zeros.
+/// Limit on a decimal's scale and on the length of its text. Its binary form may have half as many bytes.
+/// There is a limit because conversion takes quadratic time, and a large scale is written out as zeros.
 const MAX_DIGITS: usize = 2000;
 
 /// Formats a decimal. Returns `None` if it has too many digits.

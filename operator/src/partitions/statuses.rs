@@ -232,9 +232,9 @@ mod tests {
         // The next write is delayed again.
         queues.put(write("behind", true), begun + MINOR_WAIT);
         assert_eq!((queues.due.len(), queues.due_minor.len()), (1, 1));
-        // The replicas of the topic "passing" catch up during the delay, so its status write is not issued
-        // again. A much later write for that topic counts as new, and is delayed too.
         assert_eq!(queues.take_elapsed(begun + 2 * MINOR_WAIT), ["passing", "behind"]);
+        // The topic "passing" has caught up during its delay, so nothing is queued for it now. When it falls
+        // behind much later, the write is delayed like a first one.
         queues.put(write("passing", true), begun + 3 * MINOR_WAIT);
         assert_eq!((queues.due_minor.len(), queues.minor.len()), (1, 1));
         let name = |write: Option<StatusWrite>| write.map(|write| write.name);

@@ -116,8 +116,8 @@ pub(super) fn moving() -> BalanceStatus {
 /// Returns the status for a persistent imbalance that no move can reduce.
 pub(super) fn stuck(difference: Imbalance) -> BalanceStatus {
     let why = format!(
-        "no move can reduce this imbalance. The overloaded broker's heaviest partitions are too heavy, pinned ({}), paused, \
-         internal or kept near their producers. Or the other brokers already host them, hosted them within the last week, \
+        "no move can reduce this imbalance. The overloaded broker's heaviest partitions would overload another broker, or are \
+         pinned ({}), paused, internal or kept near their producers. Or the other brokers already host them, hosted them within the last week, \
          share a rack or node with their replicas, or would exceed {MAX_DISK_PERCENT}% disk usage. More partitions, more brokers or \
          larger disks may help",
         names::PINNED

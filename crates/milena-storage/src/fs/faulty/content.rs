@@ -36,8 +36,8 @@ enum Change {
     Write {
         at: usize,
         bytes: Vec<u8>,
-        /// Whether a sync of this write failed. The kernel then considers the pages clean and never writes
-        /// them.
+        /// Whether a failed sync dropped this write. The kernel then considers the pages clean and never
+        /// writes them.
         lost: bool,
     },
     SetLen(usize),

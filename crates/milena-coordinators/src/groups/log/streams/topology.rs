@@ -102,7 +102,7 @@ impl Topology {
 }
 
 impl Subtopology {
-    /// Returns the input topics.
+    /// Returns this subtopology's source topics and the repartition topics that it reads.
     pub(crate) fn inputs(&self) -> impl Iterator<Item = &str> {
         let repartitioned = self.repartition_sources.iter().map(|topic| &topic.name);
         self.source_topics.iter().chain(repartitioned).map(String::as_str)

@@ -10,6 +10,7 @@ use kafka_protocol::{
 };
 use milena_admin::{BrokerCondition, CONDITIONS_TAG};
 use milena_auth::acl::AclOperation;
+use milena_node::coordinators::Coordinators;
 
 use super::{Call, endpoint, metadata::controller, operations};
 
@@ -17,7 +18,11 @@ use super::{Call, endpoint, metadata::controller, operations};
 const BROKERS: i8 = 1;
 
 /// Handles DescribeCluster.
-pub async fn handle(call: &Call, request: DescribeClusterRequest) -> DescribeClusterResponse {
+pub async fn handle(
+    call: &Call,
+    coordinators: &Coordinators,
+    request: DescribeClusterRequest,
+) -> DescribeClusterResponse {
     if request.endpoint_type != BROKERS {
         let message = format!(
             "endpoint type {} is not served here: Milena has no controllers to connect to, ask brokers (type 1)",
@@ -47,8 +52,9 @@ pub async fn handle(call: &Call, request: DescribeClusterRequest) -> DescribeClu
     if request.unknown_tagged_fields.contains_key(&CONDITIONS_TAG)
         && call.is_allowed_on_cluster(AclOperation::Describe).await
     {
+        let storage = call.node.object_storage.get().and_then(|storage| storage.condition());
         let conditions: Vec<BrokerCondition> =
-            call.node.object_storage.get().and_then(|storage| storage.condition()).into_iter().collect();
+            storage.into_iter().chain(coordinators.missing_mirror_condition()).collect();
         response.unknown_tagged_fields.insert(CONDITIONS_TAG, BrokerCondition::encode(&conditions));
     }
     response

@@ -28,7 +28,7 @@ mod requests;
 mod transaction;
 
 pub use coordinator::{Config, Coordinator, Effects, Event, Response};
-pub use copies::Adopt;
+pub use copies::{Adopt, Mirroring};
 pub use error::Error;
 pub use load::Replay;
 pub use markers::{Marker, PendingMarkers};

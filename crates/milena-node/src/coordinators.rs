@@ -7,6 +7,7 @@
 //! Requests run on the connection's task under the shard's lock. The records that they produce are appended
 //! to the log after the lock is released, in order, by the first thread that is ready to write them.
 
+mod anchors;
 mod clock;
 mod events;
 mod group_lag;
@@ -43,6 +44,7 @@ use tokio::{
 
 use crate::{memory::ClientState, node::Node, peers::Peers};
 
+pub use anchors::followed_mirror;
 pub use group_lag::handle_lag_request;
 pub use kind::{HostedMachine, KINDS, unreadable};
 pub use lag_metrics::{Lags, log_ends};
@@ -54,7 +56,7 @@ use shard::Shard;
 pub use share_jobs::MAX_CONCURRENT_SHARE_REQUESTS;
 use share_state::{RequestLimits, ShareCoordinator};
 pub use topics::show_topics;
-pub use transactions::{TRANSACTIONS_TOPIC, TransactionCoordinator, new_producer_id};
+pub use transactions::{FIRST_PRODUCER_ID, TRANSACTIONS_TOPIC, TransactionCoordinator, new_producer_id};
 
 use milena_replicas::Partition;
 

@@ -124,9 +124,9 @@ pub struct Coordinator<R> {
     slot_bytes: usize,
     /// Transactional ids whose transaction is committing or aborting and still has markers to send.
     pub(super) ending: BTreeSet<Arc<str>>,
-    /// Transactional ids whose open transaction has an anchor, or whose anchor is being written. An anchor
-    /// identifies the transaction in a mirror's source cluster, so that its outcome can be looked up there.
-    pub(super) anchored: BTreeSet<Arc<str>>,
+    /// Transactional ids whose open transaction waits for its outcome in a mirror's source cluster, or will
+    /// wait once a pending write is committed.
+    pub(super) waiting: BTreeSet<Arc<str>>,
     /// Set while commit markers are held back so that a restore point can be taken.
     pub(super) pause: Option<Pause>,
     /// When ongoing transactions time out.
@@ -153,7 +153,7 @@ impl<R> Coordinator<R> {
             slots: HashMap::new(),
             slot_bytes: 0,
             ending: BTreeSet::new(),
-            anchored: BTreeSet::new(),
+            waiting: BTreeSet::new(),
             pause: None,
             timers: BTreeSet::new(),
             changes: HashMap::new(),
@@ -189,10 +189,10 @@ impl<R> Coordinator<R> {
         if let Some(Slot { times_out_ms: Some(before_ms), .. }) = self.slots.get(id) {
             self.timers.remove(&(*before_ms, id.clone()));
         }
-        if next.anchor.is_some() {
-            self.anchored.insert(id.clone());
+        if next.waits_for_source() {
+            self.waiting.insert(id.clone());
         } else {
-            self.anchored.remove(id);
+            self.waiting.remove(id);
         }
         let waits = next.state == State::Ongoing && next.timeout_ms != NO_TIMEOUT && !next.waits_for_source();
         let times_out_ms = waits.then(|| {

@@ -9,7 +9,7 @@ use super::{
     Error,
     coordinator::{Coordinator, Effects},
     requests::{End, HOLD_MS, Outcome, Request},
-    transaction::{Anchor, NONE, Producer, State, Transaction},
+    transaction::{Anchor, NONE, Producer, State, Topics, Transaction},
 };
 
 /// The state of a transactional id in a mirror's source cluster, which this coordinator is to take over. The
@@ -32,6 +32,21 @@ pub struct Adopt {
     ///   The inner value is `None` if the id had no local producer.
     /// - `None`: no check. This is for requests from a producer that is connected to this cluster.
     pub replaces: Option<Option<Producer>>,
+}
+
+/// How a transactional id relates to this cluster's mirrors.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mirroring {
+    /// A source coordinates the id, and either that is new or this coordinator has just been loaded.
+    Started,
+    /// A source still coordinates the id.
+    Running,
+    /// A cutover has just completed, and has confirmed that the source had not ended the id's transaction.
+    CutOver,
+    /// The mirror is cut over, but the source may have ended the id's transaction before that.
+    CutOverUnconfirmed,
+    /// No mirror selects the id.
+    Absent,
 }
 
 impl<R> Coordinator<R> {
@@ -117,16 +132,20 @@ impl<R> Coordinator<R> {
             let next = Transaction { is_in_doubt: true, generation, updated_ms, ..slot.now.clone() };
             Outcome::Change(next, Ok(request.producer))
         });
+        if outcome.is_ok() {
+            self.waiting.insert(request.id.as_str().into());
+        }
         self.apply_outcome(&request.id, outcome, token, now_ms, effects);
     }
 
-    /// Stores an [`Anchor`], which identifies the producer's open transaction in a mirror's source cluster.
-    /// The transaction then no longer times out here, because the source decides its outcome.
+    /// Stores or removes the [`Anchor`] that identifies the producer's open transaction in a mirror's source
+    /// cluster. With an anchor, the transaction does not time out here, because the source decides its
+    /// outcome.
     pub fn set_anchor(
         &mut self,
         id: &str,
         producer: Producer,
-        anchor: Anchor,
+        anchor: Option<Anchor>,
         token: R,
         now_ms: i64,
         effects: &mut Effects<R>,
@@ -135,45 +154,70 @@ impl<R> Coordinator<R> {
             !slot.is_changing && slot.now.state == State::Ongoing && slot.now.producer == producer
         });
         let outcome = open.ok_or(Error::ConcurrentTransactions).map(|slot| {
-            Outcome::Change(Transaction { anchor: Some(Box::new(anchor)), ..slot.now.clone() }, Ok(producer))
+            Outcome::Change(Transaction { anchor: anchor.map(Box::new), ..slot.now.clone() }, Ok(producer))
         });
         if outcome.is_ok() {
-            self.anchored.insert(id.into());
+            self.waiting.insert(id.into());
         }
         self.apply_outcome(id, outcome, token, now_ms, effects);
     }
 
-    /// Returns the open transactions that have an [`Anchor`], which means that a mirror's source cluster
-    /// decides their outcome.
-    pub fn list_anchored(&self) -> impl Iterator<Item = (&Arc<str>, &Transaction)> {
-        let all = self.anchored.iter().filter_map(|id| Some((id, self.describe(id)?)));
-        all.filter(|(_, transaction)| transaction.anchor.is_some())
+    /// Returns the open transactions whose outcome a mirror's source cluster decides, because they have an
+    /// [`Anchor`] or their commit is in doubt.
+    pub fn list_waiting(&self) -> impl Iterator<Item = (&Arc<str>, &Transaction)> {
+        let all = self.waiting.iter().filter_map(|id| Some((id, self.describe(id)?)));
+        all.filter(|(_, transaction)| transaction.waits_for_source())
     }
 
-    /// Lets open transactions time out again once no mirror's source cluster coordinates their transactional
-    /// id, by removing their [`Anchor`]. Returns false if the caller must repeat the call, because a write is
-    /// pending.
+    /// Updates the open transactions after a change of the cluster's mirrors. Returns false if the caller
+    /// must repeat the call, because a write is pending.
     ///
-    /// If a transaction's commit was forwarded to the source and its outcome is unknown, the transaction is
-    /// committed instead, as InitProducerId would do.
-    pub fn release_anchors(
+    /// `has_local` returns whether the partitions include one that exists only in this cluster, and
+    /// `has_mirrored` whether they include one that still takes its markers from a source.
+    pub fn update_anchors(
         &mut self,
-        is_mirrored: impl Fn(&str) -> bool,
+        mirroring: impl Fn(&str) -> Mirroring,
+        has_local: impl Fn(&Topics) -> bool,
+        has_mirrored: impl Fn(&Topics) -> bool,
         now_ms: i64,
         effects: &mut Effects<R>,
     ) -> bool {
-        let released: Vec<Arc<str>> = self.anchored.iter().filter(|id| !is_mirrored(id)).cloned().collect();
-        for id in &released {
-            let idle = self.slots.get(id).filter(|slot| !slot.is_changing);
-            let Some(open) = idle.map(|slot| &slot.now) else { continue };
-            let next = if open.is_in_doubt {
-                open.ended(true, open.generation, -1, self.wall_clock_ms(now_ms))
-            } else {
-                Transaction { anchor: None, ..open.clone() }
+        let (mut changes, mut is_done) = (Vec::new(), true);
+        for id in self.waiting.iter().chain(self.timers.iter().map(|(_, id)| id)) {
+            let Some(slot) = self.slots.get(id) else { continue };
+            let (open, mirroring) = (&slot.now, mirroring(id));
+            let with_anchor =
+                |anchor: Option<Anchor>| Transaction { anchor: anchor.map(Box::new), ..open.clone() };
+            let next = match mirroring {
+                // The transaction began without an anchor, so its producer may have ended it at the source.
+                Mirroring::Started if !open.waits_for_source() && has_local(&open.partitions) => {
+                    with_anchor(Some(Anchor::BLANK))
+                }
+                Mirroring::Started | Mirroring::Running => continue,
+                // The pending write may store an anchor or mark a commit as in doubt.
+                _ if slot.is_changing && self.waiting.contains(id) => {
+                    is_done = false;
+                    continue;
+                }
+                // The producer asked for this commit, and every partition takes its marker from this cluster.
+                _ if open.is_in_doubt && !has_mirrored(&open.partitions) => {
+                    open.ended(true, open.generation, -1, self.wall_clock_ms(now_ms))
+                }
+                _ if open.is_in_doubt || open.usable_anchor().is_none() => continue,
+                Mirroring::CutOver => with_anchor(None),
+                Mirroring::CutOverUnconfirmed => with_anchor(Some(Anchor::BLANK)),
+                // Keep the anchor, so that a restored mirror can look up the outcome.
+                Mirroring::Absent => continue,
             };
-            self.change(id, Some(next), None, now_ms, effects);
+            is_done = false;
+            if !slot.is_changing {
+                changes.push((id.clone(), next));
+            }
         }
-        released.is_empty()
+        for (id, next) in changes {
+            self.change(&id, Some(next), None, now_ms, effects);
+        }
+        is_done
     }
 
     /// Delays the timeout of an open transaction until at least `until_ms`, because the mirror's source

@@ -146,6 +146,11 @@ impl<R> Coordinator<R> {
             if slot.now.is_in_doubt {
                 return Ok(Outcome::Fence(slot.now.ended(true, Generation::First, -1, wall_clock_ms)));
             }
+            // A new producer must wait, because the previous producer may have committed the transaction
+            // directly at a mirror's source.
+            if slot.now.anchor.is_some() && request.producer.is_none() {
+                return Err(Error::ConcurrentTransactions);
+            }
             return Ok(Outcome::Fence(slot.now.fenced(wall_clock_ms)));
         }
         let next = slot.now.initialized(request.producer, request.new_id, timeout_ms, wall_clock_ms)?;

@@ -96,6 +96,12 @@ pub struct Anchor {
     pub position: Option<(Arc<str>, i32, i64)>,
 }
 
+impl Anchor {
+    /// The anchor of a transaction that cannot be looked up at the source, although its producer may have
+    /// committed it there. Only its producer or a user can end such a transaction.
+    pub const BLANK: Anchor = Anchor { started_ms: -1, position: None };
+}
+
 /// The persistent state of a transactional id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Transaction {
@@ -126,9 +132,9 @@ pub struct Transaction {
     /// Whether this ongoing transaction's commit was forwarded to a mirror's source cluster and the outcome
     /// is unknown. The transaction is not aborted until the outcome is known.
     pub is_in_doubt: bool,
-    /// Identifies this transaction in a mirror's source cluster. Set while the transaction is open there and
-    /// also writes to topics that exist only in this cluster. It then does not time out here, because its
-    /// producer may have committed it directly at the source.
+    /// Identifies this transaction in a mirror's source cluster. Set before a transaction of a mirrored id
+    /// writes to a topic that exists only in this cluster. Neither a timeout nor a new producer then aborts
+    /// it here, because its producer may have committed it directly at the source.
     pub anchor: Option<Box<Anchor>>,
 }
 
@@ -155,6 +161,18 @@ impl Transaction {
     /// Returns whether only a mirror's source can decide the outcome of the open transaction.
     pub(super) fn waits_for_source(&self) -> bool {
         self.is_in_doubt || self.anchor.is_some()
+    }
+
+    /// Returns the anchor if it can be used to look up the transaction at a mirror's source.
+    #[must_use]
+    pub fn usable_anchor(&self) -> Option<&Anchor> {
+        self.anchor.as_deref().filter(|anchor| **anchor != Anchor::BLANK)
+    }
+
+    /// Returns whether the transaction's anchor is [`Anchor::BLANK`].
+    #[must_use]
+    pub fn has_blank_anchor(&self) -> bool {
+        self.anchor.is_some() && self.usable_anchor().is_none()
     }
 
     /// Returns whether the producer epoch cannot be bumped further.

@@ -1,22 +1,27 @@
 //! Gives a transaction that spans both clusters the same outcome here as at the mirror's source cluster, even
 //! if its producer reconnects to the source and ends the transaction there.
 //!
-//! Such a transaction writes to local topics and also to the source. Before it can do both, the local
-//! coordinator stores an [`Anchor`], which identifies the transaction at the source. From then on, the
-//! transaction is *anchored*: the local coordinator aborts it only if the source has aborted it.
+//! Before a transaction may write to a local topic, this module opens it at the source too, and stores an
+//! [`Anchor`], which identifies it there. From then on, the transaction is *anchored*: only its producer, its
+//! outcome at the source or a user ends it here (safety rule 15).
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use futures::future::{BoxFuture, join_all};
-use kafka_protocol::messages::{EndTxnRequest, add_partitions_to_txn_request::AddPartitionsToTxnTopic};
+use kafka_protocol::{
+    ResponseError,
+    messages::{
+        DescribeTransactionsRequest, EndTxnRequest, add_partitions_to_txn_request::AddPartitionsToTxnTopic,
+    },
+};
 use milena_admin::Topics;
 use milena_coordinators::transactions::{Add, Anchor, End, Error, Generation, Producer, State, Transaction};
-use milena_crds::names;
 use milena_mirror::{
     coordinators::{MarkerSearch, SourceOutcome, anchor_token, requested_outcome},
     topics::Listing,
     write_back::is_commit_marker,
 };
+use milena_node::coordinators::{FIRST_PRODUCER_ID, OFFSETS_TOPIC};
 use milena_records::Batches;
 use milena_replicas::clock::now_ms;
 use tracing::debug;
@@ -27,7 +32,7 @@ use super::{
     link::CoordinatorLink,
     outcome::SEARCH_OFFSETS,
     text,
-    transactions::add_partitions,
+    transactions::{PLAIN_END, UNKNOWN_PRODUCER, add_partitions, probe},
 };
 use crate::topics::logs::Log;
 
@@ -36,32 +41,49 @@ fn unreadable(id: &str, error: &milena_admin::Error) -> NotProxied {
     UNAVAILABLE
 }
 
+/// Returns a request of the same producer that adds only this partition.
+fn with_partition(asked: &Add, name: &str, index: i32) -> Add {
+    Add { partitions: [(Arc::<str>::from(name), BTreeSet::from([index]))].into(), ..asked.clone() }
+}
+
+/// Returns whether a transaction has exceeded its timeout by at least `least_ms`.
+pub fn is_overdue(transaction: &Transaction, least_ms: i64) -> bool {
+    let age_ms = now_ms().saturating_sub(transaction.started_ms);
+    age_ms.saturating_sub(i64::from(transaction.timeout_ms)) >= least_ms
+}
+
 impl CoordinatorLink {
-    /// Stores an anchor if the producer's open transaction, together with the partitions in `asked`, spans both
-    /// clusters. Call this before the producer gets its response.
+    /// Stores an anchor if the producer's transaction, together with the partitions in `asked`, has a local
+    /// topic. Call this after adding the other partitions of `asked`, and before adding its local partitions.
     pub fn anchor<'a>(&'a self, asked: &'a Add) -> BoxFuture<'a, Result<(), NotProxied>> {
         Box::pin(async move {
             let (id, producer, image) = (asked.id.as_str(), asked.producer, self.image());
-            let Some(here) = self.look_up(id).await? else { return Ok(()) };
-            let is_local = |name: &str| !names::is_internal(name) && self.topic(&image, name).is_none();
-            let has_local = here.partitions.keys().chain(asked.partitions.keys()).any(|name| is_local(name));
-            if !has_local || here.is_in_doubt || !self.is_open_at_source(&here, producer) {
+            let here = self.look_up(id).await?;
+            let here = here.filter(|here| here.state == State::Ongoing && here.producer == producer);
+            let added = here.as_ref().map(|here| here.partitions.clone()).unwrap_or_default();
+            if !added.keys().chain(asked.partitions.keys()).any(|name| self.is_local(&image, name)) {
                 return Ok(());
             }
-            let mirrored = here.partitions.iter().find_map(|(name, indexes)| {
+            let mirrored = added.iter().find_map(|(name, indexes)| {
                 self.topic(&image, name)?;
                 Some((name.clone(), *indexes.first()?))
             });
-            if here.anchor.as_ref().is_some_and(|known| known.position.is_some() || mirrored.is_none()) {
+            let known = here.as_ref().and_then(Transaction::usable_anchor);
+            if known.is_some_and(|known| known.position.is_some() || mirrored.is_none()) {
                 return Ok(());
             }
+            let mirrored = match self.begin_at_source(asked, mirrored).await {
+                // The producer was initialized before its id was mirrored, so it cannot commit at the source.
+                Err(UNKNOWN_PRODUCER) => return Ok(()),
+                begun => begun?,
+            };
             let there = self.transaction_at_source(id).await?;
             let open = there.filter(|there| there.producer == producer && there.state == State::Ongoing);
             let started_ms = open.map_or(-1, |there| there.started_ms);
             // If the stored anchor has a different start time, it refers to an earlier transaction at the
             // source. Keep it, because the local transaction must get the outcome of that earlier
             // transaction.
-            if here.anchor.as_ref().is_some_and(|known| known.started_ms != started_ms) {
+            if known.is_some_and(|known| known.started_ms != started_ms) {
                 return Ok(());
             }
             let position = match mirrored {
@@ -70,28 +92,121 @@ impl CoordinatorLink {
                         self.end_at_source(&name, index).await.map_err(|error| unreadable(id, &error))?;
                     // Add the partition to the transaction at the source again. If that succeeds, the
                     // transaction is still open, so its commit or abort marker will be at or after `offset`.
-                    let topic = AddPartitionsToTxnTopic::default().with_name(text(&name).into());
-                    let mut call = self.call(CoordinatorKind::Transaction, id).await?;
-                    add_partitions(&mut call, i16::MAX, asked, vec![topic.with_partitions(vec![index])])
-                        .await?;
+                    self.add_at_source(asked, &name, index).await?;
                     Some((name, index, offset))
                 }
-                None if started_ms < 0 => return Ok(()),
+                None if started_ms < 0 => return Err(Error::ConcurrentTransactions.into()),
                 None => None,
             };
-            let anchor = Anchor { started_ms, position };
-            let stored = self.relay.coordinators.transactions.ask(id, |here, token, now_ms, effects| {
-                // Do not store the anchor once the cutover is complete, because the transaction would then
-                // wait forever for an outcome from the source.
-                let image = self.image();
-                if self.stage().accepts_source_state() && self.owns(&image, CoordinatorKind::Transaction, id)
-                {
-                    here.set_anchor(id, producer, anchor, token, now_ms, effects);
-                }
-            });
-            stored.await??;
-            Ok(())
+            self.store_anchor(id, producer, Some(Anchor { started_ms, position })).await
         })
+    }
+
+    /// Makes sure that the producer's transaction is open at the source in a way that reveals its outcome
+    /// later. Otherwise the source would take its commit for a retry of the previous commit, and acknowledge
+    /// it without leaving a trace.
+    ///
+    /// `mirrored` is a mirrored partition of the transaction. Returns such a partition, if the transaction
+    /// now has one.
+    async fn begin_at_source(
+        &self,
+        asked: &Add,
+        mirrored: Option<(Arc<str>, i32)>,
+    ) -> Result<Option<(Arc<str>, i32)>, NotProxied> {
+        let id = asked.id.as_str();
+        if mirrored.as_ref().is_some_and(|(name, _)| asked.partitions.contains_key(name)) {
+            return Ok(mirrored);
+        }
+        let version = self
+            .call(CoordinatorKind::Transaction, id)
+            .await?
+            .version::<DescribeTransactionsRequest>(i16::MAX);
+        if mirrored.is_none() && version >= 0 {
+            // Adding a group opens the transaction without creating the group or touching a user's topic.
+            let group_id = format!("milena-mirror.{}", self.mirror.name);
+            let index = self.relay.coordinators.groups.index(&group_id).ok_or(UNAVAILABLE)?;
+            let add = with_partition(asked, OFFSETS_TOPIC, index);
+            let added = self.relay.add_in_both(i16::MAX, &add, Some(group_id.as_str())).await;
+            if added != Err(NotProxied::from(ResponseError::GroupAuthorizationFailed)) {
+                return added.map(|()| None);
+            }
+        }
+        // A partition gets the transaction's marker even if the transaction writes no record to it.
+        let Some((name, index)) = mirrored.or_else(|| self.first_partition()) else {
+            let message = format!(
+                "transactional id {id} cannot write to local topics before cutover, because this source shows a \
+                 transaction's outcome only in mirrored topics, and there are none: exclude the id from \
+                 spec.transactionalIds, or mirror a topic"
+            );
+            self.report_trouble("TransactionNotPassedOn", message);
+            return Err(UNAVAILABLE);
+        };
+        self.relay.add_in_both(i16::MAX, &with_partition(asked, &name, index), None).await?;
+        Ok(Some((name, index)))
+    }
+
+    /// Returns the first partition of the mirrored topic whose name sorts first.
+    fn first_partition(&self) -> Option<(Arc<str>, i32)> {
+        let image = self.image();
+        let topic = image.topics.values().find(|topic| topic.follows(&self.mirror.name))?;
+        Some((topic.name.clone(), 0))
+    }
+
+    async fn add_at_source(&self, asked: &Add, name: &str, index: i32) -> Result<(), NotProxied> {
+        let topic = AddPartitionsToTxnTopic::default().with_name(text(name).into());
+        let mut call = self.call(CoordinatorKind::Transaction, &asked.id).await?;
+        add_partitions(&mut call, i16::MAX, asked, vec![topic.with_partitions(vec![index])]).await
+    }
+
+    async fn store_anchor(
+        &self,
+        id: &str,
+        producer: Producer,
+        anchor: Option<Anchor>,
+    ) -> Result<(), NotProxied> {
+        let stored = self.relay.coordinators.transactions.ask(id, |here, token, now_ms, effects| {
+            // Do not store the anchor once the cutover is complete, because the transaction would then wait
+            // for an outcome from the source.
+            let image = self.image();
+            if self.stage().accepts_source_state() && self.owns(&image, CoordinatorKind::Transaction, id) {
+                here.set_anchor(id, producer, anchor, token, now_ms, effects);
+            }
+        });
+        stored.await??;
+        self.unknown_outcomes.lock().remove(id);
+        Ok(())
+    }
+
+    /// Fails with a retriable error unless `asked` belongs to the transaction that is open here, if any. A
+    /// producer that ended that transaction at the source begins its next transaction with the same request.
+    pub fn check_same_transaction<'a>(&'a self, asked: &'a Add) -> BoxFuture<'a, Result<(), NotProxied>> {
+        Box::pin(async move {
+            let here = self.look_up(&asked.id).await?.filter(|here| here.producer == asked.producer);
+            if here.as_ref().is_some_and(|here| here.is_in_doubt) {
+                return Err(Error::ConcurrentTransactions.into());
+            }
+            let Some(anchor) = here.as_ref().and_then(Transaction::usable_anchor) else { return Ok(()) };
+            // Without a start time, only the marker shows that the transaction has ended. The source rejects
+            // this request until it has written that marker.
+            if anchor.started_ms < 0
+                && let Some((name, index, _)) = &anchor.position
+            {
+                self.add_at_source(asked, name, *index).await?;
+            }
+            self.follow_anchor(&asked.id).await
+        })
+    }
+
+    /// Returns whether the source confirms that it did not assign this producer id.
+    async fn is_local_producer(&self, id: &str, producer: Producer) -> Result<bool, NotProxied> {
+        if producer.id < FIRST_PRODUCER_ID || !self.stage().accepts_source_state() {
+            return Ok(false);
+        }
+        // The source checks the producer id first. It rejects the epoch, so the request aborts nothing.
+        let request = probe(id, Producer { epoch: -1, ..producer });
+        let mut call = self.call(CoordinatorKind::Transaction, id).await?;
+        let response = call.ask(&request, PLAIN_END).await?;
+        Ok(call.check(response.error_code) == Err(UNKNOWN_PRODUCER))
     }
 
     /// Commits or aborts the local part of a transaction that spans both clusters, if the source has ended
@@ -101,7 +216,10 @@ impl CoordinatorLink {
         Box::pin(async move {
             let anchored = self.look_up(id).await?.filter(|here| here.anchor.is_some() && !here.is_in_doubt);
             let Some(before) = anchored else { return Ok(()) };
-            let name = anchor_token(&before);
+            let (name, is_blank) = (anchor_token(&before), before.has_blank_anchor());
+            if is_blank && self.is_local_producer(id, before.producer).await == Ok(true) {
+                return self.store_anchor(id, before.producer, None).await;
+            }
             let mut outcome = self.anchored_outcome(id, &before).await?;
             if outcome == SourceOutcome::Unknown {
                 // The outcome may only be unknown because the producer has meanwhile ended the transaction
@@ -122,10 +240,15 @@ impl CoordinatorLink {
                 return Ok(());
             }
             let is_commit = outcome == SourceOutcome::Committed;
-            let end = End { is_commit, ..commit_request(id, before.producer, Generation::First) };
+            // If the anchor is blank, the producer may still be writing. Fence it, or the rest of its
+            // transaction would get a separate outcome.
+            let generation = if is_blank { Generation::EpochPerTransaction } else { Generation::First };
+            let end = End { is_commit, ..commit_request(id, before.producer, generation) };
             let ended =
                 self.relay.coordinators.transactions.ask(id, |here, token, now_ms, effects| {
-                    match here.describe(id) == Some(&before) && self.stage().accepts_source_state() {
+                    match here.describe(id) == Some(&before)
+                        && (is_blank || self.stage().accepts_source_state())
+                    {
                         true if outcome == SourceOutcome::Fenced => here.abort(&id.into(), now_ms, effects),
                         true => here.end(&end, token, now_ms, effects),
                         false => {}
@@ -154,6 +277,11 @@ impl CoordinatorLink {
         id: &str,
         caller: Option<Producer>,
     ) -> Result<(), NotProxied> {
+        // A producer that initializes again gives up its own transaction.
+        let own = self.look_up(id).await?.filter(|here| caller == Some(here.producer));
+        if own.is_some_and(|own| own.has_blank_anchor()) {
+            return self.abort_here(lock).await;
+        }
         self.follow_anchor(id).await?;
         let Some(here) = self.look_up(id).await? else { return Ok(()) };
         let has_no_marker = here.anchor.as_ref().is_some_and(|anchor| anchor.position.is_none());
@@ -173,16 +301,12 @@ impl CoordinatorLink {
         self.follow_anchor(id).await
     }
 
-    /// Returns the sorted ids of this broker's anchored transactions. With `overdue_ms`, returns only those
-    /// that have exceeded their timeout by that many milliseconds.
-    pub fn anchored_ids(&self, overdue_ms: Option<i64>) -> Vec<Arc<str>> {
-        let (image, now, mut ids) = (self.image(), now_ms(), Vec::new());
+    /// Returns the sorted ids of this broker's anchored transactions that match `filter`.
+    pub fn anchored_ids(&self, filter: impl Fn(&Transaction) -> bool) -> Vec<Arc<str>> {
+        let (image, mut ids) = (self.image(), Vec::new());
         self.relay.coordinators.transactions.act_on_each(&mut |here, _, _| {
-            let found = here.list_anchored().filter(|(id, one)| {
-                let late_ms = now.saturating_sub(one.started_ms).saturating_sub(i64::from(one.timeout_ms));
-                !one.is_in_doubt
-                    && overdue_ms.is_none_or(|least| late_ms >= least)
-                    && self.owns(&image, CoordinatorKind::Transaction, id)
+            let found = here.list_waiting().filter(|(id, one)| {
+                !one.is_in_doubt && filter(one) && self.owns(&image, CoordinatorKind::Transaction, id)
             });
             ids.extend(found.map(|(id, _)| id.clone()));
         });
@@ -191,9 +315,9 @@ impl CoordinatorLink {
     }
 
     /// Returns the outcome at the source cluster of the local transaction `here`, using the anchor that
-    /// identifies it there. The outcome is unknown if the transaction has no anchor.
+    /// identifies it there. The outcome is unknown if the transaction has no usable anchor.
     pub async fn anchored_outcome(&self, id: &str, here: &Transaction) -> Result<SourceOutcome, NotProxied> {
-        let Some(anchor) = here.anchor.as_deref() else { return Ok(SourceOutcome::Unknown) };
+        let Some(anchor) = here.usable_anchor() else { return Ok(SourceOutcome::Unknown) };
         let there = self.transaction_at_source(id).await?;
         if let Some(outcome) = there.and_then(|there| there.outcome_of(here.producer, anchor)) {
             return Ok(outcome);

@@ -28,7 +28,8 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
 
 use super::{
-    CoordinatorKind, CoordinatorProxy, commits::is_being_ended, follow::Unfinished, link::CoordinatorLink,
+    CoordinatorKind, CoordinatorProxy, anchors::is_overdue, commits::is_being_ended, follow::Unfinished,
+    link::CoordinatorLink,
 };
 use crate::{Mirror, records::Slot};
 
@@ -106,9 +107,9 @@ async fn recover_commits(link: &CoordinatorLink) {
         // Ignore the results. The next iteration retries a failed commit, and the mirror's status reports a
         // commit whose outcome stays unknown.
         let _ = timeout(RECOVERY_TIMEOUT, join_all(attempts)).await;
-        if link.stage().accepts_source_state() {
-            let _ = timeout(RECOVERY_TIMEOUT, link.follow_anchors(link.anchored_ids(Some(0)))).await;
-        }
+        let source_serves = link.stage().accepts_source_state();
+        let due = link.anchored_ids(|one| one.has_blank_anchor() || (source_serves && is_overdue(one, 0)));
+        let _ = timeout(RECOVERY_TIMEOUT, link.follow_anchors(due)).await;
         sleep(INTERVAL).await;
     }
 }
@@ -137,8 +138,11 @@ impl Carrier {
             self.finding = None;
         }
         if matches!(plan.phase, Phase::Here | Phase::Returning) {
-            self.link.mirror.note(PART, plan, MirrorFindings::default());
-            return std::future::pending().await;
+            loop {
+                let troubles = self.check_unknown_outcomes(&[]).into_iter().collect();
+                self.link.mirror.note(PART, plan, MirrorFindings { troubles, ..MirrorFindings::default() });
+                sleep(INTERVAL).await;
+            }
         }
         self.report(plan, Some("open transactions are being checked".to_owned()));
         loop {
@@ -173,25 +177,32 @@ impl Carrier {
         self.link.mirror.note(PART, plan, report);
     }
 
+    /// Forgets the unknown outcomes of transactions that have ended, and returns a problem that lists the rest.
+    fn check_unknown_outcomes(&self, in_doubt: &[(Arc<str>, bool)]) -> Option<MirrorIssue> {
+        let anchored = self.link.anchored_ids(|_| true);
+        let mut unknown = self.link.unknown_outcomes.lock();
+        unknown.retain(|id, _| anchored.contains(id) || in_doubt.iter().any(|(other, _)| other == id));
+        if unknown.is_empty() {
+            return None;
+        }
+        let commits = unknown.iter().map(|(id, token)| format!("{id} (token {token})"));
+        let message = format!(
+            "the source does not show whether it committed the transactions of these transactional ids, so \
+             read_committed consumers wait: {}. Unless their producers end them here, add TOKEN=commit or TOKEN=abort \
+             to the annotation {RESOLVE_COMMITS}. If you are unsure, commit: that may duplicate records, but discards none",
+            first_few(commits)
+        );
+        Some(blocking_trouble("CommitOutcomeUnknown", message))
+    }
+
     fn report_slow_ends(&self, report: &mut MirrorFindings) {
         let (mut in_doubt, decided): (Vec<_>, Vec<_>) =
             slow_ends(&self.link, SLOW_END_MS).into_iter().partition(|(_, is_in_doubt)| *is_in_doubt);
-        let (anchored, mut overdue) =
-            (self.link.anchored_ids(None), self.link.anchored_ids(Some(OVERDUE_MS)));
-        let mut unknown = self.link.unknown_outcomes.lock();
-        unknown.retain(|id, _| anchored.contains(id) || in_doubt.iter().any(|(other, _)| other == id));
+        let mut overdue = self.link.anchored_ids(|one| is_overdue(one, OVERDUE_MS));
+        report.troubles.extend(self.check_unknown_outcomes(&in_doubt));
+        let unknown = self.link.unknown_outcomes.lock();
         overdue.retain(|id| !unknown.contains_key(id));
         in_doubt.retain(|(id, _)| !unknown.contains_key(id));
-        if !unknown.is_empty() {
-            let commits = unknown.iter().map(|(id, token)| format!("{id} (token {token})"));
-            let message = format!(
-                "the source no longer shows whether it committed the transactions of these transactional ids, \
-                 so read_committed consumers wait: {}. Add TOKEN=commit or TOKEN=abort to the annotation {RESOLVE_COMMITS}. \
-                 If you are unsure, commit: that may duplicate records, but discards none",
-                first_few(commits)
-            );
-            report.troubles.push(blocking_trouble("CommitOutcomeUnknown", message));
-        }
         drop(unknown);
         if !overdue.is_empty() {
             let message = format!(

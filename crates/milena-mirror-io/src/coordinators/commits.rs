@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 use milena_coordinators::transactions::{End, Generation, Producer, State, Transaction};
-use milena_mirror::coordinators::Stage;
-use milena_node::coordinators::new_producer_id;
+use milena_mirror::coordinators::{SourceOutcome, Stage};
+use milena_node::coordinators::{followed_mirror, new_producer_id};
 
 use super::{
     CoordinatorKind, NotProxied,
@@ -81,13 +81,13 @@ impl CoordinatorLink {
             Err(error) if is_not_open(error) => {
                 // The transaction is no longer open at the source. If it writes to both clusters (it has an
                 // anchor), the producer may have committed it directly at the source, so find out the outcome
-                // instead of aborting.
+                // instead of aborting. The producer's retry then gets the result.
                 let is_anchored = self.look_up(lock.id).await?.is_some_and(|here| here.anchor.is_some());
                 if is_anchored {
                     Box::pin(self.resolve_commit(lock)).await?;
-                } else {
-                    self.abort_here(lock).await?;
+                    return Err(ResponseError::ConcurrentTransactions.into());
                 }
+                self.abort_here(lock).await?;
                 Err(error)
             }
             Err(error) => Err(error),
@@ -122,6 +122,14 @@ impl CoordinatorLink {
 
     /// Sends the commit to the source. Returns the producer's next epoch, if the source gave it one.
     async fn commit_at_source(&self, end: &End) -> Result<Option<Producer>, NotProxied> {
+        // If the producer has ended this transaction at the source, the request could commit its next
+        // transaction, and the response would say nothing about this transaction.
+        let anchored = self.look_up(&end.id).await?.filter(|here| here.usable_anchor().is_some());
+        if let Some(here) = anchored
+            && Box::pin(self.anchored_outcome(&end.id, &here)).await? != SourceOutcome::Open
+        {
+            return Err(ResponseError::InvalidTxnState.into());
+        }
         // Newer EndTxn versions bump the producer epoch (KIP-890), and older ones do not. Use the same kind
         // as the original request, because otherwise the source would not recognize a retry.
         let version = if end.generation == Generation::First { PLAIN_END } else { END_WITH_NEW_EPOCH };
@@ -140,7 +148,8 @@ impl CoordinatorLink {
         Ok(())
     }
 
-    async fn abort_here(&self, lock: &EndingLock<'_>) -> Result<(), NotProxied> {
+    /// Aborts the open transaction in this cluster only, and fences its producer.
+    pub async fn abort_here(&self, lock: &EndingLock<'_>) -> Result<(), NotProxied> {
         let (id, transactions) = (Arc::from(lock.id), &self.relay.coordinators.transactions);
         Ok(transactions.with(lock.id, |here, now_ms, effects| here.abort(&id, now_ms, effects)).await?)
     }
@@ -170,7 +179,9 @@ impl CoordinatorLink {
         }
         if matches!(self.stage(), Stage::Here | Stage::Returning) {
             let committed = self.relay.coordinators.transactions.ask(id, |here, token, now_ms, effects| {
-                if let Some(open) = here.describe(id).filter(|open| open.is_in_doubt) {
+                if let Some(open) = here.describe(id).filter(|open| open.is_in_doubt)
+                    && followed_mirror(&self.image(), &open.partitions).is_none()
+                {
                     here.end(&commit_request(id, open.producer, open.generation), token, now_ms, effects);
                 }
             });

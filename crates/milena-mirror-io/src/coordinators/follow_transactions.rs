@@ -46,7 +46,7 @@ impl CoordinatorLink {
     /// transactional ids that so far exist only at the source.
     pub async fn follow_transactional_ids(&self, stage: Stage) -> Result<(), Unfinished> {
         if stage != Stage::Following
-            && let Some(id) = self.follow_anchors(self.anchored_ids(None)).await
+            && let Some(id) = self.follow_anchors(self.anchored_ids(|_| true)).await
         {
             return Err(Unfinished::because(format!("the source may have ended the transaction of {id}")));
         }

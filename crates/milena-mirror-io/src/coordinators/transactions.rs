@@ -20,7 +20,7 @@ use milena_coordinators::transactions::{
 };
 use milena_crds::mirror::{MirrorPlan, Phase};
 use milena_mirror::coordinators::Stage;
-use milena_node::coordinators::{OFFSETS_TOPIC, PartitionRelay, TransactionCoordinator};
+use milena_node::coordinators::{OFFSETS_TOPIC, PartitionRelay, TransactionCoordinator, followed_mirror};
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{
@@ -35,6 +35,8 @@ const RESUMING_INIT: i16 = 3;
 const CLIENT_ADD: i16 = 3;
 /// The last version of EndTxn that does not bump the producer epoch.
 pub const PLAIN_END: i16 = 4;
+/// The error of a source that has not assigned a request's producer id to its transactional id.
+pub const UNKNOWN_PRODUCER: NotProxied = NotProxied::Failed(Error::InvalidProducerIdMapping as i16);
 /// Minimum time in milliseconds for which a local transaction does not time out after the source was asked to
 /// end it.
 const END_GRACE_MS: i64 = 30_000;
@@ -88,11 +90,39 @@ impl CoordinatorProxy {
         }
     }
 
+    /// Returns the result for a request that is not proxied and may end a transaction. `committer` is the
+    /// producer if the request is a commit.
+    ///
+    /// A commit must wait while the transaction has a mirrored partition, which happens if the mirror was
+    /// deleted or now excludes the id. The source would never learn of the commit, and would abort its part.
+    async fn end_locally<T>(&self, id: &str, committer: Option<Producer>) -> Result<T, NotProxied> {
+        let image = self.node.view().image.clone();
+        let mirror = self.coordinators.transactions.with(id, |here, _, _| {
+            let open = here.describe(id).filter(|one| one.state == State::Ongoing)?;
+            let commits = open.is_in_doubt || committer == Some(open.producer);
+            if commits { followed_mirror(&image, &open.partitions) } else { None }
+        });
+        let mirror = mirror.await?.ok_or(NotProxied::Here)?;
+        if let Some(link) = self.link(&mirror)
+            && !link.owns(&image, CoordinatorKind::Transaction, id)
+        {
+            link.report_not_proxied(id);
+        }
+        Err(UNAVAILABLE)
+    }
+
     /// Proxies InitProducerId for a transactional id.
     ///
     /// # Errors
     /// See [`NotProxied`]. The same applies to the other proxied requests.
     pub async fn init(&self, version: i16, asked: &Init) -> Result<Producer, NotProxied> {
+        match self.proxy_init(version, asked).await {
+            Err(NotProxied::Here) => self.end_locally(&asked.id, None).await,
+            result => result,
+        }
+    }
+
+    async fn proxy_init(&self, version: i16, asked: &Init) -> Result<Producer, NotProxied> {
         let counted = self.admit_ending(&asked.id).await?;
         let link = &counted.0;
         let timeout_ms = asked.timeout_ms.ok_or(ResponseError::UnsupportedVersion)?;
@@ -136,7 +166,7 @@ impl CoordinatorProxy {
     /// Proxies AddPartitionsToTxn, or AddOffsetsToTxn if `group_id` is set.
     pub async fn add(&self, version: i16, asked: &Add, group_id: Option<&str>) -> Result<(), NotProxied> {
         self.check_partitions(asked)?;
-        let (id, deadline) = (asked.id.as_str(), Instant::now() + MAX_HOLD);
+        let id = asked.id.as_str();
         // During a failback, requests are normally delayed. Handle this one locally instead if its
         // transaction is already open. The failback waits for that transaction to end, so a delay would
         // deadlock.
@@ -145,12 +175,29 @@ impl CoordinatorProxy {
         {
             return Err(NotProxied::Here);
         }
+        let link = self.route(CoordinatorKind::Transaction, id).await?;
+        link.check_same_transaction(asked).await?;
+        let (image, mut shared) = (link.image(), asked.clone());
+        shared.partitions.retain(|name, _| !link.is_local(&image, name));
+        if !shared.partitions.is_empty() {
+            Box::pin(self.add_in_both(version, &shared, group_id)).await?;
+        }
+        link.anchor(asked).await?;
+        // The local coordinator adds the local partitions last, so that they are never without an anchor.
+        let is_complete = !shared.partitions.is_empty() && shared.partitions.len() == asked.partitions.len();
+        if is_complete { Ok(()) } else { Err(NotProxied::Here) }
+    }
+
+    /// Adds mirrored partitions or a group to a transaction, first at the source and then in this cluster.
+    pub(super) async fn add_in_both(
+        &self,
+        version: i16,
+        asked: &Add,
+        group_id: Option<&str>,
+    ) -> Result<(), NotProxied> {
+        let (id, deadline) = (asked.id.as_str(), Instant::now() + MAX_HOLD);
         let (link, here, _counted) = loop {
             let link = self.route(CoordinatorKind::Transaction, id).await?;
-            if !link.concerns_source(&link.image(), &asked.partitions) {
-                link.anchor(asked).await?;
-                return Err(NotProxied::Here);
-            }
             if link.is_aborting(id, asked.producer).await? {
                 return Err(Error::ProducerFenced.into());
             }
@@ -173,7 +220,9 @@ impl CoordinatorProxy {
         for (name, indexes) in asked.partitions.iter().filter(|(name, _)| link.topic(&image, name).is_some())
         {
             let added = open.as_ref().and_then(|open| open.partitions.get(name));
-            if added.is_none_or(|added| !indexes.is_subset(added)) {
+            // A producer that keeps its epoch may have ended the open transaction at the source, and be adding
+            // the same partitions to its next transaction.
+            if asked.generation == Generation::First || added.is_none_or(|added| !indexes.is_subset(added)) {
                 let topic = AddPartitionsToTxnTopic::default().with_name(text(name).into());
                 topics.push(topic.with_partitions(indexes.iter().copied().collect()));
             }
@@ -199,7 +248,7 @@ impl CoordinatorProxy {
             Box::new(|here, token, now_ms, effects| here.add_partitions(add, token, now_ms, effects)),
         )
         .await?;
-        link.anchor(asked).await
+        Ok(())
     }
 
     /// Rejects a request that adds mirrored partitions to a transaction if the mirror does not include the
@@ -233,6 +282,15 @@ impl CoordinatorProxy {
 
     /// Proxies EndTxn. Returns the producer's next id and epoch, if the source bumped the epoch.
     pub async fn end(&self, version: i16, asked: &End) -> Result<Option<Producer>, NotProxied> {
+        match self.proxy_end(version, asked).await {
+            Err(NotProxied::Here) => {
+                self.end_locally(&asked.id, asked.is_commit.then_some(asked.producer)).await
+            }
+            result => result,
+        }
+    }
+
+    async fn proxy_end(&self, version: i16, asked: &End) -> Result<Option<Producer>, NotProxied> {
         if matches!(
             self.stage_of(CoordinatorKind::Transaction, &asked.id),
             None | Some((Stage::Returning, _))
@@ -340,7 +398,7 @@ impl CoordinatorLink {
         let id = asked.id.clone();
         let ending = self.lock_ending(&id)?;
         self.resolve_commit(&ending).await?;
-        if !asked.is_commit {
+        if !asked.is_commit && self.look_up(&id).await?.is_some_and(|here| here.usable_anchor().is_some()) {
             // First end the local transaction if the source has already ended it. The source may have
             // committed it, and would then accept this request as the abort of a later transaction.
             self.follow_anchor(&id).await?;
@@ -350,14 +408,14 @@ impl CoordinatorLink {
         }
         let here = self.look_up_settled(&id).await?.filter(|here| here.producer.id == asked.producer.id);
         let is_open = here.as_ref().is_some_and(|here| self.is_open_at_source(here, asked.producer));
-        // Do not proxy EndTxn if the transaction has only local topics, if the request is a retry, or if the
-        // producer is fenced. The local coordinator responds in those cases.
-        let is_answered_here = |here: Transaction| {
-            let is_same = here.producer == asked.producer;
+        // The local coordinator responds if the producer is fenced, or if the source knows nothing of the open
+        // transaction. A request that looks like a retry is proxied, because it may instead end a transaction
+        // that the producer began at the source.
+        let is_answered_here = |here: &Transaction| {
             here.producer.epoch > asked.producer.epoch
-                || is_same && (here.state == State::Ongoing || asked.generation == Generation::First)
+                || (here.producer == asked.producer && here.state == State::Ongoing)
         };
-        if !is_open && here.is_some_and(is_answered_here) {
+        if !is_open && here.as_ref().is_some_and(is_answered_here) {
             return Err(NotProxied::Here);
         }
         if is_open && asked.is_commit {
@@ -371,6 +429,12 @@ impl CoordinatorLink {
         }
         let mut call = self.call(CoordinatorKind::Transaction, &id).await?;
         let answer = call.ask(&probe(&id, asked.producer).with_committed(asked.is_commit), version).await?;
+        // If the source has no such producer or nothing to abort, the request can only be a local retry.
+        let has_nothing_to_end = answer.error_code == Error::InvalidProducerIdMapping.code()
+            || (!asked.is_commit && answer.error_code == Error::InvalidTxnState.code());
+        if has_nothing_to_end && !is_open && here.is_some() {
+            return Err(NotProxied::Here);
+        }
         call.check(answer.error_code)?;
         let next = Producer { id: answer.producer_id.0, epoch: answer.producer_epoch };
         let next = Some(next).filter(|next| next.id >= 0 && *next != asked.producer);
@@ -393,7 +457,12 @@ impl CoordinatorLink {
     /// Returns whether a transaction with these partitions involves the source cluster, because it includes a
     /// mirrored topic or group offsets.
     pub fn concerns_source(&self, image: &ClusterImage, partitions: &Topics) -> bool {
-        partitions.keys().any(|name| **name == *OFFSETS_TOPIC || self.topic(image, name).is_some())
+        partitions.keys().any(|name| !self.is_local(image, name))
+    }
+
+    /// Returns whether only this cluster has a transaction's records in this topic.
+    pub fn is_local(&self, image: &ClusterImage, name: &str) -> bool {
+        name != OFFSETS_TOPIC && self.topic(image, name).is_none()
     }
 
     pub fn is_open_at_source(&self, here: &Transaction, producer: Producer) -> bool {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::transactions::{Anchor, Config, LAST_EPOCH, Replay, record};
+use crate::transactions::{Anchor, Config, LAST_EPOCH, Mirroring, Replay, record};
 use crate::{LogRecord, Machine, Replay as _};
 
 const ID: &str = "id";
@@ -267,20 +267,87 @@ fn adopted_producer_waits_for_a_commit_in_doubt() {
     assert_eq!(server.write_markers(), Some(Ok(next(producer))));
 }
 
-#[test]
-fn anchored_transaction_is_not_aborted_until_it_is_released() {
-    for position in [None, Some((Arc::<str>::from("t"), 0, 12))] {
+impl Server {
+    /// Creates a server whose producer has an open transaction with this anchor, and reloads it from its log.
+    fn with_anchor(anchor: Option<Anchor>) -> (Self, Producer) {
         let (mut server, producer) = Server::with(3);
         server.add(producer).unwrap().unwrap();
-        let anchor = Anchor { started_ms: 5, position };
         let stored = server.call(|coordinator, now_ms, effects| {
-            coordinator.set_anchor(ID, producer, anchor.clone(), (), now_ms, effects);
+            coordinator.set_anchor(ID, producer, anchor, (), now_ms, effects);
         });
         assert_eq!(stored, Some(Ok(producer)));
         server.coordinator = load(&server.log);
-        server.call(|coordinator, now_ms, effects| {
-            assert!(coordinator.release_anchors(|_| true, now_ms, effects))
-        });
+        (server, producer)
+    }
+
+    /// Applies a change of the mirrors to a transaction that has either a mirrored or a local partition.
+    fn update_anchors(&mut self, mirroring: Mirroring, is_mirrored: bool) {
+        let mut is_done = false;
+        for _ in 0..2 {
+            self.call(|coordinator, now_ms, effects| {
+                is_done = coordinator.update_anchors(
+                    |_| mirroring,
+                    |_| !is_mirrored,
+                    |_| is_mirrored,
+                    now_ms,
+                    effects,
+                );
+            });
+        }
+        assert!(is_done);
+    }
+
+    fn state(&self) -> State {
+        self.coordinator.describe(ID).unwrap().state
+    }
+}
+
+fn anchor() -> Anchor {
+    Anchor { started_ms: 5, position: Some(("t".into(), 0, 12)) }
+}
+
+#[test]
+fn only_a_confirmed_cutover_lets_an_anchored_transaction_time_out() {
+    let (usable, blank) = (Some(anchor()), Some(Anchor::BLANK));
+    let without_position = Some(Anchor { position: None, ..anchor() });
+    for (before, mirroring, after) in [
+        (&usable, Mirroring::Started, &usable),
+        (&usable, Mirroring::Running, &usable),
+        (&without_position, Mirroring::Running, &without_position),
+        (&usable, Mirroring::Absent, &usable),
+        (&usable, Mirroring::CutOverUnconfirmed, &blank),
+        (&usable, Mirroring::CutOver, &None),
+        (&blank, Mirroring::CutOver, &blank),
+        (&None, Mirroring::Started, &blank),
+        (&None, Mirroring::Running, &None),
+        (&None, Mirroring::CutOverUnconfirmed, &None),
+        (&None, Mirroring::Absent, &None),
+    ] {
+        let (mut server, _) = Server::with_anchor(before.clone());
+        server.update_anchors(mirroring, false);
+        server.coordinator = load(&server.log);
+        server.time_out();
+        let expected = if after.is_some() { State::Ongoing } else { State::CompleteAbort };
+        let anchor = server.coordinator.describe(ID).unwrap().anchor.as_deref();
+        assert_eq!((server.state(), anchor), (expected, after.as_ref()), "{before:?}, {mirroring:?}");
+        assert_eq!(server.coordinator.list_waiting().count(), usize::from(after.is_some()));
+    }
+}
+
+#[test]
+fn transaction_without_local_partitions_gets_no_anchor() {
+    let (mut server, _) = Server::with_anchor(None);
+    server.update_anchors(Mirroring::Started, true);
+    server.time_out();
+    assert_eq!(server.state(), State::CompleteAbort);
+}
+
+#[test]
+fn anchored_transaction_is_ended_by_its_producer_but_not_by_a_successor() {
+    for anchor in [anchor(), Anchor::BLANK] {
+        let (mut server, producer) = Server::with_anchor(Some(anchor.clone()));
+        let init = Init { id: ID.to_owned(), timeout_ms: Some(TIMEOUT_MS), producer: None, new_id: NEW_ID };
+        server.call(|coordinator, now_ms, effects| coordinator.init(init, (), now_ms, effects));
         let adopt = Adopt {
             id: ID.to_owned(),
             producer: next(producer),
@@ -291,33 +358,28 @@ fn anchored_transaction_is_not_aborted_until_it_is_released() {
         };
         server.call(|coordinator, now_ms, effects| coordinator.adopt(adopt, (), now_ms, effects));
         server.time_out();
-        let known = server.coordinator.describe(ID).unwrap();
-        assert_eq!((known.state, known.anchor.as_deref()), (State::Ongoing, Some(&anchor)));
+        assert_eq!(server.state(), State::Ongoing);
+        assert_eq!(server.end(producer, true), Ok(next(producer)));
 
-        server.call(|coordinator, now_ms, effects| {
-            assert!(!coordinator.release_anchors(|_| false, now_ms, effects))
-        });
-        assert_eq!(server.coordinator.list_anchored().count(), 0);
-        server.time_out();
-        assert_eq!(server.coordinator.describe(ID).unwrap().state, State::CompleteAbort);
+        let (mut server, producer) = Server::with_anchor(Some(anchor));
+        assert_eq!(server.init(Some(producer)), Ok(next(producer)));
     }
 }
 
 #[test]
-fn released_commit_in_doubt_is_committed() {
-    let (mut server, producer) = Server::with(3);
-    server.add(producer).unwrap().unwrap();
-    let anchor = Anchor { started_ms: 5, position: None };
-    server.call(|coordinator, now_ms, effects| {
-        coordinator.set_anchor(ID, producer, anchor, (), now_ms, effects)
-    });
-    let end =
-        End { id: ID.to_owned(), producer, is_commit: true, generation: Generation::First, new_id: NEW_ID };
-    server.call(|coordinator, now_ms, effects| coordinator.begin_commit(&end, (), now_ms, effects));
-    server.call(|coordinator, now_ms, effects| {
-        assert!(!coordinator.release_anchors(|_| false, now_ms, effects));
-    });
-    server.write_markers();
-    let known = server.coordinator.describe(ID).unwrap();
-    assert_eq!((known.state, known.producer), (State::CompleteCommit, producer));
+fn commit_in_doubt_completes_without_a_mirror_once_no_partition_is_mirrored() {
+    for anchor in [None, Some(anchor())] {
+        for mirroring in [Mirroring::Absent, Mirroring::CutOverUnconfirmed] {
+            let (mut server, producer) = Server::with_anchor(anchor.clone());
+            let generation = Generation::First;
+            let end = End { id: ID.to_owned(), producer, is_commit: true, generation, new_id: NEW_ID };
+            server.call(|coordinator, now_ms, effects| coordinator.begin_commit(&end, (), now_ms, effects));
+            server.update_anchors(Mirroring::Running, false);
+            server.update_anchors(mirroring, true);
+            assert_eq!((server.state(), server.coordinator.list_waiting().count()), (State::Ongoing, 1));
+            server.update_anchors(mirroring, false);
+            server.write_markers();
+            assert_eq!(server.state(), State::CompleteCommit);
+        }
+    }
 }

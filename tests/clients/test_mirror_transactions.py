@@ -16,13 +16,14 @@ from conftest import Admin
 from harness import wait, wire
 from harness.broker import BINARY
 from harness.mirror import Mirroring, offset
-from harness.transactions import END_TXN, Transaction, one_partition
+from harness.transactions import CONCURRENT_TRANSACTIONS, END_TXN, Transaction, one_partition
 from test_mirror_groups import SMALL, mirroring, source  # noqa: F401
 
 pytestmark = pytest.mark.own_broker
 
 BOTH = (0, 1)
-INVALID_PRODUCER_EPOCH = 47
+COORDINATOR_NOT_AVAILABLE, INVALID_PRODUCER_EPOCH = 15, 47
+RELEASED = os.environ.get("MILENA_RELEASED_BIN")
 
 
 def committed(server, topic, partition=0):
@@ -266,6 +267,171 @@ def test_unknown_outcome_of_a_moved_producer_waits_for_the_annotation(start_brok
         token = re.search(r"token (\d+-\d+-\d+)", message)[1]
         here.apply({"milena.dev/resolve-commits": f"{token}=commit"})
         assert values(here, local) == [b"whole"]
+
+
+@pytest.mark.parametrize("is_moved", [True, False], ids=["moved", "crashed"])
+@pytest.mark.parametrize("has_offsets", [False, True], ids=["only local", "with offsets"])
+def test_transaction_without_mirrored_records_follows_the_source(source, name, has_offsets, is_moved):
+    Admin(source.bootstrap).create(name)
+    with mirroring(source, name) as here:
+        here.has(source, name)
+        local = Admin(here.bootstrap).create(f"local-{name}")
+        transaction = Transaction(here, name)
+        # After this, the source acknowledges any commit, if only as a retry.
+        assert transaction.write(name, b"earlier").end(True) == 0
+        transaction.write(local, b"whole")
+        if has_offsets:
+            transaction.send_offset(name, name, 1)
+        if is_moved:
+            transaction.server = source
+            assert transaction.end(True) == 0
+        Transaction(here, name)
+        assert (values(here, name), values(here, local)) == ([b"earlier"], [b"whole"] * is_moved)
+
+
+@pytest.mark.parametrize("is_committed", [True, False])
+def test_returning_producer_begins_a_separate_transaction(source, name, is_committed):
+    Admin(source.bootstrap).create(name)
+    with mirroring(source, name) as here:
+        here.has(source, name)
+        local = Admin(here.bootstrap).create(f"local-{name}")
+        transaction = Transaction(here, name).write(local, b"first")
+        transaction.server = source
+        assert transaction.end(is_committed) == 0
+        transaction.server = here
+        assert transaction.write(local, b"second").end(not is_committed) == 0
+        assert values(here, local) == [b"first" if is_committed else b"second"]
+
+
+@pytest.mark.parametrize("is_committed", [True, False])
+def test_returning_producer_commits_a_transaction_that_it_began_at_the_source(source, name, is_committed):
+    Admin(source.bootstrap).create(name, partitions=2)
+    with mirroring(source, name) as here:
+        here.has(source, name, BOTH)
+        local = Admin(here.bootstrap).create(f"local-{name}")
+        transaction = Transaction(here, name).write(name, b"first").write(local, b"first")
+        transaction.server = source
+        assert transaction.end(is_committed) == 0
+        transaction.write(name, b"second", (1,))
+        transaction.server = here
+        # The target may fence the producer when it aborts the first transaction.
+        is_acknowledged = transaction.end(True) == 0
+        assert is_acknowledged or not is_committed
+        Transaction(here, name)
+        assert values(here, name) == values(here, local) == [b"first"] * is_committed
+        assert values(source, name, 1) == [b"second"] * is_acknowledged
+
+
+def try_to_initialize(server, id):
+    """Sends InitProducerId once, and returns the error code."""
+    with wire.Connection(server.bootstrap) as connection:
+        response = connection.ask(wire.INIT_PRODUCER_ID, 0, wire.string(id) + struct.pack(">i", 600_000))
+    return struct.unpack_from(">h", response, 4)[0]
+
+
+def resolve_as_committed(here, id):
+    message = here.tells("CommitOutcomeUnknown", id)["message"]
+    token = re.search(rf"{re.escape(id)} \(token ([\d-]+)\)", message)[1]
+    here.apply({"milena.dev/resolve-commits": f"{token}=commit"})
+
+
+@pytest.mark.parametrize("change", ["deleted", "excluded"])
+def test_transaction_waits_until_its_mirror_is_restored(source, name, change):
+    Admin(source.bootstrap).create(name)
+    with mirroring(source, name) as here:
+        here.has(source, name)
+        local = Admin(here.bootstrap).create(f"local-{name}")
+        transaction = Transaction(here, name).write(name, b"whole").write(local, b"whole")
+        here.manifest.write_text("") if change == "deleted" else here.apply(transactionalIds=["other"])
+
+        def is_reported():
+            command = ["milena", "-b", here.bootstrap, "health"]
+            health = subprocess.run(command, executable=BINARY, capture_output=True, text=True, check=False)
+            return health.returncode != 0 and re.search(rf"MirrorMissing.*{re.escape(name)}", health.stdout)
+
+        wait.until(is_reported, "the waiting transaction")
+        assert try_to_initialize(here, name) == CONCURRENT_TRANSACTIONS
+        with wire.Connection(here.bootstrap) as connection:
+            response = connection.ask(END_TXN, 0, transaction.head + b"\1")
+        assert response[-2:] == struct.pack(">h", COORDINATOR_NOT_AVAILABLE), "the source would abort its part"
+        transaction.server = source
+        assert transaction.end(True) == 0
+        here.apply(transactionalIds=[f"{name}*"])
+        Transaction(here, name)
+        assert (values(here, name), values(here, local)) == ([b"whole"], [b"whole"])
+
+
+def test_cutover_without_the_source_leaves_the_outcome_to_the_producer_or_the_user(source, name):
+    Admin(source.bootstrap).create(name)
+    # This transaction prevents a normal cutover.
+    direct = Transaction(source, f"{name}-direct").write(name, b"direct")
+    with mirroring(source, name) as here:
+        here.has(source, name)
+        local = Admin(here.bootstrap).create(f"local-{name}")
+        moved = Transaction(here, f"{name}-moved").write(local, b"moved")
+        running = Transaction(here, f"{name}-running").write(local, b"running")
+        here.tells("TransactionsAtSource")
+        here.cut(without_source=True)
+        moved.server = source
+        assert (moved.end(True), running.end(True), direct.end(False)) == (0, 0, 0)
+        here.restart(kill=True)
+        wait.until(lambda: try_to_initialize(here, moved.id) == CONCURRENT_TRANSACTIONS, "the successor to wait")
+        resolve_as_committed(here, moved.id)
+        Transaction(here, moved.id)
+        assert values(here, local) == [b"moved", b"running"]
+
+
+def test_producers_from_before_the_mirror_keep_their_local_transactions(source, name):
+    Admin(source.bootstrap).create(name)
+    own = [f"{name}*"]
+    with Mirroring(source, config=SMALL, topics=own, groups=own, transactionalIds=["other"]) as here:
+        here.has(source, name)
+        local = Admin(here.bootstrap).create(f"local-{name}")
+        running = Transaction(here, f"{name}-running").write(local, b"before")
+        crashed = Transaction(here, f"{name}-crashed").write(local, b"aborted")
+        here.apply(transactionalIds=own)
+        wait.until(lambda: Transaction(here, f"{name}-new").try_add(name) == 0, "the ids to be mirrored")
+        running.write(local, b"after")
+        assert (running.end(True), running.end(True)) == (0, 0)
+        Transaction(here, crashed.id)
+        assert values(here, local) == [b"before", b"after"]
+
+
+@pytest.mark.long
+@pytest.mark.skipif(not RELEASED, reason="MILENA_RELEASED_BIN has no released broker")
+def test_transaction_that_a_released_broker_began_waits_for_the_annotation(start_broker, name):
+    source = start_broker(config=SMALL)
+    Admin(source.bootstrap).create(name)
+    own = [f"{name}*"]
+    here = Mirroring(source, config=SMALL, topics=own, groups=own, transactionalIds=own)
+    _, *arguments = here.command()
+    here.command = lambda: [f"{RELEASED}/milena-broker", *arguments]
+    with here:
+        here.has(source, name)
+        local = Admin(here.bootstrap).create(f"local-{name}")
+        transaction = Transaction(here, name).write(name, b"whole").write(local, b"whole")
+        here.kill()
+        transaction.server = source
+        assert transaction.end(True) == 0
+        del here.command
+        here.start()
+        resolve_as_committed(here, name)
+        assert (values(here, name), values(here, local)) == ([b"whole"], [b"whole"])
+
+
+def test_commit_in_doubt_completes_when_the_mirror_is_deleted(start_broker, name):
+    source = start_broker(config=SMALL)
+    Admin(source.bootstrap).create(name)
+    with mirroring(source, name) as here:
+        here.has(source, name)
+        transaction = Transaction(here, name).send_offset(name, name, 1)
+        source.kill()
+        with wire.Connection(here.bootstrap) as connection:
+            connection.send(END_TXN, 0, transaction.head + b"\1")
+            here.tells("CommitsInDoubt", name)
+        here.manifest.write_text("")
+        wait.until(lambda: not here.status(), "the mirror to be deleted")
+        wait.until(lambda: Admin(here.bootstrap).committed(name, name) == 1, "the offset")
 
 
 def leave_commit_in_doubt(source, here, transaction, is_committed):

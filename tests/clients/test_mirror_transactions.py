@@ -330,7 +330,7 @@ def try_to_initialize(server, id):
 
 
 def resolve_as_committed(here, id):
-    message = here.tells("CommitOutcomeUnknown", id)["message"]
+    message = here.wait_for_condition("CommitOutcomeUnknown", id)["message"]
     token = re.search(rf"{re.escape(id)} \(token ([\d-]+)\)", message)[1]
     here.apply({"milena.dev/resolve-commits": f"{token}=commit"})
 
@@ -370,7 +370,7 @@ def test_cutover_without_the_source_leaves_the_outcome_to_the_producer_or_the_us
         local = Admin(here.bootstrap).create(f"local-{name}")
         moved = Transaction(here, f"{name}-moved").write(local, b"moved")
         running = Transaction(here, f"{name}-running").write(local, b"running")
-        here.tells("TransactionsAtSource")
+        here.wait_for_condition("TransactionsAtSource")
         here.cut(without_source=True)
         moved.server = source
         assert (moved.end(True), running.end(True), direct.end(False)) == (0, 0, 0)
@@ -428,7 +428,7 @@ def test_commit_in_doubt_completes_when_the_mirror_is_deleted(start_broker, name
         source.kill()
         with wire.Connection(here.bootstrap) as connection:
             connection.send(END_TXN, 0, transaction.head + b"\1")
-            here.tells("CommitsInDoubt", name)
+            here.wait_for_condition("CommitsInDoubt", name)
         here.manifest.write_text("")
         wait.until(lambda: not here.status(), "the mirror to be deleted")
         wait.until(lambda: Admin(here.bootstrap).committed(name, name) == 1, "the offset")

@@ -3,6 +3,7 @@
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use backon::{BackoffBuilder as _, ExponentialBuilder};
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{ApiResource, DynamicObject, Patch, PatchParams};
 use kube::core::GroupVersionKind;
@@ -13,6 +14,12 @@ use tempfile::TempDir;
 
 /// Timeout of every wait. It is generous for slow machines, because only a failing test reaches it.
 const TEST_TIMEOUT: Duration = Duration::from_secs(240);
+/// Backoff between polls, which limits the load on the API server.
+const POLL_DELAYS: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(50))
+    .with_factor(1.25)
+    .with_max_delay(Duration::from_millis(500))
+    .without_max_times();
 
 /// An operator process, which is killed on drop.
 pub struct Operator {
@@ -52,14 +59,12 @@ impl Drop for Operator {
 /// Polls until the closure returns a value. Panics with `what` after the timeout.
 pub async fn until<T>(what: &str, poll: impl AsyncFn() -> Option<T>) -> T {
     let found = async {
-        // Back off to limit the load on the API server.
-        let mut pause = Duration::from_millis(50);
+        let mut delays = POLL_DELAYS.build();
         loop {
             if let Some(found) = poll().await {
                 return found;
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 5 / 4).min(Duration::from_millis(500));
+            tokio::time::sleep(delays.next().unwrap()).await;
         }
     };
     tokio::time::timeout(TEST_TIMEOUT, found)

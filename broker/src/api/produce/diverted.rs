@@ -5,6 +5,7 @@
 
 use std::{borrow::Cow, time::Duration};
 
+use backon::{BackoffBuilder as _, ExponentialBuilder};
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use milena_coordinators::Guard;
@@ -25,8 +26,11 @@ use crate::schemas::{Freshness, Schemas};
 /// - The maximum time that a batch waits to be proxied to a mirror's source cluster, for example while that
 ///   cluster is down.
 const SHORT_WAIT: Duration = Duration::from_secs(5);
-/// Initial and maximum delay before waiting batches are retried. A metadata change also triggers a retry.
-const POLL_INTERVAL: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
+/// Backoff before waiting batches are retried. A metadata change also triggers a retry.
+const RETRY_DELAYS: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(2))
+    .with_max_delay(Duration::from_millis(50))
+    .without_max_times();
 /// Maximum decompressed size of a legacy message set.
 const MAX_IN_MEMORY: usize = 100 << 20;
 
@@ -60,7 +64,7 @@ impl Appended {
             version: self.call.head.api_version,
             deadline: self.deadline,
         };
-        let (mut changes, mut pause) = (self.call.node.view_changes(), POLL_INTERVAL.0);
+        let (mut changes, mut delays) = (self.call.node.view_changes(), RETRY_DELAYS.build());
         let (mut waiting, mut unheld_since) = (self.diverted_batches(), begun);
         while !waiting.is_empty() {
             changes.mark_unchanged();
@@ -100,8 +104,7 @@ impl Appended {
                 self.set_outcome(batch.place, Err(error));
             }
             if !waiting.is_empty() {
-                let _ = timeout(pause, changes.changed()).await;
-                pause = (pause * 2).min(POLL_INTERVAL.1);
+                let _ = timeout(delays.next().unwrap_or_default(), changes.changed()).await;
             }
         }
     }

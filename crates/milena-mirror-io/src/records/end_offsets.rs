@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use backon::{BackoffBuilder as _, ExponentialBuilder};
 use futures::future::join_all;
 use kafka_protocol::{
     ResponseError,
@@ -40,9 +41,12 @@ pub(super) const EARLIEST: i64 = -2;
 const LIST_OFFSETS_VERSIONS: (i16, i16) = (4, 6);
 /// Polling interval during a cutover.
 const CUTOVER_INTERVAL: Duration = Duration::from_millis(5);
-/// Initial and maximum interval between checks of the source after cutover. The interval grows with each
-/// check.
-const WATCH_INTERVAL: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(15));
+/// Intervals between checks of the source after cutover.
+const WATCH_INTERVALS: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(500))
+    .with_factor(1.125)
+    .with_max_delay(Duration::from_secs(15))
+    .without_max_times();
 /// Fetch size limits when checking the source for writes after cutover, in bytes: per partition, and in
 /// total.
 const WATCH_BYTES: (i32, i32) = (16 << 10, 1 << 20);
@@ -196,10 +200,9 @@ struct SourceWatcher {
 
 impl SourceWatcher {
     async fn run(&mut self, mirror: &Mirror) {
-        let mut interval = WATCH_INTERVAL.0;
+        let mut intervals = WATCH_INTERVALS.build();
         loop {
-            sleep(interval).await;
-            interval = (interval + interval / 8).min(WATCH_INTERVAL.1);
+            sleep(intervals.next().unwrap_or_default()).await;
             let view = mirror.node.view();
             let led: Vec<&Partition> = replicas_of(mirror, &view)
                 .filter(|replica| replica.is_leader() && !replica.is_mirrored())

@@ -3,6 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use backon::{BackoffBuilder as _, ExponentialBuilder};
 use kafka_protocol::{
     ResponseError,
     messages::{
@@ -39,6 +40,9 @@ use crate::{Mirror, Mirrors};
 const SHORTEST_WAIT: Duration = Duration::from_secs(5);
 /// Polling interval while a change propagates.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Backoff between attempts to sync a topic from the source. The request's timeout limits it.
+const SYNC_DELAYS: ExponentialBuilder =
+    ExponentialBuilder::new().with_min_delay(POLL_INTERVAL).without_max_delay().without_max_times();
 /// The first version of CreateTopics that can use the broker's default partition count and replication factor
 /// (KIP-464).
 const DEFAULTS_VERSION: i16 = 4;
@@ -155,7 +159,8 @@ impl TopicProxy {
             let is_led = |index| topic.partition(index).is_some_and(|state| state.leader.is_some());
             topic.partition_count() >= partitions && (0..topic.partition_count()).all(is_led)
         };
-        let mut pause = POLL_INTERVAL;
+        let mut delays = SYNC_DELAYS.build();
+        let mut pause = delays.next().unwrap_or_default();
         loop {
             let (listing, view) = (self.listing().await?, self.node().view());
             let pass = ComparisonContext {
@@ -174,7 +179,7 @@ impl TopicProxy {
             if let Some(topic) = served.await {
                 return Ok(topic);
             }
-            pause = (pause * 2).min(self.time_left());
+            pause = delays.next().unwrap_or_default().min(self.time_left());
             if pause.is_zero() {
                 return Err(not_mirrored_yet(&self.name));
             }

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use backon::{BackoffBuilder as _, ExponentialBackoff, ExponentialBuilder};
 use kafka_protocol::ResponseError;
 use milena_admin::{Cluster, Error};
 use milena_control::cluster::Topic;
@@ -38,9 +39,14 @@ const STEP_BYTES: usize = 128 << 10;
 const COMPARED_OFFSETS: i64 = 16;
 /// Interval between checks of an idle partition's end offset at the source, where another client may write.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// Bounds of the exponential backoff after a failure.
+/// Bounds of [`RETRY_DELAYS`].
 const SHORTEST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+/// Backoff after a failure.
+const RETRY_DELAYS: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(SHORTEST_PAUSE)
+    .with_max_delay(LONGEST_PAUSE)
+    .without_max_times();
 /// Polling interval while waiting for the source cluster to write a transaction's abort marker.
 const MARKER_PAUSE: Duration = Duration::from_millis(2);
 /// Interval between checks whether a failback has blocked writes yet.
@@ -135,9 +141,10 @@ impl Writer {
 
     /// Writes records back until the task is aborted.
     pub async fn run(self: Arc<Self>) {
-        let mut pause = SHORTEST_PAUSE;
+        let mut delays = RETRY_DELAYS.build();
         loop {
-            let Err(stop) = self.write(&mut pause).await;
+            let Err(stop) = self.write(&mut delays).await;
+            let pause = delays.next().unwrap_or(LONGEST_PAUSE);
             let trouble = match stop {
                 WriterError::Failed(error) => {
                     debug!(partition = self.replica.name(), %error, "write-back failed; retrying");
@@ -158,11 +165,10 @@ impl Writer {
             *self.status.lock() =
                 WriterStatus { ready_in: None, trouble: trouble.or(status.trouble), ..status };
             sleep(pause).await;
-            pause = (pause * 2).min(LONGEST_PAUSE);
         }
     }
 
-    async fn write(&self, pause: &mut Duration) -> Result<std::convert::Infallible, WriterError> {
+    async fn write(&self, delays: &mut ExponentialBackoff) -> Result<std::convert::Infallible, WriterError> {
         let (mirror, name) = (&self.link.mirror, &*self.topic.name);
         let source = mirror.source().await?;
         let listing = self.link.listing(&source, METADATA_CACHE_TIME).await?;
@@ -184,7 +190,7 @@ impl Writer {
         loop {
             self.replica.wake_on_advance(&waiter);
             let has_written = self.step(&mut session).await?;
-            *pause = SHORTEST_PAUSE;
+            *delays = RETRY_DELAYS.build();
             let (plan, end) = (plans.borrow_and_update().clone(), session.known.end());
             let status = WriterStatus { end: Some(end), trouble: None, ..self.status() };
             *self.status.lock() = status.clone();

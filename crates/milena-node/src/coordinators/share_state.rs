@@ -4,6 +4,7 @@ mod remote;
 
 use std::{collections::HashMap, future::pending, sync::Arc, time::Duration};
 
+use backon::{BackoffBuilder as _, ExponentialBuilder};
 use futures::future::BoxFuture;
 use kafka_protocol::ResponseError;
 use milena_config::BrokerConfig;
@@ -25,8 +26,11 @@ use crate::topics;
 
 /// Time limit for retries while a coordinator is moving or loading.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
-/// Initial and maximum delay between retries.
-const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(250));
+/// Backoff between retries.
+const RETRY_DELAYS: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(10))
+    .with_max_delay(Duration::from_millis(250))
+    .without_max_times();
 /// Maximum number of concurrent requests to one broker. Each uses its own connection.
 const MAX_REQUESTS_PER_BROKER: usize = 32;
 
@@ -120,16 +124,15 @@ impl Coordinators {
         key: &SharePartitionKey,
         request: &Request,
     ) -> Result<State, Refusal> {
-        let (began, mut delay) = (Instant::now(), RETRY_DELAYS.0);
+        let (began, mut delays) = (Instant::now(), RETRY_DELAYS.build());
         loop {
             match self.ask_share_coordinator_once(key, request).await {
                 Err(refusal) if is_transient(refusal.code) && began.elapsed() < RETRY_TIMEOUT => {
-                    sleep(delay).await
+                    sleep(delays.next().unwrap_or_default()).await
                 }
                 Err(refusal) if is_transient(refusal.code) => return Err(unavailable(refusal.message)),
                 answer => return answer,
             }
-            delay = delay.saturating_mul(2).min(RETRY_DELAYS.1);
         }
     }
 

@@ -10,7 +10,10 @@ use kafka_protocol::{
     messages::{ProduceRequest, ProduceResponse, produce_request::*},
     protocol::Decodable as _,
 };
-use milena_test_support::wire::{Client, Process, TEST_TIMEOUT_MS, batch, create, frame, left_out, until};
+use milena_test_support::{
+    skip::report_skipped,
+    wire::{Client, Process, TEST_TIMEOUT_MS, batch, create, frame, until},
+};
 use uuid::Uuid;
 
 /// Size of the busy client's requests, in bytes. One such request makes its connection yield to other tasks.
@@ -83,7 +86,7 @@ fn busy_client_does_not_starve_others() {
     let taken = others.map(|mut other| offset(&mut other) - before);
     println!("{taken:?} of {waiting}");
     if waiting <= 10 {
-        return left_out("the socket buffers are too small for this test");
+        return report_skipped("the socket buffers are too small for this test");
     }
     assert!(taken.iter().all(|taken| *taken <= SOON), "{taken:?} of {waiting}");
 }

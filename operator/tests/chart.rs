@@ -4,10 +4,10 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use milena_test_support::skip::report_skipped;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
@@ -64,11 +64,7 @@ impl Helm {
     fn find() -> Option<Self> {
         let assets = std::env::var_os("KUBEBUILDER_ASSETS");
         if assets.is_none() {
-            let why = "set KUBEBUILDER_ASSETS to a directory that contains helm";
-            assert!(std::env::var_os("CI").is_none(), "{why}");
-            // Unlike eprintln!, this bypasses the test runner's output capture.
-            let test = std::thread::current();
-            let _ = writeln!(std::io::stderr(), "skipped {}: {why}", test.name().unwrap_or("a test"));
+            report_skipped("set KUBEBUILDER_ASSETS to a directory that contains helm");
         }
         let beside = Path::new(&assets?).join("helm");
         Some(Self(if beside.exists() { beside } else { "helm".into() }))

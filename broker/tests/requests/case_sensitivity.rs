@@ -6,8 +6,9 @@ use kafka_protocol::{
     ResponseError,
     messages::{CreateTopicsRequest, DeleteTopicsRequest, create_topics_request::CreatableTopic},
 };
-use milena_test_support::wire::{
-    Client, Process, TEST_TIMEOUT_MS, create, free_ports, left_out, name, produce, until,
+use milena_test_support::{
+    skip::report_skipped,
+    wire::{Client, Process, TEST_TIMEOUT_MS, create, free_ports, name, produce, until},
 };
 
 use crate::retention::{now_ms, record, span, until_span};
@@ -73,7 +74,7 @@ fn conflicting_topic_does_not_affect_the_existing_one() {
     let mut broker = Process::start(&[]);
     let mut client = broker.connect();
     if broker.data.path().join(".LOCK").exists() {
-        return left_out("no second topic can be made here");
+        return report_skipped("no second topic can be made here");
     }
     let first = create(&mut client, "Orders", 1);
     create(&mut client, "orders", 1);

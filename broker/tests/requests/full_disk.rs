@@ -8,9 +8,12 @@ use std::{
     process::Command,
 };
 
-use milena_test_support::wire::{
-    TEST_TIMEOUT_MS, left_out,
-    three::{Three, name},
+use milena_test_support::{
+    skip::report_skipped,
+    wire::{
+        TEST_TIMEOUT_MS,
+        three::{Three, name},
+    },
 };
 
 use kafka_protocol::messages::{produce_request::*, *};
@@ -71,7 +74,7 @@ fn follower_with_a_full_disk_leaves_and_rejoins_the_isr() {
     fs::remove_dir_all(&path).unwrap();
     fs::create_dir(&path).unwrap();
     let Some(disk) = Disk::mount(&path) else {
-        return left_out("a file system cannot be mounted");
+        return report_skipped("a file system cannot be mounted");
     };
     three.done(&["start", &id]);
     three.until("all replicas are in sync", in_sync(3));

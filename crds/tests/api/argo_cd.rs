@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use milena_crds::{GROUP, rules};
+use milena_test_support::skip::report_skipped;
 use serde_json::{Value, json};
 
 const CHECKS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/argocd/health-checks.yaml");
@@ -11,9 +12,7 @@ const LUA: &str = "lua5.1";
 #[test]
 fn health_checks_follow_the_ready_condition() {
     if Command::new(LUA).arg("-v").output().is_err() {
-        assert!(std::env::var_os("CI").is_none(), "{LUA} is not installed");
-        eprintln!("skipped: {LUA} is not installed");
-        return;
+        return report_skipped(&format!("{LUA} is not installed"));
     }
     let condition = |type_: &str, status: &str, reason: &str| json!({ "type": type_, "status": status, "reason": reason, "message": "why" });
     let ready = |status: &str, reason: &str| condition("Ready", status, reason);

@@ -1,7 +1,6 @@
 //! Test helpers: the chart's RBAC roles for the operator, and Kubernetes' garbage collector and StatefulSet
 //! controller.
 
-use std::io::Write as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
@@ -10,7 +9,7 @@ use k8s_openapi::api::core::v1::ServiceAccount;
 use kube::ResourceExt as _;
 use kube::api::{Api, ApiResource, DynamicObject, PostParams};
 use kube::core::GroupVersionKind;
-use milena_test_support::control_plane::ControlPlane;
+use milena_test_support::{control_plane::ControlPlane, skip::report_skipped};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
@@ -28,11 +27,9 @@ pub struct Controllers {
 pub fn has_programs(assets: &Path) -> bool {
     let has = ["kube-controller-manager", "helm"].iter().all(|program| assets.join(program).exists());
     if !has {
-        let why = "set KUBEBUILDER_ASSETS to a directory that contains kube-controller-manager and helm";
-        assert!(std::env::var_os("CI").is_none(), "{why}");
-        // Unlike `eprintln!`, this bypasses the test runner's output capture.
-        let test = std::thread::current();
-        let _ = writeln!(std::io::stderr(), "skipped {}: {why}", test.name().unwrap_or("a test"));
+        report_skipped(
+            "set KUBEBUILDER_ASSETS to a directory that contains kube-controller-manager and helm",
+        );
     }
     has
 }

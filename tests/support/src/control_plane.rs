@@ -1,6 +1,5 @@
 //! Runs a kube-apiserver and its etcd in a temporary directory.
 
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -13,6 +12,8 @@ use milena_crds::rules;
 use milena_kubeclient::{Access, Secret, Token, Trust};
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
+
+use crate::skip::report_skipped;
 
 /// Timeout for the API server. It is long enough for any slow machine, so only a failing test reaches it.
 const TEST_TIMEOUT: Duration = Duration::from_secs(240);
@@ -37,11 +38,7 @@ pub struct ControlPlane {
 pub fn assets() -> Option<PathBuf> {
     let assets = std::env::var_os("KUBEBUILDER_ASSETS").map(PathBuf::from);
     if assets.is_none() {
-        let why = "KUBEBUILDER_ASSETS is not set to a directory with etcd and kube-apiserver";
-        assert!(std::env::var_os("CI").is_none(), "{why}");
-        // Bypass the test harness's output capture.
-        let test = std::thread::current();
-        let _ = writeln!(std::io::stderr(), "skipped {}: {why}", test.name().unwrap_or("a test"));
+        report_skipped("KUBEBUILDER_ASSETS is not set to a directory with etcd and kube-apiserver");
     }
     assets
 }

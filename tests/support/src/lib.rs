@@ -5,5 +5,6 @@
 pub mod control_plane;
 pub mod log;
 pub mod mutate;
+pub mod skip;
 pub mod standalone;
 pub mod wire;

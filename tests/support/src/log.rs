@@ -1,19 +1,12 @@
 //! Batch builders and log helpers shared by the integration tests.
 
-use std::{io::Write as _, path::Path, sync::Arc};
+use std::{path::Path, sync::Arc};
 
 use bytes::Bytes;
 use milena_records::{Batch, BatchBuilder, BatchHeader, Compression, MessageFormat};
 use milena_storage::{AppendInfo, Log, LogConfig, LogStart, OpenMode, Origin, RecoveryReport, StorageError};
 
 pub const NOW: i64 = 1_700_000_000_000;
-
-/// Reports that a test is skipped, bypassing output capture. Fails in CI, where every test must run.
-pub fn report_skipped(why: &str) {
-    assert!(std::env::var_os("CI").is_none(), "{why}");
-    let test = std::thread::current();
-    let _ = writeln!(std::io::stderr(), "skipped {}: {why}", test.name().unwrap_or("a test"));
-}
 
 /// Builds a batch with one record per value, 1 ms apart.
 pub fn batch(timestamp: i64, values: &[&[u8]]) -> Bytes {

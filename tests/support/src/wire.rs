@@ -48,13 +48,6 @@ pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
     wait_for(what, || holds().then_some(()).ok_or("never"));
 }
 
-/// Reports that a test is skipped, bypassing output capture. Fails in CI, where every test must run.
-pub fn left_out(why: &str) {
-    assert!(std::env::var_os("CI").is_none(), "{why}");
-    let test = std::thread::current();
-    let _ = writeln!(std::io::stderr(), "skipped {}: {why}", test.name().unwrap_or("a test"));
-}
-
 /// A broker process that is killed on drop.
 pub struct Process {
     child: Child,

@@ -4,8 +4,8 @@
 use std::{fs::File, io::IoSliceMut, path::Path, sync::Arc};
 
 use milena_storage::{Log, LogConfig};
-use milena_test_support::log::report_skipped;
 use milena_test_support::log::{NOW, append, batch};
+use milena_test_support::skip::report_skipped;
 use rustix::{
     fs::{Advice, fadvise},
     io::{Errno, ReadWriteFlags, preadv2},

@@ -10,10 +10,10 @@ use std::{
 
 use milena_records::{BatchBuilder, Compression};
 use milena_storage::{CleanerLimits, Log, LogConfig};
-use milena_test_support::log::report_skipped;
 use milena_test_support::log::{
     NOW, abort, append_in, batch, commit, compressed, idempotent, in_transaction,
 };
+use milena_test_support::skip::report_skipped;
 
 fn tool() -> Option<PathBuf> {
     let tool = env::var_os("MILENA_KAFKA_TOOLS").map(PathBuf::from);

@@ -7,8 +7,8 @@ use std::{
 };
 
 use milena_storage::{LogDir, LogDirs, OpenMode, Owner, TopicPartition, VolumeContinuity, ids};
-use milena_test_support::log::report_skipped;
 use milena_test_support::log::{NOW, append, batch};
+use milena_test_support::skip::report_skipped;
 
 /// A file system that stays mounted until this is dropped.
 struct Mounted(PathBuf);

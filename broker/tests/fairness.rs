@@ -11,7 +11,7 @@ use kafka_protocol::{
     protocol::Decodable as _,
 };
 use milena_test_support::{
-    skip::report_skipped,
+    skip::{report_skipped, skip_without},
     wire::{Client, Process, TEST_TIMEOUT_MS, batch, create, frame, until},
 };
 use uuid::Uuid;
@@ -70,6 +70,9 @@ fn fill(client: &Client, request: &[u8]) -> usize {
 /// All clients send while the broker is paused, so the log shows the order in which it handled the requests.
 #[test]
 fn busy_client_does_not_starve_others() {
+    if skip_without("/proc") {
+        return;
+    }
     // With one worker thread, no other thread can poll the remaining sockets.
     let broker = Process::start_with(&[], &[("TOKIO_WORKER_THREADS", "1")]);
     let (mut many, mut others) = (broker.connect(), [0; 4].map(|_| broker.connect()));

@@ -271,6 +271,6 @@ mod tests {
         ] {
             assert!(text.lines().any(|shown| shown == line), "{line} is not in\n{text}");
         }
-        assert!(text.contains("milena_operator_resident_memory_bytes"));
+        assert_eq!(text.contains("milena_operator_resident_memory_bytes"), cfg!(target_os = "linux"));
     }
 }

@@ -174,7 +174,11 @@ async fn restored_snapshot_gets_a_new_generation() {
 fn remove_witness(data: &Path) {
     let meta = fs::read_to_string(data.join("meta.properties")).unwrap();
     let id = meta.lines().find_map(|line| line.strip_prefix("directory.id=")).unwrap();
-    fs::remove_file(format!("/dev/shm/milena-witness-{}", milena_storage::ids::decode(id).unwrap())).unwrap();
+    let name = format!("milena-witness-{}", milena_storage::ids::decode(id).unwrap());
+    // Without `/dev/shm`, the broker uses the temporary directory.
+    fs::remove_file(Path::new("/dev/shm").join(&name))
+        .or_else(|_| fs::remove_file(std::env::temp_dir().join(&name)))
+        .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

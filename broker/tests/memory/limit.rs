@@ -13,7 +13,10 @@ use kafka_protocol::{
     protocol::{Decodable as _, StrBytes},
 };
 use milena_records::{BatchBuilder, Compression};
-use milena_test_support::wire::{Client, Process, TEST_TIMEOUT_MS, batch, create, frame, name, until};
+use milena_test_support::{
+    skip::skip_without,
+    wire::{Client, Process, TEST_TIMEOUT_MS, batch, create, frame, name, until},
+};
 use uuid::Uuid;
 
 use super::{everything, fill, legacy_fetch, read_answer};
@@ -83,6 +86,9 @@ pub fn peak_kib(broker: &Process) -> u64 {
 
 #[test]
 fn producers_fetchers_conversions_and_the_cleaner_fit_together() {
+    if skip_without("/proc") {
+        return;
+    }
     let broker = start();
     let mut client = broker.connect();
     let read = create(&mut client, "t", 1);
@@ -125,6 +131,9 @@ fn producers_fetchers_conversions_and_the_cleaner_fit_together() {
 
 #[test]
 fn oversized_requests_are_rejected() {
+    if skip_without("/proc") {
+        return;
+    }
     let broker = start();
     let mut client = broker.connect();
     let plain = create(&mut client, "plain", 1);

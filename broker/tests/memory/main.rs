@@ -19,7 +19,10 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use milena_test_support::wire::{Client, Process, batch, create, frame, name, produce, until, wait_for};
+use milena_test_support::{
+    skip::skip_without,
+    wire::{Client, Process, batch, create, frame, name, produce, until, wait_for},
+};
 use uuid::Uuid;
 
 const MIB: u64 = 1024;
@@ -76,6 +79,9 @@ fn everything(topic: Uuid, by_name: Option<&str>) -> FetchRequest {
 
 #[test]
 fn idle_connections() {
+    if skip_without("/proc") {
+        return;
+    }
     const COUNT: u32 = 5_000;
     let broker = Process::start(&[]);
     let mut client = broker.connect();
@@ -94,6 +100,9 @@ fn idle_connections() {
 
 #[test]
 fn idle_partitions() {
+    if skip_without("/proc") {
+        return;
+    }
     const COUNT: i32 = 2_000;
     let broker = Process::start(&[]);
     let mut client = broker.connect();
@@ -132,6 +141,9 @@ fn pass_through(client: &mut Client, group: &str) {
 
 #[test]
 fn groups_without_members() {
+    if skip_without("/proc") {
+        return;
+    }
     const COUNT: u32 = 2_000;
     let broker = Process::start(&[]);
     let mut client = broker.connect();
@@ -144,6 +156,9 @@ fn groups_without_members() {
 
 #[test]
 fn unread_fetch_responses_stay_on_disk() {
+    if skip_without("/proc") {
+        return;
+    }
     let broker = Process::start(&[]);
     let mut client = broker.connect();
     let topic = create(&mut client, "t", 1);

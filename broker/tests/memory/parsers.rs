@@ -7,7 +7,10 @@ use std::{
     thread,
 };
 
-use milena_test_support::wire::{Process, TEST_TIMEOUT, free_ports, until, wait_for};
+use milena_test_support::{
+    skip::skip_without,
+    wire::{Process, TEST_TIMEOUT, free_ports, until, wait_for},
+};
 use serde_json::{Value, json};
 
 use super::limit::{LIMIT_KIB, peak_kib};
@@ -47,6 +50,9 @@ fn avro_record(fields: usize) -> String {
 
 #[test]
 fn schemas_that_need_too_much_memory_are_refused() {
+    if skip_without("/proc") {
+        return;
+    }
     let (broker, port) = start_with_listener("--schemas-listen");
     let body = |kind: &str, schema: String| json!({"schemaType": kind, "schema": schema}).to_string();
     for fields in [4_000, 4_001] {
@@ -92,6 +98,9 @@ fn a_file_whose_aliases_expand_too_far_is_refused() {
 
 #[test]
 fn unfinished_zookeeper_frames_have_a_budget() {
+    if skip_without("/proc") {
+        return;
+    }
     let (broker, port) = start_with_listener("--zookeeper-listen");
     let unfinished = [&1_000_000_u32.to_be_bytes()[..], &vec![0; 999_000]].concat();
     let send = |_| {

@@ -4,7 +4,10 @@
 use bytes::Bytes;
 use kafka_protocol::{ResponseError, protocol::Request};
 use milena_protocol::{StrBytes, messages::*};
-use milena_test_support::wire::{Client, Process, create, name, wait_for};
+use milena_test_support::{
+    skip::skip_without,
+    wire::{Client, Process, create, name, wait_for},
+};
 
 use super::limit::{LIMIT_KIB, peak_kib, start};
 
@@ -38,6 +41,9 @@ fn assert_within_limit(broker: &Process, refusals: u64) {
 
 #[test]
 fn a_large_streams_group_named_many_times_is_refused() {
+    if skip_without("/proc") {
+        return;
+    }
     use streams_group_heartbeat_request::{KeyValue, Subtopology, Topology};
     let broker = start();
     let mut client = broker.connect();
@@ -72,6 +78,9 @@ fn a_large_streams_group_named_many_times_is_refused() {
 
 #[test]
 fn large_groups_of_other_kinds_named_many_times_are_refused() {
+    if skip_without("/proc") {
+        return;
+    }
     let broker = start();
     let mut client = broker.connect();
     let topics = || (0..1_000).map(|index| text(format!("{index:0100}")));
@@ -121,6 +130,9 @@ fn large_groups_of_other_kinds_named_many_times_are_refused() {
 
 #[test]
 fn repeated_offsets_are_bounded() {
+    if skip_without("/proc") {
+        return;
+    }
     use offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
     use offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
     let broker = start();
@@ -145,6 +157,9 @@ fn repeated_offsets_are_bounded() {
 
 #[test]
 fn repeated_topics_and_resources_are_bounded() {
+    if skip_without("/proc") {
+        return;
+    }
     let broker = start();
     let mut client = broker.connect();
     create(&mut client, "t", 100);
@@ -179,6 +194,9 @@ fn repeated_topics_and_resources_are_bounded() {
 
 #[test]
 fn requests_with_too_many_entries_close_their_connection() {
+    if skip_without("/proc") {
+        return;
+    }
     let broker = start();
     create(&mut broker.connect(), "t", 1);
 

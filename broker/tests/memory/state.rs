@@ -9,8 +9,9 @@ use kafka_protocol::{
     },
 };
 use milena_records::BatchBuilder;
-use milena_test_support::wire::{
-    Client, Process, TEST_TIMEOUT_MS, batch, create, name, produce, until, wait_for,
+use milena_test_support::{
+    skip::skip_without,
+    wire::{Client, Process, TEST_TIMEOUT_MS, batch, create, name, produce, until, wait_for},
 };
 
 use super::{
@@ -203,6 +204,9 @@ fn new_groups_are_refused_and_existing_groups_keep_working() {
 #[test]
 #[ignore = "takes minutes"]
 fn sixty_thousand_transactional_ids_stay_within_128_mib() {
+    if skip_without("/proc") {
+        return;
+    }
     for opens_transaction in [false, true] {
         let broker = &Process::start(&["--memory-limit", "128Mi"]);
         let mut client = broker.connect();

@@ -17,10 +17,13 @@ use kafka_protocol::{
 };
 use milena_crds::partition::PartitionKey;
 use milena_internal::{Introduction, KeyPair, Member, Tls, disk_topics, introduce, known_states, log_ends};
-use milena_test_support::wire::{
-    Process,
-    three::{Three, Writer, name, read},
-    wait_for,
+use milena_test_support::{
+    skip::skip_without,
+    wire::{
+        Process,
+        three::{Three, Writer, name, read},
+        wait_for,
+    },
 };
 use uuid::Uuid;
 
@@ -105,6 +108,9 @@ fn hear(port: u16, said: &[u8]) -> Vec<u8> {
 
 #[test]
 fn internal_requests_are_rejected_on_every_port() {
+    if skip_without("/proc") {
+        return;
+    }
     let three = Three::start();
     three.create(1);
     let mut writer = Writer { id: 1, partition: 0, sequence: 0 };

@@ -2,7 +2,10 @@
 
 use std::io::{Read, Write};
 
-use milena_test_support::wire::{Process, until};
+use milena_test_support::{
+    skip::skip_without,
+    wire::{Process, until},
+};
 
 use kafka_protocol::messages::{ApiKey, MetadataRequest};
 use rand::{Rng, SeedableRng, rngs::StdRng};
@@ -71,6 +74,9 @@ fn invalid_frames() {
 
 #[test]
 fn claimed_lengths_reserve_nothing() {
+    if skip_without("/proc") {
+        return;
+    }
     let mut broker = Process::start(&[]);
     let before = broker.resident_kib();
     let mut clients: Vec<_> = (0..200).map(|_| broker.connect()).collect();

@@ -122,7 +122,7 @@ impl Process {
         self.child.id()
     }
 
-    /// Returns the process's resident memory in KiB.
+    /// Returns the process's resident memory in KiB. Needs `/proc`.
     pub fn resident_kib(&self) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap();
         let line = status.lines().find(|line| line.starts_with("RssAnon:")).unwrap();

@@ -4,7 +4,7 @@ use std::{fs, io::Write as _, path::PathBuf};
 
 use milena_control::cluster::BrokerInfo;
 use milena_crds::deleted::DeletedTopic;
-use milena_test_support::mutate;
+use milena_test_support::{mutate, skip::skip_without};
 use proptest::prelude::*;
 use tempfile::TempDir;
 
@@ -301,6 +301,9 @@ fn a_state_is_published_only_after_it_is_written() {
 
 #[test]
 fn a_failed_write_freezes_this_brokers_partitions() {
+    if skip_without("/dev/full") {
+        return;
+    }
     let dir = tempfile::tempdir().unwrap();
     let mut memory = open(&dir);
     let first = image(&[topic(1, "a", &[Some(state(1, 1)), Some(state(5, 5))]), elsewhere(2, "b", 1)]);

@@ -11,9 +11,12 @@ use std::{
     thread,
 };
 
-use milena_test_support::log::{
-    NOW, append, append_in, batch, built, compressed, idempotent, last_batch, open, placed, read_all,
-    scratch, start,
+use milena_test_support::{
+    log::{
+        NOW, append, append_in, batch, built, compressed, idempotent, last_batch, open, placed, read_all,
+        scratch, start,
+    },
+    skip::skip_without,
 };
 
 use milena_records::{Batch, BatchBuilder, Compression};
@@ -444,6 +447,9 @@ fn readers_see_whole_batches_in_order_while_the_log_grows_and_shrinks() {
 
 #[test]
 fn idle_logs_hold_no_file_descriptors() {
+    if skip_without("/proc") {
+        return;
+    }
     let open_files = |dir: &std::path::Path| {
         let links =
             fs::read_dir("/proc/self/fd").unwrap().filter_map(|entry| fs::read_link(entry.ok()?.path()).ok());

@@ -122,6 +122,9 @@ fn copies_are_merged_by_newest_state() {
 
 #[test]
 fn a_failing_copy_takes_only_its_directory_offline() {
+    if skip_without("/proc") {
+        return;
+    }
     for failing in [0, 1] {
         let disks = Disks::new(3);
         let (dirs, mut memory) = disks.start();
@@ -144,6 +147,9 @@ fn a_failing_copy_takes_only_its_directory_offline() {
 
 #[test]
 fn a_copy_on_a_full_disk_is_rewritten_later() {
+    if skip_without("/dev/full") {
+        return;
+    }
     let disks = Disks::new(2);
     let (dirs, mut memory) = disks.start();
     memory.remember(&seen(&[(1, 1)]));
@@ -158,6 +164,9 @@ fn a_copy_on_a_full_disk_is_rewritten_later() {
 
 #[test]
 fn partitions_are_frozen_if_all_copies_fail() {
+    if skip_without("/dev/full") {
+        return;
+    }
     let disks = Disks::new(2);
     let (dirs, mut memory) = disks.start();
     memory.remember(&seen(&[(1, 1)]));

@@ -89,6 +89,7 @@ mod strings;
 mod sync_group;
 mod table;
 mod throttle;
+#[allow(deprecated, reason = "uses the former name of `CallResult`")]
 mod too_large;
 mod topology_description;
 mod transactions;
@@ -156,10 +157,18 @@ pub enum CallError {
 }
 
 /// An encoded response, or the error for which the connection is closed without a response.
-pub type Answer = Result<ResponseFrame, CallError>;
+pub type CallResult = Result<ResponseFrame, CallError>;
+
+/// The former name of [`CallResult`].
+#[deprecated(note = "renamed to `CallResult`")]
+pub type Answer = CallResult;
 
 /// Handles a request of any API except Produce.
-pub fn answer(broker: &Broker, requester: &Arc<Requester>, mut frame: Bytes) -> BoxFuture<'static, Answer> {
+pub fn answer(
+    broker: &Broker,
+    requester: &Arc<Requester>,
+    mut frame: Bytes,
+) -> BoxFuture<'static, CallResult> {
     let call = match Call::begin(&broker.node, requester, &mut frame) {
         Ok(call) => call,
         Err(error) => return Box::pin(ready(Err(error))),
@@ -193,7 +202,7 @@ pub fn begin_produce(
     let (begun, length) = (call.has_quotas().then(Instant::now), frame.len());
     let mut appended = Appended::from_request(call, frame, outcomes)?;
     if let Some(begun) = begun {
-        appended.pay(length, begun.elapsed());
+        appended.record_quota_usage(length, begun.elapsed());
     }
     Ok(appended)
 }

@@ -4,7 +4,15 @@ use std::time::Duration;
 
 use milena_control::{Refusal, quotas::Quota};
 
-use crate::api::Call;
+use crate::api::{Appended, Call};
+
+impl Appended {
+    /// The former name of [`Self::record_quota_usage`].
+    #[deprecated(note = "renamed to `record_quota_usage`")]
+    pub fn pay(&mut self, length: usize, time: Duration) {
+        self.record_quota_usage(length, time);
+    }
+}
 
 impl Call {
     /// The former name of [`Self::record_quota_usage`].

@@ -14,7 +14,7 @@ use milena_control::cluster::{Features, NEARBY_READS};
 use milena_mirror_io::coordinators::CoordinatorProxy;
 use milena_protocol::{messages::ApiVersionsRequest, response_frame};
 
-use super::{Answer, Call, Row, TABLE};
+use super::{Call, CallResult, Row, TABLE};
 
 /// Two lists of the supported APIs: the first without their unstable versions, the second with them.
 static SERVED: LazyLock<[Vec<ApiVersion>; 2]> = LazyLock::new(|| {
@@ -112,7 +112,7 @@ fn name_of(feature: &str) -> StrBytes {
 
 /// Responds to an unknown version of ApiVersions in version 0, so that the client can retry with a supported
 /// one.
-pub fn unsupported(call: &Call) -> Answer {
+pub fn unsupported(call: &Call) -> CallResult {
     let known = served(call).iter().filter(|row| row.api_key == call.head.api_key).cloned().collect();
     let response = ApiVersionsResponse::default()
         .with_error_code(ResponseError::UnsupportedVersion.code())

@@ -115,7 +115,7 @@ impl Appended {
 
     /// Counts this request against the client's quotas, and sets the response's throttle time. `length` is
     /// the request's size in bytes, and `time` is how long it took to process.
-    pub fn pay(&mut self, length: usize, time: Duration) {
+    pub fn record_quota_usage(&mut self, length: usize, time: Duration) {
         let used = [
             (Quota::ProducerByteRate, throttle::bytes(length)),
             (Quota::RequestPercentage, percent_seconds(time)),

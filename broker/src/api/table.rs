@@ -9,11 +9,11 @@ use milena_protocol::{
     API_COUNT, ApiRequest, decode_request_within, messages::*, response_frame, supported_versions,
 };
 
-use super::{Answer, Call, CallError, too_large, unauthorized::Refuse};
+use super::{Call, CallError, CallResult, too_large, unauthorized::Refuse};
 use crate::broker::Broker;
 
 /// Handles a request, given its body.
-pub type Handler = fn(&Broker, Call, Bytes) -> BoxFuture<'static, Answer>;
+pub type Handler = fn(&Broker, Call, Bytes) -> BoxFuture<'static, CallResult>;
 
 /// A supported API.
 pub struct Row {
@@ -277,7 +277,7 @@ fn decode<R: ApiRequest>(call: &Call, mut body: Bytes) -> Result<R, CallError> {
 
 /// Encodes a response. If the handler exceeded the request's memory budget or the response is too large,
 /// rejects the request instead. `body` is the encoded request, which is needed to build that rejection.
-fn encode<R: ApiRequest>(call: &Call, body: Bytes, response: R::Response) -> Answer {
+fn encode<R: ApiRequest>(call: &Call, body: Bytes, response: R::Response) -> CallResult {
     let encoded = match call.memory.error() {
         Some(error) => Err(error),
         None => {

@@ -9,7 +9,7 @@ use milena_control::{Refusal, quotas::Quota};
 use milena_node::auth::quotas::{Timed, percent_seconds};
 use milena_protocol::{ApiKey, ResponseFrame};
 
-use super::{Answer, Call, table::Handler};
+use super::{Call, CallResult, table::Handler};
 use crate::broker::Broker;
 
 /// APIs whose response body starts with `throttle_time_ms`, as (API, first version with that field, first
@@ -48,7 +48,7 @@ const REPORTS_QUOTA_EXCEEDED: &[(ApiKey, i16)] =
 const HEAD: usize = 8;
 
 /// Runs a handler and charges the client's quotas for it.
-pub fn answer(handler: Handler, broker: &Broker, call: Call, body: Bytes) -> BoxFuture<'static, Answer> {
+pub fn answer(handler: Handler, broker: &Broker, call: Call, body: Bytes) -> BoxFuture<'static, CallResult> {
     if !call.has_quotas() {
         return handler(broker, call, body);
     }

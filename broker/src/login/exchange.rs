@@ -96,7 +96,7 @@ impl Exchange {
                 }
             }
             Exchange::BearerRefused(refused) if message == ACKNOWLEDGED => {
-                Err(refused.telling(INVALID_TOKEN))
+                Err(refused.with_client_message(INVALID_TOKEN))
             }
             Exchange::BearerRefused(refused) => Err(refused),
         }

@@ -30,6 +30,8 @@ async fn archive_tasks(running: &Running, stop: watch::Receiver<bool>) {
 }
 
 fn former_names() {
+    let _: Option<milena_broker::api::Answer> = None;
+    let _ = milena_broker::api::Appended::pay;
     let _ = milena_broker::api::Call::pay;
     let _ = milena_broker::api::Call::pay_for_partitions;
     let _ = milena_node::coordinators::Coordinators::pass_on_through;

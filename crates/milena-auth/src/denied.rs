@@ -31,8 +31,15 @@ impl Denied {
 
     /// Sets a message for the client that differs from the logged reason.
     #[must_use]
-    pub fn telling(self, told: &'static str) -> Denied {
-        Denied { told: Some(told.into()), ..self }
+    pub fn with_client_message(self, message: &'static str) -> Denied {
+        Denied { told: Some(message.into()), ..self }
+    }
+
+    /// The former name of [`Self::with_client_message`].
+    #[deprecated(note = "renamed to `with_client_message`")]
+    #[must_use]
+    pub fn telling(self, message: &'static str) -> Denied {
+        self.with_client_message(message)
     }
 
     /// Attaches the user name that the client sent.

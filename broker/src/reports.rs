@@ -141,12 +141,18 @@ fn known_states(
     asked: &BTreeMap<PartitionKey, PartitionRequest>,
 ) -> BTreeMap<PartitionKey, RememberedState> {
     let view = node.view();
-    let recall =
-        |(key, asked): (&PartitionKey, &PartitionRequest)| Some((*key, recall(node, &view, key, *asked)?));
+    let recall = |(key, asked): (&PartitionKey, &PartitionRequest)| {
+        Some((*key, newest_known_state(node, &view, key, *asked)?))
+    };
     asked.iter().filter_map(recall).collect()
 }
 
-fn recall(node: &Node, view: &View, key: &PartitionKey, asked: PartitionRequest) -> Option<RememberedState> {
+fn newest_known_state(
+    node: &Node,
+    view: &View,
+    key: &PartitionKey,
+    asked: PartitionRequest,
+) -> Option<RememberedState> {
     if asked.refuse && !view.image.held.contains(key) {
         return None;
     }

@@ -47,7 +47,7 @@ pub async fn handle(
     let passed = mirrors.relay.consumer_heartbeat(call.head.api_version, &request, &member).await;
     match proxied_response(passed, failed) {
         Some(response) => response,
-        None => beat(call, coordinators, member).await.map_or_else(refused, answer),
+        None => process_heartbeat(call, coordinators, member).await.map_or_else(refused, answer),
     }
 }
 
@@ -61,7 +61,11 @@ async fn admit(call: &Call, request: &ConsumerGroupHeartbeatRequest) -> Result<H
     translate(call, request.clone())
 }
 
-async fn beat(call: &Call, coordinators: &Coordinators, request: HeartbeatRequest) -> HeartbeatResponse {
+async fn process_heartbeat(
+    call: &Call,
+    coordinators: &Coordinators,
+    request: HeartbeatRequest,
+) -> HeartbeatResponse {
     let group_id = request.group_id.clone();
     let (token, answer) = oneshot::channel();
     // Heartbeats are processed even while `__consumer_offsets` is not writable, so that sessions do not

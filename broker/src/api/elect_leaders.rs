@@ -85,7 +85,7 @@ async fn elect(
         return partitions.into_iter().map(|index| result(index, Err(refusal.clone()))).collect();
     };
     let judged: Vec<(i32, Result<ElectionRequest, Refusal>)> =
-        partitions.into_iter().map(|index| (index, judge(image, topic, index, kind))).collect();
+        partitions.into_iter().map(|index| (index, plan_election(image, topic, index, kind))).collect();
     let wishes: Vec<ElectionRequest> =
         judged.iter().filter_map(|(_, wish)| wish.as_ref().ok()).copied().collect();
     let ended = hold(node, topic, wishes, wait).await;
@@ -96,7 +96,7 @@ async fn elect(
 }
 
 /// Returns the election to request, or the reason why none is needed or possible.
-fn judge(
+fn plan_election(
     image: &ClusterImage,
     topic: &Topic,
     index: i32,

@@ -51,7 +51,7 @@ async fn answer_in_time(
     request: &FetchRequest,
     mut fetch: Fetch,
 ) -> Result<FetchResponseData, ResponseError> {
-    let mut asking = asking(call, request);
+    let mut asking = fetch_params(call, request);
     let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0).min(asking.max_bytes);
     let began = Instant::now();
     let deadline = began + request_wait(request.max_wait_ms);
@@ -70,7 +70,7 @@ async fn answer_in_time(
         let now = Instant::now();
         let is_late = now >= deadline;
         asking.waits_for_bucket = now < bucket_deadline;
-        if let Some(answered) = fetch.look(&view, &asking, min_bytes, is_late)? {
+        if let Some(answered) = fetch.try_read(&view, &asking, min_bytes, is_late)? {
             let session_id = fetch.end(call, fetch_sessions, &view);
             let confirmed =
                 asking.nearby.as_ref().is_some_and(Nearby::needs_read_replica_hint).then_some(call.node.id);
@@ -103,7 +103,7 @@ async fn reserve_memory<'a>(limits: &'a Limits, asking: &mut FetchParams) -> Opt
     Some(reserved)
 }
 
-fn asking(call: &Call, request: &FetchRequest) -> FetchParams {
+fn fetch_params(call: &Call, request: &FetchRequest) -> FetchParams {
     let memory_bytes = memory::budgets().answer_bytes();
     let mut limit = call.node.config().fetch_max_bytes;
     if call.head.api_version < UNCONVERTED_VERSION {

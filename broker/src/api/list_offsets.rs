@@ -126,7 +126,7 @@ pub async fn handle(call: &Call, mirrors: &Mirrors, request: ListOffsetsRequest)
         let may = call.is_allowed(AclOperation::Describe, AclResourceType::Topic, &topic.name);
         let (twice, view) = (&repeated(&topic.partitions), &*view);
         let caught_up_by = restores_state(call, &topic.name).then_some(mirrors);
-        let look = |asked| look(asking, view, found, asked, may, twice, caught_up_by);
+        let look = |asked| look_up_offset(asking, view, found, asked, may, twice, caught_up_by);
         let mut outcomes = Vec::with_capacity(topic.partitions.len());
         for some in topic.partitions.chunks(if has_bucket { MAX_CONCURRENT } else { 1 }) {
             match some {
@@ -172,7 +172,7 @@ fn restores_state(call: &Call, topic: &str) -> bool {
 /// - `twice` holds the partitions that the request names more than once, which get an error.
 /// - If `caught_up_by` is set, a mirrored partition's end offset is returned only after the partition has
 ///   caught up with the source cluster.
-async fn look(
+async fn look_up_offset(
     asking: LookupParams,
     view: &View,
     topic: Option<&Arc<Topic>>,

@@ -26,7 +26,7 @@ pub async fn handle(
     coordinators: &Coordinators,
     request: ShareGroupHeartbeatRequest,
 ) -> ShareGroupHeartbeatResponse {
-    match beat(call, coordinators, request).await {
+    match process_heartbeat(call, coordinators, request).await {
         Ok(heartbeat) => answer(heartbeat),
         Err(refusal) => {
             let (error_code, error_message) = explain(refusal);
@@ -35,7 +35,7 @@ pub async fn handle(
     }
 }
 
-async fn beat(
+async fn process_heartbeat(
     call: &Call,
     coordinators: &Coordinators,
     request: ShareGroupHeartbeatRequest,

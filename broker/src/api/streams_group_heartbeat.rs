@@ -46,7 +46,7 @@ pub async fn handle(
     let passed = mirrors.relay.streams_heartbeat(call.head.api_version, &request).await;
     let mut response = match proxied_response(passed, failed) {
         Some(response) => response,
-        None => match beat(call, coordinators, member).await {
+        None => match process_heartbeat(call, coordinators, member).await {
             Ok(mut heartbeat) => {
                 if let Some(epoch) = heartbeat.wants_description {
                     let group = request.group_id.as_str();
@@ -118,7 +118,11 @@ fn check_names(topology: &Topology) -> Result<(), Refusal> {
     Err(Refusal { error: Error::StreamsInvalidTopology, message })
 }
 
-async fn beat(call: &Call, coordinators: &Coordinators, request: HeartbeatRequest) -> HeartbeatResponse {
+async fn process_heartbeat(
+    call: &Call,
+    coordinators: &Coordinators,
+    request: HeartbeatRequest,
+) -> HeartbeatResponse {
     let group_id = request.group_id.clone();
     let (token, answer) = oneshot::channel();
     // Use `groups.with`, because `groups.ask` fails while `__consumer_offsets` has too few in-sync replicas.

@@ -237,7 +237,7 @@ impl Session {
     ///
     /// If `exact` is false, the result only tells whether there are new bytes: any positive number may be
     /// reported as 1.
-    pub fn look(&mut self, view: &View, asking: &FetchParams, exact: bool) -> Option<usize> {
+    pub fn count_new_bytes(&mut self, view: &View, asking: &FetchParams, exact: bool) -> Option<usize> {
         if self.decided != asking.rights.stamp() {
             return None;
         }

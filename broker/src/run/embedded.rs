@@ -188,7 +188,7 @@ pub async fn serve(
                 info!("{signal}: stopping");
                 break Ok(());
             }
-            (id, reason) = fleet.failed() => if let Err(reason) = fleet.lose(id, reason).await {
+            (id, reason) = fleet.failed() => if let Err(reason) = fleet.stop_failed(id, reason).await {
                 break Err(reason);
             },
             Some(request) = orders.recv() => {

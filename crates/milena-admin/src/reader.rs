@@ -271,7 +271,7 @@ impl Reader {
                 }
                 Err(error) => {
                     let lost = self.positions.values_mut().filter(|position| position.leader == Some(leader));
-                    lost.for_each(Position::is_away);
+                    lost.for_each(Position::mark_failing);
                     self.trouble = Some(error);
                     continue;
                 }
@@ -342,7 +342,7 @@ impl Reader {
                     position.away = None;
                 }
                 Err(error) => {
-                    position.is_away();
+                    position.mark_failing();
                     self.trouble = Some(error);
                 }
             }
@@ -381,7 +381,7 @@ impl Reader {
             wanted.filter(|(number, position)| !position.is_at_end() && !self.held.contains(number))
         {
             let Some(leader) = position.leader else {
-                position.is_away();
+                position.mark_failing();
                 self.trouble =
                     Some(Error::leaderless(&format!("partition {partition} of topic {}", self.query.topic)));
                 continue;
@@ -428,7 +428,7 @@ impl Position {
         self.end.is_some_and(|end| self.next >= end)
     }
 
-    fn is_away(&mut self) {
+    fn mark_failing(&mut self) {
         self.away.get_or_insert_with(Instant::now);
     }
 }

@@ -385,7 +385,7 @@ impl ImageBuilder {
             .filter(|(id, broker)| stays(id, broker))
             .map(|(id, info)| (*id, info.clone()))
             .collect();
-        shown.insert(self.place.broker, self.myself());
+        shown.insert(self.place.broker, self.own_broker_info());
         for id in self.assembler.brokers() {
             if !shown.contains_key(&id) {
                 self.assembler.remove_broker(id);
@@ -396,7 +396,7 @@ impl ImageBuilder {
         }
     }
 
-    fn myself(&self) -> BrokerInfo {
+    fn own_broker_info(&self) -> BrokerInfo {
         let told = self.brokers.get(&self.place.broker);
         let zone = || told?.rack.clone();
         BrokerInfo {

@@ -364,7 +364,7 @@ impl LeaseRenewer {
         let is_mine = lease.as_ref().is_some_and(|lease| self.life.holder(lease) == Holder::Me);
         if registered.is_none()
             && !is_mine
-            && let Some(snapshot) = self.found.judge(lease.as_ref(), Timestamp::now())
+            && let Some(snapshot) = self.found.detect_stale_data(lease.as_ref(), Timestamp::now())
         {
             return Err(Failure::Outdated(snapshot));
         }

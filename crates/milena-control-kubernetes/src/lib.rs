@@ -197,7 +197,7 @@ impl Kubernetes {
             StartupEvidence::new(dirs, generation),
         );
         let mut left = lease::read_previous_lease(&client, &place).await;
-        if left.is_none() && found.has_past() && (found.is_copy() || memory.resume().is_none()) {
+        if left.is_none() && found.has_earlier_epoch() && (found.is_copy() || memory.resume().is_none()) {
             tracing::warn!(
                 "waiting for the API server: this broker cannot start without it, because its volume was \
                  copied or its cached metadata is missing or cannot be trusted"
@@ -207,14 +207,16 @@ impl Kubernetes {
                 left = lease::read_previous_lease(&client, &place).await;
             }
         }
-        if let Some(snapshot) = left.as_ref().and_then(|left| found.judge(left.as_ref(), Timestamp::now())) {
+        if let Some(snapshot) =
+            left.as_ref().and_then(|left| found.detect_stale_data(left.as_ref(), Timestamp::now()))
+        {
             return Err(StartError::Outdated(snapshot));
         }
         if found.is_witnessed() {
             dirs.opened().iter().for_each(|dir| dir.start_witness(true));
         }
-        let needs_lease = found.has_past() && !found.is_witnessed();
-        let unchecked = (left.is_none() && found.has_past()).then_some(found);
+        let needs_lease = found.has_earlier_epoch() && !found.is_witnessed();
+        let unchecked = (left.is_none() && found.has_earlier_epoch()).then_some(found);
         let key = keys::load_or_generate(dirs, left.is_some())?;
         let endpoint = Endpoint { port: internal_port, key: key.public() };
         let (api_client, namespace) = (client.clone(), place.namespace.clone());

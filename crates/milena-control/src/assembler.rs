@@ -206,7 +206,7 @@ impl Assembler {
         let deleted = spec.deleted.keys().filter_map(|id| Uuid::parse_str(id).ok()).collect();
         let held = spec.not_settled(self.declared.as_deref()).filter_map(|key| key.parse().ok()).collect();
         let old = self.objects.remove(&name).unwrap_or_default();
-        let away = away(&spec, &old);
+        let away = parse_soft_deleted(&spec, &old);
         let new = PartitionsEntry { spec, deleted, held, away };
         let mut touched = BTreeSet::new();
         for id in old.away.keys().filter(|id| !new.away.contains_key(*id)) {
@@ -337,7 +337,10 @@ impl Assembler {
 }
 
 /// Parses an object's soft-deleted topics, reusing those that are unchanged since `old`.
-fn away(spec: &KafkaPartitionsSpec, old: &PartitionsEntry) -> BTreeMap<Uuid, Arc<DeletedTopic>> {
+fn parse_soft_deleted(
+    spec: &KafkaPartitionsSpec,
+    old: &PartitionsEntry,
+) -> BTreeMap<Uuid, Arc<DeletedTopic>> {
     let read = |(key, text): (&String, &String)| {
         let id = Uuid::parse_str(key).ok()?;
         let known = old.away.get(&id).filter(|_| old.spec.restorable.get(key) == Some(text));

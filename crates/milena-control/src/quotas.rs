@@ -106,7 +106,7 @@ fn key(client: &QuotaSubject) -> &str {
     }
 }
 
-fn whose(key: &str) -> QuotaSubject {
+fn parse_subject(key: &str) -> QuotaSubject {
     if key == OTHERS { QuotaSubject::Others } else { QuotaSubject::Named(key.to_owned()) }
 }
 
@@ -150,7 +150,7 @@ pub fn change_shared(
 pub fn all(users: &Users) -> BTreeMap<QuotaEntity, Quotas> {
     let mut all = BTreeMap::new();
     let mut add = |user: Option<QuotaSubject>, client: Option<&String>, quotas: &Quotas| {
-        let client = client.map(|client| whose(client));
+        let client = client.map(|client| parse_subject(client));
         if *quotas != Quotas::default() {
             all.insert(QuotaEntity { user, client }, quotas.clone());
         }

@@ -46,7 +46,7 @@ impl Cluster {
     }
 
     /// Returns the brokers that should host partitions.
-    pub(crate) fn staying(&self) -> impl Iterator<Item = i32> {
+    pub(crate) fn eligible_brokers(&self) -> impl Iterator<Item = i32> {
         self.ids().filter(|id| !self.leaving.contains(id))
     }
 }
@@ -56,7 +56,7 @@ impl Controller {
     pub(crate) fn balance(&mut self, chunks: &Chunks, writes: &mut Writes<'_>) {
         self.obstacles = DrainBlockers::default();
         let Some(cluster) = &self.cluster else { return };
-        let mut settled = cluster.settled.clone().unwrap_or_else(|| cluster.staying().collect());
+        let mut settled = cluster.settled.clone().unwrap_or_else(|| cluster.eligible_brokers().collect());
         // `settled` lists the brokers that have already received their share of partitions. Remove fully
         // drained brokers from it, so that they get a share again if they are put back into service.
         settled.retain(|id| !cluster.is_leaving(*id) || chunks.load().share(*id).replicas > 0);
@@ -88,7 +88,7 @@ impl Controller {
             broker.is_some_and(|broker| broker.liveness == Liveness::Alive && !broker.draining)
         };
         let site = |id: i32| (id, Location::of(&self.brokers, id));
-        cluster.staying().filter(|id| !only_up || is_up(id)).map(site).collect()
+        cluster.eligible_brokers().filter(|id| !only_up || is_up(id)).map(site).collect()
     }
 
     /// Moves replicas off the brokers that are being drained.
@@ -141,7 +141,7 @@ impl Controller {
     }
 
     /// Returns the replica count of each broker that is being drained but keeps running.
-    pub(crate) fn emptying(&self) -> BTreeMap<i32, usize> {
+    pub(crate) fn draining_replica_counts(&self) -> BTreeMap<i32, usize> {
         let leaving = self.cluster.iter().flat_map(|cluster| &cluster.leaving);
         leaving.map(|id| (*id, self.chunks.in_use(*id))).collect()
     }

@@ -41,7 +41,7 @@ impl Controller {
         let joining: BTreeSet<i32> = hosts.keys().filter(|id| !settled.contains(id)).copied().collect();
         // Move nothing while a settled broker (one that has already received its share of replicas) is down,
         // because the remaining brokers carry extra load then.
-        let waits = cluster.staying().any(|id| settled.contains(&id) && !hosts.contains_key(&id));
+        let waits = cluster.eligible_brokers().any(|id| settled.contains(&id) && !hosts.contains_key(&id));
         if joining.is_empty() || free == 0 || waits {
             return BTreeSet::new();
         }
@@ -81,7 +81,7 @@ impl Controller {
     pub(crate) fn replicas_owed_to_new_brokers(&self, cluster: &Cluster) -> usize {
         let load = self.chunks.load();
         let share = share(cluster, load, |sum, brokers| sum / brokers);
-        let joining = cluster.staying().filter(|id| !self.settled.contains(id));
+        let joining = cluster.eligible_brokers().filter(|id| !self.settled.contains(id));
         joining.map(|id| share.replicas.saturating_sub(load.share(id).replicas)).sum()
     }
 }
@@ -89,7 +89,7 @@ impl Controller {
 /// Returns the numbers of replicas and preferred leaders per broker in an even distribution over the brokers
 /// that are not being drained.
 fn share(cluster: &Cluster, load: &Load, divide: fn(usize, usize) -> usize) -> Share {
-    let shares = || cluster.staying().map(|id| load.share(id));
+    let shares = || cluster.eligible_brokers().map(|id| load.share(id));
     let brokers = shares().count().max(1);
     Share {
         leaders: divide(shares().map(|share| share.leaders).sum(), brokers),
@@ -105,7 +105,7 @@ impl View<'_> {
         to: i32,
         partitions: impl Iterator<Item = (PartitionKey, &'a PartitionState)>,
     ) -> Option<(PartitionKey, Vec<i32>)> {
-        let enough = self.most(to);
+        let enough = self.max_gain(to);
         let mut best: Option<(i64, PartitionKey, Vec<i32>)> = None;
         for (key, state) in partitions {
             let Some((gain, next)) = self.best_move_of_partition(state, to) else { continue };
@@ -121,7 +121,7 @@ impl View<'_> {
 
     /// Returns an upper bound on how much any single move to broker `to` can improve the balance, as measured
     /// by [`Self::best_move_of_partition`].
-    fn most(&self, to: i32) -> i64 {
+    fn max_gain(&self, to: i32) -> i64 {
         let to = self.load.share(to);
         let shares = || self.hosts.keys().map(|id| self.load.share(*id));
         let replicas = shares().map(|share| share.replicas).max().unwrap_or_default();

@@ -115,7 +115,7 @@ impl LoadBalancer {
         }
     }
 
-    pub(crate) fn standing(&self) -> Option<BalanceStatus> {
+    pub(crate) fn balance_status(&self) -> Option<BalanceStatus> {
         self.standing.as_ref().map(|(standing, _)| standing.clone())
     }
 
@@ -221,7 +221,7 @@ impl Controller {
     /// Polls the brokers' load when a poll is due, and starts moves if an imbalance has persisted.
     pub(crate) fn balance_by_load(&mut self, chunks: &Chunks, writes: &mut Writes<'_>, now: Timestamp) {
         let mut load_balancer = std::mem::take(&mut self.load_balancer);
-        match self.cluster.as_ref().filter(|cluster| cluster.staying().count() > 1) {
+        match self.cluster.as_ref().filter(|cluster| cluster.eligible_brokers().count() > 1) {
             Some(cluster) => self.sample_and_balance(&mut load_balancer, cluster, chunks, writes, now),
             None => load_balancer = LoadBalancer::default(),
         }
@@ -247,7 +247,8 @@ impl Controller {
             load_balancer.reset(BTreeMap::new());
             return load_balancer.set_status(blocker.into(), now);
         }
-        let epochs = cluster.staying().filter_map(|id| Some((id, self.brokers.get(&id)?.epoch))).collect();
+        let epochs =
+            cluster.eligible_brokers().filter_map(|id| Some((id, self.brokers.get(&id)?.epoch))).collect();
         if load_balancer.epochs != epochs {
             load_balancer.reset(epochs);
             load_balancer.set_status(Blocker::Measuring.into(), now);
@@ -295,7 +296,8 @@ impl Controller {
     /// load samples.
     fn blocker(&self, cluster: &Cluster, chunks: &Chunks) -> Option<Blocker> {
         let those = |wanted: &dyn Fn(i32) -> bool| {
-            Some(cluster.staying().filter(|id| wanted(*id)).collect::<Vec<_>>()).filter(|ids| !ids.is_empty())
+            Some(cluster.eligible_brokers().filter(|id| wanted(*id)).collect::<Vec<_>>())
+                .filter(|ids| !ids.is_empty())
         };
         let liveness = |id: i32| self.brokers.get(&id).map_or(Liveness::Dead, |broker| broker.liveness);
         let is_old = |id: i32| self.brokers.get(&id).is_some_and(|broker| !broker.tells_usage);
@@ -320,8 +322,9 @@ impl Controller {
             .under_replicated()
             .values()
             .flat_map(|state| state.replicas.iter().copied().filter(|id| state.in_isr(*id).is_none()));
-        let draining =
-            cluster.staying().filter(|id| self.brokers.get(id).is_some_and(|broker| broker.draining));
+        let draining = cluster
+            .eligible_brokers()
+            .filter(|id| self.brokers.get(id).is_some_and(|broker| broker.draining));
         behind.chain(draining).collect()
     }
 
@@ -337,7 +340,7 @@ impl Controller {
         let due = load_balancer.samples.due();
         if due.is_empty() || !load_balancer.samples.are_settled() {
             let goes_on = load_balancer
-                .standing()
+                .balance_status()
                 .filter(|standing| !due.is_empty() && *standing == messages::moving());
             return goes_on.unwrap_or_else(|| {
                 messages::before_moves(load_balancer.samples.latest(balance).widest(), balance)

@@ -185,7 +185,7 @@ impl Mirrors {
             obstacle = obstacle.or(outcome.obstacle);
             let claimer = self.claimers.entry(name.to_owned()).or_default();
             step.switches.extend(claimer.advance(&mut record.plan, snapshot, now.monotonic));
-            let next_look = claimer.next_look(&record.plan.claims, now.monotonic);
+            let next_look = claimer.next_poll_delay(&record.plan.claims, now.monotonic);
             step.next_look = step.next_look.min(next_look.unwrap_or(IDLE_POLL_INTERVAL));
             step.records.insert(name.to_owned(), record.clone());
         }

@@ -310,8 +310,8 @@ impl Controller {
             moving: totals.moving,
             to_move: self.to_move(),
             moved: self.moved,
-            emptying: self.emptying(),
-            staying: self.cluster.as_ref().map_or(0, |cluster| cluster.staying().count()),
+            emptying: self.draining_replica_counts(),
+            staying: self.cluster.as_ref().map_or(0, |cluster| cluster.eligible_brokers().count()),
             away: self.obstacles.away.clone(),
             stuck: self.obstacles.stuck.iter().take(MAX_STUCK).cloned().collect(),
             left_alone: self.obstacles.left_alone.iter().take(MAX_STUCK).cloned().collect(),
@@ -322,7 +322,7 @@ impl Controller {
             held: self.chunks.objects().values().map(|object| object.held.len()).sum(),
             awaited: self.awaited(),
             evictable: self.evictable,
-            balance: self.load_balancer.standing(),
+            balance: self.load_balancer.balance_status(),
         }
     }
 

@@ -67,14 +67,14 @@ impl Handshakes {
         if connection.is_closed() && connection.unread()? == 0 {
             return Err(io::ErrorKind::NotConnected.into());
         }
-        let turn = self.turn(connection.peer().remote.ip());
+        let turn = self.address_guard(connection.peer().remote.ip());
         let turns = async { (turn.turns.acquire().await, self.all.acquire().await) };
         let _both = timeout_at(end, turns).await.map_err(late)?;
         let left = end.saturating_duration_since(Instant::now());
         connection.accept_tls(config.clone(), left).await
     }
 
-    fn turn(&self, ip: IpAddr) -> AddressGuard<'_> {
+    fn address_guard(&self, ip: IpAddr) -> AddressGuard<'_> {
         let ip = ip.to_canonical();
         let new = || Arc::new(Semaphore::new(MAX_HANDSHAKES_PER_IP));
         let turns = self.by_ip.lock().entry(ip).or_insert_with(new).clone();
@@ -101,7 +101,8 @@ mod tests {
     fn an_address_is_forgotten_with_its_last_handshake() {
         let handshakes = Handshakes::default();
         let ip = "::ffff:10.0.0.1".parse().unwrap();
-        let (one, two) = (handshakes.turn(ip), handshakes.turn("10.0.0.1".parse().unwrap()));
+        let (one, two) =
+            (handshakes.address_guard(ip), handshakes.address_guard("10.0.0.1".parse().unwrap()));
         assert!(Arc::ptr_eq(&one.turns, &two.turns));
         drop(one);
         assert_eq!(handshakes.by_ip.lock().len(), 1);

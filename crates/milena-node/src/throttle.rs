@@ -63,7 +63,7 @@ impl Throttle {
         match u128::try_from(self.rate()) {
             Ok(0) | Err(_) => LONGEST_PAUSE,
             Ok(rate) => {
-                let nanos = self.debt.lock().pay(rate, now) / rate;
+                let nanos = self.debt.lock().reduce(rate, now) / rate;
                 u64::try_from(nanos).map_or(LONGEST_PAUSE, Duration::from_nanos).min(LONGEST_PAUSE)
             }
         }
@@ -79,7 +79,7 @@ impl Throttle {
         if let (true, Ok(rate), Ok(bytes)) = (rate != UNLIMITED, u128::try_from(rate), u128::try_from(bytes))
         {
             let mut debt = self.debt.lock();
-            debt.pay(rate, now);
+            debt.reduce(rate, now);
             debt.amount = debt.amount.saturating_add(bytes.saturating_mul(SECOND));
         }
     }
@@ -93,7 +93,7 @@ impl Throttle {
 impl Debt {
     /// Reduces the debt by the bytes that `rate` has allowed since the last update, and returns the remaining
     /// debt.
-    fn pay(&mut self, rate: u128, now: Instant) -> u128 {
+    fn reduce(&mut self, rate: u128, now: Instant) -> u128 {
         let paid = now.saturating_duration_since(self.at).as_nanos().saturating_mul(rate);
         (self.amount, self.at) = (self.amount.saturating_sub(paid), now);
         self.amount

@@ -72,19 +72,19 @@ impl Hosted {
 
     /// Returns the number of replicas whose log could not be opened. The broker keeps retrying them.
     pub fn failed(&self) -> usize {
-        self.lacking().map(|(_, topic)| topic.failed.len()).sum()
+        self.topics_with_failed_replicas().map(|(_, topic)| topic.failed.len()).sum()
     }
 
     /// Returns the partitions that are assigned to this broker, but whose log is offline or could not be
     /// opened.
     pub fn unserved(&self) -> impl Iterator<Item = PartitionKey> {
-        self.lacking().flat_map(|(id, topic)| {
+        self.topics_with_failed_replicas().flat_map(|(id, topic)| {
             let all = topic.failed.iter().chain(topic.offline.keys());
             all.map(|index| PartitionKey { topic_id: *id, partition: *index })
         })
     }
 
-    fn lacking(&self) -> impl Iterator<Item = (&Uuid, &Arc<HostedTopic>)> {
+    fn topics_with_failed_replicas(&self) -> impl Iterator<Item = (&Uuid, &Arc<HostedTopic>)> {
         self.lacking.iter().filter_map(|id| Some((id, self.topics.get(id)?)))
     }
 

@@ -84,7 +84,7 @@ pub(super) async fn write_all(queues: &Queues, queue: &Queue) {
 /// state and are never delivered again.
 async fn write_waiting(queues: &Queues, queue: &Queue) -> Result<(), Refusal> {
     let (mut all, mut version) = (Vec::new(), 0);
-    queue.look(&mut |records| {
+    queue.with_records(&mut |records| {
         version = records.version();
         let letters = records.dead_letters();
         all.extend(letters.map(|(run, cause)| FailedRange {

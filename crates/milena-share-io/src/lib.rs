@@ -141,7 +141,7 @@ impl Queues {
         let of_group = |queue: &&Arc<Queue>| *queue.key.group_id == *group_id;
         let queues: Vec<_> = self.queues.lock().values().filter(of_group).cloned().collect();
         for queue in queues {
-            queue.look(&mut |records| look(&queue.key, records, true));
+            queue.with_records(&mut |records| look(&queue.key, records, true));
         }
         let limits = self.settings(group_id).limits;
         // Ignore the error from share coordinators that are still loading. A later call includes them.
@@ -160,7 +160,7 @@ impl Queues {
         let queues: Vec<_> = self.queues.lock().values().cloned().collect();
         let (mut in_flight, mut waiting) = (0, 0);
         for queue in &queues {
-            queue.look(&mut |records| {
+            queue.with_records(&mut |records| {
                 in_flight += records.end_offset() - records.start_offset();
                 waiting +=
                     records.dead_letters().map(|(run, _)| run.offsets.end - run.offsets.start).sum::<i64>();

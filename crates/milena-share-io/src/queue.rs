@@ -187,7 +187,7 @@ impl Queue {
         i64::try_from(self.began.elapsed().as_millis()).unwrap_or(i64::MAX)
     }
 
-    pub(super) fn look(&self, look: &mut dyn FnMut(&SharePartition)) {
+    pub(super) fn with_records(&self, look: &mut dyn FnMut(&SharePartition)) {
         if let Some(records) = &self.inner.lock().records {
             look(records);
         }

@@ -22,7 +22,7 @@ impl<C: Cluster> Server<C> {
             b"mntr" => self.monitored(),
             b"envi" => format!("Environment:\nzookeeper.version={VERSION}\n"),
             b"wchs" => {
-                let (connections, paths) = self.watches.breadth();
+                let (connections, paths) = self.watches.count_connections_and_paths();
                 let all = self.watches.len();
                 format!("{connections} connections watching {paths} paths\nTotal watches:{all}\n")
             }

@@ -38,7 +38,7 @@ impl Watches {
     }
 
     /// Returns the number of watching connections and the number of watched nodes.
-    pub fn breadth(&self) -> (usize, usize) {
+    pub fn count_connections_and_paths(&self) -> (usize, usize) {
         (self.by_connection.len(), self.by_path.len())
     }
 
@@ -131,7 +131,7 @@ mod tests {
         watches.add(1, "/a", WatchKind::Data);
         watches.add(1, "/a", WatchKind::Children);
         watches.add(2, "/a", WatchKind::Children);
-        assert_eq!((watches.len(), watches.breadth()), (3, (2, 2)));
+        assert_eq!((watches.len(), watches.count_connections_and_paths()), (3, (2, 2)));
         assert_eq!(watches.take("/a", Event::Changed), [1].into());
         assert_eq!(watches.take("/a", Event::Changed), [].into());
         assert_eq!(watches.take("/a", Event::Deleted), [1, 2].into());

@@ -90,7 +90,7 @@ impl Fetch {
     ///
     /// # Errors
     /// INVALID_FETCH_SESSION_EPOCH if a newer request of the same session has arrived.
-    pub fn look(
+    pub fn try_read(
         &mut self,
         view: &View,
         asking: &FetchParams,
@@ -101,7 +101,13 @@ impl Fetch {
         match &mut self.of {
             Kind::Full { session, .. } => {
                 let is_late = is_late || session.len() == 0;
-                Ok(look(session, found, view, asking, ResponseCondition { min_bytes, is_late, all: true }))
+                Ok(read_if_ready(
+                    session,
+                    found,
+                    view,
+                    asking,
+                    ResponseCondition { min_bytes, is_late, all: true },
+                ))
             }
             Kind::Incremental { session, epoch } => {
                 let mut state = session.state();
@@ -113,7 +119,7 @@ impl Fetch {
                     return Err(ResponseError::InvalidFetchSessionEpoch);
                 }
                 let answer_when = ResponseCondition { min_bytes, is_late, all: false };
-                Ok(look(&mut state.session, found, view, asking, answer_when))
+                Ok(read_if_ready(&mut state.session, found, view, asking, answer_when))
             }
         }
     }
@@ -173,7 +179,7 @@ struct ResponseCondition {
     all: bool,
 }
 
-fn look(
+fn read_if_ready(
     session: &mut Session,
     found: &mut Option<usize>,
     view: &View,
@@ -182,7 +188,7 @@ fn look(
 ) -> Option<Vec<PartitionResponse>> {
     if let Some(before) = *found
         && !is_late
-        && let Some(more) = session.look(view, asking, min_bytes > 1)
+        && let Some(more) = session.count_new_bytes(view, asking, min_bytes > 1)
         && before + more < min_bytes
     {
         *found = Some(before + more);

@@ -85,7 +85,7 @@ impl Fleet {
     ///
     /// # Errors
     /// It is the last running broker.
-    pub async fn lose(&mut self, id: i32, reason: String) -> Result<(), String> {
+    pub async fn stop_failed(&mut self, id: i32, reason: String) -> Result<(), String> {
         if self.running.len() < 2 {
             return Err(reason);
         }

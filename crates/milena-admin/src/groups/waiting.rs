@@ -88,7 +88,7 @@ pub(super) struct LagFacts<'a> {
 }
 
 impl LagFacts<'_> {
-    pub fn judge(self, now: i64, still_after_ms: i64) -> PendingRecord {
+    pub fn into_pending_record(self, now: i64, still_after_ms: i64) -> PendingRecord {
         let age = |time: i64| now.saturating_sub(time).max(0);
         let written = self.record.as_ref().and_then(|record| record.timestamp);
         // `came` is when the group's next record arrived: the start time of the open transaction if there is
@@ -228,7 +228,7 @@ mod tests {
                 Some("an open transaction"),
             ),
         ] {
-            let waiting = facts.judge(3_600_000, 60_000);
+            let waiting = facts.into_pending_record(3_600_000, 60_000);
             assert_eq!((waiting.stands_still, waiting.reason.as_deref()), (still, reason), "{case}");
         }
     }
@@ -256,7 +256,7 @@ mod tests {
                 may_assign_manually: true,
                 ..LagFacts::default()
             };
-            let waiting = facts.judge(minutes(60), minutes(1));
+            let waiting = facts.into_pending_record(minutes(60), minutes(1));
             assert_eq!((waiting.stands_still, waiting.reason.as_deref()), (still, reason), "{case}");
         }
     }

@@ -119,7 +119,7 @@ impl GroupWatch {
                     in_transaction,
                     transaction: transactions.iter().find(is_here).filter(|_| in_transaction),
                 };
-                progress.waiting = Some(facts.judge(now, self.still_after_ms));
+                progress.waiting = Some(facts.into_pending_record(now, self.still_after_ms));
             }
         }
         Ok(())

@@ -48,7 +48,7 @@ impl Faults {
         self.0.lock().hangs = hangs;
     }
 
-    fn inflict<'a, T: Send + 'a>(&self, request: impl FnOnce() -> StoreFuture<'a, T>) -> StoreFuture<'a, T> {
+    fn inject<'a, T: Send + 'a>(&self, request: impl FnOnce() -> StoreFuture<'a, T>) -> StoreFuture<'a, T> {
         let mut plan = self.0.lock();
         if plan.hangs {
             return Box::pin(std::future::pending());
@@ -72,11 +72,11 @@ pub(super) struct Faulty {
 
 impl Store for Faulty {
     fn get<'a>(&'a self, key: &'a str) -> StoreFuture<'a, (Bytes, Version)> {
-        self.faults.inflict(|| self.store.get(key))
+        self.faults.inject(|| self.store.get(key))
     }
 
     fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> StoreFuture<'a, Bytes> {
-        self.faults.inflict(|| self.store.get_range(key, range))
+        self.faults.inject(|| self.store.get_range(key, range))
     }
 
     fn put<'a>(
@@ -85,30 +85,30 @@ impl Store for Faulty {
         pieces: &'a [Bytes],
         condition: Condition<'a>,
     ) -> StoreFuture<'a, Version> {
-        self.faults.inflict(|| self.store.put(key, pieces, condition))
+        self.faults.inject(|| self.store.put(key, pieces, condition))
     }
 
     fn begin_upload<'a>(&'a self, key: &'a str) -> StoreFuture<'a, String> {
-        self.faults.inflict(|| self.store.begin_upload(key))
+        self.faults.inject(|| self.store.begin_upload(key))
     }
 
     fn put_part<'a>(&'a self, part: Part<'a>) -> StoreFuture<'a, String> {
-        self.faults.inflict(|| self.store.put_part(part))
+        self.faults.inject(|| self.store.put_part(part))
     }
 
     fn finish_upload<'a>(&'a self, key: &'a str, id: &'a str, parts: &'a [String]) -> StoreFuture<'a, ()> {
-        self.faults.inflict(|| self.store.finish_upload(key, id, parts))
+        self.faults.inject(|| self.store.finish_upload(key, id, parts))
     }
 
     fn abort_upload<'a>(&'a self, key: &'a str, id: &'a str) -> StoreFuture<'a, ()> {
-        self.faults.inflict(|| self.store.abort_upload(key, id))
+        self.faults.inject(|| self.store.abort_upload(key, id))
     }
 
     fn list<'a>(&'a self, start: &'a str, deep: bool, page: Option<&'a str>) -> StoreFuture<'a, Page> {
-        self.faults.inflict(|| self.store.list(start, deep, page))
+        self.faults.inject(|| self.store.list(start, deep, page))
     }
 
     fn delete<'a>(&'a self, key: &'a str) -> StoreFuture<'a, ()> {
-        self.faults.inflict(|| self.store.delete(key))
+        self.faults.inject(|| self.store.delete(key))
     }
 }

@@ -182,7 +182,7 @@ pub fn label_renewal(lease: &mut Lease, before: &Lease, written: &BTreeMap<Strin
 
 /// Returns whether the Lease was released, or the operator has marked its holder as dead (safety rule 7).
 pub fn is_holder_gone(lease: &Lease) -> bool {
-    is_released(lease) || is_believed_dead(lease)
+    is_released(lease) || is_marked_dead(lease)
 }
 
 /// Returns whether the last holder released the Lease when it stopped.
@@ -201,7 +201,7 @@ pub fn epoch(lease: &Lease) -> i32 {
 }
 
 /// Returns whether the operator has marked the current broker epoch as dead.
-fn is_believed_dead(lease: &Lease) -> bool {
+fn is_marked_dead(lease: &Lease) -> bool {
     let note = lease.metadata.annotations.as_ref().and_then(|notes| notes.get(names::BELIEVED_DEAD));
     note.is_some_and(|note| *note == epoch(lease).to_string())
 }

@@ -147,11 +147,11 @@ impl StartupEvidence {
     /// Returns whether the witness file, which records the log ends outside the volume, shows that the data
     /// is complete.
     pub fn is_witnessed(&self) -> bool {
-        self.has_past() && self.witness == WitnessCheck::Complete
+        self.has_earlier_epoch() && self.witness == WitnessCheck::Complete
     }
 
     /// Returns whether an earlier broker process has recorded its broker epoch in these data directories.
-    pub fn has_past(&self) -> bool {
+    pub fn has_earlier_epoch(&self) -> bool {
         self.last.epoch > 0
     }
 
@@ -163,7 +163,7 @@ impl StartupEvidence {
 
     /// Compares the data directories with `lease`, the Lease that this broker left before it restarted, if
     /// any. Returns `Some` if the data may be stale, in which case the broker needs a new log generation.
-    pub fn judge(&self, lease: Option<&Lease>, now: Timestamp) -> Option<Snapshot> {
+    pub fn detect_stale_data(&self, lease: Option<&Lease>, now: Timestamp) -> Option<Snapshot> {
         let LastIncarnation { epoch: last_epoch, mark: last_mark, clean, whereabouts } = self.last;
         let noted = lease.and_then(LeaseMark::of);
         let mark = noted.as_ref().map(|noted| noted.mark);
@@ -202,7 +202,7 @@ impl StartupEvidence {
             && !is_renewed
             && if is_current { !(vouches && own.is_some_and(is_released)) } else { !clean };
         let evidence = match () {
-            () if !self.has_past() => return None,
+            () if !self.has_earlier_epoch() => return None,
             () if is_older => Evidence::Older,
             () if self.is_distrusted => return None,
             () if self.witness == WitnessCheck::RolledBack && !is_renewed => Evidence::Older,
@@ -263,7 +263,7 @@ mod tests {
     fn judge(found: StartupEvidence, lease: Option<&Lease>) -> Option<(bool, u32)> {
         let now = Timestamp::from_second(COUNTED_FROM + i64::from(SECONDS)).unwrap();
         found
-            .judge(lease, now)
+            .detect_stale_data(lease, now)
             .map(|snapshot| (snapshot.evidence == Evidence::Older, snapshot.since.unclean_starts))
     }
 
@@ -319,7 +319,7 @@ mod tests {
         ] {
             let generation = Generation { disk: 10, unclean_starts };
             let found = StartupEvidence { witness, generation, ..found(clean, Stayed) };
-            let snapshot = found.judge(lease, Timestamp::UNIX_EPOCH);
+            let snapshot = found.detect_stale_data(lease, Timestamp::UNIX_EPOCH);
             assert_eq!(snapshot.map(|snapshot| snapshot.evidence), expected, "{case}");
         }
     }

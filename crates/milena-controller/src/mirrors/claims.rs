@@ -81,7 +81,7 @@ impl Claimer {
 
     /// Returns the delay until brokers are next polled for their progress, or `None` if the mirror is not
     /// taking over any existing topic.
-    pub(super) fn next_look(&mut self, claims: &Claims, now: Duration) -> Option<Duration> {
+    pub(super) fn next_poll_delay(&mut self, claims: &Claims, now: Duration) -> Option<Duration> {
         let is_active = !claims.topics.is_empty();
         is_active.then(|| (self.age(claims, now) / 10).clamp(POLL_INTERVAL.0, POLL_INTERVAL.1))
     }

@@ -359,7 +359,7 @@ impl Fetcher {
             return false;
         }
         let (heard, position) =
-            (status.heard(), if cursor.follows() { cursor.next_offset() } else { log.end() });
+            (status.last_response_time(), if cursor.follows() { cursor.next_offset() } else { log.end() });
         let age = taken
             .as_ref()
             .filter(|(_, taken)| taken.timestamp > 0)

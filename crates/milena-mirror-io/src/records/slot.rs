@@ -175,7 +175,7 @@ impl Status {
     /// Stops fetching the partition from the source by removing it from its fetch task. Its log must then be
     /// compared with the source's log again.
     pub fn unroute(&mut self) {
-        if let Some(heard) = self.heard() {
+        if let Some(heard) = self.last_response_time() {
             self.lag.on_break(heard);
         }
         if let Some(route) = self.route.take() {
@@ -199,7 +199,7 @@ impl Status {
 
     /// Returns the time of the source's last response. Returns `None` unless the partition is being fetched
     /// and its log is verified as a prefix of the source's.
-    pub fn heard(&self) -> Option<i64> {
+    pub fn last_response_time(&self) -> Option<i64> {
         self.verified_route().map(|route| route.link.last_response_at())
     }
 }

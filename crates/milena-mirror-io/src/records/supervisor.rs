@@ -210,7 +210,7 @@ impl Supervisor {
                 Readiness::Ready | Readiness::Waits => {}
             }
             let (lag, stopped) = topics.entry(replica.topic.clone()).or_default();
-            lag.add(status.lag.lag(status.heard(), now));
+            lag.add(status.lag.lag(status.last_response_time(), now));
             *stopped += i64::from(fault.is_some());
             if let Some((missed, _)) =
                 status.missed.as_ref().filter(|(_, at)| now - at < MISSED_RECORDS_REPORT_MS)

@@ -25,7 +25,7 @@ impl Slot {
         }
         let known = {
             let status = self.status.lock();
-            status.lag.complete_at(status.heard()).or(status.resumed_from)
+            status.lag.complete_at(status.last_response_time()).or(status.resumed_from)
         };
         let complete_at = known.unwrap_or_else(|| self.estimate_complete_at(log_end));
         let is_late = monotonic_ms().saturating_sub(complete_at) > config.log.delete_retention_ms;

@@ -59,7 +59,7 @@ const STAY_LISTED_TIME: Duration = Duration::from_millis(1_500);
 #[derive(Clone, Debug, Default)]
 pub struct Health {
     brokers: BTreeMap<i32, BrokerHealth>,
-    silence: Option<Silence>,
+    silence: Option<SilenceLimit>,
     /// Whether this broker leaves unresponsive followers in the ISR for now. This is set while the broker
     /// seems to be cut off from the network and is giving up leadership. The followers are then probably
     /// healthy, and must stay in the ISR so that one of them can be elected.
@@ -80,7 +80,7 @@ struct BrokerHealth {
     has_no_process: bool,
     /// Whether the operator or this broker must remove the other broker from the ISRs. `None` unless that
     /// broker is considered dead, because its port refuses connections or its Lease has expired.
-    death: Option<Death>,
+    death: Option<IsrRemoval>,
     heard: Activity,
 }
 
@@ -103,7 +103,7 @@ struct Disconnect {
 
 /// Who is responsible for removing a dead broker from the ISRs: the operator or this broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Death {
+enum IsrRemoval {
     /// The operator is expected to remove the dead broker from the ISRs before this deadline.
     LeftToOperator(Instant),
     /// The operator has not removed the dead broker in time. This broker must remove it from the ISRs of the
@@ -122,7 +122,7 @@ struct Activity {
 
 /// How long a follower may send nothing before it counts as silent.
 #[derive(Clone, Copy, Debug)]
-struct Silence {
+struct SilenceLimit {
     rounds: u32,
     /// The same time in milliseconds. A silent follower is removed from the ISR once it has lagged behind the
     /// leader for longer than this.
@@ -209,7 +209,7 @@ impl Health {
             record.heard = Activity::default();
         }
         let rounds = silence.as_millis().div_ceil(round.as_millis().max(1));
-        self.silence = Some(Silence {
+        self.silence = Some(SilenceLimit {
             rounds: u32::try_from(rounds).unwrap_or(u32::MAX).max(1),
             patience_ms: i64::try_from(silence.as_millis()).unwrap_or(i64::MAX),
         });
@@ -219,8 +219,8 @@ impl Health {
     /// `now`. This broker must then remove them itself.
     pub fn expire_operator_grace(&mut self, now: Instant) {
         for record in self.brokers.values_mut() {
-            if matches!(record.death, Some(Death::LeftToOperator(until)) if until <= now) {
-                record.death = Some(Death::LeftToThisBroker);
+            if matches!(record.death, Some(IsrRemoval::LeftToOperator(until)) if until <= now) {
+                record.death = Some(IsrRemoval::LeftToThisBroker);
             }
         }
     }
@@ -229,7 +229,7 @@ impl Health {
     /// broker from the ISRs itself.
     pub fn next_due(&self) -> Option<Instant> {
         let until = |record: &BrokerHealth| match record.death {
-            Some(Death::LeftToOperator(until)) => Some(until),
+            Some(IsrRemoval::LeftToOperator(until)) => Some(until),
             _ => None,
         };
         self.brokers.values().filter_map(until).min()
@@ -240,14 +240,14 @@ impl Health {
         let Some(record) = self.brokers.get(&broker) else { return PeerHealth::Dead };
         match (&record.lease, record.death) {
             (Lease::Renewed(offline), None) if !offline.contains(key) => self.health_from_activity(record),
-            (_, Some(Death::LeftToOperator(_))) => PeerHealth::Well,
+            (_, Some(IsrRemoval::LeftToOperator(_))) => PeerHealth::Well,
             _ => PeerHealth::Dead,
         }
     }
 
     fn health_from_activity(&self, record: &BrokerHealth) -> PeerHealth {
         match self.silence {
-            Some(Silence { rounds, patience_ms })
+            Some(SilenceLimit { rounds, patience_ms })
                 if record.heard.silent_rounds >= rounds && !self.keeps_silent_followers_in_isr =>
             {
                 let unheard_ms =
@@ -263,7 +263,7 @@ impl Health {
     /// in time.
     pub fn requires_isr_removals(&self) -> bool {
         self.brokers.values().any(|record| {
-            record.death == Some(Death::LeftToThisBroker)
+            record.death == Some(IsrRemoval::LeftToThisBroker)
                 || matches!(&record.lease, Lease::Renewed(offline) if !offline.is_empty())
         })
     }
@@ -313,7 +313,7 @@ impl BrokerHealth {
             // The broker is missing from the metadata image. Partition leaders remove such a broker from
             // their ISRs at once, so do not start a grace period for the operator to remove it.
             Lease::Unknown => self.death,
-            _ => self.death.or(Some(Death::LeftToOperator(now + OPERATOR_GRACE))),
+            _ => self.death.or(Some(IsrRemoval::LeftToOperator(now + OPERATOR_GRACE))),
         };
     }
 
@@ -321,10 +321,10 @@ impl BrokerHealth {
     /// operator to remove it from the ISRs.
     fn shorten_grace_after_elections(&mut self, broker: i32, image: &ClusterImage, now: Instant) {
         let soon = now + POST_ELECTION_GRACE;
-        if matches!(self.death, Some(Death::LeftToOperator(until)) if until > soon)
+        if matches!(self.death, Some(IsrRemoval::LeftToOperator(until)) if until > soon)
             && !image.is_led_by(broker)
         {
-            self.death = Some(Death::LeftToOperator(soon));
+            self.death = Some(IsrRemoval::LeftToOperator(soon));
         }
     }
 }

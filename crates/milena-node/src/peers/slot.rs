@@ -137,7 +137,7 @@ impl Slot {
             return None;
         }
         let reader = partition.reader();
-        growth.look(reader.size_in_bytes());
+        growth.record_log_size(reader.size_in_bytes());
         self.growth = growth;
         (self.next_offset() < reader.log_end_offset()).then_some(Throttled::Added)
     }

@@ -27,7 +27,7 @@ impl Throttled {
 /// fast producers write.
 #[derive(Debug, Default)]
 pub(super) struct Growth {
-    /// Size of the partition's log in bytes at the last call to [`Growth::look`].
+    /// Size of the partition's log in bytes at the last call to [`Growth::record_log_size`].
     size: Option<u64>,
     /// The remaining allowance: newly produced bytes that may be sent in addition to the throttle rate.
     /// Negative after sending a batch that was larger than the allowance.
@@ -38,7 +38,7 @@ impl Growth {
     /// Records the log's current size. Any growth since the last call is added to the allowance: the bytes
     /// that may be sent in addition to the throttle rate. A log that shrinks through retention does not
     /// reduce the allowance.
-    pub(super) fn look(&mut self, size: u64) {
+    pub(super) fn record_log_size(&mut self, size: u64) {
         let grown = self.size.replace(size).map_or(0, |before| size.saturating_sub(before));
         self.unsent = self.unsent.saturating_add_unsigned(grown);
     }
@@ -102,16 +102,16 @@ mod tests {
     #[test]
     fn newly_produced_bytes_bypass_the_throttle() {
         let mut growth = Growth::default();
-        growth.look(5000);
+        growth.record_log_size(5000);
         assert_eq!((growth.unsent(), growth.send(100, true)), (0, 100));
-        growth.look(5030);
+        growth.record_log_size(5030);
         assert_eq!((growth.unsent(), growth.send(100, true)), (30, 70));
-        growth.look(5031);
+        growth.record_log_size(5031);
         assert_eq!(growth.send(100, false), 0);
-        growth.look(1000);
-        growth.look(1099);
+        growth.record_log_size(1000);
+        growth.record_log_size(1099);
         assert_eq!(growth.unsent(), 0, "a whole batch went for one byte");
-        growth.look(1100);
+        growth.record_log_size(1100);
         assert_eq!(growth.unsent(), 1);
     }
 }

@@ -121,10 +121,10 @@ fn a_lease_reports_remaining_bytes_during_a_reassignment() {
 fn a_renewal_clears_the_dead_mark() {
     let life = life("demo-1/a");
     let mut lease = life.first(4, owner(), Timestamp::UNIX_EPOCH);
-    assert!(!is_believed_dead(&lease));
+    assert!(!is_marked_dead(&lease));
     lease.metadata.annotations.get_or_insert_default().insert(names::BELIEVED_DEAD.into(), "4".into());
-    assert!(is_believed_dead(&lease));
-    assert!(!is_believed_dead(&life.renewed(lease, 4, &LeaseReport::default(), Timestamp::UNIX_EPOCH)));
+    assert!(is_marked_dead(&lease));
+    assert!(!is_marked_dead(&life.renewed(lease, 4, &LeaseReport::default(), Timestamp::UNIX_EPOCH)));
 }
 
 #[test]

@@ -25,7 +25,7 @@ impl Store {
             let known = self.topics.values().find(|object| object.topic_id() == Some(topic.id)).cloned();
             match known {
                 Some(object) => self.update_topic(&object, topic)?,
-                None if self.make(topic)? => {
+                None if self.create_adopted_topic(topic)? => {
                     new.insert(topic.id);
                 }
                 None => {}
@@ -35,7 +35,7 @@ impl Store {
         Ok(new)
     }
 
-    fn make(&mut self, topic: &AdoptedTopic) -> Result<bool, FileError> {
+    fn create_adopted_topic(&mut self, topic: &AdoptedTopic) -> Result<bool, FileError> {
         if self.topics.values().any(|object| object.topic_name() == topic.name) {
             warn!(
                 topic = topic.name, topic_id = %topic.id,

@@ -37,14 +37,14 @@ fn is_interchangeable(one: &MemberMetadata, other: &MemberMetadata) -> bool {
 }
 
 impl Member {
-    fn is_away(&self) -> bool {
+    fn has_left_temporarily(&self) -> bool {
         self.current.epoch == AWAY
     }
 
     /// Returns whether the member has left, and stays in the group only so that a new member can take over
     /// its target assignment.
     pub(super) fn is_vacancy(&self) -> bool {
-        self.is_away() && self.metadata.instance_id.is_none()
+        self.has_left_temporarily() && self.metadata.instance_id.is_none()
     }
 }
 
@@ -67,7 +67,7 @@ impl<R> Group<R> {
         let session_ms = i64::from(classic.unwrap_or_else(|| config.timeouts(&self.group_id).session_ms));
         match () {
             () if member.is_vacancy() => config.restart_grace_ms(&self.group_id),
-            () if member.is_away() => config.restart_grace_ms(&self.group_id).max(session_ms),
+            () if member.has_left_temporarily() => config.restart_grace_ms(&self.group_id).max(session_ms),
             () => session_ms,
         }
     }
@@ -78,8 +78,12 @@ impl<R> Group<R> {
     pub(super) fn vacate(&mut self, id: &Arc<str>, silent_ms: i64, cx: &mut Context<'_, R>) -> bool {
         let grace_ms = cx.config.restart_grace_ms(&self.group_id);
         let Some(member) = self.state.members.get(id).filter(|_| grace_ms > 0) else { return false };
-        let others = self.state.members.iter().filter(|(other, one)| *other != id && !one.is_away());
-        if member.is_away() || member.metadata.classic.is_some() || others.clone().next().is_none() {
+        let others =
+            self.state.members.iter().filter(|(other, one)| *other != id && !one.has_left_temporarily());
+        if member.has_left_temporarily()
+            || member.metadata.classic.is_some()
+            || others.clone().next().is_none()
+        {
             return false;
         }
         let mut records = Vec::new();
@@ -139,7 +143,7 @@ impl<R> Group<R> {
         // partitions must be reassigned.
         let is_roll = self.spares_until_ms.len() < active.count();
         let may_wait = is_roll && self.state.epoch() == self.state.target_epoch();
-        alike.any(|member| may_wait || member.is_away())
+        alike.any(|member| may_wait || member.has_left_temporarily())
     }
 
     /// Adds a new member without partitions. It waits as a spare until it can take over the partitions of a
@@ -165,7 +169,7 @@ impl<R> Group<R> {
 
     /// Restores a departed member that rejoins with its old id. Its target assignment is still reserved.
     pub(super) fn reclaim_vacancy(&mut self, id: &Arc<str>, records: &mut Vec<ConsumerRecord>) {
-        if self.state.members.get(id).is_some_and(|member| member.is_away()) {
+        if self.state.members.get(id).is_some_and(|member| member.has_left_temporarily()) {
             let current = CurrentAssignment { epoch: JOINING, ..CurrentAssignment::default() };
             self.put(ConsumerRecord::Current(id.clone(), Some(current)), records);
         }
@@ -181,7 +185,9 @@ impl<R> Group<R> {
     ) {
         let Some(spare) = self.state.members.get(id).filter(|_| self.is_spare(id)) else { return };
         let fitting = self.state.members.iter().filter(|(other, member)| {
-            member.is_away() && !self.is_spare(other) && is_interchangeable(&member.metadata, &spare.metadata)
+            member.has_left_temporarily()
+                && !self.is_spare(other)
+                && is_interchangeable(&member.metadata, &spare.metadata)
         });
         let until_ms = |id: &Arc<str>| self.deadlines.get(id).map(|deadlines| deadlines.session_ms);
         let Some(gone) = fitting.map(|(id, _)| id).min_by_key(|id| until_ms(id)).cloned() else { return };

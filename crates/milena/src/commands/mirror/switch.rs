@@ -54,7 +54,7 @@ pub async fn run(
     let was_so = mirror.has_done(order);
     if !was_so {
         match order {
-            MirrorSwitch::CutWithoutSource => confirm(yes, &question(&mirror))?,
+            MirrorSwitch::CutWithoutSource => confirm(yes, &confirmation_prompt(&mirror))?,
             MirrorSwitch::Back if mirror.serving == "Here" && !mirror.keep_source_in_step => {
                 let error = format!(
                     "cannot fail back mirror {}: its source lacks the records written here since the cutover",
@@ -84,7 +84,7 @@ pub async fn run(
 
 /// Returns the confirmation prompt for a cutover with `--without-source`. It lists the records that may be
 /// lost.
-fn question(mirror: &Mirror) -> String {
+fn confirmation_prompt(mirror: &Mirror) -> String {
     let mut lines =
         vec![format!("Without the source {}, these records may be lost permanently:", mirror.source)];
     lines.extend(mirror.topics.iter().map(|topic| {

@@ -7,6 +7,13 @@
 //! Images come from a [`milena_control`] control plane, which is Kubernetes or, in standalone mode, this
 //! process. [`disks::Manager`] opens logs and applies leadership before it publishes an image to request
 //! handlers.
+//!
+//! # Invariants
+//!
+//! - A connection's responses are sent in the order of its requests.
+//! - [`api::TABLE`] is the only list of APIs: requests are dispatched through it, and ApiVersions is built
+//!   from it. Each row lists the permissions that its handler checks.
+//! - The internal listener serves nothing to a peer that has not authenticated as a broker or the operator.
 
 pub mod api;
 mod broker;

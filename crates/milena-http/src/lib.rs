@@ -2,6 +2,12 @@
 //!
 //! [`ClientConfig`] builds a pooled client for URLs. [`Connection`] sends requests over a stream that the caller has opened,
 //! such as a port-forward. [`ServerConfig`] serves an accepted connection.
+//!
+//! # Invariants
+//!
+//! - A [`Client`] always verifies the certificate of an HTTPS server. No option turns that off.
+//! - [`read_body`] and [`Connection::send`] read a body only up to the size that the caller allows.
+//! - A server limits the size of a request's headers and the time to receive them. Its handler must limit the body.
 
 mod client;
 mod server;

@@ -2,6 +2,13 @@
 //!
 //! kube parses kubeconfigs, runs credential plugins and reloads a pod's token and CA. [`Access`] holds the result together with
 //! the caller's timeouts, and [`builder`] turns it into a [`kube::Client`].
+//!
+//! # Invariants
+//!
+//! - Creating a client never runs a credential plugin, which may prompt the user. The first request runs it.
+//! - The client may repeat a request after a 401, 429, 503 or 504 response, but never after its own timeout. A request that
+//!   timed out may have taken effect.
+//! - In a list or watch of [`Guarded`] objects, an invalid spec or status does not hide the other objects.
 
 mod access;
 mod annotation;

@@ -2,6 +2,12 @@
 //!
 //! `serde_yaml` limits how often aliases are followed but not how much they expand to, so a few kilobytes can stand for
 //! gigabytes. It also buffers all events of a document, which takes a hundred times the length of a dense text.
+//!
+//! - [`check`] checks a whole file, and [`Budget`] checks the documents of a file one by one. Call either before
+//!   `serde_yaml`. Neither builds the document's tree.
+//! - [`limit_memory`] sets the limit for the process. [`Budget::for_stored_file`] ignores it, so that files that Milena has
+//!   stored stay readable under a lower limit.
+//! - [`Events`] streams each [`Event`] with its line number, and does not expand aliases.
 
 mod events;
 mod expansion;

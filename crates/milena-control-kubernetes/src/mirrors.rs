@@ -27,8 +27,8 @@ use super::{
 /// The KafkaMirrors of one cluster.
 pub struct Mirrors {
     client: Client,
-    /// Builder for raw requests to the KafkaMirror API. A typed `Api<KafkaMirror>` would make the binary
-    /// larger.
+    /// Builder for raw requests to the KafkaMirror API. A typed `Api<KafkaMirror>` would log a response
+    /// that it cannot parse, and a KafkaMirror may contain secrets.
     path: Request,
     cluster: Arc<str>,
 }

@@ -68,7 +68,7 @@ impl PodOptions {
 }
 
 /// An untyped part of a Kubernetes pod spec, which the operator validates. The full schema would make the CRD
-/// too large for `kubectl apply`, and the Rust type would enlarge the broker binary.
+/// too large for `kubectl apply`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct PodPart(pub Value);

@@ -1,5 +1,6 @@
-//! Converts objects from and to YAML by way of JSON, as kubectl does. The JSON code for each kind is in the
-//! binary anyway, and YAML code for each would add half a megabyte.
+//! Converts objects from and to YAML by way of JSON, as kubectl does. Deserializing YAML directly would
+//! accept a number or a boolean in a string field, which Kubernetes rejects. The JSON value also serves to
+//! find the field that is invalid or unknown.
 
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;

@@ -3,10 +3,6 @@
 use crate::{BatchHeader, CRC_START, HEADER_LEN};
 
 /// Computes the CRC-32C (Castagnoli) of `bytes`.
-///
-/// This is the only call into `crc_fast`, and it is never inlined. That lets the compiler see that no other
-/// algorithm is used and omit their tables (0.7 MB).
-#[inline(never)]
 pub fn crc32c(bytes: &[u8]) -> u32 {
     crc_fast::crc32_iscsi(bytes)
 }

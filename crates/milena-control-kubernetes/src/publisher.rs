@@ -140,7 +140,7 @@ impl ImagePublisher {
             // broker in the ISR (safety rule 3).
             if let Some(found) = self.unchecked {
                 let Some(left) = read_previous_lease(&client, &place).await else { continue };
-                if found.judge(left.as_ref(), Timestamp::now()).is_some() {
+                if found.detect_stale_data(left.as_ref(), Timestamp::now()).is_some() {
                     // The volume may have been restored from a snapshot, so publish no metadata image. The
                     // thread that renews the Lease detects the restore too, and stops the broker.
                     self.reporter.compared(self.memory.older(), restores);

@@ -9,12 +9,14 @@ import types
 
 import pytest
 
-from harness import buckets, issuer, wait
+from harness import buckets, issuer, messages, wait
 from harness.backups import TIERED, metric, milena, next_restore_point, wait_in_bucket
 from harness.buckets import Azurite, CephRgw, FakeGcs, LockedMinio, Minio, Proxy, SeaweedFs, SecureMinio, refusal
+from harness.clients import BY_NAME
 from harness.records import Record, contents, numbered
 
 pytestmark = [pytest.mark.own_broker, pytest.mark.xdist_group("buckets")]
+EARLIEST, OFFSET_NOT_AVAILABLE = -2, 78
 long = pytest.mark.long
 needs_ceph = pytest.mark.skipif(
     not all(map(shutil.which, ("radosgw", "ceph-mon", "ceph-osd"))), reason="apt-get install radosgw ceph-mon ceph-osd"
@@ -254,6 +256,40 @@ def test_clients_are_unaffected_while_the_bucket_fails(proxy, tiered, admin_of, 
     wait_in_bucket(broker, "orders", 20)
     assert values(admin.read_all("orders")) == values(early + late)
     wait.until(lambda: broker.metric("milena_bucket_failing") == 0, "the end of the alert")
+
+
+def test_consumers_skip_nothing_while_a_gateway_responds_with_a_plain_404(proxy, tiered, admin_of, request):
+    """An ingress without a route has no S3 error body, so every object appears to be missing."""
+
+    def health():
+        return milena("-b", broker.bootstrap, "health", check=False)
+
+    broker, early, late = tiered(), numbered(10, "early"), numbered(2, "late")
+    admin = admin_of(broker)
+    admin.produce(admin.create("orders"), early)
+    wait_in_bucket(broker, "orders", 10)
+    admin.commit("readers", "orders", 0, 3)
+    broker.stop()
+    proxy.fault = lambda *_: (404, [], b"404 page not found")
+    broker.start()
+    member, seen = BY_NAME["confluent-kafka 2.16.1"].member(broker.bootstrap, "reader", "readers", "orders"), []
+    request.addfinalizer(member.kill)
+    admin.produce("orders", late)
+    wait.until(lambda: "404 page not found" in health().stdout, "milena health to quote the gateway")
+    with messages.Client(broker.bootstrap) as client:
+        start = {"Name": "orders", "Partitions": [{"PartitionIndex": 0, "Timestamp": EARLIEST}]}
+        (listed,) = client.call("ListOffsets", 8, ReplicaId=-1, Topics=[start])["Topics"][0]["Partitions"]
+        assert listed["ErrorCode"] == OFFSET_NOT_AVAILABLE
+        wanted = {"Topic": "orders", "Partitions": [{"Partition": 0, "FetchOffset": 3, "PartitionMaxBytes": 1 << 20}]}
+        (fetched,) = client.call("Fetch", 12, Topics=[wanted])["Responses"][0]["Partitions"]
+        assert fetched["ErrorCode"] == 0 and not fetched["Records"], "consumers would skip the tiered records"
+
+    proxy.fault = None
+    wait.until(lambda: seen.extend(member.drain()) or (seen and seen[-1].offset == 11), "the last record")
+    assert values(seen) == values(early[3:] + late)
+    wait_in_bucket(broker, "orders", 12)
+    wait.until(lambda: health().returncode == 0, "a healthy cluster")
+    assert values(admin.read_all("orders")) == values(early + late)
 
 
 def test_a_server_that_ignores_conditions_gets_no_records(proxy, tiered, admin_of):

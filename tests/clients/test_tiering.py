@@ -377,6 +377,52 @@ def test_tiered_records_are_unavailable_until_a_mistake_is_undone(cluster, mista
     assert one.values() == [*old, b"new"]
 
 
+def write_kafka_topic(file, name, config):
+    """Writes a KafkaTopic to a file for `--apply`, which takes effect at the next start."""
+    spec = {"cluster": "local", "partitions": 1, "config": config}
+    topic = {"apiVersion": "milena.dev/v1alpha1", "kind": "KafkaTopic", "metadata": {"name": name}, "spec": spec}
+    file.write_text(json.dumps(topic))
+
+
+def test_tiered_records_are_served_after_a_kafka_topic_switches_tiering_off(cluster, name, tmp_path):
+    file = tmp_path / "topic.yaml"
+    write_kafka_topic(file, name, TIERED)
+    one = cluster(arguments=["--apply", str(file)])
+    old = one.tier(numbered(5, "old"))
+    write_kafka_topic(file, name, {"remote.storage.enable": "false", "retention.ms": "-1"})
+    one.brokers.restart()
+    one.until_offset(EARLIEST, 0)
+    assert one.values() == old
+    assert one.admin.call("describe_config", topic=name)["remote.storage.enable"][0] == "false"
+    undo = one.restart_with("unmounted")
+    one.admin.produce(name, [Record(b"new")])
+    check_consumers_wait(one, MISTAKES["unmounted"])
+
+    undo()
+    wait.until(lambda: not one.unavailable(), "the partition to recover")
+    assert one.values() == [*old, b"new"]
+
+
+def test_a_kafka_topic_cannot_delete_the_tiered_keys_of_a_compacted_topic(cluster, name, tmp_path):
+    def health():
+        return milena("-b", one.brokers.bootstrap, "health", check=False)
+
+    file, compacted = tmp_path / "topic.yaml", {"cleanup.policy": "compact"}
+    write_kafka_topic(file, name, compacted | TIERED)
+    one = cluster(arguments=["--apply", str(file)])
+    written = one.tier([Record(b"value %d" % key, b"%d" % key) for key in range(3)])
+    deletion = {"remote.storage.enable": "false", "remote.log.delete.on.disable": "true"}
+    write_kafka_topic(file, name, compacted | deletion)
+    one.brokers.restart()
+    refusal = rf"ObjectStorage \(DeletionRefused\): .* compacted topic {name},"
+    wait.until(lambda: re.search(refusal, health().stdout), "the condition")
+    assert (health().returncode, one.offset(EARLIEST), one.values()) == (1, 0, written)
+
+    one.alter({"remote.storage.enable": "true"})
+    wait.until(lambda: health().returncode == 0, "the condition to clear")
+    assert one.values() == written
+
+
 @pytest.mark.parametrize("mistake", ["no URL", "unmounted"])
 def test_records_in_a_bucket_that_is_gone_can_be_given_up(cluster, mistake):
     one = cluster()

@@ -181,7 +181,7 @@ def test_config_changes_of_many_topics_survive_cutover_and_failback(start_broker
             assert [setting(Admin(other.bootstrap), name, "retention.ms") for name in sample] == [retention] * 3
 
 
-def test_missed_tombstones_block_the_cutover_across_restarts(start_broker):
+def test_missed_tombstones_block_the_cutover_across_restarts_and_a_re_created_mirror(start_broker):
     source = start_broker(config={**SMALL, "log.cleaner.backoff.ms": 50})
     there = Admin(source.bootstrap)
     there.create("state", cleanup_policy="compact", segment_ms=1, min_cleanable_dirty_ratio=0, delete_retention_ms=1)
@@ -203,6 +203,14 @@ def test_missed_tombstones_block_the_cutover_across_restarts(start_broker):
         here.wait_for_condition("TombstonesMissed", "topic/state")
         here.has(source, "state")
         here.restart()
+        is_blocked(here, "TombstonesMissed")
+        here.manifest.write_text("")
+        wait.until(lambda: not here.status(), "the mirror to be deleted")
+        # The restart leaves no broker that remembers the missed tombstone.
+        here.stop()
+        here.apply()
+        here.start()
+        here.wait_for_condition("TombstonesMissed", "topic/state")
         is_blocked(here, "TombstonesMissed")
         assert b"deleted" in keys(Admin(here.bootstrap))
         # Exclude the topic from the mirror before deleting the local copy, so that the source's topic is not

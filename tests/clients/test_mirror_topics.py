@@ -12,7 +12,7 @@ from harness import wait, wire
 from harness.broker import BINARY
 from harness.driver import ClientError
 from harness.mirror import CLUSTER, EARLIEST, NAME, RELEASES, ApacheKafka, Mirroring, offset
-from harness.records import numbered
+from harness.records import Record, numbered
 
 pytestmark = pytest.mark.own_broker
 
@@ -388,6 +388,36 @@ def test_cut_over_topic_is_mirrored_again_on_request(own_broker, admin_of):
         second["metadata"] = {"name": "second", "annotations": {"milena.dev/reclaim-topics": "ord*"}}
         here.manifest.write_text(json.dumps(second))
         here.has(source, "orders")
+
+
+def test_deleted_keys_stay_deleted_through_a_re_created_mirror_and_its_cutover(start_broker, admin_of):
+    def delete_and_compact(admin, key):
+        def is_compacted():
+            admin.produce("state", [Record(b"value", b"kept")])
+            return not any(record.key == key and record.value for record in admin.read_all("state"))
+
+        admin.produce("state", [Record(None, key)])
+        wait.until(is_compacted, f"the value of {key} to be removed")
+
+    config = {**SMALL, "log.cleaner.backoff.ms": 50}
+    source = start_broker(config=config)
+    there = admin_of(source)
+    there.create("state", cleanup_policy="compact", segment_ms=1, min_cleanable_dirty_ratio=0)
+    there.produce("state", [Record(b"value", key) for key in (b"untouched", b"mirrored", b"unmirrored", b"local")])
+    with Mirroring(source, config=config) as here:
+        ours = admin_of(here)
+        here.has(source, "state")
+        delete_and_compact(there, b"mirrored")
+        here.has(source, "state")
+        here.manifest.write_text("")
+        wait.until(lambda: not here.status(), "the mirror to be deleted")
+        delete_and_compact(there, b"unmirrored")
+        here.apply()
+        here.cut()
+        delete_and_compact(ours, b"local")
+        here.restart(kill=True)
+        state = {record.key: record.value for record in ours.read_all("state")}
+        assert {key for key, value in state.items() if value} == {b"untouched", b"kept"}
 
 
 def check_acls_are_mirrored(source, here, version=1):

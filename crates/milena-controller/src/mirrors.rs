@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::jiff::Timestamp;
-use milena_crds::mirror::{ClientProperties, MirrorRecord, MirrorRecords, MirrorReport, Phase};
+use milena_crds::mirror::{Blocker, ClientProperties, MirrorRecord, MirrorRecords, MirrorReport, Phase};
 use milena_crds::{KafkaMirror, KafkaMirrorStatus, names};
 
 use crate::controller::Controller;
@@ -122,6 +122,8 @@ impl Mirrors {
         reports: &Reports,
         now: Now,
     ) -> MirrorStep {
+        let stored = records;
+        let records = &without_deleted(stored);
         let mut step =
             MirrorStep { records: records.clone(), next_look: IDLE_POLL_INTERVAL, ..MirrorStep::default() };
         let is_wanted = |name: &str| wanted.iter().any(|mirror| name_of(&mirror.object) == name);
@@ -130,6 +132,8 @@ impl Mirrors {
         for (name, record) in records.iter().filter(|(name, _)| !is_wanted(name)) {
             end_deleted(record, &MirrorSnapshot::of(controller, name, records, reports), &mut step);
         }
+        let deleted = stored.iter().filter(|(name, record)| record.is_deleted || !is_wanted(name));
+        let inherited: Vec<Blocker> = deleted.flat_map(|(_, record)| record.topic_blockers.clone()).collect();
         // If two mirrors claim the same topic, the older mirror gets it.
         let mut by_age: Vec<&WantedMirror> = wanted.iter().collect();
         by_age.sort_by_key(|mirror| {
@@ -137,7 +141,14 @@ impl Mirrors {
         });
         for mirror in by_age {
             let snapshot = MirrorSnapshot::of(controller, name_of(&mirror.object), records, reports);
-            self.step_one(mirror, &snapshot, now, &mut step);
+            self.step_one(mirror, &snapshot, &inherited, now, &mut step);
+        }
+        for (name, record) in stored {
+            if !step.records.contains_key(name) {
+                let snapshot = MirrorSnapshot::of(controller, name, records, reports);
+                let kept = blockers::record_after_deletion(record, &snapshot);
+                step.records.extend(kept.map(|kept| (name.clone(), kept)));
+            }
         }
         step
     }
@@ -152,6 +163,7 @@ impl Mirrors {
         now: Now,
     ) -> BTreeMap<String, KafkaMirrorStatus> {
         let reports = Reports::new();
+        let records = &without_deleted(records);
         let status = |mirror: &WantedMirror| {
             let name = name_of(&mirror.object);
             let snapshot = MirrorSnapshot::of(controller, name, records, &reports);
@@ -168,6 +180,7 @@ impl Mirrors {
         &mut self,
         mirror: &WantedMirror,
         snapshot: &MirrorSnapshot<'_>,
+        inherited: &[Blocker],
         now: Now,
         step: &mut MirrorStep,
     ) {
@@ -176,7 +189,7 @@ impl Mirrors {
         let mut obstacle = refused;
         if let Some(record) = &mut record {
             step.notes.extend(ownership::reconcile(record, &object.spec, snapshot));
-            blockers::store_topic_blockers(record, snapshot);
+            blockers::store_topic_blockers(record, snapshot, inherited);
             let progress = self.progress.entry(name.to_owned()).or_default();
             let outcome = Round { object, snapshot, record, progress, now, notes: &mut step.notes }.advance();
             step.switches.extend(outcome.switches);
@@ -193,6 +206,13 @@ impl Mirrors {
         let status = status::of_mirror(object, record.as_ref(), snapshot, obstacle, shared, now.wall);
         step.statuses.insert(name.to_owned(), status);
     }
+}
+
+/// Returns `records` without those that only keep the failed checks of a deleted mirror.
+fn without_deleted(records: &MirrorRecords) -> MirrorRecords {
+    let mut active = records.clone();
+    active.retain(|_, record| !record.is_deleted);
+    active
 }
 
 /// Cleans up after a deleted KafkaMirror. If its cutover was already decided, the cutover is completed.

@@ -34,10 +34,15 @@ pub struct MirrorRecord {
     /// until its topic is deleted.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub topic_blockers: Vec<Blocker>,
+    /// Whether the KafkaMirror was deleted. The record then only keeps `topic_blockers` for the mirror that
+    /// resumes those topics, and brokers get no plan.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_deleted: bool,
 }
 
-/// Returns the brokers' instructions for each mirror in `records`.
+/// Returns the brokers' instructions for each mirror in `records` that has not been deleted.
 #[must_use]
 pub fn plans_of(records: &MirrorRecords) -> MirrorPlans {
-    records.iter().map(|(name, record)| (name.clone(), record.plan.clone())).collect()
+    let active = records.iter().filter(|(_, record)| !record.is_deleted);
+    active.map(|(name, record)| (name.clone(), record.plan.clone())).collect()
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_crds::mirror::{Blocker, MirrorRecord, Patterns, Phase};
+use milena_crds::mirror::{Blocker, MirrorPlan, MirrorRecord, Patterns, Phase};
 
 use super::Obstacle;
 use super::snapshot::MirrorSnapshot;
@@ -16,9 +16,16 @@ const MAX_LISTED: usize = 1_500;
 /// Stores the failed cutover checks that concern a topic's data in the mirror's persisted state. They must be
 /// stored because the broker that reported them forgets them when it restarts. A stored failure is removed
 /// when its topic is deleted or the cutover is complete.
-pub(super) fn store_topic_blockers(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) {
+///
+/// `inherited` has the stored failures of deleted mirrors. This mirror keeps those that concern its topics.
+pub(super) fn store_topic_blockers(
+    record: &mut MirrorRecord,
+    snapshot: &MirrorSnapshot<'_>,
+    inherited: &[Blocker],
+) {
     let MirrorRecord { plan, topic_blockers: stored, .. } = record;
-    for blocker in snapshot.blockers(plan).filter(|blocker| blocker.topic_id.is_some()) {
+    let reported: Vec<&Blocker> = snapshot.blockers(plan).filter(|one| one.topic_id.is_some()).collect();
+    for blocker in reported.into_iter().chain(inherited) {
         let is_stored = |one: &Blocker| (one.topic_id, &one.reason) == (blocker.topic_id, &blocker.reason);
         if stored.len() < MAX_STORED && !stored.iter().any(is_stored) {
             stored.push(blocker.clone());
@@ -29,6 +36,23 @@ pub(super) fn store_topic_blockers(record: &mut MirrorRecord, snapshot: &MirrorS
             snapshot.partitions.iter().map(|partition| partition.key.topic_id).collect();
         stored.retain(|one| plan.phase != Phase::Here && one.topic_id.is_some_and(|id| topics.contains(&id)));
     }
+}
+
+/// Returns the state to keep for a deleted mirror: the failed checks of topics that are still mirrored, or
+/// `None` if there are none. Brokers cannot detect those failures again, so re-creating the mirror would
+/// otherwise allow the cutover.
+pub(super) fn record_after_deletion(
+    record: &MirrorRecord,
+    snapshot: &MirrorSnapshot<'_>,
+) -> Option<MirrorRecord> {
+    let topics: BTreeSet<_> = snapshot.following().map(|partition| partition.key.topic_id).collect();
+    let mut topic_blockers = record.topic_blockers.clone();
+    topic_blockers.retain(|one| one.topic_id.is_some_and(|id| topics.contains(&id)));
+    if topic_blockers.is_empty() {
+        return None;
+    }
+    let plan = MirrorPlan { name: record.plan.name.clone(), ..MirrorPlan::default() };
+    Some(MirrorRecord { plan, topic_blockers, is_deleted: true, ..MirrorRecord::default() })
 }
 
 /// Returns the failed checks that block a cutover or failback. Checks that failed for the same reason are

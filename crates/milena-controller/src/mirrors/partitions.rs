@@ -52,7 +52,7 @@ impl Controller {
     /// written that state, and brokers may act on it before the operator gets the API server's response.
     pub fn apply_mirrors<'a>(&mut self, records: &MirrorRecords, objects: impl Iterator<Item = &'a str>) {
         let mut all: BTreeMap<String, bool> = objects.map(|name| (name.to_owned(), true)).collect();
-        for (name, record) in records {
+        for (name, record) in records.iter().filter(|(_, record)| !record.is_deleted) {
             let source_serves = match record.plan.phase {
                 Phase::Following | Phase::Draining => true,
                 Phase::Holding => !record.decided,

@@ -1,6 +1,6 @@
 //! Failed checks block a cutover or a failback before any attempt starts.
 
-use milena_crds::mirror::{Blocker, Patterns};
+use milena_crds::mirror::{Blocker, Patterns, plans_of};
 
 use super::*;
 
@@ -75,4 +75,24 @@ fn a_topic_blocker_outlives_its_report_but_not_its_topic() {
     fixture.set_serving(Serving::Here, false);
     assert_eq!(step_blocked(&mut fixture, 2, &[]), Following);
     assert_eq!(fixture.records[NAME].topic_blockers, [live]);
+}
+
+#[test]
+fn a_topic_blocker_outlives_its_mirror() {
+    let mut fixture = Fixture::new();
+    let failed = Blocker { topic_id: Some(fixture.world.id("orders")), ..blocker("topic/orders") };
+    step_blocked(&mut fixture, 2, std::slice::from_ref(&failed));
+    let wanted = std::mem::take(&mut fixture.wanted);
+    for _ in 0..2 {
+        fixture.step(&Reports::new());
+        assert!(plans_of(&fixture.records).is_empty());
+        assert_eq!(fixture.world.reason("orders").as_str(), "MirrorMissing");
+    }
+
+    fixture.wanted = wanted;
+    fixture.step(&Reports::new());
+    fixture.set_serving(Serving::Here, false);
+    assert_eq!(step_blocked(&mut fixture, 4, &[]), Following);
+    assert_eq!(fixture.ready().0, "PreflightFailed");
+    assert_eq!(fixture.records[NAME].topic_blockers, [failed]);
 }

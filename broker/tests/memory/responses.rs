@@ -225,7 +225,7 @@ fn requests_with_too_many_entries_close_their_connection() {
             .is_none()
     );
 
-    let delete = DeleteTopicsRequest::default().with_topic_names(vec![name("t"); 60_000]);
+    let delete = DeleteTopicsRequest::default().with_topic_names(vec![name("t"); 70_000]);
     assert!(broker.connect().ask_raw(5, &delete).is_none());
     assert_eq!(broker.connect().ask(12, &MetadataRequest::default().with_topics(None)).topics.len(), 1);
     assert_within_limit(&broker, 4);

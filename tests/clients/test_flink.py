@@ -1,10 +1,11 @@
-"""Apache Flink's Kafka sink: failed and killed jobs, killed brokers, and transactions that another process commits."""
+"""Apache Flink's Kafka sink: failed and killed jobs, killed brokers, a cutover, and commits by another process."""
 
 import re
 
 import pytest
 
 from harness.applications import Application
+from harness.mirror import Mirroring
 from harness.records import Record, contents, numbered
 
 pytestmark = pytest.mark.long
@@ -131,6 +132,64 @@ def test_each_record_is_copied_once_when_brokers_are_killed_in_a_transaction(thr
         wait_for_copy()
     finally:
         job.kill()
+
+
+@pytest.mark.own_broker
+def test_a_job_with_an_open_transaction_continues_after_a_cutover(start_broker, admin_of, name, tmp_path):
+    """The job's `transaction.timeout.ms` is 10 minutes. The preflight check passes because the target's
+    `transaction.max.timeout.ms` is as high as the source's.
+    """
+
+    def send(*values):
+        records = [Record(value.encode(), partition=at % PARTITIONS) for at, value in enumerate(values)]
+        admin.produce(f"{name}-in", records, idempotent=True)
+        sent.extend(record.value for record in records)
+
+    def send_one_to_each_partition():
+        send(*(f"record-{len(sent) + at}" for at in range(PARTITIONS)))
+
+    def copied():
+        return sorted(record.value for record in admin.read_all(f"{name}-out", range(PARTITIONS)))
+
+    def send_and_wait_for_copy():
+        send_one_to_each_partition()
+        job.until(lambda: set(copied()) >= set(sent), "all records")
+        assert copied() == sorted(sent)
+
+    def is_written(value):
+        return any(value in log.read_bytes() for at in range(PARTITIONS) for log in here.segments(f"{name}-out", at))
+
+    def is_cut_over():
+        send_one_to_each_partition()
+        return here.status().get("serving") == "Here"
+
+    config = {"transaction.max.timeout.ms": 3_600_000, "transaction.state.log.num.partitions": 3}
+    source, sent, pause = start_broker(config=config), [], tmp_path / "pause"
+    with Mirroring(source, config=config) as here:
+        admin = admin_of(here)
+        for topic in (f"{name}-in", f"{name}-out"):
+            admin_of(source).create(topic, partitions=PARTITIONS)
+            here.has(source, topic, range(PARTITIONS))
+        job = start("Copy", here.bootstrap, name, "INCREMENTING", tmp_path / "checkpoints", log=tmp_path / "job")
+        try:
+            send_and_wait_for_copy()
+            # One subtask blocks, so no checkpoint completes and no transaction ends. The other keeps writing.
+            pause.touch()
+            send(f"pause {pause}")
+            uncommitted = sent[-1]
+            job.until(lambda: is_written(uncommitted), "an open transaction")
+            here.set_serving("Here")
+            job.until(is_cut_over, "the cutover")
+            source.kill()
+            assert uncommitted not in copied()
+
+            pause.unlink()
+            # Duplicates from the first of these checkpoints would be visible after the second.
+            for _ in range(2):
+                send_and_wait_for_copy()
+            assert "to FAILED" not in job.output(), "the job restarted"
+        finally:
+            job.kill()
 
 
 def test_another_process_commits_a_prepared_transaction(broker, admin, name, tmp_path):

@@ -16,7 +16,10 @@ use kafka_protocol::{
 use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 use milena_control::cluster::ClusterImage;
 use milena_coordinators::transactions::{Add, End, Error, Generation, Producer, Topics};
-use milena_mirror_io::{Mirrors, coordinators::proxied_response};
+use milena_mirror_io::{
+    Mirrors,
+    coordinators::{ANCHOR_TAG, NotProxied, proxied_response},
+};
 use milena_node::{
     coordinators::{Coordinators, OFFSETS_TOPIC, new_producer_id},
     memory::ClientState,
@@ -113,6 +116,11 @@ async fn add_to_one(
     let id = transaction.transactional_id.to_string();
     let producer = Producer { id: transaction.producer_id.0, epoch: transaction.producer_epoch };
     if transaction.verify_only {
+        if transaction.unknown_tagged_fields.contains_key(&ANCHOR_TAG)
+            && let Err(NotProxied::Failed(code)) = mirrors.relay.anchor_offsets(&id, producer).await
+        {
+            return answer(&transaction.topics, |_, _| code);
+        }
         let verified = coordinators.transactions.with(&id, |coordinator, _, _| {
             answer(&transaction.topics, |topic, index| {
                 coordinator.verify(&id, producer, topic, index).map_or_else(Error::code, |()| 0)

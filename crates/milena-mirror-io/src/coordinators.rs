@@ -9,9 +9,10 @@
 //! | `members`, `streams`, `offsets`, `transactions` | proxied requests |
 //! | `follow` | the mirror's task, phase by phase |
 //! | `follow_groups`, `follow_transactions`, `write_back_offsets`, `share_groups` | the state that the task compares with the source |
-//! | `commits`, `outcome`, `anchors` | commits that span both clusters |
-//! | `carry`, `open_transactions` | transactions that stay open across a cutover |
+//! | `commits`, `outcome`, `anchors`, `local_offsets` | commits that span both clusters |
+//! | `carry`, `open_transactions`, `after_cutover` | transactions that stay open across a cutover |
 
+mod after_cutover;
 mod anchors;
 mod carry;
 mod commits;
@@ -19,6 +20,7 @@ mod follow;
 mod follow_groups;
 mod follow_transactions;
 mod link;
+mod local_offsets;
 mod members;
 mod offsets;
 mod open_transactions;
@@ -47,6 +49,7 @@ use tokio::time::{Instant, timeout};
 pub use carry::carry_transactions;
 pub use follow::follow;
 use link::CoordinatorLink;
+pub use local_offsets::ANCHOR_TAG;
 pub use offsets::InTransaction;
 
 pub use crate::deprecated::coordinators::*;

@@ -138,6 +138,16 @@ impl<R> Coordinator<R> {
         self.apply_outcome(&request.id, outcome, token, now_ms, effects);
     }
 
+    /// Reverts [`Self::begin_commit`], so that the transaction is an ordinary open transaction again. That is
+    /// allowed because the commit was never acknowledged.
+    pub fn withdraw_commit(&mut self, id: &str, token: R, now_ms: i64, effects: &mut Effects<R>) {
+        let open = self.slots.get(id).filter(|slot| !slot.is_changing && slot.now.is_in_doubt);
+        let outcome = open.ok_or(Error::ConcurrentTransactions).map(|slot| {
+            Outcome::Change(Transaction { is_in_doubt: false, ..slot.now.clone() }, Ok(slot.now.producer))
+        });
+        self.apply_outcome(id, outcome, token, now_ms, effects);
+    }
+
     /// Stores or removes the [`Anchor`] that identifies the producer's open transaction in a mirror's source
     /// cluster. With an anchor, the transaction does not time out here, because the source decides its
     /// outcome.
@@ -199,15 +209,17 @@ impl<R> Coordinator<R> {
                     is_done = false;
                     continue;
                 }
+                // Wait until a restored mirror looks up the outcome. Even a commit in doubt must wait, because
+                // the producer may have meant a later transaction that it began at the source.
+                Mirroring::Absent if open.usable_anchor().is_some() => continue,
                 // The producer asked for this commit, and every partition takes its marker from this cluster.
                 _ if open.is_in_doubt && !has_mirrored(&open.partitions) => {
                     open.ended(true, open.generation, -1, self.wall_clock_ms(now_ms))
                 }
                 _ if open.is_in_doubt || open.usable_anchor().is_none() => continue,
                 Mirroring::CutOver => with_anchor(None),
-                Mirroring::CutOverUnconfirmed => with_anchor(Some(Anchor::BLANK)),
-                // Keep the anchor, so that a restored mirror can look up the outcome.
-                Mirroring::Absent => continue,
+                // The cutover has not confirmed that the transaction was still open at the source.
+                _ => with_anchor(Some(Anchor::BLANK)),
             };
             is_done = false;
             if !slot.is_changing {

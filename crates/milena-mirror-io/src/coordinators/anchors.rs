@@ -5,7 +5,10 @@
 //! [`Anchor`], which identifies it there. From then on, the transaction is *anchored*: only its producer, its
 //! outcome at the source or a user ends it here (safety rule 15).
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use futures::future::{BoxFuture, join_all};
 use kafka_protocol::{
@@ -15,9 +18,10 @@ use kafka_protocol::{
     },
 };
 use milena_admin::Topics;
+use milena_control::cluster::Topic;
 use milena_coordinators::transactions::{Add, Anchor, End, Error, Generation, Producer, State, Transaction};
 use milena_mirror::{
-    coordinators::{MarkerSearch, SourceOutcome, anchor_token, requested_outcome},
+    coordinators::{MarkerSearch, SourceOutcome, SourceTransaction, anchor_token, requested_outcome},
     topics::Listing,
     write_back::is_commit_marker,
 };
@@ -29,6 +33,7 @@ use tracing::debug;
 use super::{
     CoordinatorKind, NotProxied, UNAVAILABLE,
     commits::{END_WITH_NEW_EPOCH, EndingLock, commit_request},
+    follow_transactions::OWN_IDS,
     link::CoordinatorLink,
     outcome::SEARCH_OFFSETS,
     text,
@@ -36,14 +41,18 @@ use super::{
 };
 use crate::topics::logs::Log;
 
-fn unreadable(id: &str, error: &milena_admin::Error) -> NotProxied {
-    debug!(id, %error, "cannot read a transaction's partition at the source");
+pub fn unreadable(id: &str, error: &milena_admin::Error) -> NotProxied {
+    debug!(id, %error, "cannot look up a transaction at the source");
     UNAVAILABLE
 }
 
 /// Returns a request of the same producer that adds only this partition.
 fn with_partition(asked: &Add, name: &str, index: i32) -> Add {
     Add { partitions: [(Arc::<str>::from(name), BTreeSet::from([index]))].into(), ..asked.clone() }
+}
+
+fn is_compacted(topic: &Topic) -> bool {
+    topic.config.get("cleanup.policy").is_some_and(|policy| policy.as_str().contains("compact"))
 }
 
 /// Returns whether a transaction has exceeded its timeout by at least `least_ms`.
@@ -55,13 +64,20 @@ pub fn is_overdue(transaction: &Transaction, least_ms: i64) -> bool {
 impl CoordinatorLink {
     /// Stores an anchor if the producer's transaction, together with the partitions in `asked`, has a local
     /// topic. Call this after adding the other partitions of `asked`, and before adding its local partitions.
-    pub fn anchor<'a>(&'a self, asked: &'a Add) -> BoxFuture<'a, Result<(), NotProxied>> {
+    /// `has_local_offsets` is true if the transaction commits group offsets that only this cluster stores.
+    pub fn anchor<'a>(
+        &'a self,
+        asked: &'a Add,
+        has_local_offsets: bool,
+    ) -> BoxFuture<'a, Result<(), NotProxied>> {
         Box::pin(async move {
             let (id, producer, image) = (asked.id.as_str(), asked.producer, self.image());
             let here = self.look_up(id).await?;
             let here = here.filter(|here| here.state == State::Ongoing && here.producer == producer);
             let added = here.as_ref().map(|here| here.partitions.clone()).unwrap_or_default();
-            if !added.keys().chain(asked.partitions.keys()).any(|name| self.is_local(&image, name)) {
+            let has_local = here.as_ref().is_some_and(|here| has_local_offsets || here.anchor.is_some())
+                || added.keys().chain(asked.partitions.keys()).any(|name| self.is_local(&image, name));
+            if !has_local {
                 return Ok(());
             }
             let mirrored = added.iter().find_map(|(name, indexes)| {
@@ -123,7 +139,7 @@ impl CoordinatorLink {
             .version::<DescribeTransactionsRequest>(i16::MAX);
         if mirrored.is_none() && version >= 0 {
             // Adding a group opens the transaction without creating the group or touching a user's topic.
-            let group_id = format!("milena-mirror.{}", self.mirror.name);
+            let group_id = format!("{OWN_IDS}{}", self.mirror.name);
             let index = self.relay.coordinators.groups.index(&group_id).ok_or(UNAVAILABLE)?;
             let add = with_partition(asked, OFFSETS_TOPIC, index);
             let added = self.relay.add_in_both(i16::MAX, &add, Some(group_id.as_str())).await;
@@ -145,10 +161,12 @@ impl CoordinatorLink {
         Ok(Some((name, index)))
     }
 
-    /// Returns the first partition of the mirrored topic whose name sorts first.
+    /// Returns the first partition of the mirrored topic whose name sorts first. Prefers topics that are not
+    /// compacted, because an offset gap after the anchor makes the outcome unknown.
     fn first_partition(&self) -> Option<(Arc<str>, i32)> {
         let image = self.image();
-        let topic = image.topics.values().find(|topic| topic.follows(&self.mirror.name))?;
+        let mirrored = || image.topics.values().filter(|topic| topic.follows(&self.mirror.name));
+        let topic = mirrored().find(|topic| !is_compacted(topic)).or_else(|| mirrored().next())?;
         Some((topic.name.clone(), 0))
     }
 
@@ -185,7 +203,13 @@ impl CoordinatorLink {
             if here.as_ref().is_some_and(|here| here.is_in_doubt) {
                 return Err(Error::ConcurrentTransactions.into());
             }
-            let Some(anchor) = here.as_ref().and_then(Transaction::usable_anchor) else { return Ok(()) };
+            let Some(here) = here else { return Ok(()) };
+            let Some(anchor) = here.usable_anchor() else {
+                return match self.blank_outcome(&asked.id, &here).await? {
+                    Some(SourceOutcome::Committed | SourceOutcome::Aborted) => Err(UNAVAILABLE),
+                    _ => Ok(()),
+                };
+            };
             // Without a start time, only the marker shows that the transaction has ended. The source rejects
             // this request until it has written that marker.
             if anchor.started_ms < 0
@@ -195,6 +219,47 @@ impl CoordinatorLink {
             }
             self.follow_anchor(&asked.id).await
         })
+    }
+
+    /// Fails with a retriable error if the transaction has a blank anchor, and the source shows that its
+    /// producer may have committed it there. The producer then means to abort a later transaction.
+    pub fn check_abort<'a>(
+        &'a self,
+        id: &'a str,
+        here: &'a Transaction,
+    ) -> BoxFuture<'a, Result<(), NotProxied>> {
+        Box::pin(async move {
+            let is_committed = self.blank_outcome(id, here).await? == Some(SourceOutcome::Committed);
+            if is_committed { Err(UNAVAILABLE) } else { Ok(()) }
+        })
+    }
+
+    /// Returns the outcome of the producer's latest transaction at the source, if `here` has a blank anchor
+    /// and was open there. That outcome may belong to a later transaction, so it cannot decide `here`.
+    async fn blank_outcome(&self, id: &str, here: &Transaction) -> Result<Option<SourceOutcome>, NotProxied> {
+        if !here.has_blank_anchor() || !self.concerns_source(&self.image(), &here.partitions) {
+            return Ok(None);
+        }
+        let there = if self.stage().accepts_source_state() {
+            self.transaction_at_source(id).await?
+        } else {
+            // The user has chosen to continue without the source, so do not wait for it.
+            self.transaction_after_cutover(id).await.ok().flatten()
+        };
+        Ok(there.and_then(|there| there.latest_outcome_of(here.producer)))
+    }
+
+    /// Returns whether the producer of a transaction with a blank anchor may still be writing it. The user
+    /// must not resolve such a transaction, because the source would later give its part a separate outcome.
+    async fn is_running(&self, id: &str, here: &Transaction) -> Result<bool, NotProxied> {
+        // Once the source has shown that the transaction ended, an open transaction there is a later one.
+        let is_reported = self.unknown_outcomes.lock().get(id) == Some(&anchor_token(here));
+        if is_reported || is_overdue(here, 0) || !self.stage().accepts_source_state() {
+            return Ok(false);
+        }
+        let is_only_local = !self.concerns_source(&self.image(), &here.partitions);
+        let there = self.transaction_at_source(id).await?.filter(|there| there.producer == here.producer);
+        Ok(there.is_some_and(|there| is_only_local || there.state == State::Ongoing))
     }
 
     /// Returns whether the source confirms that it did not assign this producer id.
@@ -219,6 +284,9 @@ impl CoordinatorLink {
             let (name, is_blank) = (anchor_token(&before), before.has_blank_anchor());
             if is_blank && self.is_local_producer(id, before.producer).await == Ok(true) {
                 return self.store_anchor(id, before.producer, None).await;
+            }
+            if is_blank && self.is_running(id, &before).await? {
+                return Ok(());
             }
             let mut outcome = self.anchored_outcome(id, &before).await?;
             if outcome == SourceOutcome::Unknown {
@@ -279,7 +347,8 @@ impl CoordinatorLink {
     ) -> Result<(), NotProxied> {
         // A producer that initializes again gives up its own transaction.
         let own = self.look_up(id).await?.filter(|here| caller == Some(here.producer));
-        if own.is_some_and(|own| own.has_blank_anchor()) {
+        if let Some(own) = own.filter(Transaction::has_blank_anchor) {
+            self.check_abort(id, &own).await?;
             return self.abort_here(lock).await;
         }
         self.follow_anchor(id).await?;
@@ -303,15 +372,22 @@ impl CoordinatorLink {
 
     /// Returns the sorted ids of this broker's anchored transactions that match `filter`.
     pub fn anchored_ids(&self, filter: impl Fn(&Transaction) -> bool) -> Vec<Arc<str>> {
-        let (image, mut ids) = (self.image(), Vec::new());
+        self.anchored_transactions(filter).into_keys().collect()
+    }
+
+    /// Returns this broker's anchored transactions that match `filter`, by transactional id.
+    pub fn anchored_transactions(
+        &self,
+        filter: impl Fn(&Transaction) -> bool,
+    ) -> BTreeMap<Arc<str>, Transaction> {
+        let (image, mut all) = (self.image(), BTreeMap::new());
         self.relay.coordinators.transactions.act_on_each(&mut |here, _, _| {
             let found = here.list_waiting().filter(|(id, one)| {
                 !one.is_in_doubt && filter(one) && self.owns(&image, CoordinatorKind::Transaction, id)
             });
-            ids.extend(found.map(|(id, _)| id.clone()));
+            all.extend(found.map(|(id, one)| (id.clone(), one.clone())));
         });
-        ids.sort();
-        ids
+        all
     }
 
     /// Returns the outcome at the source cluster of the local transaction `here`, using the anchor that
@@ -319,17 +395,33 @@ impl CoordinatorLink {
     pub async fn anchored_outcome(&self, id: &str, here: &Transaction) -> Result<SourceOutcome, NotProxied> {
         let Some(anchor) = here.usable_anchor() else { return Ok(SourceOutcome::Unknown) };
         let there = self.transaction_at_source(id).await?;
-        if let Some(outcome) = there.and_then(|there| there.outcome_of(here.producer, anchor)) {
-            return Ok(outcome);
-        }
-        let Some((name, index, offset)) = &anchor.position else { return Ok(SourceOutcome::Unknown) };
-        let search = MarkerSearch { producer: here.producer, next_offset: *offset, outcome: None };
-        let found = self.search_marker(name, *index, search).await.map_err(|error| unreadable(id, &error))?;
-        // Decide what it means if no commit or abort marker was found. If the anchor has a start time, the
-        // source's coordinator no longer shows this transaction, so a marker should exist and the outcome is
-        // unknown. Without a start time, assume that the transaction is still open.
-        let without_marker = if anchor.started_ms < 0 { SourceOutcome::Open } else { SourceOutcome::Unknown };
-        Ok(found.unwrap_or(without_marker))
+        self.find_outcome(id, here.producer, anchor, there).await
+    }
+
+    /// Returns the outcome of the transaction that `anchor` identifies. `there` is the source's description
+    /// of the transactional id. If it does not show the outcome, this reads the source's log.
+    pub fn find_outcome<'a>(
+        &'a self,
+        id: &'a str,
+        producer: Producer,
+        anchor: &'a Anchor,
+        there: Option<SourceTransaction>,
+    ) -> BoxFuture<'a, Result<SourceOutcome, NotProxied>> {
+        Box::pin(async move {
+            if let Some(outcome) = there.and_then(|there| there.outcome_of(producer, anchor)) {
+                return Ok(outcome);
+            }
+            let Some((name, index, offset)) = &anchor.position else { return Ok(SourceOutcome::Unknown) };
+            let search = MarkerSearch { producer, next_offset: *offset, outcome: None };
+            let found =
+                self.search_marker(name, *index, search).await.map_err(|error| unreadable(id, &error))?;
+            // Decide what it means if no commit or abort marker was found. If the anchor has a start time, the
+            // source's coordinator no longer shows this transaction, so a marker should exist and the outcome is
+            // unknown. Without a start time, assume that the transaction is still open.
+            let without_marker =
+                if anchor.started_ms < 0 { SourceOutcome::Open } else { SourceOutcome::Unknown };
+            Ok(found.unwrap_or(without_marker))
+        })
     }
 
     async fn end_at_source(&self, name: &str, index: i32) -> Result<i64, milena_admin::Error> {

@@ -6,14 +6,19 @@
 //! | Following | delays the start of a round while a transaction cannot be carried, and names that transaction in the status |
 //! | Draining | checks the open transactions again, and ends the round at once if one cannot be carried |
 //! | Holding | checks the open transactions at the final log end of each partition that this broker leads; only then is the partition ready for the cutover |
+//! | Here | keeps the source from committing a carried transaction whose local part this cluster would abort |
 //!
 //! In every phase, the task also completes commits that are *in doubt*: the source was asked to commit, but
 //! the outcome is unknown.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures::future::join_all;
-use milena_coordinators::transactions::{PlaceholderKind, Producer};
+use milena_coordinators::transactions::{PlaceholderKind, Producer, Transaction};
 use milena_crds::{
     mirror::{MirrorFindings, MirrorIssue, MirrorPlan, Phase},
     names::RESOLVE_COMMITS,
@@ -24,7 +29,10 @@ use milena_mirror::{
 };
 use milena_node::coordinators::OFFSETS_TOPIC;
 use milena_replicas::{Partition, clock::now_ms};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep, timeout},
+};
 use tracing::debug;
 
 use super::{
@@ -62,6 +70,10 @@ struct Carrier {
     source_asked: Option<Instant>,
     /// The partitions and log end offsets that were checked in the current phase of this cutover attempt.
     checked: Option<Vec<(Arc<Slot>, i64)>>,
+    /// The anchored transactions that are open in this cutover attempt. The cutover removes their anchors.
+    anchored: BTreeMap<Arc<str>, Transaction>,
+    /// The tasks that watch those transactions at the source after the cutover.
+    watchers: JoinSet<()>,
 }
 
 /// A partition's log end offset and transactional producers, read before the transaction coordinators are
@@ -82,7 +94,14 @@ pub fn carry_transactions(
     let (link, mut plans) = (relay.link(&mirror.name), mirror.plan_changes());
     async move {
         let Some(link) = link else { return };
-        let mut carrier = Carrier { link: link.clone(), finding: None, source_asked: None, checked: None };
+        let mut carrier = Carrier {
+            link: link.clone(),
+            finding: None,
+            source_asked: None,
+            checked: None,
+            anchored: BTreeMap::new(),
+            watchers: JoinSet::new(),
+        };
         let check = async {
             loop {
                 let plan = plans.borrow_and_update().clone();
@@ -123,7 +142,7 @@ fn slow_ends(link: &CoordinatorLink, age_ms: i64) -> Vec<(Arc<str>, bool)> {
             is_being_ended(one)
                 && now.saturating_sub(one.updated_ms).max(0) >= age_ms
                 && link.owns(&image, CoordinatorKind::Transaction, id)
-                && link.concerns_source(&image, &one.partitions)
+                && link.involves_source(&image, one)
         });
         found.extend(slow.map(|(id, one)| (id.clone(), one.is_in_doubt)));
     });
@@ -137,8 +156,17 @@ impl Carrier {
         if plan.phase != Phase::Following {
             self.finding = None;
         }
+        if plan.phase != Phase::Holding {
+            let anchored = std::mem::take(&mut self.anchored);
+            if plan.phase == Phase::Here && !plan.without_source {
+                for (id, carried) in anchored {
+                    self.watchers.spawn(self.link.clone().watch_carried(id, carried));
+                }
+            }
+        }
         if matches!(plan.phase, Phase::Here | Phase::Returning) {
             loop {
+                while self.watchers.try_join_next().is_some() {}
                 let troubles = self.check_unknown_outcomes(&[]).into_iter().collect();
                 self.link.mirror.note(PART, plan, MirrorFindings { troubles, ..MirrorFindings::default() });
                 sleep(INTERVAL).await;
@@ -153,6 +181,9 @@ impl Carrier {
                 timeout(limit, self.check(plan)).await.ok().and_then(Result::err).map(|why| why.reason);
             if let Some(reason) = &unfinished {
                 debug!(mirror = plan.name, reason, "cannot check open transactions; retrying");
+            }
+            if plan.phase == Phase::Holding {
+                self.anchored.extend(self.link.anchored_transactions(|one| one.usable_anchor().is_some()));
             }
             self.report(plan, unfinished);
             sleep(if plan.phase == Phase::Following { INTERVAL } else { ROUND_INTERVAL }).await;
@@ -188,8 +219,9 @@ impl Carrier {
         let commits = unknown.iter().map(|(id, token)| format!("{id} (token {token})"));
         let message = format!(
             "the source does not show whether it committed the transactions of these transactional ids, so \
-             read_committed consumers wait: {}. Unless their producers end them here, add TOKEN=commit or TOKEN=abort \
-             to the annotation {RESOLVE_COMMITS}. If you are unsure, commit: that may duplicate records, but discards none",
+             read_committed consumers wait: {}. Unless their producers end them here, wait until they stop writing, and add \
+             TOKEN=commit or TOKEN=abort to the annotation {RESOLVE_COMMITS}. If you are unsure, commit: that may duplicate \
+             records, but discards none",
             first_few(commits)
         );
         Some(blocking_trouble("CommitOutcomeUnknown", message))

@@ -2,13 +2,13 @@
 //!
 //! The source decides the outcome for mirrored topics, and this cluster's coordinator applies the same
 //! outcome to its own topics and groups. Before it sends a commit to the source, the coordinator records the
-//! commit as in doubt. If it then fails, the next coordinator repeats the request until the source responds.
+//! commit as in doubt. If it then fails, the next coordinator finds out from the source how to proceed.
 //! A failure between the two commits therefore cannot leave the transaction committed in only one cluster.
 
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
-use milena_coordinators::transactions::{End, Generation, Producer, State, Transaction};
+use milena_coordinators::transactions::{Anchor, End, Generation, Producer, State, Transaction};
 use milena_mirror::coordinators::{SourceOutcome, Stage};
 use milena_node::coordinators::{followed_mirror, new_producer_id};
 
@@ -82,13 +82,19 @@ impl CoordinatorLink {
                 // The transaction is no longer open at the source. If it writes to both clusters (it has an
                 // anchor), the producer may have committed it directly at the source, so find out the outcome
                 // instead of aborting. The producer's retry then gets the result.
-                let is_anchored = self.look_up(lock.id).await?.is_some_and(|here| here.anchor.is_some());
-                if is_anchored {
+                let Some(anchor) = self.look_up(lock.id).await?.and_then(|here| here.anchor) else {
+                    self.abort_here(lock).await?;
+                    return Err(error);
+                };
+                if *anchor == Anchor::BLANK {
                     Box::pin(self.resolve_commit(lock)).await?;
-                    return Err(ResponseError::ConcurrentTransactions.into());
+                } else {
+                    // The request may be meant for a later transaction that the producer began at the source,
+                    // so it must not count as a request to commit this transaction.
+                    self.withdraw_commit(lock).await?;
+                    self.follow_anchor(lock.id).await?;
                 }
-                self.abort_here(lock).await?;
-                Err(error)
+                Err(ResponseError::ConcurrentTransactions.into())
             }
             Err(error) => Err(error),
         }
@@ -105,6 +111,18 @@ impl CoordinatorLink {
             return Ok(());
         };
         let end = commit_request(lock.id, here.producer, here.generation);
+        // Without an anchor, a transaction that is open at the source may be the next transaction of a
+        // producer that has moved there. Repeat the request only if its epoch is outdated, so that it cannot
+        // commit that transaction. Otherwise leave the retry to the producer.
+        if here.anchor.is_none() {
+            match self.transaction_at_source(lock.id).await? {
+                Some(there) if there.producer != here.producer => {}
+                Some(there) if matches!(there.state, State::PrepareCommit | State::CompleteCommit) => {
+                    return self.commit_here(end, None).await;
+                }
+                _ => return self.withdraw_commit(lock).await,
+            }
+        }
         match self.commit_at_source(&end).await {
             Ok(next) => self.commit_here(end, next).await,
             // The transaction is no longer open at the source, but that does not prove an abort. The earlier
@@ -148,6 +166,16 @@ impl CoordinatorLink {
         Ok(())
     }
 
+    async fn withdraw_commit(&self, lock: &EndingLock<'_>) -> Result<(), NotProxied> {
+        let id = lock.id;
+        self.change(
+            id,
+            Box::new(|here, token, now_ms, effects| here.withdraw_commit(id, token, now_ms, effects)),
+        )
+        .await?;
+        Ok(())
+    }
+
     /// Aborts the open transaction in this cluster only, and fences its producer.
     pub async fn abort_here(&self, lock: &EndingLock<'_>) -> Result<(), NotProxied> {
         let (id, transactions) = (Arc::from(lock.id), &self.relay.coordinators.transactions);
@@ -179,8 +207,10 @@ impl CoordinatorLink {
         }
         if matches!(self.stage(), Stage::Here | Stage::Returning) {
             let committed = self.relay.coordinators.transactions.ask(id, |here, token, now_ms, effects| {
+                let image = self.image();
                 if let Some(open) = here.describe(id).filter(|open| open.is_in_doubt)
-                    && followed_mirror(&self.image(), &open.partitions).is_none()
+                    && self.owns(&image, CoordinatorKind::Transaction, id)
+                    && followed_mirror(&image, &open.partitions).is_none()
                 {
                     here.end(&commit_request(id, open.producer, open.generation), token, now_ms, effects);
                 }

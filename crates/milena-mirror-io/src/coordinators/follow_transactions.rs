@@ -25,8 +25,8 @@ use super::{
     transactions::{adoption, probe},
 };
 
-/// Prefix of the transactional ids that the mirror itself uses to write records back to the source.
-const OWN_IDS: &str = "milena-mirror.";
+/// Prefix of the transactional ids and groups that the mirror itself uses at the source.
+pub const OWN_IDS: &str = "milena-mirror.";
 /// Maximum number of ids per request, or of concurrent requests if the source needs one per id.
 const IDS_AT_A_TIME: usize = 500;
 /// A version of EndTxn that every source supports.
@@ -59,7 +59,7 @@ impl CoordinatorLink {
             for (id, transaction) in
                 coordinator.list().filter(|(id, _)| self.owns(&image, CoordinatorKind::Transaction, id))
             {
-                if self.concerns_source(&image, &transaction.partitions) {
+                if self.involves_source(&image, transaction) {
                     open.insert(id.clone(), transaction.clone());
                 } else {
                     here.insert(id.clone(), transaction.producer);

@@ -90,8 +90,18 @@ impl CoordinatorProxy {
         {
             return Ok(codes);
         }
-        let link = self.route(CoordinatorKind::Group, group_id).await?;
-        let (image, groups) = (link.image(), &self.coordinators.groups);
+        let routed = self.route(CoordinatorKind::Group, group_id).await;
+        let (image, groups) = (self.node.view().image.clone(), &self.coordinators.groups);
+        if let Some(InTransaction { id, producer, .. }) = transaction {
+            let has_local = match &routed {
+                Ok(link) => asked.topics.iter().any(|topic| link.topic(&image, &topic.name).is_none()),
+                Err(why) => *why == NotProxied::Here,
+            };
+            if has_local {
+                self.request_anchor(id, producer, group_id).await?;
+            }
+        }
+        let link = routed?;
         let mut mirrored = asked.clone();
         mirrored.topics.retain(|topic| link.topic(&image, &topic.name).is_some());
         let validate =

@@ -1,7 +1,10 @@
 //! Finds out whether a mirror's source cluster committed or aborted a transaction, after the source's
 //! transaction coordinator has moved on to a later producer epoch.
 
-use kafka_protocol::{ResponseError, messages::DescribeTransactionsRequest};
+use kafka_protocol::{
+    ResponseError,
+    messages::{DescribeTransactionsRequest, describe_transactions_response::TransactionState},
+};
 use milena_admin::{Error, Topics};
 use milena_coordinators::transactions::{self, Producer, State, Transaction};
 use milena_mirror::{
@@ -50,7 +53,8 @@ impl CoordinatorLink {
             }
             Ok(None) => {
                 let there = self.transaction_at_source(id).await?.map(|there| (there.producer, there.state));
-                decide_commit(here, there, &self.mirror.plan().resolved_commits)
+                // Once the outcome was unknown, a later state of the source describes a later transaction.
+                decide_commit(here, there.filter(|_| !was_searched), &self.mirror.plan().resolved_commits)
             }
             Err(error) => {
                 debug!(id, %error, "cannot read the outcome of a transaction from the source yet");
@@ -100,14 +104,15 @@ impl CoordinatorLink {
             return Ok(None);
         }
         call.check(there.error_code)?;
-        let producer = Producer { id: there.producer_id.0, epoch: there.producer_epoch };
-        let state = State::ALL.into_iter().find(|state| *there.transaction_state == *state.name());
-        Ok(state.map(|state| SourceTransaction {
-            producer,
-            state,
-            started_ms: there.transaction_start_time_ms,
-        }))
+        Ok(source_transaction(&there))
     }
+}
+
+/// Converts an entry of a DescribeTransactions response. Returns `None` if its state is unknown.
+pub fn source_transaction(there: &TransactionState) -> Option<SourceTransaction> {
+    let producer = Producer { id: there.producer_id.0, epoch: there.producer_epoch };
+    let state = State::ALL.into_iter().find(|state| *there.transaction_state == *state.name())?;
+    Some(SourceTransaction { producer, state, started_ms: there.transaction_start_time_ms })
 }
 
 /// Returns whether the last transaction that `producer` wrote to the log in its epoch was committed. Returns

@@ -25,6 +25,7 @@ use tokio::{sync::oneshot, time::Instant};
 
 use super::{
     CoordinatorKind, CoordinatorProxy, MAX_HOLD, NotProxied, UNAVAILABLE,
+    follow_transactions::OWN_IDS,
     link::{Call, CoordinatorLink},
     text,
 };
@@ -90,25 +91,52 @@ impl CoordinatorProxy {
         }
     }
 
-    /// Returns the result for a request that is not proxied and may end a transaction. `committer` is the
-    /// producer if the request is a commit.
+    /// Returns the result for a request that is not proxied and may end a transaction. `caller` is the
+    /// producer id and epoch in the request, if any.
     ///
-    /// A commit must wait while the transaction has a mirrored partition, which happens if the mirror was
-    /// deleted or now excludes the id. The source would never learn of the commit, and would abort its part.
-    async fn end_locally<T>(&self, id: &str, committer: Option<Producer>) -> Result<T, NotProxied> {
+    /// If the mirror was deleted or now excludes the id, the request must wait in two cases:
+    /// - It commits a mirrored partition. The source would never learn of the commit, and would abort its part.
+    /// - The transaction has a usable anchor. The producer may have ended it at the source, and now mean its
+    ///   next transaction.
+    async fn end_locally<T>(
+        &self,
+        id: &str,
+        caller: Option<Producer>,
+        is_commit: bool,
+    ) -> Result<T, NotProxied> {
         let image = self.node.view().image.clone();
-        let mirror = self.coordinators.transactions.with(id, |here, _, _| {
-            let open = here.describe(id).filter(|one| one.state == State::Ongoing)?;
-            let commits = open.is_in_doubt || committer == Some(open.producer);
-            if commits { followed_mirror(&image, &open.partitions) } else { None }
+        let found = self.coordinators.transactions.with(id, |here, _, _| {
+            let open = here.describe(id).filter(|one| one.state == State::Ongoing);
+            let open = open.filter(|one| one.is_in_doubt || caller == Some(one.producer))?;
+            let commits = open.is_in_doubt || is_commit;
+            let mirror = if commits { followed_mirror(&image, &open.partitions) } else { None };
+            (mirror.is_some() || open.anchor.is_some()).then(|| (open.clone(), commits, mirror))
         });
-        let mirror = mirror.await?.ok_or(NotProxied::Here)?;
-        if let Some(link) = self.link(&mirror)
+        let (open, commits, mirror) = found.await?.ok_or(NotProxied::Here)?;
+        if let Some(link) = mirror.as_deref().and_then(|mirror| self.link(mirror))
             && !link.owns(&image, CoordinatorKind::Transaction, id)
         {
             link.report_not_proxied(id);
         }
-        Err(UNAVAILABLE)
+        if mirror.is_some() || open.usable_anchor().is_some() {
+            return Err(UNAVAILABLE);
+        }
+        let plan = image.mirrors.values().find(|plan| plan.transactional_ids.matches(id));
+        if !commits && let Some(plan) = plan {
+            let link = self.link(&plan.name).ok_or(UNAVAILABLE)?;
+            link.check_abort(id, &open).await?;
+        }
+        Err(NotProxied::Here)
+    }
+
+    /// Returns the result for a request that adds partitions and is not proxied. Like a request in
+    /// [`Self::end_locally`], it must wait while the transaction has a usable anchor.
+    async fn add_locally(&self, asked: &Add) -> Result<(), NotProxied> {
+        let waits = self.coordinators.transactions.with(&asked.id, |here, _, _| {
+            let own = here.describe(&asked.id).filter(|one| one.producer == asked.producer);
+            own.and_then(Transaction::usable_anchor).is_some()
+        });
+        Err(if waits.await? { UNAVAILABLE } else { NotProxied::Here })
     }
 
     /// Proxies InitProducerId for a transactional id.
@@ -117,7 +145,7 @@ impl CoordinatorProxy {
     /// See [`NotProxied`]. The same applies to the other proxied requests.
     pub async fn init(&self, version: i16, asked: &Init) -> Result<Producer, NotProxied> {
         match self.proxy_init(version, asked).await {
-            Err(NotProxied::Here) => self.end_locally(&asked.id, None).await,
+            Err(NotProxied::Here) => self.end_locally(&asked.id, asked.producer, false).await,
             result => result,
         }
     }
@@ -175,14 +203,17 @@ impl CoordinatorProxy {
         {
             return Err(NotProxied::Here);
         }
-        let link = self.route(CoordinatorKind::Transaction, id).await?;
+        let link = match self.route(CoordinatorKind::Transaction, id).await {
+            Err(NotProxied::Here) => return self.add_locally(asked).await,
+            link => link?,
+        };
         link.check_same_transaction(asked).await?;
         let (image, mut shared) = (link.image(), asked.clone());
         shared.partitions.retain(|name, _| !link.is_local(&image, name));
         if !shared.partitions.is_empty() {
             Box::pin(self.add_in_both(version, &shared, group_id)).await?;
         }
-        link.anchor(asked).await?;
+        link.anchor(asked, false).await?;
         // The local coordinator adds the local partitions last, so that they are never without an anchor.
         let is_complete = !shared.partitions.is_empty() && shared.partitions.len() == asked.partitions.len();
         if is_complete { Ok(()) } else { Err(NotProxied::Here) }
@@ -283,9 +314,7 @@ impl CoordinatorProxy {
     /// Proxies EndTxn. Returns the producer's next id and epoch, if the source bumped the epoch.
     pub async fn end(&self, version: i16, asked: &End) -> Result<Option<Producer>, NotProxied> {
         match self.proxy_end(version, asked).await {
-            Err(NotProxied::Here) => {
-                self.end_locally(&asked.id, asked.is_commit.then_some(asked.producer)).await
-            }
+            Err(NotProxied::Here) => self.end_locally(&asked.id, Some(asked.producer), asked.is_commit).await,
             result => result,
         }
     }
@@ -391,6 +420,12 @@ impl CoordinatorLink {
             .with_producer_epoch(producer.epoch)
             .with_group_id(text(group_id).into());
         let answer = call.ask(&request, version).await?;
+        // Access to the mirror's own group is optional, so do not report that it is denied.
+        if group_id.starts_with(OWN_IDS)
+            && answer.error_code == ResponseError::GroupAuthorizationFailed.code()
+        {
+            return Err(NotProxied::Failed(answer.error_code));
+        }
         call.check(answer.error_code)
     }
 
@@ -398,10 +433,16 @@ impl CoordinatorLink {
         let id = asked.id.clone();
         let ending = self.lock_ending(&id)?;
         self.resolve_commit(&ending).await?;
-        if !asked.is_commit && self.look_up(&id).await?.is_some_and(|here| here.usable_anchor().is_some()) {
-            // First end the local transaction if the source has already ended it. The source may have
-            // committed it, and would then accept this request as the abort of a later transaction.
-            self.follow_anchor(&id).await?;
+        if let Some(here) = self.look_up(&id).await? {
+            // First end the local transaction if the source has already ended it, because the source would
+            // apply this request to a later transaction. A commit normally makes that check after it is
+            // recorded as in doubt, so that it is recorded even if the source is unreachable.
+            let is_unknown = self.unknown_outcomes.lock().contains_key(id.as_str());
+            if here.usable_anchor().is_some() && (is_unknown || !asked.is_commit) {
+                self.follow_anchor(&id).await?;
+            } else if !asked.is_commit {
+                self.check_abort(&id, &here).await?;
+            }
         }
         if self.is_aborting(&id, asked.producer).await? {
             self.abort_at_source(&ending, asked.producer, version).await?;
@@ -460,15 +501,19 @@ impl CoordinatorLink {
         partitions.keys().any(|name| !self.is_local(image, name))
     }
 
+    /// Works like [`Self::concerns_source`], but stays true for a transaction that waits for the source after
+    /// its mirrored topics were deleted.
+    pub fn involves_source(&self, image: &ClusterImage, here: &Transaction) -> bool {
+        here.is_in_doubt || here.usable_anchor().is_some() || self.concerns_source(image, &here.partitions)
+    }
+
     /// Returns whether only this cluster has a transaction's records in this topic.
     pub fn is_local(&self, image: &ClusterImage, name: &str) -> bool {
         name != OFFSETS_TOPIC && self.topic(image, name).is_none()
     }
 
     pub fn is_open_at_source(&self, here: &Transaction, producer: Producer) -> bool {
-        here.state == State::Ongoing
-            && here.producer == producer
-            && self.concerns_source(&self.image(), &here.partitions)
+        here.state == State::Ongoing && here.producer == producer && self.involves_source(&self.image(), here)
     }
 
     /// Returns whether this cluster has fenced the producer, usually after a transaction timeout, and is

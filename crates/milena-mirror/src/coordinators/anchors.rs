@@ -42,6 +42,12 @@ impl SourceTransaction {
         if anchor.started_ms < 0 || self.started_ms != anchor.started_ms {
             return None;
         }
+        self.latest_outcome_of(producer)
+    }
+
+    /// Returns the outcome of the latest transaction of `producer`, or `None` if `self` does not show it.
+    #[must_use]
+    pub fn latest_outcome_of(self, producer: Producer) -> Option<SourceOutcome> {
         outcome(producer, self.producer, self.state)
     }
 }

@@ -30,9 +30,9 @@ pub fn decide_commit(
     if there.is_some_and(|(producer, state)| epoch_proves_commit(here, producer, state)) {
         return Some(true);
     }
-    // If the transaction has only group offsets, abort it. That is safe, because it discards no records. If
-    // the source did commit those offsets, the mirror copies them from there.
-    if here.partitions.keys().all(|name| names::is_internal(name)) {
+    // If the transaction has only group offsets of mirrored topics, abort it. That is safe, because it
+    // discards no records. If the source did commit those offsets, the mirror copies them from there.
+    if here.anchor.is_none() && here.partitions.keys().all(|name| names::is_internal(name)) {
         return Some(false);
     }
     requested_outcome(&commit_token(here.producer), resolutions)
@@ -70,6 +70,8 @@ fn epoch_proves_commit(here: &Transaction, producer: Producer, state: State) -> 
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
+
+    use milena_coordinators::transactions::Anchor;
 
     use super::*;
 
@@ -155,8 +157,11 @@ mod tests {
     }
 
     #[test]
-    fn transaction_without_records_is_aborted() {
+    fn transaction_without_records_is_aborted_unless_it_has_local_offsets() {
         assert_eq!(decide_commit(&in_doubt(&[OFFSETS_TOPIC]), source(5, State::Empty), ""), Some(false));
+        let anchor = Some(Box::new(Anchor { started_ms: 1, position: None }));
+        let here = Transaction { anchor, ..in_doubt(&[OFFSETS_TOPIC]) };
+        assert_eq!(decide_commit(&here, source(5, State::Empty), ""), None);
     }
 
     #[test]

@@ -121,7 +121,7 @@ fn describe_missing_mirror(ids: &[Arc<str>]) -> String {
     let more = if ids.len() > NAMED_IDS { " and others" } else { "" };
     format!(
         "the transactions of these transactional ids may have been committed at a mirror's source, but no KafkaMirror \
-         proxies the ids anymore, so read_committed consumers and new producers wait: {}{more}. Re-create the \
+         proxies the ids anymore, so read_committed consumers and producers wait: {}{more}. Re-create the \
          KafkaMirror, or add the ids to its spec.transactionalIds, until the transactions have ended",
         named.join(", ")
     )

@@ -367,7 +367,7 @@ fn anchored_transaction_is_ended_by_its_producer_but_not_by_a_successor() {
 }
 
 #[test]
-fn commit_in_doubt_completes_without_a_mirror_once_no_partition_is_mirrored() {
+fn commit_in_doubt_completes_without_a_mirror_unless_the_source_is_needed() {
     for anchor in [None, Some(anchor())] {
         for mirroring in [Mirroring::Absent, Mirroring::CutOverUnconfirmed] {
             let (mut server, producer) = Server::with_anchor(anchor.clone());
@@ -379,7 +379,22 @@ fn commit_in_doubt_completes_without_a_mirror_once_no_partition_is_mirrored() {
             assert_eq!((server.state(), server.coordinator.list_waiting().count()), (State::Ongoing, 1));
             server.update_anchors(mirroring, false);
             server.write_markers();
-            assert_eq!(server.state(), State::CompleteCommit);
+            let waits = anchor.is_some() && mirroring == Mirroring::Absent;
+            assert_eq!(server.state(), if waits { State::Ongoing } else { State::CompleteCommit });
         }
+    }
+}
+
+#[test]
+fn withdrawn_commit_times_out_unless_it_is_anchored() {
+    for (anchor, expected) in [(None, State::CompleteAbort), (Some(anchor()), State::Ongoing)] {
+        let (mut server, producer) = Server::with_anchor(anchor);
+        let generation = Generation::First;
+        let end = End { id: ID.to_owned(), producer, is_commit: true, generation, new_id: NEW_ID };
+        server.call(|coordinator, now_ms, effects| coordinator.begin_commit(&end, (), now_ms, effects));
+        server.call(|coordinator, now_ms, effects| coordinator.withdraw_commit(ID, (), now_ms, effects));
+        server.update_anchors(Mirroring::CutOverUnconfirmed, false);
+        server.time_out();
+        assert_eq!(server.state(), expected);
     }
 }

@@ -1,6 +1,7 @@
 """Transactions of a mirror: open across cutover and failback, and split between mirrored and local topics."""
 
 import contextlib
+import json
 import os
 import re
 import signal
@@ -15,14 +16,16 @@ import pytest
 from conftest import Admin
 from harness import wait, wire
 from harness.broker import BINARY
-from harness.mirror import Mirroring, offset
-from harness.transactions import CONCURRENT_TRANSACTIONS, END_TXN, Transaction, one_partition
+from harness.mirror import NAME, ApacheKafka, Mirroring, offset
+from harness.transactions import ADD_PARTITIONS_TO_TXN, CONCURRENT_TRANSACTIONS, END_TXN, Transaction, one_partition
 from test_mirror_groups import SMALL, mirroring, source  # noqa: F401
+from test_mirror_topics import AUTHORIZERS, CREATE_ACLS, WITH_ACLS, ask
 
 pytestmark = pytest.mark.own_broker
 
 BOTH = (0, 1)
-COORDINATOR_NOT_AVAILABLE, INVALID_PRODUCER_EPOCH = 15, 47
+FIND_COORDINATOR = 10
+COORDINATOR_NOT_AVAILABLE, GROUP_AUTHORIZATION_FAILED, POLICY_VIOLATION, INVALID_PRODUCER_EPOCH = 15, 30, 44, 47
 RELEASED = os.environ.get("MILENA_RELEASED_BIN")
 
 
@@ -329,10 +332,36 @@ def try_to_initialize(server, id):
     return struct.unpack_from(">h", response, 4)[0]
 
 
-def resolve_as_committed(here, id):
+def try_once(server, transaction, request, topic=None):
+    """Sends one request with the producer's id and epoch, and returns the error code."""
+    if request == "initialize":
+        # Version 3 is flexible, so its header and its body each end with an empty list of tagged fields.
+        id = bytes([len(transaction.id) + 1]) + transaction.id.encode()
+        body = b"\0" + id + struct.pack(">iqh", 600_000, *transaction.producer) + b"\0"
+        return struct.unpack_from(">h", ask(server, wire.INIT_PRODUCER_ID, 3, body), 5)[0]
+    if request == "add":
+        response = ask(server, ADD_PARTITIONS_TO_TXN, 0, transaction.head + one_partition(topic, 0))
+    else:
+        response = ask(server, END_TXN, 0, transaction.head + bytes([request == "commit"]))
+    return struct.unpack(">h", response[-2:])[0]
+
+
+def remove_from_mirror(here, id, change):
+    """Deletes the mirror or excludes the id, and waits until `milena health` reports its transaction."""
+    here.manifest.write_text("") if change == "deleted" else here.apply(transactionalIds=["other"])
+
+    def is_reported():
+        command = ["milena", "-b", here.bootstrap, "health"]
+        health = subprocess.run(command, executable=BINARY, capture_output=True, text=True, check=False)
+        return health.returncode != 0 and re.search(rf"MirrorMissing.*{re.escape(id)}", health.stdout)
+
+    wait.until(is_reported, "the waiting transaction")
+
+
+def resolve(here, id, outcome):
     message = here.wait_for_condition("CommitOutcomeUnknown", id)["message"]
     token = re.search(rf"{re.escape(id)} \(token ([\d-]+)\)", message)[1]
-    here.apply({"milena.dev/resolve-commits": f"{token}=commit"})
+    here.apply({"milena.dev/resolve-commits": f"{token}={outcome}"})
 
 
 @pytest.mark.parametrize("change", ["deleted", "excluded"])
@@ -342,18 +371,9 @@ def test_transaction_waits_until_its_mirror_is_restored(source, name, change):
         here.has(source, name)
         local = Admin(here.bootstrap).create(f"local-{name}")
         transaction = Transaction(here, name).write(name, b"whole").write(local, b"whole")
-        here.manifest.write_text("") if change == "deleted" else here.apply(transactionalIds=["other"])
-
-        def is_reported():
-            command = ["milena", "-b", here.bootstrap, "health"]
-            health = subprocess.run(command, executable=BINARY, capture_output=True, text=True, check=False)
-            return health.returncode != 0 and re.search(rf"MirrorMissing.*{re.escape(name)}", health.stdout)
-
-        wait.until(is_reported, "the waiting transaction")
+        remove_from_mirror(here, name, change)
         assert try_to_initialize(here, name) == CONCURRENT_TRANSACTIONS
-        with wire.Connection(here.bootstrap) as connection:
-            response = connection.ask(END_TXN, 0, transaction.head + b"\1")
-        assert response[-2:] == struct.pack(">h", COORDINATOR_NOT_AVAILABLE), "the source would abort its part"
+        assert try_once(here, transaction, "commit") == COORDINATOR_NOT_AVAILABLE, "the source would abort its part"
         transaction.server = source
         assert transaction.end(True) == 0
         here.apply(transactionalIds=[f"{name}*"])
@@ -376,7 +396,7 @@ def test_cutover_without_the_source_leaves_the_outcome_to_the_producer_or_the_us
         assert (moved.end(True), running.end(True), direct.end(False)) == (0, 0, 0)
         here.restart(kill=True)
         wait.until(lambda: try_to_initialize(here, moved.id) == CONCURRENT_TRANSACTIONS, "the successor to wait")
-        resolve_as_committed(here, moved.id)
+        resolve(here, moved.id, "commit")
         Transaction(here, moved.id)
         assert values(here, local) == [b"moved", b"running"]
 
@@ -415,7 +435,7 @@ def test_transaction_that_a_released_broker_began_waits_for_the_annotation(start
         assert transaction.end(True) == 0
         del here.command
         here.start()
-        resolve_as_committed(here, name)
+        resolve(here, name, "commit")
         assert (values(here, name), values(here, local)) == ([b"whole"], [b"whole"])
 
 
@@ -512,6 +532,228 @@ def test_commit_reaches_local_topics_after_producer_and_coordinator_die(start_br
         elif then == "cutover without the source":
             here.cut(without_source=True)
         assert (values(here, name), values(here, local)) == ([b"whole"], [b"whole"])
+
+
+@pytest.mark.parametrize("then", ["deleted", "excluded", "cutover without the source", "excluded during an outage"])
+def test_commit_of_the_next_transaction_does_not_commit_an_aborted_one(start_broker, name, then):
+    source = start_broker(config=SMALL)
+    Admin(source.bootstrap).create(name)
+    has_outage = "outage" in then
+    with mirroring(source, name) as here:
+        here.has(source, name)
+        local = Admin(here.bootstrap).create(f"local-{name}")
+        transaction = Transaction(here, name).write(local, b"aborted")
+        # The target must not see the abort before the next transaction replaces it at the source.
+        with paused(here):
+            transaction.server = source
+            assert transaction.end(False) == 0
+            transaction.send_offset(name, name, 1)
+            if has_outage:
+                source.kill()
+        reason = "CommitsInDoubt" if has_outage else "CommitOutcomeUnknown"
+        wait.until(lambda: try_once(here, transaction, "commit") == COORDINATOR_NOT_AVAILABLE, "the commit to wait")
+        here.wait_for_condition(reason, name)
+        if then == "cutover without the source":
+            here.cut(without_source=True)
+        else:
+            remove_from_mirror(here, name, then)
+            if has_outage:
+                source.start()
+            here.apply(transactionalIds=[f"{name}*"])
+        resolve(here, name, "abort")
+        assert values(here, local) == []
+
+
+@pytest.mark.parametrize("change", ["deleted", "excluded"])
+def test_returning_producer_waits_until_the_mirror_is_restored(start_broker, name, change):
+    source = start_broker(config=SMALL)
+    Admin(source.bootstrap).create(name)
+    with mirroring(source, name) as here:
+        here.has(source, name)
+        local = Admin(here.bootstrap).create(f"local-{name}")
+        transaction = Transaction(here, name).write(local, b"whole")
+        remove_from_mirror(here, name, change)
+        transaction.server = source
+        assert transaction.end(True) == 0
+        for request in ("add", "abort", "initialize", "commit"):
+            assert try_once(here, transaction, request, local) == COORDINATOR_NOT_AVAILABLE, request
+        here.apply(transactionalIds=[f"{name}*"])
+        Transaction(here, name)
+        assert values(here, local) == [b"whole"]
+
+
+def test_transaction_with_a_blank_anchor_is_reported_only_after_it_has_ended_at_the_source(start_broker, name):
+    source = start_broker(config=SMALL)
+    Admin(source.bootstrap).create(name)
+    with mirroring(source, name) as here:
+        here.has(source, name)
+        local = Admin(here.bootstrap).create(f"local-{name}")
+        moved = Transaction(here, f"{name}-moved").write(name, b"moved")
+        running = Transaction(here, f"{name}-running").write(name, b"running")
+        # While the ids are excluded, the transactions get a local partition without an anchor, as on a broker
+        # of the previous release.
+        here.apply(transactionalIds=["other"])
+        wait.until(lambda: moved.try_add(name) == POLICY_VIOLATION, "the ids to be excluded")
+        moved.write(local, b"moved")
+        running.write(local, b"running")
+        here.apply(transactionalIds=[f"{name}*"])
+        wait.until(lambda: Transaction(here, f"{name}-new").try_add(name) == 0, "the ids to be mirrored")
+        moved.server = source
+        assert moved.end(True) == 0
+        assert running.id not in here.wait_for_condition("CommitOutcomeUnknown", moved.id)["message"]
+        for request in ("add", "abort", "initialize"):
+            assert try_once(here, moved, request, local) == COORDINATOR_NOT_AVAILABLE, request
+        resolve(here, moved.id, "commit")
+        assert running.end(True) == 0
+        assert values(here, name) == values(here, local) == [b"moved", b"running"]
+
+
+def test_abort_after_a_cutover_without_the_source_waits_if_the_source_shows_a_commit(start_broker, name):
+    source = start_broker(config=SMALL)
+    Admin(source.bootstrap).create(name)
+    # This transaction prevents a normal cutover.
+    Transaction(source, f"{name}-direct").write(name, b"direct")
+    with mirroring(source, name) as here:
+        here.has(source, name)
+        local = Admin(here.bootstrap).create(f"local-{name}")
+        moved, running, late = (
+            Transaction(here, f"{name}-{id}").write(local, id.encode()) for id in ("moved", "running", "late")
+        )
+        here.wait_for_condition("TransactionsAtSource")
+        here.cut(without_source=True)
+        here.wait_for_condition("CommitOutcomeUnknown", moved.id)
+        moved.server = source
+        assert moved.end(True) == 0
+        for request in ("abort", "initialize"):
+            assert try_once(here, moved, request) == COORDINATOR_NOT_AVAILABLE, request
+        assert running.end(False) == 0
+        resolve(here, moved.id, "commit")
+        source.kill()
+        assert late.end(False) == 0
+        assert values(here, local) == [b"moved"]
+
+
+def test_commit_in_doubt_completes_after_its_mirrored_topic_is_deleted(start_broker, name):
+    source = start_broker(config=SMALL)
+    Admin(source.bootstrap).create(name)
+    with mirroring(source, name) as here:
+        here.has(source, name)
+        local = Admin(here.bootstrap).create(f"local-{name}")
+        transaction = Transaction(here, name).write(name, b"whole").write(local, b"whole")
+        source.kill()
+        assert try_once(here, transaction, "commit") == COORDINATOR_NOT_AVAILABLE
+        here.wait_for_condition("CommitsInDoubt", name)
+        # The exclusion keeps the commit in doubt until the topic is gone.
+        remove_from_mirror(here, name, "excluded")
+        source.start()
+        wait.until(lambda: offset(source, name) is not None, "the source's topic")
+        Admin(source.bootstrap).call("delete_topic", topic=name)
+        wait.until(lambda: offset(here, name) is None, "the deletion")
+        here.apply(transactionalIds=[f"{name}*"])
+        assert values(here, local) == [b"whole"]
+
+
+def test_commit_in_doubt_does_not_commit_the_next_transaction_at_the_source(start_broker, name):
+    source = start_broker(config=SMALL)
+    Admin(source.bootstrap).create(name)
+    with mirroring(source, name) as here:
+        here.has(source, name)
+        transaction = Transaction(here, name).write(name, b"committed")
+        leave_commit_in_doubt(source, here, transaction, True)
+        transaction.write(name, b"aborted")
+        here.start()
+        transaction.server = here
+        # The target accepts this partition only once the earlier commit is no longer in doubt.
+        assert transaction.add(name).end(False) == 0
+        here.has(source, name)
+        assert values(source, name) == values(here, name) == [b"committed"]
+
+
+@pytest.mark.parametrize("brokers", [1, pytest.param(3, marks=pytest.mark.long)])
+def test_offsets_that_only_the_target_stores_follow_the_source(start_broker, name, brokers):
+    source = start_broker(config=SMALL)
+    Admin(source.bootstrap).create(name)
+    with mirroring(source, name, brokers=brokers) as here:
+        here.has(source, name)
+        admin = Admin(here.bootstrap)
+        local = admin.create(f"local-{name}")
+        # Use several ids, so that a group and its transaction have their coordinators on different brokers.
+        for number, (group, topic) in enumerate([(name, local), (local, local), (local, name)] * 2):
+            transaction = Transaction(here, f"{name}-{number}").send_offset(group, topic, number)
+            transaction.server = source
+            assert transaction.end(True) == 0
+            Transaction(here, transaction.id)
+            assert admin.committed(group, topic) == number
+
+
+@pytest.mark.parametrize("kind", ["Milena", *(pytest.param(one, marks=pytest.mark.long) for one in ("Kafka", "1.1.0"))])
+def test_uncompacted_topic_shows_the_outcome_if_the_group_cannot(start_broker, tmp_path, name, kind):
+    with contextlib.ExitStack() as stack:
+        if kind == "Milena":
+            file = tmp_path / "cluster.yaml"
+            file.write_text(json.dumps({**WITH_ACLS, "spec": {**WITH_ACLS["spec"], "authorization": {}}}))
+            config = {**SMALL, "allow.everyone.if.no.acl.found": "true"}
+            source = start_broker(config=config, arguments=["--apply", str(file)])
+        elif kind == "Kafka":
+            source = stack.enter_context(ApacheKafka(more=f"{AUTHORIZERS[None]}allow.everyone.if.no.acl.found=true\n"))
+        else:
+            source = stack.enter_context(ApacheKafka(kind))
+        compacted = Admin(source.bootstrap).create(f"{name}-a", cleanup_policy="compact")
+        plain = Admin(source.bootstrap).create(f"{name}-b")
+        if kind != "1.1.0":
+            # Once the group has an ACL for one user, all other users are denied.
+            group = wire.string(f"milena-mirror.{NAME}")
+            rule = b"\3" + group + b"\3" + wire.string("User:alice") + wire.string("*") + b"\3\3"
+            assert ask(source, CREATE_ACLS, 1, struct.pack(">i", 1) + rule)[8:10] == b"\0\0"
+            denied = struct.pack(">h", GROUP_AUTHORIZATION_FAILED)
+            wait.until(lambda: ask(source, FIND_COORDINATOR, 0, group)[:2] == denied, "the ACL")
+        here = stack.enter_context(mirroring(source, name))
+        here.has(source, compacted)
+        here.has(source, plain)
+        local = Admin(here.bootstrap).create(f"local-{name}")
+        transaction = Transaction(here, name)
+        assert transaction.write(local, b"proxied").end(True) == 0
+        transaction.write(local, b"moved")
+        transaction.server = source
+        assert transaction.end(True) == 0
+        Transaction(here, name)
+        assert values(here, local) == [b"proxied", b"moved"]
+        wait.until(lambda: offset(source, plain) == 2, "the two markers")
+        assert offset(source, compacted) == 0
+        assert "RequestsRefused" not in str(here.status())
+
+
+@pytest.mark.parametrize("has_mirrored", [False, True], ids=["only local", "mixed"])
+def test_source_fences_a_carried_transaction_with_local_topics(source, name, has_mirrored):
+    Admin(source.bootstrap).create(name)
+    with mirroring(source, name) as here:
+        here.has(source, name)
+        local = Admin(here.bootstrap).create(f"local-{name}")
+        transaction = Transaction(here, name).write(local, b"whole")
+        if has_mirrored:
+            transaction.write(name, b"whole")
+        here.cut()
+        transaction.server = source
+        wait.until(lambda: transaction.try_add(name) == INVALID_PRODUCER_EPOCH, "the source to fence the producer")
+        assert transaction.end(True) != 0
+        transaction.server = here
+        assert transaction.end(True) == 0
+        assert (values(here, name), values(here, local)) == ([b"whole"] * has_mirrored, [b"whole"])
+
+
+def test_carried_transactions_stay_open_for_a_failback_and_follow_a_commit_at_the_source(source, name):
+    Admin(source.bootstrap).create(name)
+    with mirroring(source, name, keepSourceInStep=True) as here:
+        here.has(source, name)
+        local = Admin(here.bootstrap).create(f"local-{name}")
+        moved = Transaction(here, f"{name}-moved").write(name, b"moved").write(local, b"moved")
+        stayed = Transaction(here, f"{name}-stayed").write(name, b"stayed").write(local, b"stayed")
+        here.cut()
+        moved.server = source
+        assert (moved.end(True), stayed.end(True)) == (0, 0)
+        assert values(here, name) == values(here, local) == [b"moved", b"stayed"]
+        fail_back(here)
+        assert committed(source, name) == committed(here, name)
 
 
 def test_failback_ends_carried_transactions_at_the_source(source, name):

@@ -89,7 +89,6 @@ mod strings;
 mod sync_group;
 mod table;
 mod throttle;
-#[allow(deprecated, reason = "uses the former name of `CallResult`")]
 mod too_large;
 mod topology_description;
 mod transactions;

@@ -8,7 +8,7 @@ use milena_node::memory::MemoryError;
 use milena_protocol::{ApiRequest, decode_request, messages::*, response_frame};
 use uuid::Uuid;
 
-use super::{Answer, Call, strings::text};
+use super::{Call, CallResult, strings::text};
 
 /// The error code for a request that needs too much memory. Clients do not retry after it.
 const CODE: i16 = ResponseError::MessageTooLarge.code();
@@ -30,7 +30,7 @@ const METADATA_NULL_NAME: i16 = 12;
 /// The responses of the other APIs are covered by the estimate for decoding the request, or are much smaller
 /// than the partitions that they describe. If one is too large anyway, the connection is closed. It is also
 /// closed if the memory is only busy for now, so that the client retries.
-pub fn refuse(call: &Call, mut body: Bytes, error: MemoryError) -> Answer {
+pub fn refuse(call: &Call, mut body: Bytes, error: MemoryError) -> CallResult {
     let close = Err(call.record_too_large(error));
     if matches!(error, MemoryError::Busy { .. }) {
         return close;
@@ -272,12 +272,16 @@ fn refuse_markers(request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
 
 /// Builds an error response with `response`. The request is decoded again, because its handler has consumed
 /// it. The memory reserved for the first decoding also covers the second.
-fn respond<R: ApiRequest>(call: &Call, mut body: Bytes, response: impl FnOnce(R) -> R::Response) -> Answer {
+fn respond<R: ApiRequest>(
+    call: &Call,
+    mut body: Bytes,
+    response: impl FnOnce(R) -> R::Response,
+) -> CallResult {
     let request = decode_request::<R>(call.head.api_version, &mut body)?;
     encode::<R>(call, &response(request))
 }
 
-fn encode<R: ApiRequest>(call: &Call, response: &R::Response) -> Answer {
+fn encode<R: ApiRequest>(call: &Call, response: &R::Response) -> CallResult {
     Ok(response_frame::<R>(call.head.api_version, call.head.correlation_id, response)?)
 }
 

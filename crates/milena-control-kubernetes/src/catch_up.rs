@@ -98,7 +98,7 @@ impl CatchUp {
     }
 
     async fn wait_for_topic_config(&self, name: &str) -> Result<(), Refusal> {
-        let claimant = || self.index.read().claims(name).map(str::to_owned);
+        let claimant = || self.index.read().claimants(name).into_iter().next();
         let before = claimant();
         // Catch up with the KafkaTopic before catching up with the partitions. If the KafkaTopic was deleted
         // and re-created, this order ensures that the image also has the new topic's partitions.

@@ -111,14 +111,11 @@ impl Index {
         Some((name.clone(), self.objects.get(name)?.clone()))
     }
 
-    /// Returns the `metadata.name` of a KafkaTopic that describes the Kafka topic `topic`.
-    pub fn claims(&self, topic: &str) -> Option<&str> {
+    /// Returns the `metadata.name` of each KafkaTopic that describes the Kafka topic `topic`.
+    pub fn claimants(&self, topic: &str) -> Vec<String> {
         let from = (Arc::from(topic), String::new());
-        self.by_topic
-            .range(from..)
-            .next()
-            .filter(|(name, _)| **name == *topic)
-            .map(|(_, object)| object.as_str())
+        let found = self.by_topic.range(from..).take_while(|(name, _)| **name == *topic);
+        found.map(|(_, object)| object.clone()).collect()
     }
 }
 
@@ -172,10 +169,12 @@ mod tests {
         let mut index = Index::default();
         index.apply(&object("orders--12345678", Some("Orders"), ID, 1));
         index.apply(&object("ordersz", None, OTHER, 1));
-        assert_eq!(index.claims("Orders"), Some("orders--12345678"));
-        assert_eq!(index.claims("Order"), None);
+        assert_eq!(index.claimants("Orders"), ["orders--12345678"]);
+        assert!(index.claimants("Order").is_empty());
+        index.apply(&object("ordersz", Some("Orders"), OTHER, 2));
+        assert_eq!(index.claimants("Orders"), ["orders--12345678", "ordersz"]);
         assert_eq!(index.remove("orders--12345678"), Some(id(ID)));
-        assert_eq!(index.claims("Orders"), None);
+        assert_eq!(index.claimants("Orders"), ["ordersz"]);
         assert_eq!(index.remove("orders--12345678"), None);
     }
 

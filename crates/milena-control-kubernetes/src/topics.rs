@@ -76,8 +76,8 @@ impl Topics {
         {
             return self.replace(replaced, topic, earlier).await;
         }
-        let claimant = self.index.read().claims(&topic.name).map(str::to_owned);
-        if let Some(object) = claimant {
+        let claimants = self.index.read().claimants(&topic.name);
+        for object in claimants {
             // The watch cache has a KafkaTopic for this topic name. Ask the API server whether it still
             // exists, because the cache lags behind and a client may re-create a topic right after deleting
             // it.

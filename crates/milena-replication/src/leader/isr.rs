@@ -115,7 +115,9 @@ impl Leader {
         let changed = self.state.change_isr(self.epoch(), isr, needed).ok();
         let new = changed.or_else(|| self.complete_reassignment(dead))?;
         for (id, position) in &mut self.followers {
-            position.fresh &= removed.iter().all(|member| member.broker != *id);
+            // A follower that has fetched with another log generation is not the member that is removed. It
+            // must stay eligible, because it does not fetch an idle partition again.
+            position.fresh &= !removed.contains(&Member { broker: *id, generation: position.generation });
         }
         let change = Change { old: self.state.clone(), new };
         self.pending = Some(Pending { change: change.clone(), sent: true });

@@ -45,6 +45,19 @@ fn new_log_generation_replaces_isr_entry() {
 }
 
 #[test]
+fn new_generation_joins_an_idle_partition_after_the_old_one_is_removed() {
+    let mut leader = lead_two();
+    let renewed = "1.0000000b-2";
+    fetched(&mut leader, renewed, 10);
+    let removal = leader.propose(LAG + 1, LAG, all_healthy).unwrap();
+    assert!(removal.new.in_isr(1).is_none());
+    leader.answered(&removal, Outcome::Succeeded);
+    assert!(leader.needs_isr_check(), "no further fetch will arrive");
+    let addition = leader.propose(LAG + 1, LAG, all_healthy).unwrap();
+    assert_eq!(addition.new, three(7, &[ME, renewed]));
+}
+
+#[test]
 fn high_watermark_waits_for_proposed_member() {
     let mut leader = lead_two();
     fetched(&mut leader, C, 10);

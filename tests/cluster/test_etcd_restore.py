@@ -109,16 +109,33 @@ def check_after(space, before, moved, wide, moves):
     wide.check()
 
 
-def stop_brokers():
-    """Kills every node. To the brokers this is a power failure, so they come back through recovery elections."""
-    nodes = kubectl("get", "nodes", "-o", "jsonpath={.items[*].metadata.name}").split()
-    numbers = [node.removeprefix("node-") for node in nodes]
-    for number in numbers:
-        machine.tool("stop-node", number)
-    return numbers
+class Nodes:
+    """Stops and starts the Kubernetes nodes."""
+
+    def __init__(self):
+        self.stopped = set()
+
+    def kill_all(self):
+        """To the brokers this is a power failure, so they come back through recovery elections."""
+        for node in kubectl("get", "nodes", "-o", "jsonpath={.items[*].metadata.name}").split():
+            machine.tool("stop-node", node.removeprefix("node-"))
+            self.stopped.add(node)
+
+    def start(self, without=None):
+        for node in sorted(self.stopped - {without}):
+            machine.tool("start-node", node.removeprefix("node-"))
+            self.stopped.remove(node)
 
 
-def test_brokers_are_stopped_and_the_restore_is_declared(three, operator):
+@pytest.fixture
+def nodes(three):
+    """Restarts the nodes that a failed test leaves stopped, because the following tests need them."""
+    nodes = Nodes()
+    yield nodes
+    nodes.start()
+
+
+def test_brokers_are_stopped_and_the_restore_is_declared(three, operator, nodes):
     with Checker("wide", bootstrap(three)) as wide, Checker("moves", bootstrap(three)) as moves:
         wide.more(200)
         moves.more(100)
@@ -131,19 +148,17 @@ def test_brokers_are_stopped_and_the_restore_is_declared(three, operator):
     busy = operators.busy_nodes(operator)
     brokers = {pod["metadata"]["name"]: pod["spec"]["nodeName"] for pod in three.list("pods")}
     away, node = next((name, node) for name, node in brokers.items() if node not in busy)
-    numbers = stop_brokers()
+    nodes.kill_all()
     etcd.restore(copy)
     assert "note" not in three.get("kafkacluster", NAME)["metadata"].get("annotations", {})
     three.run("annotate", "kafkacluster", NAME, "milena.dev/restored=true")
-    for number in numbers:
-        if f"node-{number}" != node:
-            machine.tool("start-node", number)
+    nodes.start(without=node)
     missing = away.rpartition("-")[2]
     until("the status names the missing broker", lambda: conditions(three)["Restored"]["reason"] == "WaitingForBrokers"
           and f"waiting for broker {missing}." in conditions(three)["Restored"]["message"])
     assert f"without={missing}" in conditions(three)["Restored"]["message"]
     until("the topic has reason Restoring", lambda: three.ready("kafkatopic", "wide")["reason"] == "Restoring")
-    machine.tool("start-node", node.removeprefix("node-"))
+    nodes.start()
     until("the annotation is gone", lambda: "milena.dev/restored" not in
           three.get("kafkacluster", NAME)["metadata"].get("annotations", {}))
     check_after(three, before, moved, wide, moves)
@@ -154,7 +169,7 @@ def test_brokers_are_stopped_and_the_restore_is_declared(three, operator):
     adopt(three, id, late)
 
 
-def test_restore_without_a_missing_broker(three, operator):
+def test_restore_without_a_missing_broker(three, operator, nodes):
     with Checker("wide", bootstrap(three)) as wide, Checker("moves", bootstrap(three)) as moves:
         wide.more(200)
         moves.more(100)
@@ -166,25 +181,26 @@ def test_restore_without_a_missing_broker(three, operator):
     brokers = {pod["metadata"]["name"]: pod["spec"]["nodeName"] for pod in three.list("pods")}
     away, node = next((name, node) for name, node in brokers.items() if node not in busy)
     missing = away.rpartition("-")[2]
-    numbers = stop_brokers()
+    nodes.kill_all()
     etcd.restore(copy)
     three.run("annotate", "kafkacluster", NAME, "milena.dev/restored=true")
-    for number in numbers:
-        if f"node-{number}" != node:
-            machine.tool("start-node", number)
+    nodes.start(without=node)
     until("the status names the missing broker", lambda: conditions(three)["Restored"]["reason"] == "WaitingForBrokers"
           and f"waiting for broker {missing}." in conditions(three)["Restored"]["message"])
     three.run("annotate", "--overwrite", "kafkacluster", NAME, f"milena.dev/restored=true without={missing}")
     until("the annotation is gone", lambda: "milena.dev/restored" not in
           three.get("kafkacluster", NAME)["metadata"].get("annotations", {}))
-    # One partition of `moves` has its only replica on the missing broker.
-    until("both kinds of possible loss are reported",
-          lambda: "RestoredWithout" in events(three, "moves") and "PossibleLoss" in events(three, "wide"))
+    until("the restore without the broker is reported", lambda: "RestoredWithout" in events(three, "wide"))
+    # After the power failure, the missing broker may have the longest logs. Discarding them takes a separate request.
+    offline = [number for number, state in replicas.of_topic(three, "wide").items() if state.leader is None]
+    assert len(offline) == 6
+    three.run("annotate", "kafkatopic", "wide", "milena.dev/elect-leaders=" + ",".join(f"unclean:{one}" for one in offline))
+    until("the unclean election is reported", lambda: "UncleanElection" in events(three, "wide"))
     three.wait_ready("kafkatopic", "wide")
     wide.check()
     # Start the node of the broker that stayed down during the restore. That broker's partition states are now
     # obsolete.
-    machine.tool("start-node", node.removeprefix("node-"))
+    nodes.start()
     three.wait_ready("kafkacluster", NAME)
     until("all replicas are in sync", lambda: three.get("kafkacluster", NAME)["status"]["underReplicatedPartitions"] == 0)
     after = states(three)

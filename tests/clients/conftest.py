@@ -157,7 +157,8 @@ class Admin:
         return [Seen.of(record) for record in self.call("read_all", topic=topic, partitions=list(partitions))]
 
     def group(self, group):
-        return self.call("describe_group", group=group)
+        """Describes a group. Retries while the coordinator is not ready."""
+        return with_retries(lambda: self.call("describe_group", group=group), f"the description of {group}")
 
     def committed(self, group, topic, partition=0):
         """Returns the committed offset, or None. Retries while the coordinator is not ready."""

@@ -144,7 +144,8 @@ class Conversation:
             change = {**resource, "Configs": [{"Name": name, "Value": value}]}
             self.note(name, "IncrementalAlterConfigs", 1, Resources=[change])
         asked = {"Resources": [{**resource, "ConfigurationKeys": None}], "IncludeSynonyms": True}
-        self.answers["settings"] = self.plain(self.ask("DescribeConfigs", 4, **asked)["Results"][0]["Configs"])
+        configs = self.ask("DescribeConfigs", 4, **asked)["Results"][0]["Configs"]
+        self.answers["settings"] = self.plain([one for one in configs if not one["Name"].startswith("milena.")])
 
     def produce_compressed(self):
         create(self.client, "small", max_decompressed_message_bytes="1000")

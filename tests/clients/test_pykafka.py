@@ -11,6 +11,13 @@ PYKAFKA = [client for label, client in BY_NAME.items() if label.startswith("PyKa
 both = pytest.mark.parametrize("client", parameters(PYKAFKA))
 
 
+@pytest.fixture(autouse=True)
+def new_connections(broker):
+    """PyKafka fails on a connection that the broker has closed as idle since an earlier test."""
+    for client in PYKAFKA:
+        client.close(broker.bootstrap)
+
+
 @both
 def test_simple_consumer_resumes_from_its_committed_offset(client, broker, admin, name):
     topic, group = admin.create(name), f"{name}-g"

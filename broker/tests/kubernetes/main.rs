@@ -129,6 +129,42 @@ async fn recreated_cluster_keeps_its_prefix_and_copied_topics() {
     scene.a_copy_that_was_orphaned_gives_its_topics_to_its_successor().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restart_without_the_kafka_cluster_keeps_authorization_and_listeners() {
+    let Some(assets) = control_plane::assets() else { return };
+    let scene = Scene::new(&assets).await;
+    let (clusters, secrets) = (scene.api::<KafkaCluster>(), scene.api::<Secret>());
+    let secured = serde_json::json!({"spec": {
+        "authorization": {"superUsers": ["admin"]},
+        "listeners": [{"name": "plain", "port": 9094}],
+    }});
+    clusters.patch("demo", &PatchParams::default(), &Patch::Merge(secured)).await.unwrap();
+    let document = r#"{"listeners": [{"name": "plain", "port": 9094}]}"#;
+    let secret = Secret {
+        metadata: ObjectMeta { name: Some(names::listeners_secret("demo")), ..ObjectMeta::default() },
+        string_data: Some([("listeners.json".to_owned(), document.to_owned())].into()),
+        ..Secret::default()
+    };
+    secrets.create(&PostParams::default(), &secret).await.unwrap();
+    let broker = scene.start_broker().await;
+    let mut listeners = broker.listeners(0);
+    timeout(TEST_TIMEOUT, listeners.wait_for(|wanted| wanted.served.is_some())).await.unwrap().unwrap();
+    let before = broker.image().borrow().clone();
+    assert!(before.users.authorization.is_some());
+    drop(broker);
+
+    clusters.delete("demo", &DeleteParams::default()).await.unwrap();
+    secrets.delete(&secret.name_any(), &DeleteParams::default()).await.unwrap();
+    let broker = scene.start_broker().await;
+    let after = broker.image().borrow().clone();
+    assert_eq!(after.users.authorization, before.users.authorization);
+    assert_eq!(after.cluster_id, before.cluster_id);
+    assert_eq!(*broker.listeners(0).borrow(), *listeners.borrow());
+
+    scene.make_cluster().await;
+    sees(&broker, |image| !image.from_memory && image.users.authorization.is_none()).await;
+}
+
 /// Submits ISR changes and returns their outcomes in order.
 async fn change_isr(broker: &Kubernetes, changes: Vec<IsrChange>) -> Vec<Outcome> {
     let mut outcomes = vec![None; changes.len()];

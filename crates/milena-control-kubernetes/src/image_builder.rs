@@ -113,9 +113,13 @@ impl ImageBuilder {
 
     /// Returns whether the watch of every resource kind has finished its initial list. Until then, an object
     /// that is missing from the metadata image may still exist.
+    ///
+    /// The image also needs the KafkaCluster. Without it, the broker would have no cluster ID and would serve
+    /// clients with authorization disabled.
     pub fn is_complete(&self) -> bool {
         let Listed { cluster, topics, partitions, leases, users, credentials } = self.listed;
-        cluster && topics && partitions && leases && users && credentials
+        let has_seen_cluster = self.wanted.is_some();
+        has_seen_cluster && cluster && topics && partitions && leases && users && credentials
     }
 
     /// Marks the metadata image as incomplete until every watch has listed its objects again.
@@ -161,7 +165,16 @@ impl ImageBuilder {
             // Keep serving if the KafkaCluster is deleted or cannot be watched. If the deletion cascades to
             // the broker pods, Kubernetes stops this broker.
             Change::Cluster(ObjectChange::Gone(_) | ObjectChange::Broken | ObjectChange::Refused) => {}
-            Change::Cluster(ObjectChange::Listed) => self.listed.cluster = true,
+            Change::Cluster(ObjectChange::Listed) => {
+                self.listed.cluster = true;
+                if self.wanted.is_none() {
+                    warn!(
+                        cluster = self.place.cluster,
+                        "the KafkaCluster does not exist or cannot be parsed; this broker can use only its \
+                         cached metadata until you re-create or fix the KafkaCluster"
+                    );
+                }
+            }
             Change::Topic(ObjectChange::Applied(topic)) => self.apply_topic(&topic),
             Change::Topic(ObjectChange::Gone(name)) => {
                 let former = self.topics.write().remove(&name);

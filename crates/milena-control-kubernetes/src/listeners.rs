@@ -142,12 +142,12 @@ impl Listeners {
     }
 }
 
-/// Returns whether the KafkaCluster has custom listeners. Returns true if the read fails, so that the
-/// listeners are kept.
+/// Returns whether the KafkaCluster has custom listeners. Returns true if the read fails or the
+/// KafkaCluster does not exist, so that the listeners are kept.
 async fn has_custom_listeners(client: &Client, place: &BrokerIdentity) -> bool {
     let clusters: Api<KafkaCluster> = Api::namespaced(client.clone(), &place.namespace);
     let found = clusters.get_opt(&place.cluster).await;
-    found.map_or(true, |cluster| cluster.is_some_and(|cluster| cluster.spec.listeners.is_some()))
+    found.map_or(true, |cluster| cluster.is_none_or(|cluster| cluster.spec.listeners.is_some()))
 }
 
 fn read(file: &Path) -> Result<Option<milena_crds::listeners::ServedListeners>, String> {

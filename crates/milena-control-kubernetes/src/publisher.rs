@@ -194,7 +194,7 @@ impl ImagePublisher {
             Some(image) => {
                 warn!(
                     topics = image.topics.len(),
-                    "the API server is unreachable; starting from cached metadata"
+                    "cannot load the metadata from the API server; starting from cached metadata"
                 );
                 let with_users = |known: &UserCache| Arc::new(known.add_to(&image));
                 self.publish(self.known_users.as_ref().map_or_else(|| image.clone(), with_users));

@@ -166,6 +166,7 @@ fn a_topic_stays_visible_while_it_grows() {
 #[test]
 fn the_image_is_complete_when_every_kind_was_listed() {
     let mut scene = Scene::new();
+    scene.wants(1);
     let lists = [
         Change::Cluster(ObjectChange::Listed),
         Change::Topic(ObjectChange::Listed),

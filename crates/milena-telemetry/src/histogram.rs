@@ -1,12 +1,13 @@
 //! A lock-free histogram. The histogram in `prometheus-client` takes a lock, which all connections would
-//! contend for.
+//! contend for. The buckets are sharded by thread, so that cores do not contend for cache lines either.
 
 use std::{
     fmt,
     sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        Arc, LazyLock,
+        atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
+    thread::available_parallelism,
     time::Duration,
 };
 
@@ -22,26 +23,53 @@ const BOUNDS_MICROS: [u32; 13] = [
     30_000_000,
 ];
 
-/// A histogram of durations. Clones share the same buckets.
-#[derive(Clone, Debug, Default)]
-pub struct TimeHistogram(Arc<Buckets>);
+/// Maximum number of shards per histogram.
+const MAX_SHARDS: usize = 64;
 
+/// Number of shards per histogram: one for each CPU.
+static SHARDS: LazyLock<usize> =
+    LazyLock::new(|| available_parallelism().map_or(1, usize::from).min(MAX_SHARDS));
+static NEXT_THREAD: AtomicUsize = AtomicUsize::new(0);
+
+thread_local! {
+    /// This thread's number, which selects its shard.
+    static THREAD: usize = NEXT_THREAD.fetch_add(1, Relaxed);
+}
+
+/// A histogram of durations. Clones share the same buckets.
+#[derive(Clone, Debug)]
+pub struct TimeHistogram(Arc<[Buckets]>);
+
+/// One shard. It is aligned to 128 bytes, because CPUs fetch cache lines in pairs.
 #[derive(Debug, Default)]
+#[repr(align(128))]
 struct Buckets {
     counts: [AtomicU64; BOUNDS_MICROS.len() + 1],
     sum_nanos: AtomicU64,
 }
 
+impl Default for TimeHistogram {
+    fn default() -> TimeHistogram {
+        TimeHistogram::with_shards(*SHARDS)
+    }
+}
+
 impl TimeHistogram {
+    fn with_shards(shards: usize) -> TimeHistogram {
+        TimeHistogram((0..shards).map(|_| Buckets::default()).collect())
+    }
+
     /// Records a duration, at the cost of 2 atomic additions.
     #[inline]
     pub fn observe(&self, took: Duration) {
         let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
         let bucket = BOUNDS_MICROS.iter().take_while(|bound| u64::from(**bound) * 1000 < nanos).count();
-        if let Some(count) = self.0.counts.get(bucket) {
+        let index = THREAD.with(|thread| thread.checked_rem(self.0.len()));
+        let Some(shard) = index.and_then(|index| self.0.get(index)) else { return };
+        if let Some(count) = shard.counts.get(bucket) {
             count.fetch_add(1, Relaxed);
         }
-        self.0.sum_nanos.fetch_add(nanos, Relaxed);
+        shard.sum_nanos.fetch_add(nanos, Relaxed);
     }
 }
 
@@ -52,9 +80,14 @@ impl TypedMetric for TimeHistogram {
 impl EncodeMetric for TimeHistogram {
     fn encode(&self, mut encoder: MetricEncoder) -> fmt::Result {
         let bounds = BOUNDS_MICROS.iter().map(|micros| f64::from(*micros) / 1e6).chain([f64::MAX]);
-        let buckets: Vec<(f64, u64)> =
-            bounds.zip(self.0.counts.iter().map(|count| count.load(Relaxed))).collect();
-        let sum = Duration::from_nanos(self.0.sum_nanos.load(Relaxed)).as_secs_f64();
+        let mut buckets: Vec<(f64, u64)> = bounds.map(|bound| (bound, 0)).collect();
+        let mut sum = 0.0;
+        for shard in self.0.iter() {
+            for ((_, total), count) in buckets.iter_mut().zip(&shard.counts) {
+                *total += count.load(Relaxed);
+            }
+            sum += Duration::from_nanos(shard.sum_nanos.load(Relaxed)).as_secs_f64();
+        }
         encoder.encode_histogram::<NoLabelSet>(
             sum,
             buckets.iter().map(|(_, count)| count).sum(),
@@ -73,6 +106,21 @@ mod tests {
     use prometheus_client::{encoding::text::encode, registry::Registry};
 
     use super::*;
+
+    #[test]
+    fn threads_write_to_separate_shards_that_are_summed() {
+        let (histogram, mut registry, mut text) =
+            (TimeHistogram::with_shards(MAX_SHARDS), Registry::default(), String::new());
+        registry.register("t", "", histogram.clone());
+        std::thread::scope(|scope| {
+            for _ in 0..4 {
+                scope.spawn(|| histogram.observe(Duration::from_millis(500)));
+            }
+        });
+        assert_eq!(histogram.0.iter().filter(|shard| shard.sum_nanos.load(Relaxed) > 0).count(), 4);
+        encode(&mut text, &registry).unwrap();
+        assert!(text.contains("t_sum 2.0\n") && text.contains("t_count 4\n"), "{text}");
+    }
 
     #[test]
     fn bucket_bounds_are_inclusive() {

@@ -14,6 +14,7 @@ use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::{cluster::Topic, quotas::Quota};
 use milena_coordinators::Guard;
 use milena_mirror_io::ProxiedProduce;
+use milena_net::LazyTimer;
 use milena_node::{
     auth::quotas::percent_seconds,
     coordinators::{Codes, Coordinators, join},
@@ -25,7 +26,7 @@ use milena_protocol::{
 };
 use milena_records::BatchHeader;
 use milena_replicas::{Acks, Partition, PartitionError, ProduceVersion, Produced, View, Waiter};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 use tracing::info;
 
 use super::{Call, CallError, endpoint, throttle};
@@ -184,6 +185,11 @@ impl Appended {
     /// Waits until each partition has satisfied `acks`, has failed, or has timed out. This method is cancel
     /// safe.
     pub async fn acknowledged(&mut self, waiter: &Arc<Waiter>) {
+        self.acknowledged_with(waiter, &mut LazyTimer::default()).await;
+    }
+
+    /// Like [`Appended::acknowledged`], with a timer that the connection reuses for all its requests.
+    pub(crate) async fn acknowledged_with(&mut self, waiter: &Arc<Waiter>, timer: &mut LazyTimer) {
         if !self.passed.is_empty() {
             self.await_proxied().await;
         }
@@ -192,9 +198,11 @@ impl Appended {
             if let Ok((replica, produced)) = outcome {
                 let acknowledged = match replica.acknowledgement(produced, acks) {
                     Some(known) => known,
-                    None => timeout_at(self.deadline, replica.acknowledged(produced, acks, waiter))
-                        .await
-                        .unwrap_or_else(|_| Err(too_late(replica, acks, self.request.timeout_ms))),
+                    None => tokio::select! {
+                        biased;
+                        known = replica.acknowledged(produced, acks, waiter) => known,
+                        () = timer.sleep_until(self.deadline) => Err(too_late(replica, acks, self.request.timeout_ms)),
+                    },
                 };
                 if let Err(error) = acknowledged {
                     *outcome = Err(error);

@@ -5,9 +5,9 @@
 
 use std::{io, pin::pin, sync::Arc, time::Duration};
 
-use futures::FutureExt as _;
+use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
 use milena_mirror_io::ProduceProxy;
-use milena_net::{Connection, FairShare, Frame, FrameLimits, FrameReader};
+use milena_net::{Connection, FairShare, Frame, FrameLimits, FrameReader, LazyTimer};
 use milena_node::{
     auth::{Requester, quotas::Timed},
     memory,
@@ -18,7 +18,7 @@ use milena_node::{
 use milena_replicas::clock::now_ms;
 use tokio::{
     sync::watch,
-    time::{Instant, error::Elapsed, sleep, sleep_until, timeout},
+    time::{Instant, sleep_until},
 };
 
 use super::{invalid, login, pipeline::Pipeline};
@@ -35,6 +35,8 @@ struct Client {
     /// Produce requests waiting for acknowledgment.
     pipeline: Pipeline,
     share: FairShare,
+    /// Schedules the checks for a disconnected client.
+    disconnect_check: LazyTimer,
     /// Time until which the connection is not read, because the client exceeded a quota.
     muted_until: Option<Instant>,
     /// Proxy to a KafkaMirror's source cluster, created by the first write to a mirrored topic.
@@ -45,8 +47,10 @@ struct Client {
 enum Event {
     /// The response to the oldest pending Produce request is ready.
     ResponseReady,
-    /// A request arrived, or the read failed or timed out.
-    Frame(Result<io::Result<Option<Frame>>, Elapsed>),
+    /// A request arrived, or the read failed.
+    Frame(io::Result<Option<Frame>>),
+    /// No request has arrived for `connections.max.idle.ms`.
+    Idle,
     /// The broker is stopping.
     Stop,
     /// A pending request is slow; check that the client is still connected.
@@ -80,10 +84,23 @@ pub async fn serve(
     };
     let Some((connection, mut login)) = entered else { return Ok(()) };
     let _listed = broker.node.connected.add(connection.peer(), now_ms());
-    let (pipeline, share) = Default::default();
+    let (pipeline, share, disconnect_check) = Default::default();
     let requester = Requester::new(connection.peer().clone());
-    let mut client =
-        Client { connection, broker, requester, pipeline, share, muted_until: None, relay: None };
+    let mut client = Client {
+        connection,
+        broker,
+        requester,
+        pipeline,
+        share,
+        disconnect_check,
+        muted_until: None,
+        relay: None,
+    };
+    let mut idle_timer = LazyTimer::default();
+    // Polling the stop signal takes a lock that the listener's connections share. `FuturesUnordered` polls it
+    // again only after it has been woken.
+    let mut stop_receiver = stop.clone();
+    let mut stopped = FuturesUnordered::from_iter([super::stopped(&mut stop_receiver)]);
     // Once `ends` is set, no more requests are read, but pending requests are still answered.
     let mut ends = false;
     while !ends || !client.pipeline.is_empty() {
@@ -93,17 +110,19 @@ pub async fn serve(
         let next = reader.next(&mut client.connection, &client.broker.node.limits, may);
         let muted_until = client.muted_until;
         let reads = !ends && muted_until.is_none();
+        let unmuted = async move { sleep_until(muted_until.unwrap_or_else(Instant::now)).await };
         let event = tokio::select! {
             biased;
             () = client.pipeline.ready() => Event::ResponseReady,
-            frame = timeout(config.max_idle, next), if reads && client.pipeline.has_room() => Event::Frame(frame),
-            () = sleep_until(muted_until.unwrap_or_else(Instant::now)), if muted_until.is_some() => Event::Unmuted,
-            () = super::stopped(&mut stop), if !ends => Event::Stop,
-            () = sleep(DISCONNECT_CHECK_INTERVAL), if !client.pipeline.is_empty() => Event::SlowRequest,
+            frame = next, if reads && client.pipeline.has_room() => Event::Frame(frame),
+            () = idle_timer.sleep(config.max_idle), if reads && client.pipeline.is_empty() => Event::Idle,
+            () = unmuted, if muted_until.is_some() => Event::Unmuted,
+            _ = stopped.next(), if !ends => Event::Stop,
+            () = client.disconnect_check.sleep(DISCONNECT_CHECK_INTERVAL), if !client.pipeline.is_empty() => Event::SlowRequest,
         };
         match event {
             Event::ResponseReady => client.answer_oldest().await?,
-            Event::Frame(Ok(frame)) => match frame? {
+            Event::Frame(frame) => match frame? {
                 Some(frame) if peers::is_exchange(&frame.bytes) => {
                     // The peer is a broker, so size its socket buffers as if it were the only connection.
                     // Client buffers shrink as connections are added, but there are only a few brokers.
@@ -135,8 +154,7 @@ pub async fn serve(
                 }
                 None => ends = true,
             },
-            Event::Frame(Err(_)) if client.pipeline.is_empty() => return Err(idle(config.max_idle)),
-            Event::Frame(Err(_)) => {}
+            Event::Idle => return Err(idle(config.max_idle)),
             Event::Stop => return client.answer_waiting().await,
             Event::SlowRequest if client.connection.is_closed() => return Ok(()),
             Event::SlowRequest => {}
@@ -212,7 +230,7 @@ impl Client {
             tokio::select! {
                 biased;
                 () = self.pipeline.ready() => self.answer_oldest().await?,
-                () = sleep(DISCONNECT_CHECK_INTERVAL) => self.connection.check_open()?,
+                () = self.disconnect_check.sleep(DISCONNECT_CHECK_INTERVAL) => self.connection.check_open()?,
             }
         }
         Ok(())
@@ -232,7 +250,7 @@ impl Client {
             tokio::select! {
                 biased;
                 answer = &mut answer => break answer,
-                () = sleep(DISCONNECT_CHECK_INTERVAL) => self.connection.check_open()?,
+                () = self.disconnect_check.sleep(DISCONNECT_CHECK_INTERVAL) => self.connection.check_open()?,
             }
         };
         metrics.add_stage(&mut timer, RequestStage::Log, worked);
@@ -240,5 +258,55 @@ impl Client {
         write_frame(&self.connection, answer.map_err(invalid)?, &self.broker.node, &mut self.share).await?;
         metrics.end_request(timer);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        io::{Read as _, Write as _},
+        net::TcpStream,
+    };
+
+    use milena_net::Listener;
+    use milena_replicas::testing::TEST_TIMEOUT;
+    use tokio::{task::spawn_blocking, time::sleep};
+
+    use super::*;
+    use crate::testing;
+
+    /// ApiVersions 0, with correlation id 7.
+    const REQUEST: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 255, 255];
+
+    fn exchange(stream: &mut TcpStream) {
+        stream.write_all(&REQUEST).unwrap();
+        let mut length = [0; 4];
+        stream.read_exact(&mut length).unwrap();
+        stream.read_exact(&mut vec![0; usize::try_from(u32::from_be_bytes(length)).unwrap()]).unwrap();
+    }
+
+    #[tokio::test]
+    async fn requests_do_not_take_the_lock_of_the_stop_signal() {
+        let folder = tempfile::tempdir().unwrap();
+        let listener = Listener::bind(([127, 0, 0, 1], 0).into(), "").await.unwrap();
+        let mut stream = TcpStream::connect(listener.address()).unwrap();
+        stream.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
+        let (stop, stopped) = watch::channel(false);
+        let broker = testing::broker(folder.path());
+        let served = tokio::spawn(serve(listener.accept().await.unwrap(), broker.clone(), stopped));
+        // The runtime has one thread, so a listed connection is already waiting for its first request.
+        while broker.node.connected.list().is_empty() {
+            sleep(Duration::from_millis(1)).await;
+        }
+        let client = spawn_blocking(move || {
+            // `send_modify` holds the channel's lock while the closure runs.
+            stop.send_modify(|stop| {
+                (0..100).for_each(|_| exchange(&mut stream));
+                *stop = true;
+            });
+            stream
+        });
+        let _still_open = client.await.unwrap();
+        served.await.unwrap().unwrap();
     }
 }

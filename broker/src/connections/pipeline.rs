@@ -3,6 +3,7 @@
 
 use std::{collections::VecDeque, future::pending, sync::Arc};
 
+use milena_net::LazyTimer;
 use milena_node::metrics::RequestTimer;
 use milena_replicas::Waiter;
 use tokio::sync::OwnedSemaphorePermit;
@@ -20,6 +21,8 @@ pub struct Pipeline {
     waiting: VecDeque<Waiting>,
     /// Woken when the oldest request may be complete.
     waiter: Arc<Waiter>,
+    /// Enforces the oldest request's timeout.
+    timeout: LazyTimer,
     outcomes: Outcomes,
     frame: Vec<u8>,
 }
@@ -55,7 +58,7 @@ impl Pipeline {
     /// Completes when the oldest request can be answered; never completes if the queue is empty. Cancel safe.
     pub async fn ready(&mut self) {
         match self.waiting.front_mut() {
-            Some(first) => first.request.acknowledged(&self.waiter).await,
+            Some(first) => first.request.acknowledged_with(&self.waiter, &mut self.timeout).await,
             None => pending().await,
         }
     }

@@ -26,6 +26,7 @@ mod send;
 mod socket;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+mod timer;
 mod tls;
 
 pub use admission::{ConnectionLimits, Connections, Slot};
@@ -40,3 +41,4 @@ pub use listener_state::{Addresses, ListenerState, host_for};
 pub use log_limiter::LogLimiter;
 pub use pending::PendingConnections;
 pub use referrals::Referrals;
+pub use timer::LazyTimer;

@@ -1312,7 +1312,7 @@ spec:
                     - message: 'allowed: at least 1, at most 2147483647'
                       rule: int(self) >= 1 && int(self) <= 2147483647
                   num.replica.fetchers:
-                    description: 'Number of replica fetchers per leader. Ignored: each pair of brokers has one connection, which streams records as they arrive. Default: 1.'
+                    description: 'Number of replica fetchers per leader. Ignored: leaders stream records as they arrive, over connections whose number is chosen automatically. Default: 1.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -1491,7 +1491,7 @@ spec:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   replica.fetch.min.bytes:
-                    description: 'Minimum bytes that a follower''s fetch waits for. Ignored: each pair of brokers has one connection, which streams records as they arrive. Default: 1.'
+                    description: 'Minimum bytes that a follower''s fetch waits for. Ignored: leaders stream records as they arrive, over connections whose number is chosen automatically. Default: 1.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -1505,7 +1505,7 @@ spec:
                     - message: 'allowed: at least 0, at most 2147483647'
                       rule: int(self) >= 0 && int(self) <= 2147483647
                   replica.fetch.wait.max.ms:
-                    description: 'How long a follower''s fetch waits. Ignored: each pair of brokers has one connection, which streams records as they arrive. Default: 500.'
+                    description: 'How long a follower''s fetch waits. Ignored: leaders stream records as they arrive, over connections whose number is chosen automatically. Default: 500.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:

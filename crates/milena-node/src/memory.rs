@@ -206,6 +206,11 @@ impl Budgets {
         self.limit.map_or(usize::MAX, |limit| (limit / ONE_RESPONSE).min(MAX_RESPONSE_BYTES))
     }
 
+    /// Returns how many replication frames of `frame_bytes` from one leader a follower may hold at a time.
+    pub(crate) fn replication_frames(self, frame_bytes: usize) -> usize {
+        self.share(ONE_RESPONSE) / frame_bytes.max(1)
+    }
+
     /// Returns the maximum size of a web console response, in bytes.
     pub fn page_bytes(self) -> usize {
         self.share(CONSOLE_EXPORT)
@@ -269,6 +274,12 @@ mod tests {
         let (budgets, config) = (Budgets::default(), BrokerConfig::new(Values::default()));
         assert_eq!(format!("{:?}", budgets.fit(config.clone())), format!("{config:?}"));
         assert_eq!((budgets.receive_buffer_bytes(100_000), budgets.threads()), (None, None));
+    }
+
+    #[test]
+    fn replication_frames_of_one_leader_share_one_budget() {
+        let frames = |limit| Budgets::within(limit).replication_frames(10 << 20);
+        assert_eq!([frames(2 << 30), frames(5 << 30), frames(10 << 30)], [1, 4, 8]);
     }
 
     #[test]

@@ -1,11 +1,12 @@
 //! Replication and requests between brokers.
 //!
-//! A follower has one connection to each of its leaders, shared by all partitions. It sends its fetch
-//! offsets, and the leader pushes records as they arrive. The replication decisions are made in
+//! A follower has up to 8 connections to each of its leaders, and each carries many partitions. It sends its
+//! fetch offsets, and the leader pushes records as they arrive. The replication decisions are made in
 //! `milena-replication`; the submodules here do the I/O:
 //!
 //! - [`wire`] defines the replication messages.
 //! - `fetcher` is the follower's side of a connection, and [`session`] is the leader's side.
+//! - `fetcher_group` spreads the partitions of one leader over the connections.
 //! - `isr` changes the in-sync replicas.
 //! - `health` tracks the state of the other brokers, and [`probe`] checks whether they are running.
 //!
@@ -13,6 +14,7 @@
 
 mod client;
 mod fetcher;
+mod fetcher_group;
 mod first_release;
 pub mod frame;
 mod health;
@@ -42,7 +44,8 @@ use uuid::Uuid;
 
 use crate::node::Node;
 use client::ConnectionPool;
-use fetcher::{Command, Fetcher};
+use fetcher::Command;
+use fetcher_group::FetcherGroup;
 use health::Health;
 use session::Session;
 
@@ -131,13 +134,7 @@ impl Peers {
     fn command_fetcher(self: &Arc<Self>, leader: i32, command: Command) {
         let mut fetchers = self.replication.fetchers.lock();
         let Some(fetchers) = fetchers.as_mut() else { return };
-        let sender = fetchers.entry(leader).or_insert_with(|| {
-            let (sender, commands) = mpsc::unbounded_channel();
-            tokio::spawn(Fetcher::new(self.clone(), leader).run(commands));
-            sender
-        });
-        // Ignore a failed send, because the fetcher task ends only at shutdown.
-        let _ = sender.send(command);
+        fetchers.entry(leader).or_insert_with(|| FetcherGroup::start(self, leader)).send(command);
     }
 
     /// Starts the task that maintains the ISRs of led partitions until shutdown.
@@ -150,10 +147,9 @@ impl Peers {
 
 /// Replication state shared by all replicas of a broker.
 pub struct Replication {
-    /// The command channel of the fetcher task for each leader that this broker follows. `None` after
-    /// shutdown, so that a later leader change cannot start a fetcher that appends records or keeps the log
-    /// directories open.
-    fetchers: Mutex<Option<HashMap<i32, mpsc::UnboundedSender<Command>>>>,
+    /// The fetchers for each leader that this broker follows. `None` after shutdown, so that a later leader
+    /// change cannot start a fetcher that appends records or keeps the log directories open.
+    fetchers: Mutex<Option<HashMap<i32, FetcherGroup>>>,
     /// The leader that each local follower replica fetches from, by topic id and partition.
     followed: Mutex<HashMap<(Uuid, i32), Following>>,
     /// Replication sessions, by follower.

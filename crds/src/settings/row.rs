@@ -28,7 +28,7 @@ pub(super) const ZSTD: SettingType = SettingType::Int(Range::new(-131_072, 22));
 
 /// Why follower fetch configs are ignored.
 pub(super) const STREAMING_REPLICATION: &str =
-    "each pair of brokers has one connection, which streams records as they arrive";
+    "leaders stream records as they arrive, over connections whose number is chosen automatically";
 /// Why Kerberos configs are ignored.
 pub(super) const NO_KERBEROS: &str = "Kerberos is not supported";
 /// Why buffer sizes are ignored.

@@ -1,4 +1,4 @@
-//! The follower side of a replication session, covering all partitions followed from one leader.
+//! The follower side of a replication session, covering some or all of the partitions of one leader.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -11,7 +11,7 @@ use backon::{BackoffBuilder as _, ExponentialBuilder};
 use bytes::Bytes;
 use futures::future::OptionFuture;
 use milena_internal::Member;
-use milena_net::{Connection, FairShare};
+use milena_net::{Connection, FairShare, LazyTimer};
 use milena_replicas::{Partition, Taken, Waiter};
 use milena_replication::{FollowerFetch, LeaderResponse, Successor};
 use tokio::{
@@ -52,7 +52,7 @@ pub enum Command {
     Leave(Uuid, i32, Option<Successor>),
 }
 
-/// Replicates all partitions that this broker follows from one leader, over one connection.
+/// Replicates partitions from one leader, over one connection.
 pub struct Fetcher {
     peers: Arc<Peers>,
     leader: i32,
@@ -96,7 +96,7 @@ struct Followed {
 /// Why a session ended without an error.
 #[derive(Debug, PartialEq, Eq)]
 enum Ended {
-    /// This broker no longer follows any partition from this leader.
+    /// This fetcher has no partitions left.
     Idle,
     /// The broker is shutting down.
     Stopped,
@@ -249,12 +249,16 @@ impl Fetcher {
     ) -> io::Result<Ended> {
         let mut retry_at = Instant::now();
         let mut share = FairShare::default();
+        let mut read_timer = LazyTimer::default();
         loop {
             self.send_requests(connection).await?;
             if self.followed.is_empty() {
                 return Ok(Ended::Idle);
             }
             let nothing_failed = self.failed.is_empty();
+            // `select!` also evaluates disabled branches, so an async block defers taking the throttle's lock.
+            let throttle = &self.peers.node.throttles.follower;
+            let throttled = async move { sleep(throttle.pause()).await };
             tokio::select! {
                 command = commands.recv() => {
                     let Some(command) = command else { return Ok(Ended::Stopped) };
@@ -263,15 +267,15 @@ impl Fetcher {
                         self.apply_command(command);
                     }
                 }
-                frame = timeout(READ_TIMEOUT, frames.next(connection)) => {
-                    let frame = frame??;
+                frame = next_frame(frames, connection, &mut read_timer) => {
+                    let frame = frame?;
                     let bytes = frame.len();
                     if self.apply_responses(frame)? == 0 {
                         frames.release_buffer();
                     }
                     share.count(bytes).await;
                 }
-                () = sleep(self.peers.node.throttles.follower.pause()), if !self.held.is_empty() => {
+                () = throttled, if !self.held.is_empty() => {
                     self.due.extend(self.held.drain());
                 }
                 () = self.flushed.woken(), if !self.flushing.is_empty() => self.due.extend(self.flushing.drain()),
@@ -380,6 +384,19 @@ impl Fetcher {
             }
         }
         Ok(count)
+    }
+}
+
+/// Reads the leader's next frame, waiting at most [`READ_TIMEOUT`]. Cancel safe.
+async fn next_frame(
+    frames: &mut Frames,
+    connection: &Connection,
+    timer: &mut LazyTimer,
+) -> io::Result<Bytes> {
+    tokio::select! {
+        biased;
+        frame = frames.next(connection) => frame,
+        () = timer.sleep(READ_TIMEOUT) => Err(io::ErrorKind::TimedOut.into()),
     }
 }
 

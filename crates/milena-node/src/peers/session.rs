@@ -1,4 +1,5 @@
-//! The leader side of a replication session, covering all partitions that one follower fetches.
+//! The leader side of a replication session, covering the partitions that a follower fetches over one
+//! connection.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -10,7 +11,7 @@ use std::{
 
 use bytes::Bytes;
 use milena_crds::partition::Member;
-use milena_net::{Connection, FairShare};
+use milena_net::{Connection, FairShare, LazyTimer};
 use milena_protocol::ResponseFrame;
 use milena_replicas::{FollowerSlot, Signal};
 use parking_lot::Mutex;
@@ -43,7 +44,7 @@ const MAX_REQUEST_FRAME_BYTES: usize = 1024 * 1024;
 /// Frame size above which the read buffer is freed, in bytes.
 const MAX_KEPT_BUFFER_BYTES: usize = 64 * 1024;
 
-/// The replication session of one follower.
+/// One replication session of a follower, which may have several.
 pub struct Session {
     follower: Member,
     signal: Arc<Signal>,
@@ -209,6 +210,7 @@ impl Session {
         let mut backlog = VecDeque::new();
         let mut held = HeldBack::default();
         let mut share = FairShare::default();
+        let mut heartbeat = LazyTimer::default();
         let mut soon = pin!(sleep(Duration::ZERO));
         // The timer `soon` delays high watermark updates, and `waits` is true while it runs. `gone` is true
         // if a frame was sent since the timer started. That frame has already carried the delayed updates.
@@ -234,7 +236,7 @@ impl Session {
                         }
                     }
                     _ = views.changed() => self.find_partitions(peers),
-                    () = sleep(HEARTBEAT_INTERVAL) => alive = true,
+                    () = heartbeat.sleep(HEARTBEAT_INTERVAL) => alive = true,
                 }
             }
             if let Some(frame) = self.next_frame(peers, &mut backlog, &mut held, alive)? {

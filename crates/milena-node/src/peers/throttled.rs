@@ -83,11 +83,15 @@ impl HeldBack {
     pub(super) fn release(&mut self, throttles: &Throttles, backlog: &mut VecDeque<u32>) -> Option<Duration> {
         let mut shortest: Option<Duration> = None;
         for brake in [Throttled::Named, Throttled::Added] {
-            let pause = brake.throttle(throttles).pause();
             let list = self.list(brake);
+            // All sessions share the throttle's lock, so take it only if a partition is waiting.
+            if list.is_empty() {
+                continue;
+            }
+            let pause = brake.throttle(throttles).pause();
             if pause.is_zero() {
                 backlog.extend(list.drain(..));
-            } else if !list.is_empty() {
+            } else {
                 shortest = Some(shortest.map_or(pause, |known| known.min(pause)));
             }
         }

@@ -122,6 +122,7 @@ nav:
       - Code map: internals/code-map.md
       - Design: internals/design.md
       - Safety rules: internals/safety-rules.md
+      - Concurrency: internals/concurrency.md
       - Storage formats: internals/storage-formats.md
       - Testing: internals/testing.md
       - Design decisions: internals/decisions.md

@@ -49,6 +49,9 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The open file limit on macOS (`OPEN_MAX`), which applies even if the hard limit is reported as unlimited.
 const MACOS_FILES: u64 = 10_240;
+/// The number of log files that stay open is the open file limit divided by this number. Client connections
+/// may use half of the limit. The rest is for the other ports, index files and checkpoints.
+const LOG_FILES_DIVISOR: u64 = 4;
 
 /// Runs until SIGTERM or Ctrl-C.
 ///
@@ -59,6 +62,9 @@ pub fn run(cli: Cli) -> Result<(), String> {
         return control::send_command(embedded::main_dir(&cli)?, command);
     }
     raise_open_file_limit();
+    if let Some(files) = getrlimit(Resource::Nofile).current {
+        milena_storage::limit_open_files(usize::try_from(files / LOG_FILES_DIVISOR).unwrap_or(usize::MAX));
+    }
     if cli.archive.object_storage.is_some() {
         milena_control::cluster::Features::announce_object_storage();
     }
@@ -87,7 +93,7 @@ pub fn run(cli: Cli) -> Result<(), String> {
     }
 }
 
-/// Raises the open file limit to the maximum. Each active log and connection needs a descriptor, and the
+/// Raises the open file limit to the maximum. Each open segment and connection needs a descriptor, and the
 /// usual limit is 1,024.
 fn raise_open_file_limit() {
     let limit = getrlimit(Resource::Nofile);

@@ -32,6 +32,7 @@ mod list_offsets;
 mod log_dirs;
 mod malformed_input;
 mod offsets_topic;
+mod open_files;
 mod produce;
 mod quotas;
 mod reassignment;

@@ -4,6 +4,7 @@ use std::{collections::HashMap, net::IpAddr, sync::Arc};
 
 use parking_lot::Mutex;
 use thiserror::Error;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::log_limiter::LogLimiter;
 
@@ -44,6 +45,8 @@ pub enum LimitReached {
 pub struct Connections {
     /// Maximum number of connections that the open file limit allows.
     most: usize,
+    /// The unused part of `most`, which the brokers of one process share.
+    descriptors: Arc<Semaphore>,
     counts: Mutex<Counts>,
     /// Rate limiter for logging rejections, because a rejected client may retry 1,000 times per second.
     pub news: LogLimiter,
@@ -60,16 +63,21 @@ struct Counts {
 pub struct Slot {
     connections: Arc<Connections>,
     ip: IpAddr,
+    _descriptor: OwnedSemaphorePermit,
 }
 
 impl Connections {
     /// Creates a counter for a process whose open file limit is `files`.
     pub fn new(files: usize) -> Connections {
-        Connections {
-            most: files / FILE_LIMIT_DIVISOR,
-            counts: Mutex::default(),
-            news: LogLimiter::default(),
-        }
+        let most = (files / FILE_LIMIT_DIVISOR).min(Semaphore::MAX_PERMITS);
+        let descriptors = Arc::new(Semaphore::new(most));
+        Connections { most, descriptors, counts: Mutex::default(), news: LogLimiter::default() }
+    }
+
+    /// Creates a counter for another broker in the same process. Only the open file limit is shared.
+    pub(crate) fn in_same_process(&self) -> Connections {
+        let (most, descriptors) = (self.most, self.descriptors.clone());
+        Connections { most, descriptors, counts: Mutex::default(), news: LogLimiter::default() }
     }
 
     /// Admits one more connection from `ip`.
@@ -83,16 +91,15 @@ impl Connections {
         if counts.all >= limits.all {
             return Err(LimitReached::Broker(counts.all));
         }
-        if counts.all >= self.most {
-            return Err(LimitReached::Files(counts.all));
-        }
+        let descriptor =
+            self.descriptors.clone().try_acquire_owned().or(Err(LimitReached::Files(self.most)))?;
         let from_there = counts.by_ip.get(&ip).copied().unwrap_or(0);
         if from_there >= limits.per_ip {
             return Err(LimitReached::Address(from_there));
         }
         counts.all += 1;
         counts.by_ip.insert(ip, from_there + 1);
-        Ok(Slot { connections: self.clone(), ip })
+        Ok(Slot { connections: self.clone(), ip, _descriptor: descriptor })
     }
 
     /// Returns the number of open connections.
@@ -143,8 +150,12 @@ mod tests {
     fn connections_use_at_most_half_the_file_limit() {
         let connections = Arc::new(Connections::new(2));
         let limits = ConnectionLimits { all: 9, per_ip: 9 };
-        let _open = connections.admit(HERE, limits).unwrap();
+        let open = connections.admit(HERE, limits).unwrap();
         assert_eq!(connections.admit(HERE, limits).unwrap_err(), LimitReached::Files(1));
+        let other_broker = Arc::new(connections.in_same_process());
+        assert_eq!(other_broker.admit(HERE, limits).unwrap_err(), LimitReached::Files(1));
+        drop(open);
+        other_broker.admit(HERE, limits).unwrap();
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Limits and memory budgets that all connections of a broker share.
 
 use std::sync::{
-    Arc,
+    Arc, LazyLock,
     atomic::{AtomicUsize, Ordering},
 };
 
@@ -15,6 +15,9 @@ const UNIT: usize = 1024;
 
 /// The default request memory budget is the process's available memory divided by this number.
 const REQUEST_MEMORY_DIVISOR: usize = 4;
+
+/// The share of the open file limit that is left to the connections of all brokers in this process.
+static PROCESS_CONNECTIONS: LazyLock<Connections> = LazyLock::new(|| Connections::new(open_file_limit()));
 
 /// A broker's connection limits, and its memory budgets for in-flight requests and unsent responses.
 #[derive(Debug)]
@@ -46,7 +49,7 @@ impl Limits {
         };
         let request_units = (request_bytes / UNIT).clamp(1, u32::MAX as usize);
         Limits {
-            connections: Arc::new(Connections::new(open_file_limit())),
+            connections: Arc::new(PROCESS_CONNECTIONS.in_same_process()),
             handshakes: Arc::default(),
             misunderstood: LogLimiter::default(),
             request_memory: Arc::new(Semaphore::new(request_units)),

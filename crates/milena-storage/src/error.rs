@@ -199,6 +199,13 @@ impl StorageError {
         self.is_failed_disk() && !matches!(self, StorageError::Io { source, .. } if gone(source))
     }
 
+    /// Returns whether a file could not be opened because the process or the system has too many open files.
+    pub(crate) fn is_out_of_descriptors(&self) -> bool {
+        use rustix::io::Errno;
+        let StorageError::Io { source, .. } = self else { return false };
+        matches!(Errno::from_io_error(source), Some(Errno::MFILE | Errno::NFILE))
+    }
+
     /// Returns whether nothing was written and a retry can succeed, as with a lack of disk space, file
     /// descriptors or memory.
     pub(crate) fn leaves_log_intact(&self) -> bool {

@@ -21,6 +21,8 @@ use costs::{SyncCosts, SyncMethod};
 
 /// Idle time after which the thread exits. The next request starts a new one.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Delay before a flush that lacked a file descriptor is repeated.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The flush queue of one data directory.
 #[derive(Default)]
@@ -193,11 +195,18 @@ fn sync(disk: &Disk, logs: &[Arc<Shared>], costs: SyncCosts) {
     logs.iter().rev().for_each(|log| log.flush.notify_round_ended());
 }
 
-/// Syncs each file separately. Errors are ignored here, because the log records them and reports them to
-/// waiters.
+/// Schedules another flush of `log` if `result` is a lack of file descriptors. Other errors are ignored here,
+/// because the log records them and reports them to waiters.
+fn retry_if_out_of_descriptors(log: &Arc<Shared>, result: Result<i64, StorageError>) {
+    if let Some(disk) = log.disk.get().filter(|_| result.is_err_and(|error| error.is_out_of_descriptors())) {
+        disk.flush_in(log, RETRY_DELAY);
+    }
+}
+
+/// Syncs each file separately.
 fn sync_each_file(tasks: impl IntoIterator<Item = FlushTask>) {
     for task in tasks {
-        let _ = task.run();
+        retry_if_out_of_descriptors(&task.log(), task.run());
     }
 }
 
@@ -217,7 +226,7 @@ fn sync_file_system(disk: &Disk, tasks: Vec<FlushTask>) {
         Err(error) => return disk.fail(&error.to_string()),
     }
     for (task, prepared) in prepared {
-        let _ = task.finish(prepared);
+        retry_if_out_of_descriptors(&task.log(), task.finish(prepared));
     }
 }
 
@@ -243,11 +252,12 @@ impl Ord for ScheduledFlush {
 
 #[cfg(test)]
 mod tests {
+    use milena_records::{Batch, BatchBuilder};
     use rustix::io::Errno;
 
     use super::*;
     use crate::{
-        LogDir, Owner, TopicPartition,
+        LogDir, Origin, Owner, TopicPartition,
         fs::faulty::{Failure, Op, Plan, mount},
         ids,
     };
@@ -265,5 +275,27 @@ mod tests {
         mounted.disk(|disk| disk.plan(Plan { failure, ..Plan::default() }));
         sync_file_system(log.shared.disk.get().unwrap(), Vec::new());
         assert!(dir.failure().is_some());
+    }
+
+    #[test]
+    fn flush_without_a_free_descriptor_is_repeated() {
+        let folder = tempfile::tempdir().unwrap();
+        let mounted = mount(folder.path(), 1);
+        let dir = LogDir::open(folder.path(), Owner { cluster_id: None, node_id: 1 }).unwrap();
+        let mut log =
+            dir.create_log(&TopicPartition::new("sample", 0), ids::random(), Default::default(), 0).unwrap();
+        let mut batch = BatchBuilder::new(0);
+        batch.append(0, None, Some(b"value"), &[]).unwrap();
+        log.append(&Batch::parse(&batch.build().unwrap()).unwrap(), Origin::Client, 0, 0).unwrap();
+        log.shared.segments().iter().for_each(|segment| segment.close_file());
+        let (flushed, wait) = std::sync::mpsc::channel();
+        log.on_flush(move || flushed.send(()).unwrap());
+        let failure = Some(Failure { op: Op::Open, after: 0, errno: Errno::MFILE });
+        mounted.disk(|disk| disk.plan(Plan { failure, ..Plan::default() }));
+        sync_each_file(log.flush_task());
+        assert!(!mounted.disk(|disk| disk.failed().is_empty()));
+        log.reader().check_writable().unwrap();
+        wait.recv().unwrap();
+        assert_eq!(log.recovery_point(), 1);
     }
 }

@@ -60,5 +60,5 @@ pub use garbage::Garbage;
 pub use log::{ActiveSegment, AppendInfo, FlushTask, Log, LogStart, OpenMode, RecoveryReport, SealedSegment};
 pub use producer::{Check, Origin, ProducerError, ProducerState};
 pub use reader::{FileSlice, LogReader, ReadSlice, RemoteSegment, TimestampOffset};
-pub use segment::SegmentSource;
+pub use segment::{SegmentSource, limit_open_files};
 pub use transactions::AbortedTransaction;

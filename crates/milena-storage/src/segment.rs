@@ -3,12 +3,15 @@
 mod aborted;
 mod handle;
 mod names;
+mod open_files;
 mod rebuild;
 mod record_timestamps;
 mod scan;
 mod source;
 
 pub(crate) use names::{SegmentFile, file_name, parse_file_name};
+pub(crate) use open_files::OPEN_FILES;
+pub use open_files::limit_open_files;
 pub(crate) use rebuild::{IndexBuilder, clear_index_files, indexed_batch, rebuild_index};
 use record_timestamps::ScannedTimestamps;
 use scan::ScanPath;
@@ -22,6 +25,7 @@ use std::{
         Arc, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
+    time::Instant,
 };
 
 use parking_lot::Mutex;
@@ -46,9 +50,8 @@ pub(crate) struct Segment {
     size: AtomicU64,
     /// Number of leading bytes that this process has written or whose checksums it has verified.
     verified: AtomicU64,
-    /// The `.log` file. Opened on first use and closed when idle, so that 10,000 logs do not need 10,000
-    /// descriptors.
-    file: Mutex<Handle>,
+    /// The `.log` file. Opened on first use and closed when it is idle or too many files are open.
+    file: Arc<Handle>,
     /// The source of the batches if they are not in the log's directory.
     remote: Option<Arc<dyn SegmentSource>>,
     used: AtomicBool,
@@ -76,7 +79,7 @@ impl Segment {
         let file = fs::open_or_create(&path).map_err(failed("create", &path))?;
         fs::set_len(&file, 0).map_err(failed("truncate", &path))?;
         let segment = Segment::with(dir, base_offset, 0, Some(SegmentIndex::new()));
-        segment.file.lock().keep(file);
+        segment.file.get_or_open(|| Ok(file))?;
         Ok(segment)
     }
 
@@ -108,7 +111,7 @@ impl Segment {
             dir: dir.clone(),
             size: AtomicU64::new(size),
             verified: AtomicU64::new(0),
-            file: Mutex::default(),
+            file: Handle::new(&OPEN_FILES),
             remote: None,
             used: AtomicBool::new(true),
             removed: AtomicBool::new(false),
@@ -198,28 +201,38 @@ impl Segment {
     /// Returns the open `.log` file for writes, syncs and `sendfile`. A remote segment has none.
     pub(crate) fn file(&self) -> Result<Arc<File>, StorageError> {
         self.used.store(true, Ordering::Relaxed);
-        let mut handle = self.file.lock();
-        if let Some(file) = handle.get() {
-            return Ok(file);
-        }
-        let path = self.path();
-        if self.removed.load(Ordering::Acquire) {
-            return Err(StorageError::Deleted { path });
-        }
-        let file = fs::open(&path, Access::Write).map_err(failed("open", &path))?;
-        Ok(handle.keep(file))
+        self.file.get_or_open(|| {
+            let path = self.path();
+            if self.removed.load(Ordering::Acquire) {
+                return Err(StorageError::Deleted { path });
+            }
+            // A truncation may remove the file between the check and the open.
+            fs::open(&path, Access::Write)
+                .map_err(|error| self.deleted_error_if_removed(StorageError::io("open", &path, error)))
+        })
+    }
+
+    /// Returns when the file was last closed because of the limit on open files.
+    pub(crate) fn evicted_at(&self) -> Option<Instant> {
+        self.file.evicted_at()
+    }
+
+    /// Closes the file as the limit on open files does.
+    #[cfg(test)]
+    pub(crate) fn evict_file(&self) {
+        self.file.evict();
     }
 
     /// Closes the file. The next use reopens it.
     pub(crate) fn close_file(&self) {
-        self.file.lock().close();
+        self.file.close();
     }
 
     /// Marks the segment as removed and closes its file. Returns a weak reference to the file if readers
     /// still have it open.
     pub(crate) fn retire(&self) -> Option<Weak<File>> {
         self.mark_removed();
-        let file = self.file.lock().close();
+        let file = self.file.close();
         (file.strong_count() > 0).then_some(file)
     }
 

@@ -56,6 +56,7 @@ pub struct Process {
     pub data: TempDir,
     args: Vec<String>,
     variables: Vec<(String, String)>,
+    open_file_limit: Option<usize>,
 }
 
 impl Process {
@@ -74,14 +75,29 @@ impl Process {
         Process::start_at(Ipv4Addr::LOCALHOST, free_ports(brokers + 1) + 1, args, &[])
     }
 
+    /// Like [`Process::start_several`], for a process that may have at most `files` open files.
+    pub fn start_with_file_limit(brokers: u16, args: &[&str], files: usize) -> Process {
+        Process::launch(Ipv4Addr::LOCALHOST, free_ports(brokers + 1) + 1, args, &[], Some(files))
+    }
+
     /// Starts a broker on a local address. It serves metrics on `port - 1`.
     pub fn start_at(host: Ipv4Addr, port: u16, args: &[&str], variables: &[(&str, &str)]) -> Process {
+        Process::launch(host, port, args, variables, None)
+    }
+
+    fn launch(
+        host: Ipv4Addr,
+        port: u16,
+        args: &[&str],
+        variables: &[(&str, &str)],
+        open_file_limit: Option<usize>,
+    ) -> Process {
         let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
         let variables: Vec<(String, String)> =
             variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         let data = tempfile::tempdir().unwrap();
-        let child = spawn(host, port, &data, &args, &variables);
-        let mut process = Process { child, host, port, data, args, variables };
+        let child = spawn(host, port, &data, &args, &variables, open_file_limit);
+        let mut process = Process { child, host, port, data, args, variables, open_file_limit };
         process.wait();
         process
     }
@@ -103,7 +119,8 @@ impl Process {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
         change(self.data.path());
-        self.child = spawn(self.host, self.port, &self.data, &self.args, &self.variables);
+        self.child =
+            spawn(self.host, self.port, &self.data, &self.args, &self.variables, self.open_file_limit);
         self.wait();
     }
 
@@ -176,8 +193,16 @@ fn spawn(
     data: &TempDir,
     args: &[String],
     variables: &[(String, String)],
+    open_file_limit: Option<usize>,
 ) -> Child {
-    Command::new(crate::standalone::program())
+    let mut command = Command::new(crate::standalone::program());
+    if let Some(files) = open_file_limit {
+        command = Command::new("/bin/sh");
+        command
+            .args(["-c", &format!(r#"ulimit -n {files} && exec "$0" "$@""#)])
+            .arg(crate::standalone::program());
+    }
+    command
         .args(["--listen", &format!("{host}:{port}"), "--log", "warn"])
         .args(["--http-listen", &format!("{host}:{}", port - 1)])
         .arg("--data-dir")

@@ -16,7 +16,7 @@ use crate::{
     config::LogConfig,
     epochs,
     error::StorageError,
-    fs::{self, Durability, not_synced},
+    fs::Durability,
     log::{Shared, marker_of},
     producer::LastRecord,
     segment::{Scan, Segment},
@@ -141,8 +141,7 @@ impl CleanTask {
         let ends = self.sources.iter().skip(1).map(|next| next.base_offset).chain([self.sources_end]);
         for (segment, _) in self.sources.iter().zip(ends).filter(|(_, end)| *end > point) {
             let file = segment.file()?;
-            self.shared
-                .poison_on_any_error(fs::sync_data(&file).map_err(not_synced("sync", &segment.path())))?;
+            self.shared.poison_on_any_error(self.shared.sync_segment(segment, &file))?;
         }
         Ok(())
     }

@@ -12,6 +12,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
+
 use super::{
     free_space::{FreeSpace, Space},
     sync_failed,
@@ -36,6 +38,8 @@ pub(crate) struct Disk {
     write_back: WriteBack,
     free_space: FreeSpace,
     supports_syncfs: bool,
+    /// When the last successful sync of the whole file system began.
+    synced_at: Mutex<Option<Instant>>,
     /// Whether records were written to this directory since the counter in its `log-mark` file was last
     /// raised. That counter reveals restores from volume snapshots.
     written: AtomicBool,
@@ -48,6 +52,7 @@ impl Disk {
         Ok(Arc::new(Disk {
             path,
             supports_syncfs: milena_system::sync_reports_write_errors(&root),
+            synced_at: Mutex::new(None),
             written: AtomicBool::new(false),
             root,
             opened: Instant::now(),
@@ -244,7 +249,17 @@ impl Disk {
     /// Makes everything in the directory durable, with a single system call if the file system supports it.
     /// An error can stem from a write to any file on the file system since the last call.
     pub(crate) fn sync_all(&self) -> Result<(), StorageError> {
-        fs::sync_fs(&self.root, &self.path)
+        let began = Instant::now();
+        fs::sync_fs(&self.root, &self.path)?;
+        *self.synced_at.lock() = Some(began);
+        Ok(())
+    }
+
+    /// Returns an error if a write from before `time` was lost, as far as the file system can report it. This
+    /// syncs the whole file system, unless that has been done since `time`.
+    pub(crate) fn check_writes_before(&self, time: Instant) -> Result<(), StorageError> {
+        let is_checked = self.synced_at.lock().is_some_and(|synced_at| synced_at > time);
+        if is_checked || !self.supports_syncfs { Ok(()) } else { self.sync_all() }
     }
 }
 

@@ -3,6 +3,7 @@
 use std::{path::Path, sync::Arc};
 
 use milena_records::{Batch, BatchBuilder};
+use milena_test_support::log::{abort, in_transaction};
 use rustix::io::Errno;
 use uuid::Uuid;
 
@@ -66,6 +67,48 @@ fn descriptor_exhaustion_keeps_the_directory_online() {
     fixture.log.reader().read(0, 1000, i64::MAX, true).unwrap_err();
     assert_eq!(fixture.dir.failure(), None);
     fixture.log.reader().read(0, 1000, i64::MAX, true).unwrap();
+}
+
+/// The first sync is that of the reopened file, which may know nothing of a write-back that failed while the
+/// file was closed. The second is that of the file system.
+#[test]
+fn write_lost_while_the_file_was_evicted_fails_the_flush() {
+    let mut fixture = failing(Op::Sync, Errno::IO);
+    if !fixture.dir.disk.supports_syncfs() {
+        return;
+    }
+    let fail_second_sync = |mounted: &Mounted| {
+        let failure = Some(Failure { op: Op::Sync, after: 1, errno: Errno::IO });
+        mounted.disk(|disk| disk.plan(Plan { failure, ..Plan::default() }));
+    };
+    fixture.mounted.disk(|disk| disk.plan(Plan::default()));
+    append(&mut fixture.log).unwrap();
+    fixture.log.shared.segments().iter().for_each(|segment| segment.evict_file());
+    assert_eq!(fixture.log.flush().unwrap(), 2);
+
+    append(&mut fixture.log).unwrap();
+    fail_second_sync(&fixture.mounted);
+    assert_eq!(fixture.log.flush().unwrap(), 3, "one sync of the file system per eviction is enough");
+
+    append(&mut fixture.log).unwrap();
+    fixture.log.shared.segments().iter().for_each(|segment| segment.evict_file());
+    fail_second_sync(&fixture.mounted);
+    fixture.log.flush().unwrap_err();
+    assert_eq!(fixture.log.recovery_point(), 3);
+    assert!(fixture.dir.failure().is_some());
+}
+
+#[test]
+fn abort_marker_is_not_appended_without_its_index_entry() {
+    let mut fixture = failing(Op::Open, Errno::MFILE);
+    let plan = |failure| fixture.mounted.disk(|disk| disk.plan(Plan { failure, ..Plan::default() }));
+    let mut append = |bytes: &[u8], origin| fixture.log.append(&Batch::parse(bytes).unwrap(), origin, 0, NOW);
+    plan(None);
+    append(&in_transaction(7, 0, &[b"value"]), Origin::Client).unwrap();
+    plan(Some(Failure { op: Op::Open, after: 0, errno: Errno::MFILE }));
+    append(&abort(7), Origin::Coordinator).unwrap_err();
+    append(&abort(7), Origin::Coordinator).unwrap();
+    assert_eq!(fixture.log.reader().aborted(0, 3).unwrap().len(), 1);
 }
 
 #[test]

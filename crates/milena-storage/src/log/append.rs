@@ -90,6 +90,7 @@ impl Log {
             ..*header
         };
         self.roll_if_needed(&placed, to_u64(batch.bytes.len()), now_ms)?;
+        self.load_aborted_before(header)?;
         let rest = batch.bytes.get(HEADER_LEN..).unwrap_or_default();
         let position = self.write(&placed.to_bytes(), rest)?;
         self.index_batch(&placed, batch.bytes, position)?;
@@ -182,11 +183,12 @@ impl Log {
     ) -> Result<usize, StorageError> {
         let first = Batch::parse(run)?;
         self.roll_if_needed(&first.header, to_u64(first.bytes.len()), now_ms)?;
+        // Keep the file open, so that erasing the rest of the run cannot fail for lack of a descriptor.
+        let file = self.shared.guard(self.active.file())?;
         let position = self.write(run, &[])?;
         let noted = self.index_and_publish_run(run, position, now_ms, appended);
         let end = self.active.size();
         if end < position.saturating_add(to_u64(run.len())) {
-            let file = self.shared.guard(self.active.file())?;
             self.shared.poison_on_any_error(wipe_after(&file, &self.active.path(), end))?;
         }
         noted.map(|()| usize::try_from(end.saturating_sub(position)).unwrap_or(usize::MAX))
@@ -210,6 +212,7 @@ impl Log {
             if index > 0 && self.needs_roll(header, len, now_ms)? {
                 return Ok(());
             }
+            self.load_aborted_before(header)?;
             self.index_batch(header, batch.bytes, position)?;
             self.publish(header, position);
             position = position.saturating_add(len);
@@ -310,6 +313,15 @@ impl Log {
         self.producers.update(header, header.base_offset);
         if header.is_transactional() {
             self.shared.publish_open_transaction(&self.producers);
+        }
+        Ok(())
+    }
+
+    /// Loads the transaction index if `header` belongs to a transaction marker. Loading needs a file
+    /// descriptor. If it failed after the marker was appended, the index would miss the aborted transaction.
+    fn load_aborted_before(&self, header: &BatchHeader) -> Result<(), StorageError> {
+        if header.is_control() {
+            self.shared.guard(self.active.aborted())?;
         }
         Ok(())
     }

@@ -9,7 +9,7 @@ use super::{Log, shared::Shared};
 use crate::{
     epochs,
     error::StorageError,
-    fs::{self, Durability, not_synced},
+    fs::{self, Durability},
     garbage::Garbage,
     index::{IndexTable, OffsetEntry, TimeEntry},
     segment::Segment,
@@ -68,6 +68,11 @@ impl FlushTask {
         self.sealed.iter().chain(&self.active)
     }
 
+    /// Returns the log to sync.
+    pub(crate) fn log(&self) -> Arc<Shared> {
+        self.shared.clone()
+    }
+
     /// Returns the number of segments to sync.
     pub(crate) fn files(&self) -> usize {
         self.segments().count()
@@ -76,7 +81,8 @@ impl FlushTask {
     /// Syncs the files and returns the new recovery point, below which everything is on disk.
     ///
     /// # Errors
-    /// A sync failed. The log then rejects further writes, because the kernel may have dropped data.
+    /// A sync failed. The log then rejects further writes, because the kernel may have dropped data. The
+    /// exception is a lack of file descriptors, after which the flush can be repeated.
     pub fn run(self) -> Result<i64, StorageError> {
         let synced = self.sync();
         self.finish(synced)
@@ -100,6 +106,13 @@ impl FlushTask {
         match synced {
             // Truncation or topic deletion removed the files, so they no longer need to be durable.
             Ok(()) | Err(StorageError::Deleted { .. }) => {}
+            // No sync has failed, so nothing is lost. Make the next flush repeat every step.
+            Err(error) if error.is_out_of_descriptors() => {
+                self.shared.epochs.write().mark_dirty();
+                self.shared.dir_changed.store(true, Ordering::Release);
+                self.shared.dir_synced.store(false, Ordering::Release);
+                return Err(error);
+            }
             Err(error) => {
                 self.shared.sync_failed(&error);
                 return Err(error);
@@ -112,9 +125,13 @@ impl FlushTask {
         Ok(*point)
     }
 
+    fn sync_log(&self, segment: &Segment) -> Result<(), StorageError> {
+        self.shared.sync_segment(segment, &*segment.file()?)
+    }
+
     fn sync(&self) -> Result<(), StorageError> {
         for segment in &self.sealed {
-            let synced = sync_log(segment).and_then(|()| {
+            let synced = self.sync_log(segment).and_then(|()| {
                 IndexTable::<OffsetEntry>::sync(segment.dir(), segment.base_offset)?;
                 IndexTable::<TimeEntry>::sync(segment.dir(), segment.base_offset)?;
                 segment.sync_aborted()
@@ -127,7 +144,7 @@ impl FlushTask {
             }
         }
         if let Some(active) = &self.active {
-            sync_log(active)?;
+            self.sync_log(active)?;
             active.sync_aborted()?;
         }
         let epochs = self.shared.epochs.write().take_unsynced();
@@ -145,10 +162,6 @@ impl FlushTask {
         }
         Ok(())
     }
-}
-
-fn sync_log(segment: &Segment) -> Result<(), StorageError> {
-    fs::sync_data(&*segment.file()?).map_err(not_synced("sync", &segment.path()))
 }
 
 impl Log {

@@ -1,6 +1,7 @@
 //! State shared between a log and its readers.
 
 use std::{
+    fs::File,
     path::Path,
     sync::{
         Arc, OnceLock,
@@ -15,7 +16,7 @@ use crate::{
     dir::{Disk, ParentDir},
     epochs::{self, EpochEnd, LeaderEpochs},
     error::StorageError,
-    fs::Durability,
+    fs::{self, Durability, not_synced},
     producer::{EndedTransaction, ProducerState},
     segment::Segment,
     transactions::Undecided,
@@ -153,6 +154,19 @@ impl Shared {
         }
         let point = *self.recovery_point.lock();
         if end.saturating_sub(point) >= flush_messages { point } else { end }
+    }
+
+    /// Syncs `file`, the `.log` file of `segment`.
+    ///
+    /// While a file is closed, the kernel may drop its inode from memory and so forget a failed write-back.
+    /// Syncing the reopened file would then succeed. The file system as a whole still reports the error, so
+    /// it is checked too if the file was evicted.
+    pub(crate) fn sync_segment(&self, segment: &Segment, file: &File) -> Result<(), StorageError> {
+        fs::sync_data(file).map_err(not_synced("sync", &segment.path()))?;
+        match (segment.evicted_at(), self.disk.get()) {
+            (Some(evicted_at), Some(disk)) => disk.check_writes_before(evicted_at),
+            _ => Ok(()),
+        }
     }
 
     /// Writes the leader epoch checkpoint if it is out of date. If the disk is full, the write is deferred to

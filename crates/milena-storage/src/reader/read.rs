@@ -19,7 +19,7 @@ use crate::{
     error::StorageError,
     fs::{self, failed},
     num::to_u64,
-    segment::{ScanEnd, Scanned, Segment},
+    segment::{OPEN_FILES, ScanEnd, Scanned, Segment},
 };
 
 /// Batches read into memory, in their stored format.
@@ -121,6 +121,9 @@ impl LogReader {
     /// depend on its size. Returns `None` if there is nothing to read. Checksums of data that this process
     /// did not write are verified on first access.
     ///
+    /// The range keeps its file open. Without `min_one_batch`, the result is therefore also `None` while
+    /// the files in use exceed [`limit_open_files`](crate::limit_open_files).
+    ///
     /// # Errors
     /// Same as [`LogReader::read`].
     pub fn locate(
@@ -144,7 +147,7 @@ impl LogReader {
         let seen = changes.load(Ordering::SeqCst);
         self.check_range(offset)?;
         let up_to = up_to.min(self.log_end_offset());
-        if offset >= up_to || (max_bytes == 0 && !min_one_batch) {
+        if offset >= up_to || (!min_one_batch && (max_bytes == 0 || !OPEN_FILES.evict_excess())) {
             return Ok(None);
         }
         let Some(BatchLocation { segment, batch, end }) = self.find(offset)? else { return Ok(None) };

@@ -107,8 +107,9 @@ impl Segment {
         let mut slot = self.aborted.lock();
         let Some(table) = slot.as_mut() else { return Ok(()) };
         table.write(self)?;
-        if std::mem::take(&mut table.unsynced) {
+        if table.unsynced {
             transactions::sync(self.dir(), self.base_offset)?;
+            table.unsynced = false;
         }
         Ok(())
     }

@@ -9,7 +9,7 @@ use imbl::{HashMap, HashSet};
 use milena_crds::partition::PartitionKey;
 use uuid::Uuid;
 
-use super::Partition;
+use super::{ActiveReplicas, Partition, active::ActiveList};
 
 /// This broker's replicas by topic ID. Clones share their unchanged parts.
 #[derive(Clone, Default)]
@@ -18,6 +18,8 @@ pub struct Hosted {
     /// The topics that have a partition whose log is offline or could not be opened. Every metadata update
     /// needs this set, so it is maintained here instead of being computed from all topics.
     lacking: HashSet<Uuid>,
+    /// The replicas that are not idle. All clones share this list.
+    active: Arc<ActiveList>,
 }
 
 /// This broker's replicas of one topic.
@@ -42,8 +44,10 @@ impl Hosted {
         self.topics.get(&id)
     }
 
-    /// Replaces the replicas of a topic.
+    /// Replaces the replicas of a topic. From now on, only this set and its clones return them from
+    /// [`Hosted::take_active`].
     pub fn put(&mut self, id: Uuid, topic: Arc<HostedTopic>) {
+        topic.open.values().for_each(|replica| self.active.track(replica));
         match topic.failed.is_empty() && topic.offline.is_empty() {
             true => self.lacking.remove(&id),
             false => self.lacking.insert(id),
@@ -60,6 +64,17 @@ impl Hosted {
     /// Returns all open replicas.
     pub fn replicas(&self) -> impl Iterator<Item = &Arc<Partition>> {
         self.topics.values().flat_map(|topic| topic.open.values())
+    }
+
+    /// Returns the open replicas that are not idle, without visiting the others. Each change is reported only
+    /// once, so only one task may call this.
+    pub fn take_active(&self) -> ActiveReplicas {
+        let mut active = self.active.take();
+        // The list also has the replicas of older and newer views.
+        active.replicas.retain(|replica| {
+            self.partition(replica.topic_id, replica.index).is_some_and(|open| Arc::ptr_eq(open, replica))
+        });
+        active
     }
 
     /// Returns the number of open replicas, of leaders, and of replicas that cannot be served.

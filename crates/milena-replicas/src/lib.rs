@@ -17,6 +17,7 @@
 //! - An unavailable bucket is never treated as an empty one (safety rules 18 and 20).
 
 mod accept;
+mod active;
 mod append;
 pub mod clock;
 mod error;
@@ -45,6 +46,7 @@ mod waiters;
 mod watch;
 
 pub use accept::ProduceVersion;
+pub use active::ActiveReplicas;
 pub use append::{Acks, Produced};
 pub use error::PartitionError;
 pub use follow::Taken;

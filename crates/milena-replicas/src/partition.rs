@@ -21,6 +21,7 @@ use uuid::Uuid;
 
 use super::{
     PartitionError, Traffic, Waiter,
+    active::TrackedReplica,
     follower_slots::{FollowerSlot, FollowerSlots},
     leadership::LeadershipEpochs,
     log_start,
@@ -62,7 +63,7 @@ pub struct Partition {
     pub(super) log: Mutex<Option<Log>>,
     /// The replication state machine. Lock it after `log`. The only I/O under this lock happens when the
     /// replica becomes leader.
-    pub(super) replica: Mutex<Replica>,
+    pub(super) replica: Mutex<TrackedReplica>,
     pub(super) high_watermark: AtomicI64,
     /// The leader epochs that this broker's current, uninterrupted leadership of the partition spans. Changed
     /// only under the `replica` lock.
@@ -130,7 +131,7 @@ impl Partition {
             reader: ArcSwap::from_pointee(reader),
             myself: OnceLock::new(),
             log: Mutex::new(Some(log)),
-            replica: Mutex::new(Replica::new(me, remembered, false)),
+            replica: Mutex::new(TrackedReplica::new(Replica::new(me, remembered, false))),
             leadership: LeadershipEpochs::default(),
             error_logged_at_ms: AtomicI64::new(0),
             damaged: AtomicBool::new(false),
@@ -165,7 +166,7 @@ impl Partition {
     /// (safety rule 10).
     #[must_use]
     pub fn led_before(mut self, epoch: i32) -> Partition {
-        let replica = self.replica.get_mut();
+        let replica: &mut Replica = self.replica.get_mut();
         *replica = Replica::new(self.me, epoch.max(replica.lowest_epoch()), false);
         self
     }

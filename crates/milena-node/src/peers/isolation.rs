@@ -2,9 +2,9 @@
 //! election starts, because the leader still renews its Lease. So the leader asks to give up leadership, as
 //! it does when its disk is full, and a normal election follows (safety rule 7).
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
-use milena_replicas::View;
+use milena_crds::partition::PartitionKey;
 use milena_replication::PeerHealth;
 use tokio::sync::watch;
 use tracing::{info, warn};
@@ -77,25 +77,46 @@ impl IsolationDetector {
     }
 }
 
-/// Returns whether the in-sync followers of led partitions are reachable.
-pub fn follower_reachability(view: &View, health: &Health, me: i32) -> Reachability {
-    let mut silent = BTreeSet::new();
-    for partition in view.hosted.replicas().filter(|replica| replica.is_leader()) {
-        let key = partition.key();
-        for member in partition.state().isr.iter().filter(|member| member.broker != me) {
-            match health.peer_health(member.broker, &key) {
-                PeerHealth::Silent { .. } => silent.insert(member.broker),
-                PeerHealth::Well => return Reachability::One,
-                PeerHealth::Dead => return Reachability::Unclear,
-            };
-        }
+/// Returns whether the followers are reachable. `in_sync` has each follower that is in the ISR of a led
+/// partition, with one such partition.
+pub fn follower_reachability(in_sync: &BTreeMap<i32, PartitionKey>, health: &Health) -> Reachability {
+    let states = || in_sync.iter().map(|(id, key)| health.peer_health(*id, key));
+    if states().any(|state| state == PeerHealth::Well) {
+        Reachability::One
+    } else if in_sync.len() < MIN_SILENT_FOLLOWERS || states().any(|state| state == PeerHealth::Dead) {
+        Reachability::Unclear
+    } else {
+        Reachability::Nothing
     }
-    if silent.len() >= MIN_SILENT_FOLLOWERS { Reachability::Nothing } else { Reachability::Unclear }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use milena_control::cluster::ClusterImage;
+    use tokio::time::Instant;
+    use uuid::Uuid;
+
     use super::*;
+    use crate::testing::broker_info;
+
+    #[test]
+    fn leader_is_isolated_only_if_all_of_several_followers_are_silent() {
+        let (mut health, mut image) = (Health::default(), ClusterImage::default());
+        for id in [1, 2, 3] {
+            image.brokers.insert(id, broker_info(true));
+        }
+        health.on_image(&image, Instant::now());
+        health.on_round(&[1, 2].into(), Duration::from_secs(1), Duration::from_secs(1));
+        let key = PartitionKey { topic_id: Uuid::from_u128(1), partition: 0 };
+        let of = |ids: &[i32]| follower_reachability(&ids.iter().map(|id| (*id, key)).collect(), &health);
+        assert_eq!(of(&[]), Reachability::Unclear);
+        assert_eq!(of(&[1]), Reachability::Unclear);
+        assert_eq!(of(&[1, 2]), Reachability::Nothing);
+        assert_eq!(of(&[1, 2, 3]), Reachability::One);
+        assert_eq!(of(&[1, 2, 4]), Reachability::Unclear, "4 is dead");
+    }
 
     fn relief() -> (IsolationDetector, watch::Receiver<bool>) {
         let (asks, asked) = watch::channel(false);

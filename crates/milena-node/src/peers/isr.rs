@@ -1,16 +1,16 @@
 //! Maintains the ISRs of the partitions that this broker leads, and writes changes in batches.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicUsize, Ordering},
     },
     time::Duration,
 };
 
 use milena_control::{IsrChange, cluster::ClusterImage};
-use milena_crds::partition::Offline;
+use milena_crds::partition::{Offline, PartitionKey};
 use milena_replicas::{Partition, View};
 use milena_replication::{Change, Outcome, PeerHealth};
 use tokio::{
@@ -42,6 +42,7 @@ pub async fn maintain(
     let mut relief = IsolationDetector::new(peers.replication.relief.clone());
     // The health of the other brokers at the time when all ISRs were last checked.
     let mut health = peers.replication.current_health();
+    let mut followers = Followers::default();
     loop {
         let due = health.next_due();
         let to_check = tokio::select! {
@@ -89,14 +90,16 @@ pub async fn maintain(
             }
             _ = tick.tick() => {
                 let view = peers.node.view();
-                let followers = expected(&view, peers.node.id);
-                health = peers.replication.count_round(&followers, TICK, peers.node.config().replica_silence);
+                let active = view.hosted.take_active();
+                followers.refresh(&view, active.leaders_changed, peers.node.id);
+                let silence = peers.node.config().replica_silence;
+                health = peers.replication.count_round(&followers.expected, TICK, silence);
                 health.keeps_silent_followers_in_isr =
-                    relief.count_round(|| isolation::follower_reachability(&view, &health, peers.node.id));
+                    relief.count_round(|| isolation::follower_reachability(&followers.in_sync, &health));
                 peers.replication.keep_silent_followers_in_isr(health.keeps_silent_followers_in_isr);
-                let to_send = view.hosted.replicas().map(|replica| replica.bytes_to_send()).sum();
+                let to_send = active.replicas.iter().map(|replica| replica.bytes_to_send()).sum();
                 peers.node.control.lacks(peers.node.id, to_send);
-                led_partitions(&view, Partition::needs_isr_check)
+                active.replicas.into_iter().filter(|replica| replica.needs_isr_check()).collect()
             }
         };
         for partitions in to_check.chunks(BATCH) {
@@ -113,19 +116,33 @@ fn up(image: &ClusterImage) -> impl Iterator<Item = (&i32, &Arc<Offline>)> {
     image.brokers.iter().filter(|(_, broker)| broker.alive).map(|(id, broker)| (id, &broker.offline))
 }
 
-/// Returns the live brokers that should be fetching from this broker.
-fn expected(view: &View, me: i32) -> BTreeSet<i32> {
-    let others = up(&view.image).filter(|(id, _)| **id != me).count();
-    let mut expected = BTreeSet::new();
-    for partition in view.hosted.replicas().filter(|replica| replica.is_leader()) {
-        let state = partition.state();
-        let replicas = state.replicas.iter();
-        expected.extend(replicas.filter(|id| **id != me && view.image.live_broker(**id).is_some()));
-        if expected.len() == others {
-            break;
+/// The followers of the partitions that this broker leads. They are cached, because finding them visits every
+/// replica.
+#[derive(Default)]
+struct Followers {
+    /// The live brokers that should be fetching from this broker.
+    expected: BTreeSet<i32>,
+    /// The followers that are in an ISR, each with one of the partitions for which it is in sync.
+    in_sync: BTreeMap<i32, PartitionKey>,
+    /// The view in which the followers were found.
+    view: Weak<View>,
+}
+
+impl Followers {
+    /// Finds the followers again if the view is new or `leaders_changed` is true.
+    fn refresh(&mut self, view: &Arc<View>, leaders_changed: bool, me: i32) {
+        if !leaders_changed && self.view.as_ptr() == Arc::as_ptr(view) {
+            return;
         }
+        *self = Followers { view: Arc::downgrade(view), ..Followers::default() };
+        for partition in view.hosted.replicas().filter(|replica| replica.is_leader()) {
+            let state = partition.state();
+            self.expected.extend(state.replicas.iter());
+            self.in_sync.extend(state.isr.iter().map(|member| (member.broker, partition.key())));
+        }
+        self.expected.retain(|id| *id != me && view.image.live_broker(*id).is_some());
+        self.in_sync.remove(&me);
     }
-    expected
 }
 
 /// Returns whether the ISR contains a broker that is considered dead.
@@ -292,9 +309,29 @@ mod tests {
             }
             view
         };
-        assert_eq!(expected(&view(true, false), 0), [].into());
-        assert_eq!(expected(&view(true, true), 0), [1].into(), "2 has no replica");
-        assert_eq!(expected(&view(false, true), 0), [].into());
+        let mut followers = Followers::default();
+        let mut expected = |view: View| {
+            followers.refresh(&Arc::new(view), false, 0);
+            followers.expected.clone()
+        };
+        assert_eq!(expected(view(true, false)), [].into());
+        assert_eq!(expected(view(true, true)), [1].into(), "2 has no replica");
+        assert_eq!(expected(view(false, true)), [].into());
+    }
+
+    #[test]
+    fn followers_are_cached_until_a_leader_changes() {
+        let (mut view, partition) = (View::default(), Arc::new(leads(4)));
+        let open = [(0, partition.clone())].into();
+        view.hosted.put(partition.topic_id, Arc::new(HostedTopic { open, ..HostedTopic::default() }));
+        let (view, mut followers) = (Arc::new(view), Followers::default());
+        followers.refresh(&view, view.hosted.take_active().leaders_changed, 0);
+        let both = "replicas=0,1 leader=0 leaderEpoch=5 partitionEpoch=8 isr=0.00000001-0,1.00000002-0 elr=";
+        partition.act_on(&both.parse().unwrap(), Source::Store);
+        followers.refresh(&view, false, 0);
+        assert!(followers.in_sync.is_empty(), "no replica was visited");
+        followers.refresh(&view, view.hosted.take_active().leaders_changed, 0);
+        assert_eq!(followers.in_sync, [(1, partition.key())].into());
     }
 
     #[tokio::test(flavor = "multi_thread")]

@@ -91,11 +91,11 @@ def produce(minio, prefix, total, tiered, then=None):
             rate = client.produce(server.bootstrap, topic, SIZE, total, linger=50)
             if tiered:
                 wait.until(lambda: server.metric("milena_remote_copy_bytes_total") > total, "the copies", every=1)
-            spent = server.cpu() - before
+            spent, uploaded = server.cpu() - before, server.metric("milena_bucket_written_bytes_total")
         if tiered:
             backups.next_restore_point(url(prefix))
         seconds = {"together": spent, "copying": copying.seconds, "serving": spent - copying.seconds}
-        found = {"rate": rate, "requests": requests(server), "topic": topic}
+        found = {"rate": rate, "uploaded": uploaded / total, "requests": requests(server), "topic": topic}
         if then:
             then(server, topic)
         return found | {name: one * GB / total for name, one in seconds.items()}
@@ -155,12 +155,18 @@ def readers(topic, total):
 
 
 def show_read(what, read, total, **processes):
-    """Prints a reader's MB/s and the CPU time that the given processes spend on it."""
-    before = {name: machine.cpu_seconds([one.pid]) for name, one in processes.items()}
-    rate = read()
-    spent = {name: machine.cpu_seconds([one.pid]) - before[name] for name, one in processes.items()}
-    each = ", ".join(f"{name} {seconds * GB / total:.2f}" for name, seconds in spent.items())
-    print(f"{what}: {rate:.0f} MB/s; s of CPU for each GB: {each}")
+    """Prints a reader's MB/s, the CPU time that it and the given processes spend, and the rate that the CPUs allow."""
+
+    def cpu():
+        return {name: machine.cpu_seconds([one.pid]) for name, one in processes.items()} | {
+            "reader": sum(os.times()[:4])
+        }
+
+    before, rate, after = cpu(), read(), cpu()
+    spent = {name: (after[name] - before[name]) * GB / total for name in before}
+    each = ", ".join(f"{name} {seconds:.2f}" for name, seconds in spent.items())
+    limit = os.cpu_count() * 1000 / sum(spent.values())
+    print(f"{what}: {rate:.0f} MB/s; s of CPU for each GB: {each}; the CPUs allow {limit:.0f} MB/s")
 
 
 def local_reads(server, topic, total):
@@ -234,6 +240,9 @@ def main():
             rate = statistics.median(one["rate"] for one in found)
             print(f"tiering {'on' if tiered else 'off'}: {rate:.0f} MB/s; s of the broker's CPU for each GB: {each}")
             print("   serving, by round:", ", ".join(f"{one['serving']:.2f}" for one in found))
+        off, on = (statistics.median(one["together"] for one in rounds[tiered]) for tiered in (False, True))
+        uploaded = statistics.median(one["uploaded"] for one in rounds[True])
+        print(f"CPU of the whole broker, tiering on / off: {on / off:.2f}; {uploaded:.2f} GB uploaded for each GB")
         show_requests("written", rounds[True][0]["requests"], total)
         cold_reads(minio, "0-True", rounds[True][0]["topic"], total)
         own_reads(minio, "0-True", total)

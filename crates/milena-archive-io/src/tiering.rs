@@ -27,7 +27,7 @@ use super::{Storage, claim};
 /// Uploads to the bucket may use `1 / MEMORY_DIVISOR` of the broker's memory limit, and reads from the bucket
 /// may use the same amount.
 const MEMORY_DIVISOR: usize = 16;
-/// Memory per upload in bytes: one part of a multipart upload, and the batches that extend beyond its end.
+/// Memory per upload in bytes: one part of a multipart upload, and the next chunk read from the log.
 const COPY_BYTES: usize = 3 * CHUNK_BYTES;
 /// Number of additional blocking threads, for retention and compaction.
 const EXTRA_BLOCKING_THREADS: usize = 4;

@@ -1,18 +1,14 @@
-//! Pools of reusable buffers for reads from the bucket and for uploads.
+//! A pool of reusable buffers for the chunks of data that are read from the bucket.
 //!
-//! The allocator returns large blocks to the kernel when they are freed. Without these pools, the resulting
-//! page faults would cost more than all other processing of the data.
+//! If the broker has a memory limit, its allocator serves large allocations with a new `mmap` each. Without
+//! this pool, the resulting page faults would cost more than all other processing of a chunk.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use parking_lot::Mutex;
 
 use crate::tier::CHUNK_BYTES;
 
 static SPARE: Mutex<Vec<Vec<u8>>> = Mutex::new(Vec::new());
-static SPARE_FOR_UPLOADS: Mutex<Vec<BytesMut>> = Mutex::new(Vec::new());
-
-/// Capacity of an upload's buffer in bytes: one part, and the batches that extend beyond its end.
-pub(crate) const UPLOAD_BYTES: usize = 3 * CHUNK_BYTES;
 
 /// Returns an empty buffer with at least this capacity.
 pub(crate) fn take(bytes: u64) -> Vec<u8> {
@@ -37,24 +33,9 @@ fn reclaim(bytes: Bytes) -> Option<Vec<u8>> {
     Some(Vec::from(buffer)).filter(|buffer| buffer.capacity() == CHUNK_BYTES)
 }
 
-/// Returns an empty buffer for an upload. A buffer is allocated only if the pool is empty, so there are never
-/// more buffers than there were concurrent uploads.
-pub(crate) fn take_for_upload() -> BytesMut {
-    let spare = SPARE_FOR_UPLOADS.lock().pop();
-    spare.unwrap_or_else(|| BytesMut::with_capacity(UPLOAD_BYTES))
-}
-
-/// Puts an upload's buffer back into the pool, unless it is still shared or a huge batch has enlarged it.
-pub(crate) fn give_back_from_upload(mut buffer: BytesMut) {
-    buffer.clear();
-    if buffer.try_reclaim(UPLOAD_BYTES) && buffer.capacity() == UPLOAD_BYTES {
-        SPARE_FOR_UPLOADS.lock().push(buffer);
-    }
-}
-
 /// Frees all pooled buffers.
 pub(crate) fn release() {
-    let spare = (std::mem::take(&mut *SPARE.lock()), std::mem::take(&mut *SPARE_FOR_UPLOADS.lock()));
+    let spare = std::mem::take(&mut *SPARE.lock());
     drop(spare);
 }
 

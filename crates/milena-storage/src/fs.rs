@@ -314,11 +314,6 @@ pub(crate) fn read_at(file: &File, position: u64, len: usize, buffer: &mut Vec<u
     Ok(buffer.len().saturating_sub(start))
 }
 
-/// Fills `buffer` with the bytes at `position`.
-pub(crate) fn read_exact_at(file: &File, position: u64, buffer: &mut [u8]) -> io::Result<()> {
-    os::read_exact_at(file, buffer, position)
-}
-
 /// Returns whether the byte at `position` is in the page cache, as far as the operating system reveals it.
 pub(crate) fn is_in_memory(file: &File, position: u64) -> bool {
     os::is_in_memory(file, position)

@@ -89,21 +89,6 @@ async fn a_lost_response_is_not_reported_as_a_lost_race() {
     }
 }
 
-#[tokio::test]
-async fn all_parts_of_an_upload_reuse_one_buffer() {
-    let (bucket, bytes) = (Bucket::in_memory(), large());
-    let mut upload = bucket.upload("large");
-    let address = upload.buffer().unwrap().as_ptr().addr();
-    for piece in bytes.chunks(3_000_000) {
-        upload.buffer().unwrap().extend_from_slice(piece);
-        upload.send_full_parts().await.unwrap();
-        let buffer = upload.buffer().unwrap();
-        assert_eq!((buffer.as_ptr().addr(), buffer.capacity()), (address, crate::buffers::UPLOAD_BYTES));
-    }
-    upload.finish().await.unwrap();
-    assert!(bucket.get("large").await.unwrap().0 == bytes);
-}
-
 #[tokio::test(start_paused = true)]
 async fn an_upload_is_atomic() {
     let (bytes, mut whole) = (large(), 0);

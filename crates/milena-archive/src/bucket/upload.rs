@@ -1,12 +1,11 @@
 //! Multipart uploads of large objects.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 use super::{
     Bucket, BucketError, Request, size_of_pieces,
     store::{Condition, Part},
 };
-use crate::buffers::{self, UPLOAD_BYTES};
 
 /// Size in bytes of every part except the last. S3 accepts 10,000 parts of at least 5 MiB, and some servers
 /// require equal sizes.
@@ -16,8 +15,9 @@ pub(super) const PART: usize = 8 << 20;
 pub struct Upload {
     bucket: Bucket,
     name: String,
-    /// The data that has not been sent yet. All parts reuse this memory.
-    buffer: BytesMut,
+    /// Buffered data, which is less than one part.
+    pieces: Vec<Bytes>,
+    buffered: usize,
     /// The upload ID, once the first part has been started.
     id: Option<String>,
     parts: Vec<String>,
@@ -33,7 +33,8 @@ impl Upload {
         Upload {
             bucket,
             name,
-            buffer: buffers::take_for_upload(),
+            pieces: Vec::new(),
+            buffered: 0,
             id: None,
             parts: Vec::new(),
             sent: 0,
@@ -45,26 +46,15 @@ impl Upload {
     ///
     /// # Errors
     /// See [`BucketError`]. The upload cannot be finished then.
-    pub async fn write(&mut self, bytes: Bytes) -> Result<(), BucketError> {
-        for piece in bytes.chunks(UPLOAD_BYTES - PART) {
-            self.buffer.extend_from_slice(piece);
-            self.send_full_parts().await?;
+    pub async fn write(&mut self, mut bytes: Bytes) -> Result<(), BucketError> {
+        while !bytes.is_empty() {
+            let piece = bytes.split_to(bytes.len().min(PART - self.buffered));
+            self.buffered += piece.len();
+            self.pieces.push(piece);
+            if self.buffered == PART {
+                self.send_part().await?;
+            }
         }
-        Ok(())
-    }
-
-    /// Returns the buffer, to which the caller can append the object's next bytes without a copy. Returns
-    /// `None` if the buffer holds a full part, which [`Upload::send_full_parts`] must send first.
-    pub(crate) fn buffer(&mut self) -> Option<&mut BytesMut> {
-        Some(&mut self.buffer).filter(|buffer| buffer.len() < PART)
-    }
-
-    /// Sends the full parts in the buffer, and moves the remaining bytes to its start.
-    pub(crate) async fn send_full_parts(&mut self) -> Result<(), BucketError> {
-        while self.buffer.len() >= PART {
-            self.send_part().await?;
-        }
-        self.buffer.reserve(UPLOAD_BYTES - self.buffer.len());
         Ok(())
     }
 
@@ -75,11 +65,10 @@ impl Upload {
     pub async fn finish(mut self) -> Result<u64, BucketError> {
         self.broken.clone().map_or(Ok(()), Err)?;
         let Some(id) = self.id.clone() else {
-            let pieces = [self.buffer.split().freeze()];
-            self.bucket.put_pieces(&self.name, &pieces, Condition::Always).await?;
-            return Ok(size_of_pieces(&pieces));
+            self.bucket.put_pieces(&self.name, &self.pieces, Condition::Always).await?;
+            return Ok(size_of_pieces(&self.pieces));
         };
-        while !self.buffer.is_empty() {
+        if self.buffered > 0 {
             self.send_part().await?;
         }
         let (bucket, key) = (&self.bucket, self.bucket.location.key(&self.name));
@@ -106,7 +95,8 @@ impl Upload {
     }
 
     async fn send_part(&mut self) -> Result<(), BucketError> {
-        let pieces = [self.buffer.split_to(self.buffer.len().min(PART)).freeze()];
+        let pieces = std::mem::take(&mut self.pieces);
+        self.buffered = 0;
         self.broken.clone().map_or(Ok(()), Err)?;
         // Mark the upload as broken before sending the part, so that it stays broken if this future is
         // canceled.
@@ -150,7 +140,6 @@ async fn abort_multipart(bucket: Bucket, name: String, id: String) {
 
 impl Drop for Upload {
     fn drop(&mut self) {
-        buffers::give_back_from_upload(std::mem::take(&mut self.buffer));
         if let (Some(id), Ok(runtime)) = (self.id.take(), tokio::runtime::Handle::try_current()) {
             runtime.spawn(abort_multipart(self.bucket.clone(), self.name.clone(), id));
         }

@@ -13,7 +13,7 @@
 use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut, TryGetError};
-use milena_records::{Batch, Batches, crc32c};
+use milena_records::{Batches, RecordsError, crc32c};
 use milena_storage::AbortedTransaction;
 
 use super::to_u64;
@@ -74,13 +74,13 @@ impl Index {
 
     /// Adds whole batches to the index, and returns the offset after them.
     ///
-    /// Verifies each batch, so that corrupt data is not uploaded. The other replicas delete their local
-    /// copies of uploaded records, so a corrupt upload would become the only copy.
-    pub(super) fn add_batches(&mut self, batches: &[u8]) -> Result<Option<i64>, String> {
+    /// Verifies each batch's checksum, so that corrupt data is not uploaded. The other replicas delete their
+    /// local copies of uploaded records, so a corrupt upload would become the only copy.
+    pub(super) fn add_batches(&mut self, batches: &[u8]) -> Result<Option<i64>, RecordsError> {
         let (mut end, mut newest_ms) = (None, -1);
         for batch in Batches::new(batches) {
-            let batch = batch.map_err(|error| error.to_string())?;
-            verify_batch(&batch, end.or(self.chunks.last().map(|last| last.end)).unwrap_or(i64::MIN))?;
+            let batch = batch?;
+            batch.verify_crc()?;
             end = Some(batch.header.next_offset());
             newest_ms = newest_ms.max(batch.corrected_header().max_timestamp);
         }
@@ -185,26 +185,20 @@ pub(super) fn verify(bytes: &[u8], chunk: &Chunk) -> Result<(), String> {
     let mut end = i64::MIN;
     for batch in Batches::new(bytes) {
         let batch = batch.map_err(|error| error.to_string())?;
-        verify_batch(&batch, end)?;
+        batch.verify_crc().map_err(|error| error.to_string())?;
+        // Check that the offsets ascend, because a batch's checksum does not cover its base offset.
+        if batch.header.last_offset() < end {
+            return Err(format!(
+                "a batch at offset {} overlaps the previous batch, which ends at offset {end}",
+                batch.header.base_offset
+            ));
+        }
         end = batch.header.next_offset();
     }
     if end != chunk.end {
         return Err(format!(
             "the batches at byte {} end at offset {end}, but the index says {}",
             chunk.position, chunk.end
-        ));
-    }
-    Ok(())
-}
-
-/// Verifies the checksum of a batch, and that it follows the previous batch, which ends at offset `end`.
-fn verify_batch(batch: &Batch<'_>, end: i64) -> Result<(), String> {
-    batch.verify_crc().map_err(|error| error.to_string())?;
-    // Check that the offsets ascend, because a batch's checksum does not cover its base offset.
-    if batch.header.last_offset() < end {
-        return Err(format!(
-            "a batch at offset {} overlaps the previous batch, which ends at offset {end}",
-            batch.header.base_offset
         ));
     }
     Ok(())

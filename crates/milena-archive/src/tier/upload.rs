@@ -5,11 +5,15 @@ use std::{ops::Range, sync::Arc};
 use bytes::Bytes;
 use milena_storage::LogReader;
 
-use super::{ArchivedLog, TierError, object::Index, run_blocking, to_u64};
+use super::{
+    ArchivedLog, TierError,
+    object::{CHUNK_BYTES, Index},
+    run_blocking, to_u64,
+};
 use crate::{bucket::Upload, layout::ObjectId, manifest::Segment};
 
 /// Size of one read from the local log, in bytes. A piece of this size is checksummed while it is in the CPU
-/// cache.
+/// cache, and the allocator can reuse its memory.
 const PIECE_BYTES: usize = 512 << 10;
 
 /// An object that is being uploaded and is not in any manifest yet.
@@ -42,33 +46,45 @@ impl<'a> Writer<'a> {
 
     /// Verifies, indexes and uploads `batches`, which must not end in a partial batch.
     pub(super) async fn add(&mut self, batches: Bytes) -> Result<(), TierError> {
-        if run_blocking(|| self.index.add_batches(&batches)).map_err(damaged)?.is_some() {
-            self.wait_for_quota(to_u64(batches.len())).await;
-            self.upload.write(batches).await?;
+        if run_blocking(|| self.index_batches(&batches))?.is_some() {
+            self.send(vec![batches]).await?;
         }
         Ok(())
     }
 
-    async fn wait_for_quota(&self, bytes: u64) {
-        let archive = &self.log.archive;
-        archive.counters.copy.count_wait(archive.copy_quota.take(bytes).await);
+    /// Verifies whole batches and adds them to the index. Returns the offset after them, or `None` if there
+    /// are none.
+    fn index_batches(&mut self, batches: &[u8]) -> Result<Option<i64>, TierError> {
+        let end = self.index.add_batches(batches);
+        end.map_err(|error| TierError::Local(format!("cannot upload damaged records: {error}")))
     }
 
-    /// Reads batches from the local log into the upload's buffer until it holds a full part, adds them to the
-    /// index, and advances `offsets` past them. Returns the number of bytes read, which is 0 if there are no
-    /// more batches.
-    fn read_part(&mut self, reader: &LogReader, offsets: &mut Range<i64>) -> Result<u64, TierError> {
-        let before = self.index.bytes();
-        while !offsets.is_empty()
-            && let Some(buffer) = self.upload.buffer()
-        {
-            let start = buffer.len();
-            reader.read_into(offsets.clone(), PIECE_BYTES, buffer)?;
-            let batches = buffer.get(start..).unwrap_or_default();
-            let Some(end) = self.index.add_batches(batches).map_err(damaged)? else { break };
-            offsets.start = end;
+    async fn send(&mut self, pieces: Vec<Bytes>) -> Result<(), TierError> {
+        let (archive, bytes) = (&self.log.archive, pieces.iter().map(Bytes::len).sum());
+        archive.counters.copy.count_wait(archive.copy_quota.take(to_u64(bytes)).await);
+        for piece in pieces {
+            self.upload.write(piece).await?;
         }
-        Ok(self.index.bytes() - before)
+        Ok(())
+    }
+
+    /// Reads up to about `CHUNK_BYTES` of batches from the local log, adds them to the index, and advances
+    /// `offsets` past them. Returns the bytes in several buffers, or an empty list if there are no more
+    /// batches.
+    fn read_chunk(&mut self, reader: &LogReader, offsets: &mut Range<i64>) -> Result<Vec<Bytes>, TierError> {
+        let (mut pieces, mut room) = (Vec::new(), CHUNK_BYTES);
+        // Use `locate` to find how many bytes of whole batches fit, and read exactly that many. Otherwise
+        // `read` would read up to the limit and then discard the partial batch at the end.
+        while !offsets.is_empty()
+            && let Some(found) = reader.locate(offsets.start, PIECE_BYTES.min(room), offsets.end, true)?
+            && (pieces.is_empty() || found.len <= room)
+        {
+            let piece = reader.read(offsets.start, found.len, offsets.end, true)?.bytes;
+            let Some(end) = self.index_batches(&piece)? else { break };
+            (offsets.start, room) = (end, room.saturating_sub(piece.len()));
+            pieces.push(piece);
+        }
+        Ok(pieces)
     }
 
     /// Uploads the local log's batches within `offsets` as part of this segment object.
@@ -87,11 +103,11 @@ impl<'a> Writer<'a> {
             epochs.iter().skip(begun.saturating_sub(1)).take_while(|one| one.start_offset < offsets.end);
         self.index.epochs = within.map(|one| (one.epoch, one.start_offset.max(offsets.start))).collect();
         loop {
-            self.upload.send_full_parts().await?;
-            match run_blocking(|| self.read_part(reader, &mut offsets))? {
-                0 => return Ok(()),
-                bytes => self.wait_for_quota(bytes).await,
+            let pieces = run_blocking(|| self.read_chunk(reader, &mut offsets))?;
+            if pieces.is_empty() {
+                return Ok(());
             }
+            self.send(pieces).await?;
         }
     }
 
@@ -117,8 +133,4 @@ impl<'a> Writer<'a> {
             origin: None,
         })
     }
-}
-
-fn damaged(reason: impl std::fmt::Display) -> TierError {
-    TierError::Local(format!("cannot upload damaged records: {reason}"))
 }

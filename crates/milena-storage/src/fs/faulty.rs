@@ -76,13 +76,6 @@ pub(super) fn open(path: &Path, access: Access) -> io::Result<File> {
     Ok(file)
 }
 
-pub(super) fn read_exact_at(file: &File, buffer: &mut [u8], position: u64) -> io::Result<()> {
-    match with(|disk| disk.inject_fault(Op::Read)) {
-        Some(Verdict::Fail(errno)) => Err(errno.into()),
-        _ => sys::read_exact_at(file, buffer, position),
-    }
-}
-
 pub(super) fn pread(file: &File, buffer: &mut Vec<u8>, position: u64) -> Result<usize, Errno> {
     match with(|disk| disk.inject_fault(Op::Read)) {
         Some(Verdict::Fail(errno)) => Err(errno),

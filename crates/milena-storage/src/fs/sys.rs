@@ -36,10 +36,6 @@ pub(super) fn pread(file: &File, buffer: &mut Vec<u8>, position: u64) -> Result<
     rustix::io::pread(file, spare_capacity(buffer), position)
 }
 
-pub(super) fn read_exact_at(file: &File, buffer: &mut [u8], position: u64) -> io::Result<()> {
-    std::os::unix::fs::FileExt::read_exact_at(file, buffer, position)
-}
-
 pub(super) fn pwritev(file: &File, slices: &[IoSlice<'_>], position: u64) -> Result<usize, Errno> {
     rustix::io::pwritev(file, slices, position)
 }

@@ -44,7 +44,7 @@ impl LogReader {
     pub(crate) fn with_retry<T>(
         &self,
         offset: Option<i64>,
-        mut work: impl FnMut() -> Result<T, StorageError>,
+        work: impl Fn() -> Result<T, StorageError>,
     ) -> Result<T, StorageError> {
         let mut result;
         let mut attempts = 0;

@@ -2,15 +2,13 @@
 
 use std::{
     fs::File,
-    io::ErrorKind,
-    ops::Range,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
 };
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use milena_records::{Batch, BatchHeader, Batches};
 
 use super::{
@@ -136,37 +134,6 @@ impl LogReader {
         min_one_batch: bool,
     ) -> Result<Option<FileSlice>, StorageError> {
         self.with_retry(Some(offset), || self.try_locate(offset, max_bytes, up_to, min_one_batch))
-    }
-
-    /// Appends the batches that [`LogReader::locate`] finds to `buffer`, so that the caller can reuse its
-    /// memory. The first batch may exceed `max_bytes`.
-    ///
-    /// # Errors
-    /// Same as [`LogReader::read`]. The appended bytes are then invalid.
-    pub fn read_into(
-        &self,
-        offsets: Range<i64>,
-        max_bytes: usize,
-        buffer: &mut BytesMut,
-    ) -> Result<(), StorageError> {
-        let start = buffer.len();
-        self.with_retry(Some(offsets.start), || {
-            buffer.truncate(start);
-            let Some(found) = self.try_locate(offsets.start, max_bytes, offsets.end, true)? else {
-                return Ok(());
-            };
-            buffer.resize(start.saturating_add(found.len), 0);
-            let batches = buffer.get_mut(start..).unwrap_or_default();
-            fs::read_exact_at(&found.file, found.position, batches).map_err(|error| match error.kind() {
-                // A truncation can shorten the file. That must not count as a disk failure.
-                ErrorKind::UnexpectedEof => StorageError::Corrupt {
-                    path: self.dir().to_owned(),
-                    position: found.position,
-                    reason: "a segment file ends within a batch".to_owned(),
-                },
-                _ => StorageError::io("read", self.dir(), error),
-            })
-        })
     }
 
     fn try_locate(

@@ -2,8 +2,6 @@
 
 use std::{
     collections::BTreeMap,
-    fs::File,
-    os::unix::fs::FileExt,
     sync::{Arc, atomic::Ordering::SeqCst},
     time::Duration,
 };
@@ -238,47 +236,6 @@ async fn batches_of_any_size_fill_their_chunks() {
     let (_, index) = node.archived.open(&manifest, &manifest.segments[0]).await.unwrap();
     assert_eq!(index.chunks.iter().map(|chunk| chunk.end).collect::<Vec<_>>(), [104, 106, 107, 108]);
     assert_eq!(offsets(&node).await, (0..108).collect::<Vec<_>>());
-}
-
-#[tokio::test]
-async fn a_batch_that_is_larger_than_the_upload_buffer_is_uploaded() {
-    let (node, mut keeper) = filled(&Bucket::in_memory(), 0, 0);
-    for size in [700_000, 5 * CHUNK_BYTES, 2 * CHUNK_BYTES, 10] {
-        node.append(&batch(0, b"k", Some(&vec![7; size]), None));
-    }
-    node.roll();
-    node.commit();
-    settle(&mut keeper, &policy()).await;
-    assert_eq!((node.reader().log_start_offset(), offsets(&node).await), (4, vec![0, 1, 2, 3]));
-}
-
-/// Applies `damage` to the file of a sealed segment, and returns the error of its upload. `damage` also gets
-/// the size of each batch.
-async fn upload_error(damage: impl Fn(&File, u64) -> std::io::Result<()>) -> String {
-    let (node, mut keeper) = filled(&Bucket::in_memory(), 0, 0);
-    let one = batch(0, b"k", Some(&[7; 20_000]), None);
-    (0..10).for_each(|_| _ = node.append(&one));
-    node.roll();
-    node.commit();
-    let path = node.reader().dir().join(format!("{:020}.log", 0));
-    damage(&File::options().write(true).open(path).unwrap(), one.len() as u64).unwrap();
-    for _ in 0..10 {
-        if let Err(error) = keeper.run_round(&policy()).await {
-            assert_eq!(node.reader().log_start_offset(), 0);
-            return error.to_string();
-        }
-    }
-    panic!("the damaged segment was uploaded");
-}
-
-#[tokio::test]
-async fn a_damaged_segment_is_not_uploaded() {
-    let record = upload_error(|file, size| file.write_all_at(&[0], 2 * size + 1000)).await;
-    assert!(record.contains("cannot upload damaged records"), "{record}");
-    let base_offset = upload_error(|file, size| file.write_all_at(&[0; 8], 2 * size)).await;
-    assert!(base_offset.contains("overlaps the previous batch"), "{base_offset}");
-    let shortened = upload_error(|file, size| file.set_len(10 * size - 1)).await;
-    assert!(shortened.contains("is corrupt"), "{shortened}");
 }
 
 #[tokio::test]

@@ -40,7 +40,7 @@ use tokio::{
 use super::{
     listener_state::{Addresses, ListenerState},
     send, socket,
-    tls::Tls,
+    tls::{MAX_BROKER_WRITE_BYTES, MAX_WRITE_BYTES, Tls},
 };
 
 /// Maximum number of bytes to wait for before the reader is woken. Waking it for every 64 KiB loopback packet
@@ -335,7 +335,8 @@ impl Connection {
     pub fn try_send(&self, frame: &mut ResponseFrame) -> io::Result<usize> {
         match &self.tls {
             None => send::write_some(&self.tcp, frame),
-            Some(tls) => tls.send(&self.tcp, frame),
+            Some(tls) if self.peer.is_broker() => tls.send(&self.tcp, frame, MAX_BROKER_WRITE_BYTES),
+            Some(tls) => tls.send(&self.tcp, frame, MAX_WRITE_BYTES),
         }
     }
 

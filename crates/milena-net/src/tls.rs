@@ -20,7 +20,10 @@ use super::send;
 const MAX_READ_BYTES: usize = 256 * 1024;
 /// Maximum number of bytes to encrypt per write. This bounds the ciphertext that stays in memory while a slow
 /// client does not read.
-const MAX_WRITE_BYTES: usize = 4 * RECORD;
+pub const MAX_WRITE_BYTES: usize = 4 * RECORD;
+/// The same limit for frames sent to another broker. Larger writes need fewer system calls, and brokers are
+/// too few for their unsent ciphertext to matter.
+pub const MAX_BROKER_WRITE_BYTES: usize = 16 * RECORD;
 
 thread_local! {
     /// Scratch buffers that all connections on this thread share. Their contents are valid only within one
@@ -231,11 +234,11 @@ impl Tls {
         })
     }
 
-    /// Like [`Tls::write`], for the next bytes of a frame.
-    pub fn send(&self, tcp: &TcpStream, frame: &mut ResponseFrame) -> io::Result<usize> {
+    /// Like [`Tls::write`], for the next `most` bytes of a frame.
+    pub fn send(&self, tcp: &TcpStream, frame: &mut ResponseFrame, most: usize) -> io::Result<usize> {
         let written = self.0.lock().write(tcp, |stream, buffers| {
             buffers.plain.clear();
-            send::read_some(frame, &mut buffers.plain, MAX_WRITE_BYTES)?;
+            send::read_some(frame, &mut buffers.plain, most)?;
             stream.encrypt(buffers.plain.filled(), &mut buffers.encrypted)
         })?;
         frame.advance(written);

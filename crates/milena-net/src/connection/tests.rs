@@ -111,6 +111,31 @@ async fn file_backed_frame_is_sent_over_tls() {
 }
 
 #[tokio::test]
+async fn only_brokers_get_large_encrypted_writes() {
+    for (member, expected) in [(None, MAX_WRITE_BYTES), (Some(Member::Broker(1)), MAX_BROKER_WRITE_BYTES)] {
+        let (one, mut other) = encrypted_pair().await;
+        if let Some(member) = member {
+            one.peer.member.set(member).unwrap();
+        }
+        let mut writer = FrameWriter::default();
+        writer.tail().extend_from_slice(&bytes(500_000));
+        let mut frame = writer.into_frame().unwrap();
+        let first_write = async {
+            loop {
+                match one.try_send(&mut frame) {
+                    Ok(written) => return assert_eq!(written, expected),
+                    Err(error) => assert_eq!(error.kind(), io::ErrorKind::WouldBlock),
+                }
+                one.writable().await.unwrap();
+            }
+        };
+        let mut received = vec![0; expected];
+        tokio::join!(first_write, other.read_exact(&mut received)).1.unwrap();
+        assert!(received[4..] == bytes(expected - 4));
+    }
+}
+
+#[tokio::test]
 async fn both_sides_leave_tls_and_no_byte_is_lost() {
     let (one, other) = encrypted_pair().await;
     one.write_all(&mut [IoSlice::new(b"secret")]).await.unwrap();

@@ -22,7 +22,9 @@ def arguments():
     parser.add_argument("--rounds", type=int, help="number of measurements per row and server")
     parser.add_argument("--steady", type=int, metavar="SECONDS", help="length of the load at 100 MB/s (300)")
     parser.add_argument("--without-kafka", action="store_true", help="measure only Milena, even if Kafka is available")
-    parser.add_argument("--write", action="store_true", help="measure the rows in docs/reference/benchmarks.md and update it")
+    parser.add_argument(
+        "--write", action="store_true", help="measure the rows in docs/reference/benchmarks.md and update it"
+    )
     parser.add_argument("--keep", action="store_true", help="merge with the results of the last run")
     parser.add_argument("--dir", type=Path, metavar="DIR", help="where servers keep their data (/var/tmp)")
     parser.add_argument("--port", type=int, help="first port; Kafka's ports start 50 higher")

@@ -1,21 +1,28 @@
-"""Reads CPU time, memory usage, and a description of the machine from /proc."""
+"""Reads CPU time, memory usage, and a description of the machine from the kernel."""
 
+import contextlib
 import os
 import platform
 import re
 import shutil
+import time
 from pathlib import Path
-
-TICKS = os.sysconf("SC_CLK_TCK")
 
 
 def cpu_seconds(pids):
     """Returns the total user and system CPU time of the processes, in seconds."""
+    # This is the clock that clock_getcpuclockid(3) returns. /proc counts in steps of 10 ms, which is too coarse.
+    return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
+
+
+def jit_seconds(pids: list[int]) -> float:
+    """Returns the CPU time of the JVM compiler threads of the processes, in seconds."""
     total = 0
-    for pid in pids:
-        fields = Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
-        total += int(fields[11]) + int(fields[12])
-    return total / TICKS
+    for task in (task for pid in pids for task in Path(f"/proc/{pid}/task").iterdir()):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            if "CompilerThre" in (task / "comm").read_text():
+                total += int((task / "schedstat").read_text().split()[0])
+    return total / 1e9
 
 
 def ticks():

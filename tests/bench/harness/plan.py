@@ -1,4 +1,4 @@
-"""Measurement sizes for a full run (about 30 minutes with Kafka) and for a quick run."""
+"""Measurement sizes for a full run (about 45 minutes with Kafka) and for a quick run."""
 
 from dataclasses import dataclass
 
@@ -16,6 +16,9 @@ class Plan:
     tail_seconds: int = 8
     latency_seconds: int = 10
     steady_seconds: int = 300
+    # The warm-up and the measurement with everything on. The warm-up must include the first uploads.
+    everything_warm_seconds: int = 180
+    everything_seconds: int = 120
     open_bytes: int = 10_000_000_000
     settle_seconds: float = 2
     single_records: int = 5000
@@ -32,6 +35,8 @@ QUICK = Plan(
     tail_seconds=4,
     latency_seconds=6,
     steady_seconds=40,
+    everything_warm_seconds=60,
+    everything_seconds=30,
     open_bytes=2_000_000_000,
     settle_seconds=1,
     single_records=2000,

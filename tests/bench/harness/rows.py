@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from . import kafka_perf, latency, limits, memory, starts, throughput
+from . import everything, fan_in, kafka_perf, latency, limits, memory, starts, throughput
 
 KIB, MIB = 1024, 1024 * 1024
 
@@ -35,6 +35,10 @@ class Row:
     # Whether to measure Apache Kafka too. False if that would take too long or the result would be
     # meaningless.
     kafka: bool = True
+    # The mode of floor.c to measure in each round, for records of `options["size"]` bytes.
+    floor: str | None = None
+    # A description of the workload, shown below the table.
+    note: str = ""
 
 
 CPU = Quantity("cpu", "broker CPU", "s/GB")
@@ -56,10 +60,26 @@ def produce(size, acks, codec="none", partitions=1):
     title += f", {codec}" if codec != "none" else ""
     title += f", {partitions:,} partitions" if partitions > 1 else ""
     options = {"size": size, "acks": acks, "codec": codec, "partitions": partitions}
-    return Row("Produce", title, throughput.produce, [CPU, RATE], options=options)
+    floor = "produce" if codec == "none" and partitions == 1 else None
+    return Row("Produce", title, throughput.produce, [CPU, RATE], options=options, floor=floor)
 
 
 ROWS = [
+    Row(
+        "Everything on",
+        "Java and librdkafka clients",
+        everything.measure,
+        [
+            Quantity("cpu", "CPU of all brokers", "s/GB"),
+            RATE,
+            *TIMES[:2],
+            Quantity("resident", "RSS of all brokers", "MiB"),
+            Quantity("uploaded", "uploads", "MB/s"),
+        ],
+        needs="own",
+        rounds=1,
+        note=everything.NOTE,
+    ),
     produce(1000, 1),
     produce(1000, -1),
     produce(100, 1),
@@ -68,8 +88,8 @@ ROWS = [
     produce(100, 1, "lz4"),
     produce(1000, 1, partitions=1000),
     produce(100, 1, partitions=1000),
-    Row("Consume", "catch-up, 1 KB records", throughput.catch_up, [CPU, RATE], options={"size": 1000}),
-    Row("Consume", "catch-up, 100 B records", throughput.catch_up, [CPU, RATE], options={"size": 100}),
+    Row("Consume", "catch-up, 1 KB records", throughput.catch_up, [CPU, RATE], options={"size": 1000}, floor="consume"),
+    Row("Consume", "catch-up, 100 B records", throughput.catch_up, [CPU, RATE], options={"size": 100}, floor="consume"),
     Row(
         "Consume",
         "tail, one consumer",
@@ -107,6 +127,32 @@ ROWS = [
         latency.steady,
         [*TIMES, CPU],
         rounds=1,
+    ),
+    Row(
+        "Fan-in",
+        "5,000 connections",
+        fan_in.measure,
+        [
+            Quantity("record_cpu", "broker CPU", "µs per record"),
+            Quantity("rate", "records", "per second"),
+            *TIMES[:2],
+            Quantity("resident", "RSS", "MiB"),
+        ],
+        needs="own",
+        rounds=1,
+        note=fan_in.NOTE,
+    ),
+    Row(
+        "Tiering",
+        "produce and upload, 1 KB records",
+        throughput.tiered,
+        [
+            Quantity("off", "broker CPU with tiering off", "s/GB"),
+            Quantity("on", "broker CPU with tiering on", "s/GB"),
+            Quantity("ratio", "on / off", "ratio"),
+        ],
+        needs="own",
+        kafka=False,
     ),
     *(
         Row("TLS 1.3", f"{what}, 1 KB records", measure, [CPU, RATE], needs="tls", options=options)
@@ -267,9 +313,21 @@ ROWS = [
 # The results shown in docs/reference/benchmarks.md: the workload's name, the quantity's key, and the label to
 # show.
 HEADLINES = [
+    ("Everything on: Java and librdkafka clients", "cpu", "Everything on: CPU of all brokers"),
+    ("Everything on: Java and librdkafka clients", "rate", "Everything on: throughput"),
+    ("Everything on: Java and librdkafka clients", "p99", "Everything on: end-to-end p99"),
+    ("Everything on: Java and librdkafka clients", "resident", "Everything on: RSS of all brokers"),
+    ("Everything on: Java and librdkafka clients", "uploaded", "Everything on: uploads"),
+    ("Fan-in: 5,000 connections", "record_cpu", "Fan-in: broker CPU"),
+    ("Fan-in: 5,000 connections", "rate", "Fan-in: records"),
+    ("Fan-in: 5,000 connections", "p99", "Fan-in: p99 until acknowledged"),
+    ("Fan-in: 5,000 connections", "resident", "Fan-in: RSS"),
     ("Produce: 1 KB records, acks=1", "cpu", "Produce: broker CPU"),
+    ("Produce: 100 B records, acks=all", "cpu", "Produce 100 B records with acks=all: broker CPU"),
     ("Produce: 1 KB records, acks=1, lz4", "cpu", "Produce with lz4: broker CPU"),
     ("TLS 1.3: produce, 1 KB records", "cpu", "Produce with TLS: broker CPU"),
+    ("Tiering: produce and upload, 1 KB records", "on", "Produce with tiering: broker CPU"),
+    ("Tiering: produce and upload, 1 KB records", "ratio", "Produce with tiering: CPU with tiering on / off"),
     ("Consume: catch-up, 1 KB records", "cpu", "Consume: broker CPU"),
     ("Replication 3: 1 KB records, acks=all, all brokers", "cpu", "3 replicas: CPU of all brokers"),
     ("Replication 3: 1 KB records, acks=all, all brokers", "rate", "3 replicas: throughput"),
@@ -284,6 +342,11 @@ HEADLINES = [
         "Latency: end to end at 30 MB/s of 1 KB records",
         "p99",
         "End-to-end latency at 30 MB/s: p99",
+    ),
+    (
+        "Latency: end to end at 100 MB/s of 1 KB records, sustained, with disk writeback",
+        "p99",
+        "End-to-end latency at 100 MB/s: p99",
     ),
     ("Start: from exec to the first response, empty data directory", "seconds", "Startup until the first response"),
 ]

@@ -6,7 +6,8 @@ import json
 import time
 import traceback
 
-from . import client, machine
+from . import client, floors, machine
+from .rows import Row
 from .servers import Kafka
 
 KAFKA_PORTS = 50
@@ -106,7 +107,18 @@ class Runner:
                 found.setdefault(kind.name, []).append(values)
                 shown = {key: round(value, 3) for key, value in values.items() if not isinstance(value, list)}
                 print(f"   {kind.name:7} {shown}  ({time.monotonic() - began:.0f} s)", flush=True)
+            if row.floor:
+                self.measure_floor(row, found)
         self.saved.write_text(json.dumps(self.results))
+
+    def measure_floor(self, row: Row, found: dict[str, list]) -> None:
+        try:
+            values = floors.measure(self.home, self.plan, row.floor, row.options["size"])
+        except Exception as error:
+            self.fail(f"floor: {row.group}: {row.title}", error)
+            return
+        found.setdefault("floor", []).append(values)
+        print(f"   floor   {values['cpu']:.3f} s/GB", flush=True)
 
     def fail(self, what, error):
         self.failures.append(what)

@@ -1,12 +1,15 @@
 """Broker CPU time per GB, and MB/s. A GB is 10^9 bytes of uncompressed records."""
 
+import contextlib
 import re
 import subprocess
 import time
+from collections.abc import Callable
 
 from confluent_kafka import Producer
 
-from . import client, machine
+from . import client, machine, tiering
+from .plan import Plan
 
 GB = 1e9
 # The producer's `linger.ms`, which the last, partial batch waits in full. With 1 second, a third of a
@@ -24,6 +27,14 @@ def produce(server, plan, size, acks, codec, partitions, part=1):
     spent = server.cpu() - before
     server.delete(topic)
     return {"cpu": spent / total * GB, "rate": rate}
+
+
+def tiered(_start: Callable, plan: Plan) -> dict[str, float]:
+    """Measures the CPU time of the whole broker with tiering off and on, until MinIO has every record."""
+    with contextlib.closing(tiering.buckets.Minio()) as minio:
+        off = tiering.produce(minio, "off", plan.large, tiered=False)["together"]
+        on = tiering.produce(minio, "on", plan.large, tiered=True)["together"]
+    return {"off": off, "on": on, "ratio": on / off}
 
 
 def catch_up(server, plan, size):

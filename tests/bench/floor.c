@@ -1,0 +1,111 @@
+/* floor: does only the socket and file work that no broker can avoid, and prints the server's CPU time in seconds.
+ *
+ *   floor produce FILE BYTES   reads each batch from a socket, appends it to FILE, and sends a short response
+ *   floor consume FILE BYTES   reads a short request, and responds with the next batch of FILE by sendfile
+ *
+ * The server does not parse, checksum, index or flush anything. The client is a child process on the loopback interface.
+ */
+#define _GNU_SOURCE
+#include <fcntl.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/sendfile.h>
+#include <sys/socket.h>
+#include <sys/wait.h>
+#include <time.h>
+#include <unistd.h>
+
+#define BATCH 1000000L /* librdkafka's default batch.size; its fetches return one such batch */
+#define SHORT 64L      /* approximate size of a Produce response or a Fetch request */
+
+static char buffer[BATCH];
+
+static void check(int ok, const char *what) {
+    if (ok) return;
+    perror(what);
+    exit(1);
+}
+
+static double cpu_seconds(void) {
+    struct timespec t;
+    clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &t);
+    return (double)t.tv_sec + (double)t.tv_nsec / 1e9;
+}
+
+static void receive(int socket, long size) { check(recv(socket, buffer, (size_t)size, MSG_WAITALL) == size, "recv"); }
+
+static void put(int descriptor, long size) { check(write(descriptor, buffer, (size_t)size) == size, "write"); }
+
+static void disable_nagle(int socket) {
+    check(!setsockopt(socket, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int)), "setsockopt");
+}
+
+/* Like a real producer, sends without waiting for responses. */
+static void run_producer(int socket, long batches) {
+    long unread = batches * SHORT;
+    for (long i = 0; i < batches; i++) {
+        put(socket, BATCH);
+        long got = recv(socket, buffer, BATCH, MSG_DONTWAIT);
+        if (got > 0) unread -= got;
+    }
+    if (unread) receive(socket, unread);
+}
+
+static void run_consumer(int socket, long batches) {
+    for (long i = 0; i < batches; i++) {
+        put(socket, SHORT);
+        receive(socket, BATCH);
+    }
+}
+
+static void serve_produce(int socket, int file) {
+    receive(socket, BATCH);
+    put(file, BATCH);
+    put(socket, SHORT);
+}
+
+static void serve_fetch(int socket, int file) {
+    receive(socket, SHORT);
+    check(sendfile(socket, file, NULL, BATCH) == BATCH, "sendfile");
+}
+
+int main(int argc, char **argv) {
+    if (argc != 4 || (strcmp(argv[1], "produce") && strcmp(argv[1], "consume")) || atol(argv[3]) < BATCH)
+        return fprintf(stderr, "usage: floor produce|consume FILE BYTES (at least %ld)\n", BATCH), 2;
+    int is_produce = !strcmp(argv[1], "produce");
+    long batches = atol(argv[3]) / BATCH;
+
+    struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    struct sockaddr *name = (struct sockaddr *)&address;
+    socklen_t length = sizeof address;
+    int listener = socket(AF_INET, SOCK_STREAM, 0), client = socket(AF_INET, SOCK_STREAM, 0);
+    check(!bind(listener, name, length) && !listen(listener, 1) && !getsockname(listener, name, &length), "listen");
+    check(!connect(client, name, length), "connect");
+    int server = accept(listener, NULL, NULL);
+    disable_nagle(client);
+    disable_nagle(server);
+
+    int file = open(argv[2], O_RDWR | O_CREAT | O_EXCL, 0600);
+    check(file >= 0 && !unlink(argv[2]), argv[2]);
+    if (!is_produce) {
+        for (long i = 0; i < batches; i++) put(file, BATCH);
+        lseek(file, 0, SEEK_SET);
+    }
+
+    pid_t child = fork();
+    check(child >= 0, "fork");
+    close(child ? client : server);
+    memset(buffer, 'x', BATCH);
+    if (!child) {
+        (is_produce ? run_producer : run_consumer)(client, batches);
+        return 0;
+    }
+    double before = cpu_seconds();
+    for (long i = 0; i < batches; i++) (is_produce ? serve_produce : serve_fetch)(server, file);
+    printf("%f\n", cpu_seconds() - before);
+    int status;
+    return wait(&status) < 0 || status;
+}

@@ -212,7 +212,7 @@ impl Segment {
         })
     }
 
-    /// Returns when the file was last closed because of the limit on open files.
+    /// Returns when the file was last closed because it was idle or too many files were open.
     pub(crate) fn evicted_at(&self) -> Option<Instant> {
         self.file.evicted_at()
     }
@@ -239,7 +239,7 @@ impl Segment {
     /// Closes the file if it has not been used since the last call.
     pub(crate) fn close_if_idle(&self) {
         if !self.used.swap(false, Ordering::Relaxed) {
-            self.close_file();
+            self.file.evict();
             self.evict_aborted_cache();
         }
     }

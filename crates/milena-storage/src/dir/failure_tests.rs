@@ -99,6 +99,24 @@ fn write_lost_while_the_file_was_evicted_fails_the_flush() {
 }
 
 #[test]
+fn write_lost_while_the_file_was_closed_as_idle_fails_the_flush() {
+    let mut fixture = failing(Op::Sync, Errno::IO);
+    if !fixture.dir.disk.supports_syncfs() {
+        return;
+    }
+    fixture.mounted.disk(|disk| disk.plan(Plan::default()));
+    append(&mut fixture.log).unwrap();
+    fixture.log.flush().unwrap();
+    append(&mut fixture.log).unwrap();
+    fixture.log.close_idle_files();
+    fixture.log.close_idle_files();
+    let failure = Some(Failure { op: Op::Sync, after: 1, errno: Errno::IO });
+    fixture.mounted.disk(|disk| disk.plan(Plan { failure, ..Plan::default() }));
+    fixture.log.flush().unwrap_err();
+    assert_eq!(fixture.log.recovery_point(), 2);
+}
+
+#[test]
 fn abort_marker_is_not_appended_without_its_index_entry() {
     let mut fixture = failing(Op::Open, Errno::MFILE);
     let plan = |failure| fixture.mounted.disk(|disk| disk.plan(Plan { failure, ..Plan::default() }));

@@ -25,7 +25,7 @@ struct State {
     /// Weak reference to the same file as `kept`. If `kept` was dropped while a reader still has the file
     /// open, this lets the next user share that descriptor instead of opening another.
     shared: Weak<File>,
-    /// When the file was last closed because of the limit on open files.
+    /// When the file was last closed because it was idle or too many files were open.
     evicted_at: Option<Instant>,
 }
 

@@ -113,6 +113,7 @@ impl Broker {
         // These metrics visit every partition, so they are updated on scrape instead of on a timer.
         metrics.show_replicas(self.node.id, &view.hosted);
         metrics.show_replication(&view.hosted);
+        metrics.update_damage(&view.hosted);
         milena_archive_io::metrics_text(&self.node) + &metrics.text().unwrap_or_default()
     }
 }

@@ -72,13 +72,6 @@ impl Housekeeping {
         self.since_expiration += passed;
         self.since_checkpoint = self.since_checkpoint.saturating_add(passed);
         let view = node.view();
-        let (mut damaged, mut set_aside) = (0, 0u64);
-        for replica in view.hosted.replicas() {
-            damaged += i64::from(replica.is_damaged());
-            set_aside = set_aside.saturating_add(replica.reader().set_aside_bytes());
-        }
-        node.metrics.damaged_replicas.set(damaged);
-        node.metrics.set_aside_bytes.set(i64::try_from(set_aside).unwrap_or(i64::MAX));
         self.cleaner.start_due(&view.hosted, &config, &node.metrics.cleaner, passed);
         if self.since_retention >= config.retention_check {
             self.since_retention = Duration::ZERO;

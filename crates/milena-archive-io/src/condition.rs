@@ -9,6 +9,7 @@ use milena_admin::{
 use milena_archive::bucket::BucketError;
 use milena_config::compacted_deletion_refusal;
 use milena_node::node::Node;
+use milena_replicas::ReplicaScanner;
 use tokio::{
     task::block_in_place,
     time::{Instant, sleep},
@@ -51,6 +52,7 @@ pub(super) async fn report(storage: &Storage, node: &Node) {
     let (mut told, mut told_at) = ("", Instant::now());
     let mut free_before: Option<(Instant, Vec<u64>)> = None;
     let (mut missing_since, mut failing_since) = (None, None);
+    let mut scanner = ReplicaScanner::default();
     loop {
         let missed = if_persistent(
             storage.restore_point_error.lock().clone(),
@@ -58,7 +60,7 @@ pub(super) async fn report(storage: &Storage, node: &Node) {
             RESTORE_POINT_FAILURE_GRACE,
         );
         let Status { lag_bytes, lag_seconds, trouble, bad_manifest, kept_compacted, .. } =
-            block_in_place(|| tiering::status(node));
+            block_in_place(|| tiering::problems(node, &mut scanner));
         let failing = if_persistent(trouble, &mut failing_since, PARTITION_FAILURE_GRACE);
         let failing = failing.filter(|_| bad_manifest.is_none());
         let state = find_problem(storage, lag_seconds, failing, missed)

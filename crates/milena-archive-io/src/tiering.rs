@@ -18,6 +18,7 @@ use milena_node::{memory, node::Node};
 use milena_replicas::Partition;
 use tokio::{join, sync::watch};
 
+pub(super) use metrics::problems;
 pub use metrics::{Status, metrics_text, status};
 pub(super) use prefix::check_prefix;
 pub use state::remote_failure;

@@ -365,6 +365,17 @@ impl Metrics {
         }
     }
 
+    /// Updates the gauges of damaged replicas and of the bytes that log recovery set aside.
+    pub fn update_damage(&self, hosted: &Hosted) {
+        let (mut damaged, mut set_aside) = (0, 0u64);
+        for replica in hosted.replicas() {
+            damaged += i64::from(replica.is_damaged());
+            set_aside = set_aside.saturating_add(replica.reader().set_aside_bytes());
+        }
+        self.damaged_replicas.set(damaged);
+        self.set_aside_bytes.set(i64::try_from(set_aside).unwrap_or(i64::MAX));
+    }
+
     /// Updates the replication gauges of the partitions that this broker leads.
     pub fn show_replication(&self, hosted: &Hosted) {
         let (mut under_replicated, mut under_min_isr, mut at_min_isr, mut lag) = (0, 0, 0, 0);

@@ -55,6 +55,7 @@ pub fn retain(replica: &Arc<Partition>) {
         Some(Ok(garbage)) if garbage.segments() > 0 => {
             info!(partition = %replica.name(), segments = garbage.segments(), "deleting segments beyond retention");
             remove_after(garbage, replica.config().log.file_delete_delay);
+            replica.note_change();
         }
         Some(Err(error)) => warn!(partition = %replica.name(), %error, "retention failed"),
         Some(Ok(_)) | None => {}

@@ -215,8 +215,9 @@ impl Partition {
         follower.truncated(end);
         follower.appended(end, watermark);
         let watermark = follower.high_watermark();
-        if self.high_watermark.swap(watermark, Ordering::AcqRel) != watermark {
-            // Wake waiting consumer fetches, because consumers may fetch from followers (KIP-392).
+        if self.high_watermark.swap(watermark, Ordering::AcqRel) != watermark || begins_later || end < before
+        {
+            // Consumers may fetch from followers (KIP-392), and tiering maintains followers' logs too.
             self.watchers.mark();
         }
         match done {

@@ -36,6 +36,7 @@ mod read;
 mod rebuild;
 mod remote;
 mod role;
+mod scanner;
 pub mod stalls;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
@@ -56,6 +57,7 @@ pub use log_start::restore_log_start;
 pub use mirror::Hold;
 pub use partition::Partition;
 pub use read::{FetchFrom, Fetched, FoundOffset, MOST_IN_MEMORY, Reach, ReadLimits};
+pub use scanner::ReplicaScanner;
 pub use traffic::{Traffic, TrafficRates};
 pub use view::View;
 pub use waiters::Waiter;

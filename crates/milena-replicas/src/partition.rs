@@ -78,7 +78,7 @@ pub struct Partition {
     pub(super) waiters: Waiters,
     /// Requests that wait for a flush.
     pub(super) flush_waiters: Waiters,
-    /// Consumer fetches, which wait for the high watermark.
+    /// Consumer fetches, which wait for the high watermark, and periodic tasks that skip idle replicas.
     pub(super) watchers: Watchers,
     /// Replication sessions of the followers.
     pub(super) followers: FollowerSlots,
@@ -300,6 +300,11 @@ impl Partition {
     /// Stops the notifications that [`Partition::watch`] started.
     pub fn unwatch(&self, mailbox: &Arc<Mailbox>, slot: u32) {
         self.watchers.remove(mailbox, slot);
+    }
+
+    /// Tells fetch sessions and each [`ReplicaScanner`](crate::ReplicaScanner) that the log has changed.
+    pub fn note_change(&self) {
+        self.watchers.mark();
     }
 
     /// Wakes all waiting requests and replication sessions, so that they check the partition's state again.

@@ -79,6 +79,7 @@ impl Partition {
             if log.log_end_offset() == 0 {
                 archived.set_origin(origin);
                 self.remote.is_held.store(true, Ordering::Release);
+                self.watchers.mark();
             }
         });
     }
@@ -175,6 +176,7 @@ impl Partition {
         if let Some(Err(error)) = self.with_log(seal) {
             debug!(partition = %self.name(), %error, "failed to roll the active segment");
         }
+        self.watchers.mark();
     }
 }
 
@@ -204,7 +206,10 @@ impl LocalLog for Partition {
                 .then(|| log.delete_records(offset.min(most).max(0)).inspect(|_| log_start::save(log)))
         };
         match self.with_log(drop).flatten() {
-            Some(Ok(_)) => self.followers.each(FollowerSlot::queue),
+            Some(Ok(_)) => {
+                self.watchers.mark();
+                self.followers.each(FollowerSlot::queue);
+            }
             Some(Err(error)) => {
                 debug!(partition = %self.name(), %error, "failed to delete uploaded segments from the local log")
             }
@@ -254,5 +259,6 @@ impl LocalLog for Partition {
 
     fn propose_remote(&self, leader_epoch: i32, data: RemoteData) {
         self.update_remote(|tracker| tracker.propose(leader_epoch, data));
+        self.watchers.mark();
     }
 }

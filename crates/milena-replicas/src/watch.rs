@@ -91,18 +91,31 @@ pub struct Watchers {
 struct Watcher {
     mailbox: Weak<Mailbox>,
     slot: u32,
+    /// Whether the subscription ends with its first notification.
+    once: bool,
 }
 
 impl Watchers {
     /// Subscribes a fetch session to this partition. Each change adds `slot`, the partition's number in the
     /// session, to the session's `mailbox`. Earlier changes are not reported, so read after this call.
     pub fn add(&self, mailbox: &Arc<Mailbox>, slot: u32) {
+        self.push(Watcher { mailbox: Arc::downgrade(mailbox), slot, once: false });
+    }
+
+    /// Like [`Watchers::add`], but reports only the next change. A busy partition then does not lock
+    /// `mailbox` for every append, which matters if all partitions share it.
+    pub fn add_once(&self, mailbox: &Arc<Mailbox>, slot: u32) {
+        self.remove(mailbox, slot);
+        self.push(Watcher { mailbox: Arc::downgrade(mailbox), slot, once: true });
+    }
+
+    fn push(&self, watcher: Watcher) {
         let mut list = self.list.lock();
         if list.len() == list.capacity() {
             // Before the list reallocates, remove the watchers whose mailbox has been dropped.
             list.retain(|watcher| watcher.mailbox.strong_count() > 0);
         }
-        list.push(Watcher { mailbox: Arc::downgrade(mailbox), slot });
+        list.push(watcher);
         self.any.store(true, Ordering::Relaxed);
         // This fence pairs with the fence in `mark` to prevent a lost notification. If the partition changes
         // concurrently, either `mark` sees this watcher, or the caller's next read sees the change.
@@ -129,7 +142,7 @@ impl Watchers {
         list.retain(|watcher| match watcher.mailbox.upgrade() {
             Some(mailbox) => {
                 mailbox.mark(watcher.slot);
-                true
+                !watcher.once
             }
             None => false,
         });
@@ -164,6 +177,16 @@ mod tests {
         partitions[0].mark();
         assert!(mailbox.marked().now_or_never().is_some(), "a change after the look is news");
         assert_eq!(taken(&mailbox), [7]);
+    }
+
+    #[test]
+    fn single_subscription_ends_with_its_notification() {
+        let (partition, mailbox) = (Watchers::default(), Arc::default());
+        (0..3).for_each(|_| partition.add_once(&mailbox, 1));
+        assert_eq!(partition.list.lock().len(), 1);
+        partition.mark();
+        assert_eq!(taken(&mailbox), [1]);
+        assert!(!partition.any.load(Ordering::Relaxed));
     }
 
     #[test]

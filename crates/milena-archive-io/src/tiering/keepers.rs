@@ -13,7 +13,7 @@ use milena_config::{BrokerConfig, TopicConfig};
 use milena_control::cluster::OBJECT_STORAGE;
 use milena_crds::partition::PartitionKey;
 use milena_node::{node::Node, retention};
-use milena_replicas::{Partition, clock};
+use milena_replicas::{Partition, ReplicaScanner, clock};
 use milena_storage::{TierConfig, clock::trusted_now_ms};
 use tokio::{
     task::{JoinHandle, block_in_place, yield_now},
@@ -23,7 +23,7 @@ use tracing::{debug, info, warn};
 
 use super::{COPY_BYTES, Storage, find_origin, fit_to_memory};
 
-/// Interval between checks of whether this broker's replicas have a segment to roll or upload.
+/// Interval between checks of whether the changed replicas have a segment to roll or upload.
 const TICK: Duration = Duration::from_millis(500);
 /// Minimum interval between iterations of the loop in [`run`], so that one iteration handles a whole burst of
 /// metadata changes.
@@ -76,12 +76,15 @@ pub(super) async fn run(node: &Arc<Node>, storage: &Storage, archive: &Arc<Archi
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let volume =
         node.dirs.in_service().next().and_then(|dir| dir.space().ok()).map_or(u64::MAX, |space| space.total);
-    let mut checked_at = Instant::now();
+    let (mut checked_at, mut scanner) = (Instant::now(), ReplicaScanner::default());
+    // The claim says which cluster a partition is restored from.
+    let mut claims = storage.claimed.subscribe();
     loop {
         let is_tick = tokio::select! {
             biased;
             _ = ticks.tick() => true,
             _ = views.changed() => false,
+            _ = claims.changed() => false,
         };
         let config = node.config();
         let bytes = |setting: i64| u64::try_from(setting).unwrap_or(u64::MAX);
@@ -89,11 +92,16 @@ pub(super) async fn run(node: &Arc<Node>, storage: &Storage, archive: &Arc<Archi
         archive.set_copiers(fit_to_memory(config.remote_copiers, COPY_BYTES));
         archive.set_cache_bytes(bytes(config.remote_cache_bytes).min(volume / CACHE_DIVISOR));
         let checks_retention = is_tick && checked_at.elapsed() >= retention_check_interval(&config);
-        block_in_place(|| {
-            follow_view(node, storage, &mut all);
-            for watched in all.values_mut().filter(|_| is_tick) {
+        if checks_retention || !is_tick {
+            scanner.reset();
+        }
+        block_in_place(|| match is_tick {
+            true => scanner.scan(&node.view(), Instant::now(), |replica| {
+                let watched = follow_replica(node, storage, &mut all, replica)?;
                 watched.maintain(&config, checks_retention);
-            }
+                watched.roll_deadline(&config)
+            }),
+            false => follow_view(node, storage, &mut all),
         });
         if checks_retention {
             checked_at = Instant::now();
@@ -116,24 +124,36 @@ fn follow_view(node: &Arc<Node>, storage: &Storage, all: &mut HashMap<PartitionK
         hosted.is_some_and(|hosted| Arc::ptr_eq(hosted, &watched.replica))
     });
     for replica in view.hosted.replicas() {
-        let Some(archived) = replica.archived() else { continue };
-        if find_origin(storage, replica) {
-            // The broker has just learned which cluster this partition is restored from. Restart the
-            // partition's tiering task, which started without that information.
-            all.remove(&replica.key());
-        }
-        // A topic that is no longer tiered may still have objects in the bucket. They may be waiting for
-        // deletion, or an earlier Milena release may have uploaded them without noting that in the control
-        // plane.
-        let may_have_objects = replica.remote().recorded().is_some()
-            || (replica.remote().is_unverified() && replica.config().log.cleanup_compact)
-            || replica.reader().log_start_offset() > 0
-            || replica.config().tier.delete_on_disable;
-        if replica.is_tiered() || replica.is_held() || may_have_objects {
-            all.entry(replica.key()).or_insert_with(|| WatchedReplica::new(replica, archived));
-        }
+        follow_replica(node, storage, all, replica);
     }
-    all.values_mut().for_each(|watched| watched.follow_leadership(node));
+}
+
+/// Starts or stops a replica's tiering task. Returns `None` if the replica does not use the bucket.
+fn follow_replica<'a>(
+    node: &Arc<Node>,
+    storage: &Storage,
+    all: &'a mut HashMap<PartitionKey, WatchedReplica>,
+    replica: &Arc<Partition>,
+) -> Option<&'a mut WatchedReplica> {
+    let (archived, key) = (replica.archived()?, replica.key());
+    let was_reopened = all.get(&key).is_some_and(|watched| !Arc::ptr_eq(&watched.replica, replica));
+    // If the broker has just learned which cluster this partition is restored from, restart the partition's
+    // tiering task, which started without that information.
+    if find_origin(storage, replica) || was_reopened {
+        all.remove(&key);
+    }
+    // A topic that is no longer tiered may still have objects in the bucket. They may be waiting for
+    // deletion, or an earlier Milena release may have uploaded them without noting that in the control plane.
+    let may_have_objects = replica.remote().recorded().is_some()
+        || (replica.remote().is_unverified() && replica.config().log.cleanup_compact)
+        || replica.reader().log_start_offset() > 0
+        || replica.config().tier.delete_on_disable;
+    let watched = match replica.is_tiered() || replica.is_held() || may_have_objects {
+        true => all.entry(key).or_insert_with(|| WatchedReplica::new(replica, archived)),
+        false => all.get_mut(&key)?,
+    };
+    watched.follow_leadership(node);
+    Some(watched)
 }
 
 impl WatchedReplica {
@@ -194,19 +214,25 @@ impl WatchedReplica {
         }
     }
 
+    /// Returns when the leader must roll the active segment so that its records are uploaded.
+    fn roll_deadline(&self, broker: &BrokerConfig) -> Option<Instant> {
+        let (_, since) =
+            self.filled.filter(|_| self.replica.is_leader() && self.replica.copies_to_bucket())?;
+        let longest_ms = broker.remote_segment_ms.min(self.config.log.segment_ms);
+        since.checked_add(Duration::from_millis(u64::try_from(longest_ms).unwrap_or(0)))
+    }
+
     /// Rolls the active segment if it has held records for too long or local retention requires it. Only
     /// sealed segments can be uploaded or deleted from disk.
     fn seal_idle_segment(&mut self, broker: &BrokerConfig, checks_retention: bool) {
-        let (reader, TopicConfig { tier, log, .. }) = (self.replica.reader(), &*self.config);
+        let (reader, tier) = (self.replica.reader(), &self.config.tier);
         let active = reader.active_segment();
         let filled = self.filled.take().filter(|(base_offset, _)| *base_offset == active.base_offset);
         if active.bytes == 0 {
             return;
         }
-        let (_, since) = *self.filled.insert(filled.unwrap_or((active.base_offset, Instant::now())));
-        let longest_ms = broker.remote_segment_ms.min(log.segment_ms);
-        let is_idle =
-            i64::try_from(since.elapsed().as_millis()).is_ok_and(|waited_ms| waited_ms >= longest_ms);
+        self.filled = Some(filled.unwrap_or((active.base_offset, Instant::now())));
+        let is_idle = self.roll_deadline(broker).is_some_and(|deadline| deadline <= Instant::now());
         let is_beyond_retention = || {
             let is_old = |newest_ms: i64| {
                 trusted_now_ms(clock::now_ms()).saturating_sub(newest_ms) > tier.local_retention_ms

@@ -3,10 +3,12 @@
 use std::{
     fmt::Write as _,
     sync::atomic::{AtomicU64, Ordering},
+    time::Instant,
 };
 
 use milena_archive::tier::TierError;
 use milena_node::node::Node;
+use milena_replicas::{Partition, ReplicaScanner};
 
 use super::{archive, state::describe_failure};
 
@@ -44,24 +46,47 @@ pub struct Status {
     pub kept_compacted: Option<String>,
 }
 
+impl Status {
+    /// Adds a leader's upload lag and errors, and returns whether it has any.
+    fn add_problems(&mut self, replica: &Partition) -> bool {
+        let Some(archived) = replica.archived() else { return false };
+        let (error, config, backlog) = (archived.trouble(), replica.config(), replica.backlog());
+        if let Some(TierError::ManifestMissing(_) | TierError::ManifestOutdated { .. }) = error {
+            self.bad_manifest = self.bad_manifest.take().or_else(|| describe_failure(replica));
+        }
+        if let Some(error) =
+            error.as_ref().filter(|_| replica.is_tiered() || replica.may_have_remote_records())
+        {
+            self.failing += 1;
+            self.trouble.get_or_insert_with(|| format!("{}: {error}", replica.name()));
+        }
+        let asks_to_delete = !config.tier.enabled && config.tier.delete_on_disable;
+        let refuses_deletion = asks_to_delete && config.log.cleanup_compact && replica.remote().is_present();
+        if refuses_deletion {
+            self.kept_compacted.get_or_insert_with(|| replica.topic.to_string());
+        }
+        self.lag_bytes += backlog.bytes;
+        self.lag_segments += backlog.segments;
+        self.lag_seconds = self.lag_seconds.max(u64::try_from(backlog.waited_ms / 1000).unwrap_or(0));
+        error.is_some() || refuses_deletion || backlog.segments > 0
+    }
+}
+
+/// Computes only the upload lag and the errors of the status, without visiting healthy idle partitions.
+pub(crate) fn problems(node: &Node, scanner: &mut ReplicaScanner) -> Status {
+    let (mut status, now) = (Status::default(), Instant::now());
+    scanner.scan(&node.view(), now, |replica| {
+        (replica.is_leader() && status.add_problems(replica)).then_some(now)
+    });
+    status
+}
+
 /// Computes the current status.
 pub fn status(node: &Node) -> Status {
     let (mut status, count) = (Status::default(), |count: usize| u64::try_from(count).unwrap_or(u64::MAX));
     for replica in node.view().hosted.replicas().filter(|replica| replica.is_leader()) {
         status.unavailable += u64::from(replica.remote_failure().is_some());
-        let Some(archived) = replica.archived() else { continue };
-        if let Some(TierError::ManifestMissing(_) | TierError::ManifestOutdated { .. }) = archived.trouble() {
-            status.bad_manifest = status.bad_manifest.or_else(|| describe_failure(replica));
-        }
-        let config = replica.config();
-        let asks_to_delete = !config.tier.enabled && config.tier.delete_on_disable;
-        if asks_to_delete && config.log.cleanup_compact && replica.remote().is_present() {
-            status.kept_compacted.get_or_insert_with(|| replica.topic.to_string());
-        }
-        let backlog = replica.backlog();
-        status.lag_bytes += backlog.bytes;
-        status.lag_segments += backlog.segments;
-        status.lag_seconds = status.lag_seconds.max(u64::try_from(backlog.waited_ms / 1000).unwrap_or(0));
+        status.add_problems(replica);
         if let Some(manifest) = replica.manifest() {
             status.bytes = status.bytes.saturating_add(manifest.bytes());
             let borrowed = manifest.segments.iter().filter(|segment| segment.origin.is_some());
@@ -69,12 +94,6 @@ pub fn status(node: &Node) -> Status {
                 borrowed.map(|segment| segment.bytes).fold(status.origin_bytes, u64::saturating_add);
             status.segments += count(manifest.segments.len());
             status.retired += count(manifest.retired.len());
-        }
-        if let Some(error) =
-            archived.trouble().filter(|_| replica.is_tiered() || replica.may_have_remote_records())
-        {
-            status.failing += 1;
-            status.trouble.get_or_insert_with(|| format!("{}: {error}", replica.name()));
         }
     }
     status

@@ -2,13 +2,16 @@
 //! bucket (its *remote state*, safety rule 18). Also reports partitions whose records in the bucket are
 //! unavailable.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use backon::BackoffBuilder as _;
 use milena_control::cluster::{ClusterImage, Topic};
 use milena_crds::partition::RemoteChange;
 use milena_node::node::Node;
-use milena_replicas::{Partition, View};
+use milena_replicas::{Partition, ReplicaScanner, View};
 use tokio::time::{sleep, timeout};
 use tracing::{error, info, warn};
 
@@ -28,9 +31,19 @@ pub(super) async fn run(node: &Node) {
         until_any_remote_state(node).await;
     }
     let (mut has_failed, mut is_reported) = (false, false);
-    let mut delays = RETRY_DELAYS.build();
+    let (mut delays, mut scanner) = (RETRY_DELAYS.build(), ReplicaScanner::default());
     loop {
-        let changes = pending_changes(&node.view());
+        let (view, now) = (node.view(), Instant::now());
+        let (mut changes, mut missing_bucket) = (Vec::new(), None);
+        scanner.scan(&view, now, |replica| {
+            let change = pending_change(&view, replica);
+            let failure = if archive.is_none() { describe_failure(replica) } else { None };
+            let is_pending = change.is_some() || failure.is_some();
+            changes.extend(change);
+            missing_bucket = missing_bucket.take().or(failure);
+            is_pending.then_some(now)
+        });
+        drop(view);
         if !changes.is_empty()
             && let Err(error) = node.control.change_remote(changes).await
         {
@@ -44,7 +57,7 @@ pub(super) async fn run(node: &Node) {
         match archive {
             Some(archive) => drop(timeout(INTERVAL, archive.until_proposal()).await),
             None => {
-                report_missing_bucket(node, &mut is_reported);
+                report_missing_bucket(node, missing_bucket, &mut is_reported);
                 sleep(INTERVAL).await;
             }
         }
@@ -69,18 +82,14 @@ async fn until_any_remote_state(node: &Node) {
     }
 }
 
-fn pending_changes(view: &View) -> Vec<RemoteChange> {
-    let change = |replica: &Arc<Partition>| {
-        let topic = view.image.topic_by_id(replica.topic_id).filter(|topic| !topic.is_internal())?;
-        // The cluster default enables tiering, but the replica has not applied that config yet. Skip it,
-        // because acting on its outdated `remote.storage.enable=false` could delete its records in the
-        // bucket.
-        if is_tiered_by_default(&view.image, topic) && !replica.config().tier.enabled {
-            return None;
-        }
-        replica.next_remote_change(topic.remote.get(&replica.index).copied())
-    };
-    view.hosted.replicas().filter(|replica| replica.is_leader()).filter_map(change).collect()
+fn pending_change(view: &View, replica: &Partition) -> Option<RemoteChange> {
+    let topic = view.image.topic_by_id(replica.topic_id).filter(|topic| !topic.is_internal())?;
+    // The cluster default enables tiering, but the replica has not applied that config yet. Skip it, because
+    // acting on its outdated `remote.storage.enable=false` could delete its records in the bucket.
+    if is_tiered_by_default(&view.image, topic) && !replica.config().tier.enabled {
+        return None;
+    }
+    replica.next_remote_change(topic.remote.get(&replica.index).copied())
 }
 
 fn is_tiered_by_default(image: &ClusterImage, topic: &Topic) -> bool {
@@ -91,8 +100,7 @@ fn is_tiered_by_default(image: &ClusterImage, topic: &Topic) -> bool {
 
 /// Logs an error and sets the `ObjectStorage` condition if this broker has no bucket but leads a partition
 /// with tiered records. Clears the condition when it no longer leads any.
-fn report_missing_bucket(node: &Node, is_reported: &mut bool) {
-    let failure = node.view().hosted.replicas().find_map(|replica| describe_failure(replica));
+fn report_missing_bucket(node: &Node, failure: Option<String>, is_reported: &mut bool) {
     match (failure, *is_reported) {
         (Some(message), false) => {
             error!("{message}");

@@ -77,7 +77,8 @@ impl ArchivedLog {
         let _ = self.origin.set(Box::new(origin));
     }
 
-    /// Sets the callback that wakes waiting readers when more data may be available. Later calls do nothing.
+    /// Sets the callback that wakes waiting readers when more data may be available, or when
+    /// [`ArchivedLog::trouble`] has a new error. Later calls do nothing.
     pub fn set_reader_wakeup(&self, listener: impl Fn() + Send + Sync + 'static) {
         let _ = self.listener.set(Box::new(listener));
     }
@@ -142,6 +143,9 @@ impl ArchivedLog {
 
     pub(super) fn set_last_error(&self, error: Option<&TierError>) {
         *self.trouble.lock() = error.cloned().map(Box::new);
+        if error.is_some() {
+            self.wake_readers();
+        }
     }
 
     /// Reads the producer state snapshot that covers the records below `offset` from the bucket. The result

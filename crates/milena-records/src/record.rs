@@ -69,7 +69,8 @@ pub(crate) struct RawRecord<'a> {
 
 impl<'a> RawRecord<'a> {
     /// Reads one record and checks that its length is the sum of its fields.
-    #[inline]
+    // Once inlined into validation, the fields that it ignores are never built.
+    #[inline(always)]
     pub(crate) fn read(batch: &mut Reader<'a>) -> Result<Self, Fault> {
         let mut body = Reader::new(batch.bytes()?);
         let _attributes = body.u8()?;
@@ -85,24 +86,25 @@ impl<'a> RawRecord<'a> {
     }
 }
 
-#[inline]
+#[inline(always)]
 fn read_headers<'a>(body: &mut Reader<'a>) -> Result<Headers<'a>, Fault> {
     let headers = Headers { count: body.varint()?, encoded: *body };
     if headers.count != 0 {
-        check_headers(headers.count, body)?;
+        *body = check_headers(headers.count, *body)?;
     }
     Ok(headers)
 }
 
 /// Validates and skips `count` headers. Kept out of the inlined path, because most records have no headers.
-fn check_headers(count: i32, body: &mut Reader<'_>) -> Result<(), Fault> {
+/// It takes the reader by value, so that the caller can keep its reader in registers.
+fn check_headers(count: i32, mut body: Reader<'_>) -> Result<Reader<'_>, Fault> {
     if count < 0 {
         return Err(Fault::NegativeLength(count));
     }
     for _ in 0..count {
-        read_header(body)?;
+        read_header(&mut body)?;
     }
-    Ok(())
+    Ok(body)
 }
 
 fn read_header<'a>(body: &mut Reader<'a>) -> Result<Header<'a>, Fault> {

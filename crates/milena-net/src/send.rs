@@ -11,8 +11,9 @@ use tokio::{io::Interest, net::TcpStream, task::block_in_place};
 /// Maximum number of slices per vectored write.
 const WRITE_SLICES: usize = 64;
 
-/// Maximum number of bytes per `sendfile` call. Page cache residency is checked for each chunk.
-const FILE_CHUNK: usize = 512 * 1024;
+/// Maximum number of bytes per `sendfile` call, which is what consumers fetch per partition by default. Page
+/// cache residency is checked for each chunk.
+const FILE_CHUNK: usize = 1024 * 1024;
 
 /// Writes as much of `frame` as the socket accepts without blocking, and returns the number of bytes written.
 ///

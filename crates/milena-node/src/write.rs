@@ -17,6 +17,9 @@ const STALLED_READER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum time that a client may stop reading while unread responses fill
 /// `milena.queued.max.response.bytes`.
 const STALLED_READER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Number of bytes sent with `sendfile` that count as one byte of a connection's [`FairShare`]. They are not
+/// copied, so they take a fraction of the time.
+const SENDFILE_DISCOUNT: usize = 8;
 
 /// Writes a small response that is already encoded as one byte slice.
 pub async fn write_bytes(connection: &Connection, node: &Node, mut bytes: &[u8]) -> io::Result<()> {
@@ -64,9 +67,10 @@ pub async fn write_frame(
     // their own packet.
     let held_back = frame.has_files() && connection.hold_partial_packets(true);
     while !frame.is_empty() {
+        let uses_sendfile = frame.file().is_some() && !connection.is_encrypted();
         match connection.try_send(&mut frame) {
             Ok(written) => {
-                if share.is_used_up_by(written) {
+                if share.is_used_up_by(if uses_sendfile { written / SENDFILE_DISCOUNT } else { written }) {
                     holds();
                     yield_now().await;
                 }

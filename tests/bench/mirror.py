@@ -1,8 +1,8 @@
 """Compares a KafkaMirror with MirrorMaker 2: `tests/bench/mirror.py [MEGABYTES [CODEC]]`.
 
 An Apache Kafka topic of 1 KB records is read directly, mirrored by MILENA_BROKER, and copied to another Milena by
-MirrorMaker 2. The mirror is timed from process start. MirrorMaker is timed from when a quarter of the records have
-arrived, so that it is warm.
+MirrorMaker 2. The mirror is timed from its first record, which excludes the broker's startup. MirrorMaker is timed from
+when a quarter of the records have arrived, so that it is warm.
 """
 
 import contextlib
@@ -88,10 +88,11 @@ def read_alone(source):
 
 def by_mirror(source, records):
     """Returns the mirror's record count, elapsed seconds, and CPU seconds."""
-    began = time.monotonic()
     with Mirroring(source, topics=[TOPIC]) as here:
+        wait.until(lambda: count(here), "the mirror's first record")
+        began, cpu, copied = time.monotonic(), cpu_seconds(here.process), count(here)
         wait.until(lambda: count(here) >= records, "the mirror")
-        return records, time.monotonic() - began, cpu_seconds(here.process)
+        return records - copied, time.monotonic() - began, cpu_seconds(here.process) - cpu
 
 
 def mirror_maker_jars():

@@ -92,6 +92,18 @@ def peak_memory(pod, namespace):
     return int(re.search(r"VmHWM:\s*(\d+)", status)[1]) // 1024
 
 
+def open_replicas(space, pod):
+    """Returns the number of logs that a broker has open."""
+    metrics = machine.http_get(space.get("pod", pod)["status"]["podIP"], 9404, "metrics", check=False)
+    found = re.search(r"^milena_replicas (\d+)", metrics, re.MULTILINE)
+    return int(found[1]) if found else 0
+
+
+def api_server_cpu():
+    """Returns the API server's CPU time since its start, in seconds."""
+    return float(re.search(r"^process_cpu_seconds_total (\S+)", kubectl("get", "--raw", "/metrics"), re.MULTILINE)[1])
+
+
 def restarts(operator):
     return sum(one["restartCount"] for pod in operators.pods(operator) for one in pod["status"]["containerStatuses"])
 
@@ -99,6 +111,7 @@ def restarts(operator):
 @pytest.mark.parametrize("partitions", [1, 10])
 def test_large_cluster(space, operator, figure, partitions):
     def report(what, value):
+        print(f"{what}: {value}", flush=True)
         figure(f"{TOPICS} topics of {partitions} partitions: {what}", value)
 
     def await_in_sync():
@@ -106,16 +119,23 @@ def test_large_cluster(space, operator, figure, partitions):
 
     space.apply(cluster(NAME, BROKERS, "16Gi", config={"auto.leader.rebalance.enable": False}))
     space.wait_ready("kafkacluster", NAME)
-    restarts_before, before = restarts(operator), write_requests()
+    restarts_before, before, cpu = restarts(operator), write_requests(), api_server_cpu()
     report("until each quarter is Ready, s", create_and_wait(space, partitions))
-    await_in_sync()
-    created = write_requests()
-    report("API writes to create them", created - before)
-    report("peak memory of a broker, MiB", peak_memory(f"{NAME}-{LOST}", space.name))
+    report("API writes to create them", write_requests() - before)
+    report("API server CPU to create them, s", round(api_server_cpu() - cpu))
+    # A topic is Ready once its partitions have leaders, which can be before the brokers have created its logs.
     begun = time.monotonic()
+    pods = [f"{NAME}-{broker}" for broker in range(BROKERS)]
+    until("all logs are open", lambda: all(open_replicas(space, pod) >= TOPICS * partitions for pod in pods), every=2)
+    await_in_sync()
+    report("from Ready until all logs are open, s", round(time.monotonic() - begun))
+    report("peak memory of a broker, MiB", max(peak_memory(pod, space.name) for pod in pods))
+    begun, created, cpu = time.monotonic(), write_requests(), api_server_cpu()
     report("partitions led by the killed broker, and s until they have leaders", fail_over(space))
     await_in_sync()
     report("until all replicas are in sync again, s", round(time.monotonic() - begun))
     report("API writes for the failover and recovery", write_requests() - created)
+    report("API server CPU for the failover and recovery, s", round(api_server_cpu() - cpu))
+    report("peak memory of a broker after the failover, MiB", max(peak_memory(pod, space.name) for pod in pods))
     report("peak memory of the operator, MiB", peak_memory(operators.holder(operator), operator.name))
     assert restarts(operator) == restarts_before, "the operator restarted; it may have run out of memory"

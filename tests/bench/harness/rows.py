@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from . import everything, fan_in, kafka_perf, latency, limits, memory, starts, throughput
+from . import everything, fan_in, idle, kafka_perf, latency, limits, memory, starts, throughput
 
 KIB, MIB = 1024, 1024 * 1024
 
@@ -141,6 +141,16 @@ ROWS = [
         needs="own",
         rounds=1,
         note=fan_in.NOTE,
+    ),
+    Row(
+        "Idle partitions",
+        "tiered, 3 replicas",
+        idle.measure,
+        [Quantity("usage", "CPU of all brokers", "% of one core")],
+        needs="own",
+        rounds=1,
+        kafka=False,
+        note=idle.NOTE,
     ),
     Row(
         "Tiering",
@@ -322,6 +332,7 @@ HEADLINES = [
     ("Fan-in: 5,000 connections", "rate", "Fan-in: records"),
     ("Fan-in: 5,000 connections", "p99", "Fan-in: p99 until acknowledged"),
     ("Fan-in: 5,000 connections", "resident", "Fan-in: RSS"),
+    ("Idle partitions: tiered, 3 replicas", "usage", "Idle partitions: CPU of all brokers"),
     ("Produce: 1 KB records, acks=1", "cpu", "Produce: broker CPU"),
     ("Produce: 100 B records, acks=all", "cpu", "Produce 100 B records with acks=all: broker CPU"),
     ("Produce: 1 KB records, acks=1, lz4", "cpu", "Produce with lz4: broker CPU"),

@@ -13,9 +13,10 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 
-from confluent_kafka import admin
+from confluent_kafka import KafkaException, admin
 
 from .limits import wait_for
 from .plan import Plan
@@ -32,6 +33,7 @@ SEGMENT_SECONDS = 30
 TAIL_SECONDS = 5
 TIMEOUT = 300
 USER, PASSWORD = "application", "only-for-benchmarks"
+CREDENTIALS = {"sasl.mechanism": "SCRAM-SHA-512", "sasl.username": USER, "sasl.password": PASSWORD}
 PRODUCER = {"enable.idempotence": "true", "acks": "all", "compression.type": "zstd"}
 APPLICATIONS = [sys.executable, "-m", "harness.applications"]
 NOTE = (
@@ -104,8 +106,7 @@ class Clients:
         return [first, self.start(librdkafka, subprocess.DEVNULL)]
 
     def librdkafka_config(self, config: dict[str, str]) -> str:
-        credentials = {"sasl.mechanism": "SCRAM-SHA-512", "sasl.username": USER, "sasl.password": PASSWORD}
-        return json.dumps({"bootstrap.servers": self.server.bootstrap, **self.server.security, **credentials, **config})
+        return json.dumps({"bootstrap.servers": self.server.bootstrap, **self.server.security, **CREDENTIALS, **config})
 
     def java_options(self, role: str, config: dict[str, str]) -> list:
         module = "org.apache.kafka.common.security.scram.ScramLoginModule"
@@ -215,6 +216,19 @@ def create_user(server: Server) -> None:
     ]
     for created in server.admin().create_acls(acls).values():
         created.result(TIMEOUT)
+    # Brokers apply credentials asynchronously, and a Java client exits after one failed authentication.
+    for broker in server.admin().list_topics(timeout=TIMEOUT).brokers.values():
+        wait_for(partial(accepts_user, server, f"{broker.host}:{broker.port}"), "the user's credentials", TIMEOUT)
+
+
+def accepts_user(server: Server, address: str) -> bool:
+    """Returns whether `USER` can authenticate to the broker at `address`."""
+    client = admin.AdminClient({"bootstrap.servers": address, "log_level": 0, **server.security, **CREDENTIALS})
+    try:
+        client.list_topics(timeout=2)
+    except KafkaException:
+        return False
+    return True
 
 
 def write_payloads(file: Path) -> None:

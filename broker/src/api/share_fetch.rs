@@ -6,7 +6,6 @@ use std::{collections::BTreeMap, sync::Arc};
 use kafka_protocol::ResponseError;
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_coordinators::share_partition::FetchLimits;
-use milena_net::coalesced_deadline;
 use milena_node::{memory, metrics::OTHERS};
 use milena_protocol::{
     StrBytes,
@@ -140,7 +139,7 @@ async fn fetch(
     fetch: Fetch<'_>,
     request: &ShareFetchRequest,
 ) -> Vec<(PartitionId, Outcome)> {
-    let deadline = coalesced_deadline(request_wait(request.max_wait_ms));
+    let deadline = Instant::now() + request_wait(request.max_wait_ms);
     let wish = FetchLimits {
         max_records: request.max_records.into(),
         batch_size: request.batch_size.into(),

@@ -41,4 +41,4 @@ pub use listener_state::{Addresses, ListenerState, host_for};
 pub use log_limiter::LogLimiter;
 pub use pending::PendingConnections;
 pub use referrals::Referrals;
-pub use timer::{LazyTimer, coalesced_deadline};
+pub use timer::LazyTimer;

@@ -1,25 +1,8 @@
-//! Timers that stay cheap with thousands of connections.
+//! A reusable timer for deadlines that rarely expire.
 
-use std::{future::pending, pin::Pin, sync::OnceLock, time::Duration};
+use std::{future::pending, pin::Pin, time::Duration};
 
 use tokio::time::{Instant, Sleep, sleep_until};
-
-/// A coalesced deadline is late by at most the wait divided by this number.
-const SLACK_DIVISOR: u32 = 32;
-
-/// Returns the deadline for a long poll of `wait`, rounded up so that equal polls expire in groups.
-///
-/// Waking a thread costs about as much as sending an empty response, so one wakeup should serve many polls.
-pub fn coalesced_deadline(wait: Duration) -> Instant {
-    static ORIGIN: OnceLock<Instant> = OnceLock::new();
-    let origin = *ORIGIN.get_or_init(Instant::now);
-    origin + round_up(origin.elapsed() + wait, wait / SLACK_DIVISOR)
-}
-
-fn round_up(time: Duration, step: Duration) -> Duration {
-    let nanos = time.as_nanos().checked_next_multiple_of(step.as_nanos());
-    nanos.and_then(|nanos| u64::try_from(nanos).ok()).map_or(time, Duration::from_nanos)
-}
 
 /// A timer that stays registered with the runtime between waits.
 ///
@@ -59,20 +42,6 @@ mod tests {
     use super::*;
 
     const SECOND: Duration = Duration::from_secs(1);
-
-    #[tokio::test(start_paused = true)]
-    async fn long_polls_share_deadlines_and_never_end_early() {
-        let mut deadlines = Vec::new();
-        for _ in 0..1_000 {
-            advance(SECOND / 1_000).await;
-            let (exact, deadline) = (Instant::now() + SECOND, coalesced_deadline(SECOND));
-            assert!((exact..exact + SECOND / SLACK_DIVISOR).contains(&deadline));
-            deadlines.push(deadline);
-        }
-        deadlines.dedup();
-        assert!(deadlines.len() <= 33, "{}", deadlines.len());
-        assert_eq!(coalesced_deadline(Duration::ZERO), Instant::now());
-    }
 
     #[tokio::test(start_paused = true)]
     async fn later_deadline_keeps_the_registration_and_expires_on_time() {

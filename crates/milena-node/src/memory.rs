@@ -65,8 +65,8 @@ const ALL_CLIENT_STATE: usize = 4;
 /// the memory limit divided by this number stays available for large requests.
 const REQUEST_HEADROOM: usize = 16;
 
-/// The memory limit to assume, in bytes, for the allocator and the request memory pools of a broker that has
-/// no limit. If the machine has less memory, the pools use that amount instead.
+/// The memory limit to assume, in bytes, when sizing the request memory pools of a broker that has no limit.
+/// If the machine has less memory, that amount is used instead.
 const ASSUMED_MEMORY: usize = 4 * (1 << 30);
 /// Estimated memory that a fetch session uses for each of its partitions, in bytes.
 const SESSION_PARTITION_BYTES: usize = 200;
@@ -102,11 +102,8 @@ pub struct Budgets {
 /// Sets up the memory budgets. The limit is the container's memory limit, or `given` if that is lower, and is
 /// split evenly among the `brokers` that run in this process. Call this before any other thread starts.
 pub fn respect_limit(given: Option<usize>, brokers: u16) {
-    let limit = given.into_iter().chain(milena_system::memory_limit()).min();
-    // Tune the allocator even without a limit. By default, glibc returns the buffers of each burst of large
-    // requests or upload parts to the kernel, and the next burst faults them in again.
-    milena_system::tune_allocator(limit.unwrap_or(ASSUMED_MEMORY));
-    let Some(limit) = limit else { return };
+    let Some(limit) = given.into_iter().chain(milena_system::memory_limit()).min() else { return };
+    milena_system::tune_allocator(limit);
     milena_records::limit_batch_memory(batch_memory(limit.max(SMALLEST_LIMIT)));
     let process = PROCESS_BUDGETS.get_or_init(|| Budgets::within(limit));
     milena_schemas::limit_memory(process.share(ONE_REQUEST));

@@ -78,7 +78,7 @@ mod tests {
     use super::*;
     use crate::{
         Hosted, HostedTopic,
-        testing::{leads, one_record},
+        testing::{leads, leads_in, one_record},
     };
 
     fn view_of(replica: &Arc<Partition>) -> Arc<View> {
@@ -100,7 +100,9 @@ mod tests {
 
     #[test]
     fn replica_is_visited_once_after_each_change() {
-        let (replica, mut scanner, now) = (leads(4).share(), ReplicaScanner::default(), Instant::now());
+        let dir = tempfile::tempdir().unwrap();
+        let (replica, mut scanner, now) =
+            (leads_in(dir.path(), 4).share(), ReplicaScanner::default(), Instant::now());
         let (view, epoch) = (view_of(&replica), replica.state().leader_epoch);
         assert_eq!(visits(&mut scanner, &view, now), [1, 0]);
         let changes: [(&str, &dyn Fn()); 5] = [

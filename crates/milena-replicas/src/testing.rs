@@ -46,10 +46,14 @@ pub fn one_record() -> bytes::Bytes {
 /// Returns a replica that leads in epoch 5 and is the only ISR member. Its log has one record from epoch 2.
 /// `led_before` is the leader epoch in which the broker led before it restarted.
 pub fn leads(led_before: i32) -> Partition {
-    let dir = tempfile::tempdir().unwrap();
+    leads_in(tempfile::tempdir().unwrap().path(), led_before)
+}
+
+/// Like [`leads`], but keeps the log in `dir`, so that it can create and delete files.
+pub fn leads_in(dir: &std::path::Path, led_before: i32) -> Partition {
     let config = Arc::new(TopicConfig::resolve(&BrokerConfig::new(Values::default()), &Default::default()));
     let id = Uuid::from_u128(1);
-    let mut log = Log::create(&dir.path().join("a-0"), Some(id), Arc::new(config.log.clone()), 0).unwrap();
+    let mut log = Log::create(&dir.join("a-0"), Some(id), Arc::new(config.log.clone()), 0).unwrap();
     log.append(&Batch::parse(&one_record()).unwrap(), Origin::Client, 2, 0).unwrap();
     let state = format!("replicas=0,1 leader=0 leaderEpoch=5 partitionEpoch=7 isr={ME} elr=");
     let state: PartitionState = state.parse().unwrap();

@@ -211,6 +211,9 @@ impl Session {
         let mut held = HeldBack::default();
         let mut share = FairShare::default();
         let mut heartbeat = LazyTimer::default();
+        // Only a sent frame postpones the heartbeat. Other wake-ups, such as a stream of metadata changes, must
+        // not, or the follower and this broker would consider each other unreachable.
+        let mut heartbeat_due = Instant::now() + HEARTBEAT_INTERVAL;
         let mut soon = pin!(sleep(Duration::ZERO));
         // The timer `soon` delays high watermark updates, and `waits` is true while it runs. `gone` is true
         // if a frame was sent since the timer started. That frame has already carried the delayed updates.
@@ -236,12 +239,13 @@ impl Session {
                         }
                     }
                     _ = views.changed() => self.find_partitions(peers),
-                    () = heartbeat.sleep(HEARTBEAT_INTERVAL) => alive = true,
+                    () = heartbeat.sleep_until(heartbeat_due) => alive = true,
                 }
             }
             if let Some(frame) = self.next_frame(peers, &mut backlog, &mut held, alive)? {
                 gone = true;
                 write_frame(connection, frame, &peers.node, &mut share).await?;
+                heartbeat_due = Instant::now() + HEARTBEAT_INTERVAL;
             }
         }
     }
@@ -377,5 +381,31 @@ mod tests {
         let begun = Instant::now();
         follower.wait_for_high_watermark(2).await;
         assert!(begun.elapsed() < HEARTBEAT_INTERVAL, "{:?}", begun.elapsed());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn metadata_changes_do_not_postpone_heartbeats() {
+        let folder = tempfile::tempdir().unwrap();
+        let peers = testing::peers(folder.path());
+        let (connection, served) = pair().await;
+        let hello = Hello { follower: FOLLOWER.parse().unwrap(), leader: 0 }.encode().freeze();
+        let (_stop, stopped) = watch::channel(false);
+        tokio::spawn(serve(served, hello, 1, peers.clone(), stopped));
+        let mut frames = Frames::new(1 << 20);
+        let welcome_and_heartbeats = async {
+            for _ in 0..10 {
+                frames.next(&connection).await.unwrap();
+            }
+        };
+        let changes = async {
+            for _ in 0..10_000 {
+                peers.node.announce_change();
+                sleep(HEARTBEAT_INTERVAL / 5).await;
+            }
+        };
+        tokio::select! {
+            () = welcome_and_heartbeats => {}
+            () = changes => panic!("the leader sent no heartbeats while the metadata was changing"),
+        }
     }
 }

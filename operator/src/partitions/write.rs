@@ -64,7 +64,15 @@ async fn write_and_apply(
     change: ChunkWrite,
     version: Option<String>,
 ) -> Result<(), Error> {
-    let annotations = handle.state().annotations_of(&change);
+    let annotations = {
+        let mut state = handle.state();
+        // The watch has delivered a newer version while this write was queued, so the write could only conflict.
+        if !change.create && state.objects.version(change.chunk) != version {
+            state.controller.chunk_failed(&change);
+            return Err(Error::Conflict);
+        }
+        state.annotations_of(&change)
+    };
     match write(context, cluster, version, annotations, &change).await {
         Ok(object) => {
             handle.state().apply_chunk_response(object);

@@ -25,6 +25,10 @@ const SILENT_FOLLOWER_WAIT_MS: i64 = 1_000;
 /// ISR removals and leader elections (safety rule 7).
 const OPERATOR_GRACE: Duration = Duration::from_secs(1);
 
+/// Number of pending elections for which the operator gets one [`OPERATOR_GRACE`]. It plans all elections before
+/// it writes the first.
+const ELECTIONS_PER_GRACE: usize = 5_000;
+
 /// Replaces [`OPERATOR_GRACE`] once the operator has elected new leaders for all partitions that a dead
 /// broker led.
 ///
@@ -82,6 +86,8 @@ struct BrokerHealth {
     /// broker is considered dead, because its port refuses connections or its Lease has expired.
     death: Option<IsrRemoval>,
     heard: Activity,
+    /// Number of partitions that the dead broker still led when the operator last made progress.
+    pending_elections: Option<usize>,
 }
 
 /// The state of a broker's Lease in the metadata image.
@@ -148,7 +154,7 @@ impl Health {
                 _ => {}
             }
             record.update_death(now);
-            record.shorten_grace_after_elections(*id, image, now);
+            record.follow_elections(*id, image, now);
         }
     }
 
@@ -191,7 +197,7 @@ impl Health {
         let record = self.brokers.entry(broker).or_default();
         let is_new = !std::mem::replace(&mut record.has_no_process, true);
         record.update_death(now);
-        record.shorten_grace_after_elections(broker, image, now);
+        record.follow_elections(broker, image, now);
         is_new
     }
 
@@ -317,14 +323,23 @@ impl BrokerHealth {
         };
     }
 
-    /// Once a dead broker no longer leads any partition, waits at most `POST_ELECTION_GRACE` longer for the
-    /// operator to remove it from the ISRs.
-    fn shorten_grace_after_elections(&mut self, broker: i32, image: &ClusterImage, now: Instant) {
-        let soon = now + POST_ELECTION_GRACE;
-        if matches!(self.death, Some(IsrRemoval::LeftToOperator(until)) if until > soon)
-            && !image.is_led_by(broker)
-        {
-            self.death = Some(IsrRemoval::LeftToOperator(soon));
+    /// Adjusts the operator's deadline to the progress of its elections for a dead broker's partitions.
+    ///
+    /// The grace period restarts while elections continue, because ISR changes would conflict with the operator's
+    /// writes and delay both. After the last election, it ends within `POST_ELECTION_GRACE`.
+    fn follow_elections(&mut self, broker: i32, image: &ClusterImage, now: Instant) {
+        let Some(IsrRemoval::LeftToOperator(until)) = &mut self.death else {
+            self.pending_elections = None;
+            return;
+        };
+        let states = image.topics.values().flat_map(|topic| topic.partitions.iter().flatten());
+        let pending = states.filter(|state| state.leader == Some(broker)).count();
+        if pending == 0 {
+            *until = (now + POST_ELECTION_GRACE).min(*until);
+        } else if self.pending_elections.is_none_or(|before| pending < before) {
+            self.pending_elections = Some(pending);
+            let periods = u32::try_from(pending.div_ceil(ELECTIONS_PER_GRACE)).unwrap_or(1);
+            *until = now + OPERATOR_GRACE * periods;
         }
     }
 }

@@ -26,8 +26,6 @@ const TICK: Duration = Duration::from_millis(500);
 /// Number of times that a partition under reassignment is checked again right after an ISR change. When a new
 /// replica joins the ISR, a second change can complete the reassignment.
 const REASSIGNMENT_RECHECKS: usize = 1;
-/// Maximum number of ISR changes that are written to the control plane in one batch.
-const BATCH: usize = 4096;
 
 /// Checks and changes ISRs until shutdown.
 pub async fn maintain(
@@ -83,7 +81,7 @@ pub async fn maintain(
             }
             partition = waiting.recv() => {
                 let mut to_check: Vec<_> = partition.into_iter().collect();
-                while to_check.len() < BATCH && let Ok(partition) = waiting.try_recv() {
+                while let Ok(partition) = waiting.try_recv() {
                     to_check.push(partition);
                 }
                 to_check
@@ -102,11 +100,11 @@ pub async fn maintain(
                 active.replicas.into_iter().filter(|replica| replica.needs_isr_check()).collect()
             }
         };
-        for partitions in to_check.chunks(BATCH) {
-            let mut more = propose_changes(&peers, partitions, &health).await;
-            for _ in 0..REASSIGNMENT_RECHECKS {
-                more = propose_changes(&peers, &more, &health).await;
-            }
+        // Submit all changes together. The control plane then writes each KafkaPartitions object once, whereas
+        // every one of several smaller batches would touch most of the objects.
+        let mut more = propose_changes(&peers, &to_check, &health).await;
+        for _ in 0..REASSIGNMENT_RECHECKS {
+            more = propose_changes(&peers, &more, &health).await;
         }
     }
 }

@@ -14,11 +14,15 @@ fn image(alive: &[i32]) -> Arc<ClusterImage> {
 
 /// Like `image`, with one partition that `leader` leads.
 fn led_by(leader: i32, alive: &[i32]) -> Arc<ClusterImage> {
+    many_led_by(1, leader, alive)
+}
+
+fn many_led_by(partitions: usize, leader: i32, alive: &[i32]) -> Arc<ClusterImage> {
     let mut image = image(alive).as_ref().clone();
     let state = format!(
         "replicas=1,2 leader={leader} leaderEpoch=5 partitionEpoch=7 isr=1.00000002-0,2.00000003-0 elr="
     );
-    let partitions = vec![Some(state.parse().unwrap())];
+    let partitions = vec![Some(state.parse().unwrap()); partitions];
     let topic = Topic {
         mirror: None,
         origin: None,
@@ -208,4 +212,16 @@ fn elections_that_were_seen_before_the_death_count() {
     let mut health = health(&[0, 1, 2], begun);
     health.on_no_process(1, &led_by(2, &[0, 1, 2]), begun);
     assert_eq!(health.next_due(), Some(begun + POST_ELECTION_GRACE));
+}
+
+#[test]
+fn grace_period_restarts_only_while_elections_make_progress() {
+    let (begun, all) = (Instant::now(), [0, 1, 2]);
+    let mut health = health(&all, begun);
+    health.on_no_process(1, &many_led_by(ELECTIONS_PER_GRACE + 1, 1, &all), begun);
+    assert_eq!(health.next_due(), Some(begun + OPERATOR_GRACE * 2));
+    let progress = begun + OPERATOR_GRACE * 3 / 2;
+    health.on_image(&many_led_by(5, 1, &all), progress);
+    health.on_image(&many_led_by(5, 1, &all), progress + OPERATOR_GRACE / 2);
+    assert_eq!(health.next_due(), Some(progress + OPERATOR_GRACE));
 }

@@ -72,10 +72,12 @@ spec:
         livenessProbe:
           httpGet: {path: /livez, port: http}
           periodSeconds: 10
+          timeoutSeconds: 5
           failureThreshold: 3
         readinessProbe:
           httpGet: {path: /readyz, port: http}
           periodSeconds: 2
+          timeoutSeconds: 5
 {{- if gt (int .Values.operator.replicas) 1 }}
 ---
 apiVersion: policy/v1

@@ -8,7 +8,7 @@ use milena_controller::lease::Instant;
 use crate::context::Context;
 use crate::state::{Handle, Summary};
 
-/// Minimum interval between updates that only concern out-of-sync replicas or bytes to copy.
+/// Minimum interval between updates that only change counts of topics, partitions, out-of-sync replicas or bytes.
 const MINOR_UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between progress updates during reassignments.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
@@ -26,8 +26,8 @@ pub struct PublishedSummary {
 
 impl PublishedSummary {
     /// Updates the metrics and wakes the cluster reconciler if the partition summary changed. Changes that
-    /// only concern out-of-sync replicas or bytes to copy are published at most once per second, because
-    /// every partition that falls behind or catches up causes one.
+    /// only concern counts are published at most once per second, because every new topic and every partition
+    /// that falls behind causes one. Offline partitions are published at once.
     pub fn publish(
         &mut self,
         context: &Context,
@@ -41,8 +41,9 @@ impl PublishedSummary {
             self.due = None;
             return;
         }
-        let (under_replicated, bytes) = (summary.under_replicated, summary.bytes);
-        let is_minor = Summary { under_replicated, bytes, ..self.summary.clone() } == summary;
+        let Summary { topics, partitions, under_replicated, bytes, .. } = summary;
+        let is_minor =
+            Summary { topics, partitions, under_replicated, bytes, ..self.summary.clone() } == summary;
         let due = self.at + MINOR_UPDATE_INTERVAL;
         if is_minor && !first && now < due {
             self.due = Some(due);

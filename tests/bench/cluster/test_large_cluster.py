@@ -115,7 +115,12 @@ def test_large_cluster(space, operator, figure, partitions):
         figure(f"{TOPICS} topics of {partitions} partitions: {what}", value)
 
     def await_in_sync():
-        until("every replica is in sync", lambda: not replicas.lacking(space, NAME), every=5)
+        def are_in_sync():
+            # Listing all partitions would load the API server that is being measured, so check the summary first.
+            status = space.get("kafkacluster", NAME)["status"]
+            return not status["underReplicatedPartitions"] and not replicas.lacking(space, NAME)
+
+        until("every replica is in sync", are_in_sync, every=2)
 
     space.apply(cluster(NAME, BROKERS, "16Gi", config={"auto.leader.rebalance.enable": False}))
     space.wait_ready("kafkacluster", NAME)

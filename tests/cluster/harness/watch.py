@@ -15,18 +15,27 @@ class Watch:
         path = reads.path(space.name, kind)
         listed = reads.read(path, labelSelector=labels)
         self.items, self.events = listed["items"], queue.SimpleQueue()
-        query = f"watch=1&labelSelector={labels}&resourceVersion={listed['metadata']['resourceVersion']}"
-        self.process = subprocess.Popen(["kubectl", "get", "--raw", f"{path}?{query}"], stdout=subprocess.PIPE, text=True)
+        self.url, self.closed = f"{path}?watch=1&labelSelector={labels}", False
+        self._start(listed["metadata"]["resourceVersion"])
+
+    def _start(self, version):
+        command = ["kubectl", "get", "--raw", f"{self.url}&resourceVersion={version}"]
+        self.process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
         threading.Thread(target=self._read, daemon=True).start()
 
     def _read(self):
+        line = None
         for line in self.process.stdout:
             self.events.put((time.monotonic(), line))
+        # The API server ends a watch that falls behind.
+        if line and not self.closed and (version := json.loads(line)["object"]["metadata"].get("resourceVersion")):
+            self._start(version)
 
     def __enter__(self):
         return self
 
     def __exit__(self, *_):
+        self.closed = True
         self.process.kill()
 
     def take(self):

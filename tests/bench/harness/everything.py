@@ -25,8 +25,8 @@ from .tiering import buckets
 
 GB, MIB = 1e9, 1 << 20
 PARTITIONS, SIZE = 1000, 1000
-# Records per second from each of the two producers.
-RATE = 5000
+# Records per second from each of the two producers. A higher rate saturates 2 cores, which also run the clients.
+RATE = 1000
 # Every partition uploads one segment in this time. The measurement should last a multiple of it.
 SEGMENT_SECONDS = 30
 # Seconds that the producers continue after the measurement.

@@ -133,7 +133,8 @@ def write_headlines(results, plan, home, file):
     """Writes the `HEADLINES` results into the Markdown `file`, between the `BEGIN` and `END` comments."""
     quantities = {(f"{row.group}: {row.title}", one.key): one for row in ROWS for one in row.quantities}
     lines = [line(title, quantities[row, key], results.get(row, {})) for row, key, title in HEADLINES]
-    block = "\n".join([BEGIN, *header(plan, home), *lines, *notes(results), "", *chart(results), END])
+    sections = [*notes(results), *target_table(results), "", *chart(results)]
+    block = "\n".join([BEGIN, *header(plan, home), *lines, *sections, END])
     file.write_text(re.sub(f"{BEGIN}.*{END}", lambda _: block, file.read_text(), flags=re.DOTALL))
 
 

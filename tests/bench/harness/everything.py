@@ -153,10 +153,11 @@ def measure(start: Callable, plan: Plan) -> dict[str, float]:
         bucket = stack.enter_context(contextlib.closing(buckets.Minio()))
         config = {"remote.log.manager.task.interval.ms": 5000}
         server = stack.enter_context(start(brokers=3, tls=True, sasl=True, bucket=bucket, config=config))
-        create_user(server)
         topic = server.create(
             PARTITIONS, TIMEOUT, remote_storage_enable="true", segment_ms=SEGMENT_SECONDS * 1000, min_insync_replicas=2
         )
+        # The topic exists only once all brokers have registered, so the user is checked on each of them.
+        create_user(server)
         clients = Clients(server, topic, stack)
 
         def count_records() -> int:

@@ -2586,6 +2586,18 @@ spec:
                           maxLength: 1024
                           minLength: 1
                           type: string
+                        groupsClaim:
+                          description: |-
+                            For type `oauth`: the token claim that lists the user's groups, such as `groups` or
+                            `realm_access.roles`. ACLs name them as `Group:NAME`.
+                          maxLength: 256
+                          minLength: 1
+                          type: string
+                        groupsClaimDelimiter:
+                          description: 'For type `oauth`: the separator of group names if the claim is a string. Default: a comma.'
+                          maxLength: 8
+                          minLength: 1
+                          type: string
                         jwksEndpointUri:
                           description: 'For type `oauth`: the URL of the issuer''s keys (JWKS), if the issuer lacks OpenID Connect Discovery.'
                           maxLength: 1024
@@ -2652,6 +2664,12 @@ spec:
                     configuration:
                       description: Custom certificates and addresses.
                       properties:
+                        advertisedPort:
+                          description: 'For a `tlsroute` or `route` listener: the port of the gateway or router. Default: 443.'
+                          format: uint16
+                          maximum: 65535.0
+                          minimum: 1.0
+                          type: integer
                         bootstrap:
                           description: Options for the bootstrap address.
                           properties:
@@ -2664,8 +2682,13 @@ spec:
                             annotations:
                               additionalProperties:
                                 type: string
-                              description: Annotations of the Service, for example to configure a load balancer.
+                              description: Annotations of the Services or routes, for example to configure a load balancer.
                               type: object
+                            host:
+                              description: 'For a `tlsroute` or `route` listener: the bootstrap host name.'
+                              maxLength: 253
+                              minLength: 1
+                              type: string
                             nodePort:
                               description: 'For a `nodeport` listener: the bootstrap node port. Default: assigned by Kubernetes.'
                               format: uint16
@@ -2719,6 +2742,11 @@ spec:
                                 format: int32
                                 minimum: 0.0
                                 type: integer
+                              host:
+                                description: 'For a `tlsroute` or `route` listener: the broker''s host name. Overrides hostTemplate.'
+                                maxLength: 253
+                                minLength: 1
+                                type: string
                               nodePort:
                                 description: 'For a `nodeport` listener: the broker''s node port. Default: assigned by Kubernetes.'
                                 format: uint16
@@ -2740,6 +2768,13 @@ spec:
                           enum:
                           - Cluster
                           - Local
+                          type: string
+                        hostTemplate:
+                          description: |-
+                            For a `tlsroute` or `route` listener: the brokers' host names, such as `kafka-{nodeId}.example.com`.
+                            `{nodeId}` is the broker id, and `{nodePodName}` is the name of its pod.
+                          maxLength: 253
+                          minLength: 1
                           type: string
                         ipFamilies:
                           description: 'IP families in order of preference: IPv4, IPv6.'
@@ -2766,6 +2801,44 @@ spec:
                             type: string
                           maxItems: 100
                           type: array
+                        parentRefs:
+                          description: 'For a `tlsroute` listener: the Gateways that the routes attach to.'
+                          items:
+                            description: A Gateway, or one of its listeners, as in a TLSRoute's spec.parentRefs.
+                            properties:
+                              group:
+                                description: 'API group of the parent. Default: gateway.networking.k8s.io.'
+                                type: string
+                              kind:
+                                description: 'Kind of the parent. Default: Gateway.'
+                                type: string
+                              name:
+                                description: Name of the Gateway.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                              namespace:
+                                description: 'Namespace of the Gateway. Default: the KafkaCluster''s namespace.'
+                                type: string
+                              port:
+                                description: Port of the Gateway's listener.
+                                format: uint16
+                                maximum: 65535.0
+                                minimum: 0.0
+                                type: integer
+                              sectionName:
+                                description: Name of the Gateway's listener.
+                                type: string
+                            required:
+                            - name
+                            type: object
+                          maxItems: 32
+                          type: array
+                        routeLabels:
+                          additionalProperties:
+                            type: string
+                          description: 'For a `tlsroute` or `route` listener: labels of all routes, for example to select a router shard.'
+                          type: object
                       type: object
                     name:
                       description: 'Name of the listener: lowercase letters and digits.'
@@ -2790,6 +2863,8 @@ spec:
                       - internal
                       - nodeport
                       - loadbalancer
+                      - tlsroute
+                      - route
                       type: string
                   required:
                   - name
@@ -2802,6 +2877,8 @@ spec:
                 - name
                 x-kubernetes-list-type: map
                 x-kubernetes-validations:
+                - message: 'a listener of type tlsroute or route needs tls: true, because it is routed by TLS server name'
+                  rule: self.all(one, !(one.type in ['tlsroute', 'route']) || one.tls)
                 - message: each listener must have a unique port
                   rule: self.all(one, self.exists_one(other, other.port == one.port))
                 - message: ports 9091 and 9404 are reserved for inter-broker traffic, probes and metrics
@@ -4504,6 +4581,27 @@ spec:
                     description: 'Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
                     type: object
                 type: object
+              restApi:
+                description: |-
+                  Set to {} to produce and read records over HTTP at the Service <name>-bootstrap. A change causes a
+                  rolling restart.
+                properties:
+                  listener:
+                    description: |-
+                      Name of the listener whose TLS and authentication HTTP clients must use. By default, they can use
+                      those of any listener.
+                    maxLength: 11
+                    minLength: 1
+                    type: string
+                  port:
+                    default: 8082
+                    description: Port of the API.
+                    format: uint16
+                    maximum: 65535.0
+                    minimum: 1024.0
+                    type: integer
+                type: object
+                x-kubernetes-map-type: atomic
               restoreFrom:
                 description: |-
                   Initializes a new cluster with the topics, configs, ACLs, offsets and records in another cluster's
@@ -4561,6 +4659,13 @@ spec:
                     type: integer
                 type: object
                 x-kubernetes-map-type: atomic
+              serviceAccountAnnotations:
+                additionalProperties:
+                  type: string
+                description: |-
+                  Annotations of the brokers' ServiceAccount, such as eks.amazonaws.com/role-arn for a mirror of Amazon
+                  MSK. A change causes a rolling restart.
+                type: object
               storage:
                 description: The volumes of each broker.
                 properties:
@@ -4706,6 +4811,10 @@ spec:
               rule: '!has(self.zookeeper) || !has(self.authorization)'
             - message: with spec.zookeeper, no listener can be named zookeeper or have port 2181
               rule: '!has(self.zookeeper) || !has(self.listeners) || self.listeners.all(one, one.name != ''zookeeper'' && one.port != 2181)'
+            - message: spec.restApi.port must differ from the ports of listeners and the schema registry, and from 2181, 9091, 9092 and 9404
+              rule: '!has(self.restApi) || !(self.restApi.port in [2181, 9091, 9092, 9404]) && (!has(self.schemaRegistry) || self.schemaRegistry.port != self.restApi.port) && (!has(self.listeners) || self.listeners.all(one, one.port != self.restApi.port))'
+            - message: spec.restApi.listener must be the name of one of spec.listeners
+              rule: '!has(self.restApi) || !has(self.restApi.listener) || has(self.listeners) && self.listeners.exists(one, one.name == self.restApi.listener)'
             - message: 'spec.schemaRegistry needs a port of its own: not that of a listener, nor 2181, 9091, 9092 or 9404'
               rule: '!has(self.schemaRegistry) || !(self.schemaRegistry.port in [2181, 9091, 9092, 9404]) && (!has(self.listeners) || self.listeners.all(one, one.port != self.schemaRegistry.port))'
             - message: spec.schemaRegistry.listener must be the name of one of spec.listeners
@@ -4800,6 +4909,32 @@ spec:
                     name:
                       description: Name of the listener.
                       type: string
+                    routes:
+                      description: The routes of a `tlsroute` or `route` listener.
+                      items:
+                        description: The state of one TLSRoute or OpenShift Route.
+                        properties:
+                          accepted:
+                            description: Whether the gateway or router has accepted the route.
+                            type: boolean
+                          host:
+                            description: The route's host name.
+                            type: string
+                          kind:
+                            description: TLSRoute or Route.
+                            type: string
+                          message:
+                            description: Why the route is not accepted.
+                            type: string
+                          name:
+                            description: Name of the route.
+                            type: string
+                        required:
+                        - accepted
+                        - kind
+                        - name
+                        type: object
+                      type: array
                     tokenEndpoint:
                       description: |-
                         The value for librdkafka's sasl.oauthbearer.token.endpoint.url, if the listener uses token

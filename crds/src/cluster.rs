@@ -5,6 +5,7 @@
 mod object_storage;
 mod pod;
 mod pools;
+mod rest_api;
 mod schema_registry;
 mod upgrade;
 
@@ -31,6 +32,7 @@ use crate::{
 pub use object_storage::{ObjectStorage, Origin};
 pub use pod::{PodOptions, PodPart};
 pub use pools::Pool;
+pub use rest_api::RestApi;
 pub use schema_registry::SchemaRegistry;
 pub use upgrade::{Upgrade, Window};
 
@@ -141,6 +143,14 @@ pub struct KafkaClusterSpec {
     /// restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schema_registry: Option<SchemaRegistry>,
+    /// Set to {} to produce and read records over HTTP at the Service <name>-bootstrap. A change causes a
+    /// rolling restart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rest_api: Option<RestApi>,
+    /// Annotations of the brokers' ServiceAccount, such as eks.amazonaws.com/role-arn for a mirror of Amazon
+    /// MSK. A change causes a rolling restart.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub service_account_annotations: BTreeMap<String, String>,
     /// CPU and memory of each broker container. Default: requests of 100m and 128Mi, no limits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<ResourceRequirements>,
@@ -199,6 +209,8 @@ impl KafkaClusterSpec {
             quotas: None,
             zookeeper: None,
             schema_registry: None,
+            rest_api: None,
+            service_account_annotations: BTreeMap::new(),
             resources: None,
             pod: PodOptions::default(),
             image: None,
@@ -398,6 +410,9 @@ pub struct ListenerStatus {
     /// authentication.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token_endpoint: Option<String>,
+    /// The routes of a `tlsroute` or `route` listener.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub routes: Vec<crate::listeners::RouteStatus>,
 }
 
 /// A topic that has data but no KafkaTopic.

@@ -41,6 +41,18 @@ pub enum ListenerType {
     NodePort,
     /// Externally, through one load balancer with a port per broker.
     LoadBalancer,
+    /// Externally, through a Gateway API gateway with a host name per broker. Requires TLS.
+    TlsRoute,
+    /// Externally, through OpenShift's router with a host name per broker. Requires TLS.
+    Route,
+}
+
+impl ListenerType {
+    /// Returns whether clients reach all brokers at one address, which routes by TLS server name.
+    #[must_use]
+    pub fn is_routed(self) -> bool {
+        matches!(self, Self::TlsRoute | Self::Route)
+    }
 }
 
 /// How clients authenticate.
@@ -67,6 +79,15 @@ pub struct ListenerAuthentication {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 256))]
     pub user_name_claim: Option<String>,
+    /// For type `oauth`: the token claim that lists the user's groups, such as `groups` or
+    /// `realm_access.roles`. ACLs name them as `Group:NAME`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 256))]
+    pub groups_claim: Option<String>,
+    /// For type `oauth`: the separator of group names if the claim is a string. Default: a comma.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 8))]
+    pub groups_claim_delimiter: Option<String>,
     /// For type `oauth`: the CAs to trust for the issuer's HTTPS endpoint, by default the standard root CAs.
     /// For type `tls`: the CAs to trust for client certificates, in addition to the cluster's own.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -96,6 +117,8 @@ impl ListenerAuthentication {
             valid_issuer_uri: None,
             jwks_endpoint_uri: None,
             user_name_claim: None,
+            groups_claim: None,
+            groups_claim_delimiter: None,
             tls_trusted_certificates: Vec::new(),
             principal_mapping_rules: None,
             allow_plain_text: false,
@@ -142,6 +165,22 @@ pub struct ListenerConfiguration {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 1000), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["broker"]))]
     pub brokers: Vec<BrokerAddress>,
+    /// For a `tlsroute` or `route` listener: the brokers' host names, such as `kafka-{nodeId}.example.com`.
+    /// `{nodeId}` is the broker id, and `{nodePodName}` is the name of its pod.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub host_template: Option<String>,
+    /// For a `tlsroute` or `route` listener: the port of the gateway or router. Default: 443.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 65535))]
+    pub advertised_port: Option<u16>,
+    /// For a `tlsroute` listener: the Gateways that the routes attach to.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32))]
+    pub parent_refs: Vec<ParentReference>,
+    /// For a `tlsroute` or `route` listener: labels of all routes, for example to select a router shard.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub route_labels: BTreeMap<String, String>,
     /// For a `loadbalancer` listener: CIDRs that clients may connect from, such as `203.0.113.0/24`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100))]
@@ -169,6 +208,10 @@ pub struct ListenerConfiguration {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct BootstrapOptions {
+    /// For a `tlsroute` or `route` listener: the bootstrap host name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub host: Option<String>,
     /// Additional host names and IP addresses for the brokers' certificate.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100))]
@@ -177,9 +220,50 @@ pub struct BootstrapOptions {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65535))]
     pub node_port: Option<u16>,
-    /// Annotations of the Service, for example to configure a load balancer.
+    /// Annotations of the Services or routes, for example to configure a load balancer.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub annotations: BTreeMap<String, String>,
+}
+
+/// A Gateway, or one of its listeners, as in a TLSRoute's spec.parentRefs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ParentReference {
+    /// Name of the Gateway.
+    #[schemars(length(min = 1, max = 253))]
+    pub name: String,
+    /// Namespace of the Gateway. Default: the KafkaCluster's namespace.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub namespace: Option<String>,
+    /// Name of the Gateway's listener.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub section_name: Option<String>,
+    /// Port of the Gateway's listener.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub port: Option<u16>,
+    /// API group of the parent. Default: gateway.networking.k8s.io.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<String>,
+    /// Kind of the parent. Default: Gateway.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kind: Option<String>,
+}
+
+/// The state of one TLSRoute or OpenShift Route.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RouteStatus {
+    /// TLSRoute or Route.
+    pub kind: String,
+    /// Name of the route.
+    pub name: String,
+    /// The route's host name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
+    /// Whether the gateway or router has accepted the route.
+    pub accepted: bool,
+    /// Why the route is not accepted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
 }
 
 /// Where clients reach one broker.
@@ -189,6 +273,10 @@ pub struct BrokerAddress {
     /// Broker id.
     #[schemars(range(min = 0))]
     pub broker: i32,
+    /// For a `tlsroute` or `route` listener: the broker's host name. Overrides hostTemplate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub host: Option<String>,
     /// The host advertised to clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]

@@ -113,8 +113,22 @@ const ZOOKEEPER: &[Rule] = &[
     },
 ];
 
-/// Rules of spec.schemaRegistry.
-const REGISTRY: &[Rule] = &[
+/// Rules of spec.restApi and spec.schemaRegistry.
+const HTTP_PORTS: &[Rule] = &[
+    Rule {
+        path: &["spec"],
+        rule: "!has(self.restApi) || !(self.restApi.port in [2181, 9091, 9092, 9404]) && \
+               (!has(self.schemaRegistry) || self.schemaRegistry.port != self.restApi.port) && \
+               (!has(self.listeners) || self.listeners.all(one, one.port != self.restApi.port))",
+        message: "'spec.restApi.port must differ from the ports of listeners and the schema registry, and from 2181, \
+                  9091, 9092 and 9404'",
+    },
+    Rule {
+        path: &["spec"],
+        rule: "!has(self.restApi) || !has(self.restApi.listener) || \
+               has(self.listeners) && self.listeners.exists(one, one.name == self.restApi.listener)",
+        message: "'spec.restApi.listener must be the name of one of spec.listeners'",
+    },
     Rule {
         path: &["spec"],
         rule: "!has(self.schemaRegistry) || !(self.schemaRegistry.port in [2181, 9091, 9092, 9404]) && \
@@ -172,6 +186,11 @@ const ORIGINS: &[Rule] = &[
 const LISTENERS: &[Rule] = &[
     Rule {
         path: LISTENERS_PATH,
+        rule: "self.all(one, !(one.type in ['tlsroute', 'route']) || one.tls)",
+        message: "'a listener of type tlsroute or route needs tls: true, because it is routed by TLS server name'",
+    },
+    Rule {
+        path: LISTENERS_PATH,
         rule: "self.all(one, self.exists_one(other, other.port == one.port))",
         message: "'each listener must have a unique port'",
     },
@@ -219,6 +238,12 @@ const LISTENERS_PATH: &[&str] = &["spec", "listeners"];
 
 /// Rules of KafkaUser.
 const USER: &[Rule] = &[
+    Rule {
+        path: &["spec"],
+        rule: "!has(self.userName) || !self.userName.startsWith('Group:') || \
+               !has(self.authentication) && !has(self.quotas) && !has(self.quotasByClient)",
+        message: "'a group can only have ACLs: remove authentication and quotas'",
+    },
     Rule {
         path: &["spec"],
         rule: "!has(self.authentication) || !has(self.authentication.password) || \
@@ -277,7 +302,7 @@ pub const NOT_OBSERVED: i64 = -1;
 #[must_use]
 pub fn definitions() -> Vec<CustomResourceDefinition> {
     let mut definitions = vec![
-        [CLUSTER, LISTENERS, POOLS, ZOOKEEPER, REGISTRY, ORIGINS]
+        [CLUSTER, LISTENERS, POOLS, ZOOKEEPER, HTTP_PORTS, ORIGINS]
             .into_iter()
             .fold(KafkaCluster::crd(), with_rules),
         with_rules(KafkaConnect::crd(), CONNECT),
@@ -323,7 +348,7 @@ pub fn count() -> usize {
         + LISTENERS.len()
         + POOLS.len()
         + ZOOKEEPER.len()
-        + REGISTRY.len()
+        + HTTP_PORTS.len()
         + SCHEMA.len()
         + ORIGINS.len()
         + USER.len()

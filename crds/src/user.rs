@@ -9,6 +9,9 @@ use kube::CustomResource;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+/// Prefix of a `spec.userName` that names a group instead of a user.
+pub const GROUP_PREFIX: &str = "Group:";
+
 /// The desired credentials, ACLs and quotas of a user.
 #[derive(CustomResource, Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[kube(
@@ -50,7 +53,8 @@ pub struct KafkaUserSpec {
     #[schemars(length(min = 1, max = 253))]
     pub cluster: String,
     /// Kafka user name, if it differs from the name of this object: `system:serviceaccount:shop:orders`,
-    /// `CN=alice`, or `*` for all users. It cannot be changed for an existing user; create a new KafkaUser
+    /// `CN=alice`, `*` for all users, or `Group:NAME` for the members of an OAuth group.
+    /// It cannot be changed for an existing user; create a new KafkaUser
     /// instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024))]

@@ -230,7 +230,8 @@ spec:
               userName:
                 description: |-
                   Kafka user name, if it differs from the name of this object: `system:serviceaccount:shop:orders`,
-                  `CN=alice`, or `*` for all users. It cannot be changed for an existing user; create a new KafkaUser
+                  `CN=alice`, `*` for all users, or `Group:NAME` for the members of an OAuth group.
+                  It cannot be changed for an existing user; create a new KafkaUser
                   instead.
                 maxLength: 1024
                 minLength: 1
@@ -242,6 +243,8 @@ spec:
             - cluster
             type: object
             x-kubernetes-validations:
+            - message: 'a group can only have ACLs: remove authentication and quotas'
+              rule: '!has(self.userName) || !self.userName.startsWith(''Group:'') || !has(self.authentication) && !has(self.quotas) && !has(self.quotasByClient)'
             - message: authentication.password requires type scram-sha-512 or scram-sha-256
               rule: '!has(self.authentication) || !has(self.authentication.password) || self.authentication.type.startsWith(''scram-'')'
           status:

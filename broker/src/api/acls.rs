@@ -19,6 +19,7 @@ use kafka_protocol::{
 };
 use milena_auth::acl::{
     AclOperation, AclPatternType, AclResourceType, Binding, Filter, PatternFilter, bindings,
+    principal_of_user,
 };
 use milena_control::{Refusal, Scope, cluster::Users, users::AclChanges};
 use milena_node::auth::bindings::{
@@ -85,7 +86,7 @@ pub async fn describe(call: &Call, request: DescribeAclsRequest) -> DescribeAcls
 
 fn described(binding: Binding) -> AclDescription {
     AclDescription::default()
-        .with_principal(text(format!("User:{}", binding.user)))
+        .with_principal(text(principal_of_user(&binding.user)))
         .with_host(text(binding.host))
         .with_operation(operation_number(binding.operation))
         .with_permission_type(number_of(&PERMISSIONS, &binding.permission))
@@ -176,7 +177,7 @@ fn matching(binding: Binding) -> DeleteAclsMatchingAcl {
         .with_resource_type(number_of(&KINDS, &binding.kind))
         .with_resource_name(text(binding.name))
         .with_pattern_type(number_of(&PATTERNS, &binding.pattern))
-        .with_principal(text(format!("User:{}", binding.user)))
+        .with_principal(text(principal_of_user(&binding.user)))
         .with_host(text(binding.host))
         .with_operation(operation_number(binding.operation))
         .with_permission_type(number_of(&PERMISSIONS, &binding.permission))

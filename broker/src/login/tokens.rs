@@ -122,7 +122,10 @@ impl Tokens {
         let identity = token.jwt.identity(expected, now()).map_err(invalid_token)?;
         self.issuer(listener, way)?.verify(&token.jwt).await?;
         let lifetime = Some(left(&identity));
-        Ok(Proven { principal: Principal::user(identity.user), lifetime })
+        let delimiter = way.groups_claim_delimiter.as_deref().unwrap_or(",");
+        let groups = way.groups_claim.as_ref().map(|claim| token.jwt.groups(claim, delimiter));
+        let groups = groups.transpose().map_err(invalid_token)?.unwrap_or_default();
+        Ok(Proven { principal: Principal::user(identity.user).with_oauth_groups(groups), lifetime })
     }
 
     /// Returns the listener's issuer, with its cached keys.

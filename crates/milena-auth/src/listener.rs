@@ -39,6 +39,19 @@ pub fn check(config: &ListenerAuthentication, is_encrypted: bool) -> Result<(), 
             }
         }
     }
+    if let Some(claim) = &config.groups_claim {
+        if config.kind != AuthenticationType::OAuth {
+            return Err("groupsClaim requires type: oauth".to_owned());
+        }
+        if claim.is_empty() || claim.contains(['[', '*']) || claim.contains("..") {
+            return Err(format!(
+                "groupsClaim {claim:?} must be a claim name or a path such as realm_access.roles"
+            ));
+        }
+    }
+    if config.groups_claim_delimiter.as_ref().is_some_and(String::is_empty) {
+        return Err("groupsClaimDelimiter must not be empty".to_owned());
+    }
     let rules = config.principal_mapping_rules.as_deref().map(MappingRules::parse).transpose();
     rules.map(drop).map_err(|error| format!("principalMappingRules: {error}"))
 }

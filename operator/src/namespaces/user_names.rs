@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use kube::ResourceExt as _;
 use milena_auth::certificate::MappingRules;
-use milena_crds::user::UserAuthenticationType;
+use milena_crds::user::{GROUP_PREFIX, UserAuthenticationType};
 use milena_crds::{KafkaClusterSpec, KafkaUser};
 
 use super::plan::{NAME_TAKEN, Rejection};
@@ -127,6 +127,12 @@ impl<'a> Names<'a> {
         let accounts = format!("system:serviceaccount:{namespace}:");
         let is_own_account = name.starts_with(&accounts) && user.spec.authentication.is_none();
         let no = |reason, why: String| Some(Rejection::new(reason, format!("the user {name} {why}")));
+        if name.starts_with(GROUP_PREFIX) {
+            return no(
+                "NameReserved",
+                "is a group: create this KafkaUser in the cluster's namespace".to_owned(),
+            );
+        }
         for alias in self.aliases(user, gets_certificate(user)) {
             if self.super_users.contains(&alias) || matches!(alias.as_str(), "*" | "anonymous") {
                 return no("NameReserved", "is reserved by the cluster: choose a different name".to_owned());

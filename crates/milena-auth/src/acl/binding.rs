@@ -1,6 +1,8 @@
 //! ACL bindings as Kafka's admin API represents them, and their conversion to and from KafkaUser rules.
 
-use milena_crds::user::{AclOperation, AclPatternType, AclPermission, AclResource, AclResourceType, AclRule};
+use milena_crds::user::{
+    AclOperation, AclPatternType, AclPermission, AclResource, AclResourceType, AclRule, GROUP_PREFIX,
+};
 
 use super::names::WILDCARD;
 
@@ -81,10 +83,20 @@ fn differs_only_in_operation(rule: &AclRule, binding: &Binding) -> bool {
         && rule.kind == binding.permission
 }
 
-/// Returns `alice` for the principal `User:alice`, or `None` for other principal types.
+/// Returns the name under which a principal's ACLs are stored: `alice` for `User:alice`, and `Group:billing`
+/// for that group. Returns `None` for other types, and for a user name that looks like a group.
 #[must_use]
 pub fn user_of_principal(principal: &str) -> Option<&str> {
-    principal.strip_prefix("User:")
+    match principal.strip_prefix(GROUP_PREFIX) {
+        Some(group) => (!group.is_empty()).then_some(principal),
+        None => principal.strip_prefix("User:").filter(|user| !user.starts_with(GROUP_PREFIX)),
+    }
+}
+
+/// Reverses [`user_of_principal`].
+#[must_use]
+pub fn principal_of_user(user: &str) -> String {
+    if user.starts_with(GROUP_PREFIX) { user.to_owned() } else { format!("User:{user}") }
 }
 
 /// Selects ACL bindings. A field that is `None` matches everything.

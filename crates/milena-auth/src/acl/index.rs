@@ -1,9 +1,6 @@
 //! The index of all ACLs in a cluster.
 
-use std::{
-    net::IpAddr,
-    sync::{Arc, LazyLock},
-};
+use std::{net::IpAddr, sync::Arc};
 
 use imbl::{HashMap, OrdMap};
 use milena_crds::user::{AclOperation, AclPatternType, AclResourceType, AclRule};
@@ -13,6 +10,7 @@ use super::{
     names::{Names, ParsedRule, WILDCARD},
     operations::{Rights, Verdict},
 };
+use crate::Principal;
 
 /// Placeholder resource name, as in Kafka's authorizer, for checking whether a wildcard rule allows an
 /// operation.
@@ -37,8 +35,6 @@ struct UserRules {
     cluster: Names,
     transactional_ids: Names,
 }
-
-static NO_RULES: LazyLock<Arc<UserRules>> = LazyLock::new(Arc::default);
 
 impl UserRules {
     fn new(rules: Vec<AclRule>) -> UserRules {
@@ -112,8 +108,19 @@ impl Acls {
     /// Returns the rules that apply to a user.
     #[must_use]
     pub fn of_user(&self, user: &str) -> UserAcls {
-        let rules = |user: &str| self.users.get(user).unwrap_or(&NO_RULES).clone();
-        UserAcls { own: rules(user), wildcard: rules(WILDCARD) }
+        self.of_principal(&Principal::user(user))
+    }
+
+    /// Returns the rules for a client's user name, for its groups, and for all users.
+    #[must_use]
+    pub fn of_principal(&self, principal: &Principal) -> UserAcls {
+        UserAcls(
+            principal
+                .acl_names()
+                .chain([WILDCARD])
+                .filter_map(|name| self.users.get(name).cloned())
+                .collect(),
+        )
     }
 
     /// Returns whether any user has an ACL rule for the named resource. If no user does,
@@ -161,26 +168,34 @@ fn common_prefix<'a>(one: &'a str, other: &str) -> &'a str {
 
 /// The rules that apply to one user: the user's own and those for `*`.
 #[derive(Clone, Debug)]
-pub struct UserAcls {
-    own: Arc<UserRules>,
-    wildcard: Arc<UserRules>,
-}
+pub struct UserAcls(Vec<Arc<UserRules>>);
 
 impl UserAcls {
     /// Returns the user's permissions on the named resource when connecting from `host`. Does not allocate.
     #[must_use]
     pub fn rights(&self, host: IpAddr, kind: AclResourceType, name: &str) -> Rights {
-        self.own.names(kind).of(name, host) | self.wildcard.names(kind).of(name, host)
+        self.0.iter().fold(Rights::default(), |rights, rules| rights | rules.names(kind).of(name, host))
+    }
+
+    /// Returns the permissions on every name with this prefix, unless a more specific rule adds to them.
+    #[must_use]
+    pub fn rights_for_prefix(&self, host: IpAddr, kind: AclResourceType, prefix: &str) -> Rights {
+        self.0.iter().fold(Rights::default(), |rights, rules| rights | rules.names(kind).of_all(prefix, host))
+    }
+
+    /// Returns all rules that apply.
+    pub fn rules(&self) -> impl Iterator<Item = &AclRule> {
+        self.0.iter().flat_map(|user| &user.rules)
     }
 
     /// Returns whether the operation is allowed on at least one resource of the type.
     #[must_use]
     pub fn allows_any(&self, host: IpAddr, kind: AclResourceType, operation: AclOperation) -> bool {
-        let (own, wildcard) = (self.own.names(kind), self.wildcard.names(kind));
+        let names = || self.0.iter().map(|rules| rules.names(kind));
         let is_allowed = |rights: Rights| rights.verdict(operation) == Verdict::Allowed;
-        let all = |beginning: &str| own.of_all(beginning, host) | wildcard.of_all(beginning, host);
+        let all = |beginning: &str| self.rights_for_prefix(host, kind, beginning);
         is_allowed(self.rights(host, kind, ANY_NAME))
-            || own.beginnings().chain(wildcard.beginnings()).any(|beginning| is_allowed(all(beginning)))
-            || own.exact().chain(wildcard.exact()).any(|name| is_allowed(self.rights(host, kind, name)))
+            || names().flat_map(Names::beginnings).any(|beginning| is_allowed(all(beginning)))
+            || names().flat_map(Names::exact).any(|name| is_allowed(self.rights(host, kind, name)))
     }
 }

@@ -310,6 +310,13 @@ impl Document<'_> {
 
     fn check_user(&self, file: &Path, user: &KafkaUser) -> Result<(), ManifestError> {
         self.check_name(file, user.metadata.name.as_deref())?;
+        let has_quotas = user.spec.quotas.is_some() || !user.spec.quotas_by_client.is_empty();
+        if user.user_name().starts_with(milena_crds::user::GROUP_PREFIX)
+            && (has_quotas || user.spec.authentication.is_some())
+        {
+            let message = "a group can only have ACLs: remove authentication and quotas";
+            return Err(self.wrong(file, &["spec"], message));
+        }
         if user.spec.user_name.as_ref().is_some_and(|name| name.is_empty() || name.starts_with("User:")) {
             let message = "invalid user name; allowed: a non-empty Kafka user name without the User: prefix";
             return Err(self.wrong(file, &["spec", "userName"], message));

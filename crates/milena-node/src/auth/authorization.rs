@@ -150,8 +150,8 @@ impl Authorizer {
             principal: Arc::clone(&principal),
             address: peer.remote,
             trail: self.trail.clone(),
-            rules: access.users.acls.of_user(principal.name()),
-            is_super: access.super_users.contains(principal.name()),
+            rules: access.users.acls.of_principal(&principal),
+            is_super: principal.acl_names().any(|name| access.super_users.contains(name)),
             granted: kubernetes.as_ref().filter(|_| is_known).map(|asked| asked.granted_to(&principal)),
         });
         kept.0.store(Some(limited.clone()));

@@ -65,7 +65,7 @@ pub fn read(creation: &AclCreation) -> Result<Binding, Refusal> {
         .ok_or_else(|| unknown("patternType", creation.resource_pattern_type))?;
     let user = user_of_principal(&creation.principal).filter(|user| !user.is_empty()).ok_or_else(|| {
         invalid(format!(
-            "'{}' is not a valid user principal; expected a value such as User:alice",
+            "'{}' is not a valid principal; expected a value such as User:alice or Group:billing",
             &*creation.principal
         ))
     })?;

@@ -69,6 +69,9 @@ rbac:
   # Allow the operator to grant brokers TokenReview access (ClusterRole system:auth-delegator). If false,
   # brokers verify ServiceAccount tokens with the API server's keys and detect revoked tokens later.
   tokenReviews: true
+  # Allow the operator to manage TLSRoutes and OpenShift Routes in an installation that creates no ClusterRoles.
+  # Other installations always allow it.
+  routes: false
   # Aggregate Milena's resources, and the Kafka operations that RBAC authorizes, into the view, edit and admin
   # roles. Also installs admission policies that restrict brokers to the objects of their own cluster.
   aggregate: true

@@ -235,6 +235,10 @@ async fn reconcile(
         }
     };
     cluster.has_mirrors = handle.state().had_mirrors;
+    // Keep an existing grant, so that a restarted operator does not revoke it until it has seen the KafkaConnects.
+    let role = observed.owned.get(&("roles".to_owned(), build::account_name(&cluster.name)));
+    cluster.has_connects =
+        handle.state().had_connects || role.is_some_and(|role| build::grants_connectors(role));
     let (is_suspended, volumes) =
         match apply_all(handle, context, observed, &mut cluster, saved, findings).await {
             Ok(applied) => applied,

@@ -53,6 +53,8 @@ pub struct State {
     /// permissions for mirrors even after the last mirror is removed. Without the permissions, they could not
     /// observe that removal.
     pub had_mirrors: bool,
+    /// Whether a KafkaConnect in the cluster's namespace has used the cluster since the operator started.
+    pub had_connects: bool,
     /// The Secrets that the operator created for the cluster and its users.
     pub secrets: BTreeMap<String, SecretMetadata>,
     /// Recently deleted objects, so that a late response to a write does not put them back into the cache.
@@ -141,6 +143,7 @@ impl Handle {
             users: BTreeMap::new(),
             mirrors: BTreeMap::new(),
             had_mirrors: false,
+            had_connects: false,
             secrets: BTreeMap::new(),
             deletions: Deletions::default(),
             controller: Controller::new(&name.1),

@@ -33,6 +33,7 @@ ORDER = [
     "test_certificate_renewal.py",
     "test_schemas.py",
     "test_listeners.py",
+    "test_routes.py",
     "test_isolation.py",
     # Balancing and scaling.
     "test_balance.py",
@@ -40,6 +41,7 @@ ORDER = [
     "test_scale.py",
     # Kafka Connect, mirroring, and changes to pods, nodes, and volumes.
     "test_connect.py",
+    "test_iceberg.py",
     "test_lost_node.py",
     "test_mirror.py",
     "test_pods.py",

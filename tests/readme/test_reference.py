@@ -26,8 +26,9 @@ NOT_REASONS = {
         InternalIP Hostname AlwaysAllow IfHealthyBudget OnRootMismatch RuntimeDefault ScheduleAnyway Parallel OnDelete
         Retain ReadWriteOnce Failed Succeeded Pending PodScheduled ResizeError FileSystemResizePending Ingress Failure
         FallbackToLogsOnError NamespaceTerminating IgnoreExtraneous Helm Apply Ki Mi Gi Ti Pi Ei KiB MiB GiB TiB""",
+    "conditions of routes": "Accepted Admitted ResolvedRefs",
     "kinds and schema names": """
-        Pod Role ClusterRole ServiceAccount Secret ConfigMap Service NetworkPolicy PodDisruptionBudget StatefulSet
+        Pod Role Route ClusterRole ServiceAccount Secret ConfigMap Service NetworkPolicy PodDisruptionBudget StatefulSet
         Namespace Status ExternalMetricValueList KafkaCluster KafkaClusterStatus KafkaTopic KafkaTopicStatus KafkaUser
         KafkaUserStatus KafkaConnect KafkaConnectStatus KafkaConnector KafkaConnectorStatus KafkaMirror KafkaMirrorStatus
         KafkaSchema KafkaSchemaStatus KafkaPartitions PodPart Setting ScramCredential ServerCertificate ConfigValue""",

@@ -18,7 +18,7 @@ spec:
     - apiGroups: [milena.dev]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE, DELETE]
-      resources: [kafkatopics, kafkausers, kafkamirrors, kafkapartitions]
+      resources: [kafkatopics, kafkausers, kafkamirrors, kafkapartitions, kafkaconnectors]
   matchConditions:
   - name: may-be-a-broker
     expression: request.userInfo.username.startsWith('system:serviceaccount:') && request.userInfo.username.endsWith('-broker')
@@ -28,6 +28,7 @@ spec:
       request.userInfo.username == 'system:serviceaccount:' + request.namespace + ':' + params.metadata.name + '-broker'
   - name: clusters
     expression: >-
+      request.resource.resource == 'kafkaconnectors' ? [] :
       (object == null ? [] : [object.spec.cluster]) + (oldObject == null ? [] : [oldObject.spec.cluster])
   validations:
   - expression: "!variables.isBroker || variables.clusters.all(cluster, cluster == params.metadata.name)"
@@ -38,6 +39,14 @@ spec:
       && object.spec.all(field, field == 'serving' || field in oldObject.spec && object.spec[field] == oldObject.spec[field])
       && oldObject.spec.all(field, field == 'serving' || field in object.spec)
     message: brokers may change spec.serving of a KafkaMirror, and nothing else
+  # A connector's spec can refer to Secrets too, and its annotations can reset its offsets.
+  - expression: >-
+      !variables.isBroker || request.resource.resource != 'kafkaconnectors' || object != null && oldObject != null
+      && object.spec == oldObject.spec
+      && (!has(object.metadata.annotations) || object.metadata.annotations.all(key, key == 'milena.dev/restart'
+        || has(oldObject.metadata.annotations) && key in oldObject.metadata.annotations
+        && object.metadata.annotations[key] == oldObject.metadata.annotations[key]))
+    message: brokers may restart a KafkaConnector, and nothing else
 ---
 # Applies in every namespace, once per KafkaCluster.
 apiVersion: admissionregistration.k8s.io/v1

@@ -6,6 +6,7 @@ mod exposure;
 mod kafka;
 mod listeners;
 mod mirror_maker;
+mod routes;
 mod topic;
 mod user;
 

@@ -27,7 +27,7 @@ pub use config::{FILE, properties, restart_settings};
 pub use external_access::{BOOTSTRAP_PORT, broker_port, has_service_for_each_broker, service_of_broker};
 pub use pod::{IMAGE, NODE, is_log_volume, template};
 pub use pod_extensions::check_additions;
-pub use rbac::account_name;
+pub use rbac::{account_name, grants_connectors};
 
 /// Returns the kinds that a KafkaCluster owns, in apply order: dependencies come first.
 pub fn kinds() -> [ApiResource; 7] {

@@ -7,6 +7,8 @@
 mod addresses;
 mod plan;
 mod pod_locations;
+mod route_sync;
+mod routes;
 mod token_reviews;
 
 #[cfg(test)]
@@ -39,11 +41,16 @@ use crate::{
 
 pub use plan::{ListenerProblem, Plan};
 pub use pod_locations::PodLocation;
+pub use routes::check_routes;
 pub use token_reviews::revoke_orphaned_bindings;
 
 /// Condition type: whether the listeners are served as specified.
 pub const LISTENERS: &str = "Listeners";
-/// Polling interval for user-provided Secrets.
+/// Reason of that condition while a gateway or router has not accepted a route.
+const ROUTE_NOT_ACCEPTED: &str = "RouteNotAccepted";
+/// Polling interval while a route is not accepted.
+const PENDING_ROUTE_INTERVAL: Duration = Duration::from_secs(3);
+/// Polling interval for user-provided Secrets and accepted routes.
 const SECRET_POLL_INTERVAL: Duration = Duration::from_secs(15);
 /// Maximum interval between certificate expiry checks.
 const MAX_EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
@@ -53,6 +60,7 @@ const MAX_EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
 pub struct ListenersState {
     nodes: pod_locations::NodeAddressCache,
     reviews: token_reviews::BindingState,
+    routes: route_sync::RouteSync,
     /// Whether the listener config was cleared after `spec.listeners` was removed.
     is_cleared: bool,
     /// Whether the operator has already tried to obtain the RBAC permissions for the cluster's Secrets.
@@ -89,7 +97,11 @@ impl ResolvedListeners {
     pub fn next_check(&self, cluster: &ResolvedCluster) -> Duration {
         let has_secrets =
             cluster.spec.listeners.iter().flatten().any(|one| !plan::secrets_of(one).is_empty());
-        if has_secrets || self.lacks_secret_access || self.has_user_ca {
+        if self.plan.problems.iter().any(|problem| problem.reason == ROUTE_NOT_ACCEPTED) {
+            return PENDING_ROUTE_INTERVAL;
+        }
+        let has_routes = cluster.spec.listeners.iter().flatten().any(|one| one.kind.is_routed());
+        if has_secrets || has_routes || self.lacks_secret_access || self.has_user_ca {
             return SECRET_POLL_INTERVAL;
         }
         let seconds = u64::try_from(self.plan.renewal.saturating_sub(unix_time())).unwrap_or(0);
@@ -108,6 +120,7 @@ pub async fn prepare(
         rbac::obtain(context, &cluster.owner()).await?;
         saved.has_requested_access = true;
     }
+    let mut external = saved.routes.run(context, observed, cluster).await;
     let Some(listeners) = &cluster.spec.listeners else { return Ok(None) };
     let secrets = Secrets::new(context, &cluster.namespace);
     let document = match secrets.get(&names::listeners_secret(&cluster.name)).await {
@@ -139,7 +152,6 @@ pub async fn prepare(
         Some(_) => pod_locations::find(context, cluster).await?,
         None => Vec::new(),
     };
-    let mut external = BTreeMap::new();
     for listener in cluster.external_listeners() {
         let named = |name| observed.owned.get(&("services".to_owned(), name)).and_then(|live| parse(live));
         let service = named(names::external_service(&cluster.name, &listener.name));

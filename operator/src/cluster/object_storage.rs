@@ -75,7 +75,8 @@ pub fn credentials(spec: &KafkaClusterSpec) -> Option<(Volume, VolumeMount)> {
 
 /// Returns the annotations of the brokers' ServiceAccount.
 pub fn identity(spec: &KafkaClusterSpec) -> BTreeMap<String, String> {
-    spec.object_storage.as_ref().map(|own| own.service_account_annotations.clone()).unwrap_or_default()
+    let for_bucket = spec.object_storage.iter().flat_map(|own| own.service_account_annotations.clone());
+    for_bucket.chain(spec.service_account_annotations.clone()).collect()
 }
 
 /// Adds the pod labels and annotations for workload identity. Clouds inject the identity at pod creation, so

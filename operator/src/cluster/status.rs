@@ -266,6 +266,7 @@ fn status(
         bootstrap_servers: bootstrap,
         certificates: Vec::new(),
         token_endpoint: None,
+        routes: Vec::new(),
     };
     KafkaClusterStatus {
         conditions: iter::once(ready_condition(cluster, verdict))

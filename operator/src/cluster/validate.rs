@@ -50,6 +50,8 @@ pub struct ResolvedCluster {
     /// Whether the cluster has had a KafkaMirror since the operator started. If so, brokers get the RBAC
     /// permissions for mirrors.
     pub has_mirrors: bool,
+    /// Whether a KafkaConnect in the cluster's namespace uses the cluster, or has used it.
+    pub has_connects: bool,
     /// The operator's defaults.
     pub defaults: Defaults,
     /// Why `spec.zookeeper` is ignored, if it is.
@@ -103,10 +105,11 @@ impl ResolvedCluster {
         self.spec.listeners.iter().flatten().filter(|listener| listener.kind == ListenerType::Internal)
     }
 
-    /// Returns the listeners for clients outside the Kubernetes cluster.
+    /// Returns the listeners that have external Services of their own.
     pub fn external_listeners(&self) -> impl Iterator<Item = &Listener> {
         let listeners = self.spec.listeners.iter().flatten();
-        listeners.filter(|listener| listener.kind != ListenerType::Internal)
+        listeners
+            .filter(|listener| matches!(listener.kind, ListenerType::NodePort | ListenerType::LoadBalancer))
     }
 
     /// Returns whether a broker that was removed from the spec must keep running.
@@ -145,7 +148,12 @@ pub fn validate(
              authenticate; remove spec.zookeeper and run tools with --bootstrap-server";
         return Err(Invalid::spec(message.to_owned()));
     }
-    for listener in spec.listeners.iter().flatten().filter(|one| one.kind != ListenerType::Internal) {
+    for listener in spec
+        .listeners
+        .iter()
+        .flatten()
+        .filter(|one| one.kind != ListenerType::Internal && !one.kind.is_routed())
+    {
         // An external listener uses its own port for bootstrapping, and the following ports for the brokers,
         // one each.
         let (name, port, ports) =
@@ -163,6 +171,7 @@ pub fn validate(
             return Err(Invalid::spec(message.to_owned()));
         }
     }
+    super::listeners::check_routes(spec, &pools.pods).map_err(Invalid::spec)?;
     check_broker_config(&spec.config)
         .map_err(|error| Invalid::new("InvalidConfig", format!("spec.config: {error}")))?;
     for (id, config) in &spec.config_by_broker {
@@ -194,6 +203,7 @@ pub fn validate(
         windows,
         assigns_users: false,
         has_mirrors: false,
+        has_connects: false,
         defaults: defaults.clone(),
     })
 }

@@ -238,6 +238,13 @@ impl ConnectReconciler {
             );
             return Ok(Err(NotReady::new("ClusterNotFound", message)));
         };
+        // The brokers' Role must now let their web console show connectors.
+        if connect.namespace() == cluster.namespace()
+            && let Some(handle) = self.shared.clusters.find(&name)
+            && !std::mem::replace(&mut handle.state().had_connects, true)
+        {
+            handle.wake_objects.notify_one();
+        }
         let users: Api<KafkaUser> =
             Api::namespaced(context.client.clone(), &connect.namespace().unwrap_or_default());
         let mut user = None;

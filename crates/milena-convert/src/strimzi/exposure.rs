@@ -39,10 +39,13 @@ impl<'a> Exposure<'a> {
     pub fn read(listener: Field<'a>, templates: &[Field<'a>]) -> Result<Exposure<'a>, &'static str> {
         let mut exposure = Exposure::default();
         let (config, overrides) = (listener.get("configuration"), listener.get("overrides"));
-        let services: Vec<_> = templates
-            .iter()
-            .flat_map(|template| [template.get("externalBootstrapService"), template.get("perPodService")])
-            .collect();
+        // A route's annotations can restrict client addresses, too.
+        let objects = match listener.get("type").peek() {
+            Some("route" | "tlsroute") => ["externalBootstrapRoute", "perPodRoute"],
+            _ => ["externalBootstrapService", "perPodService"],
+        };
+        let services: Vec<_> =
+            templates.iter().flat_map(|template| objects.map(|object| template.get(object))).collect();
         for service in &services {
             exposure.add_annotations(service.at("metadata.annotations"))?;
         }

@@ -3,7 +3,7 @@
 use milena_admin::jaas_options;
 use serde_json::{Value, json};
 
-use super::{Object, exposure::Exposure};
+use super::{Object, exposure::Exposure, routes};
 use crate::{
     listeners::{ANY_AUDIENCE, Listener, oauth},
     objects::{Target, compact, set},
@@ -56,12 +56,10 @@ impl<'a> Context<'a, '_> {
         let outside = match kind {
             "internal" | "cluster-ip" => None,
             "nodeport" | "loadbalancer" => Some(kind),
+            "route" | "tlsroute" if tls => Some(kind),
             _ => {
-                field.get("type").remark(
-                    "converted to type internal, because Milena has no route or ingress listeners, and a \
-                     load balancer could be reachable from more networks: set the type to loadbalancer or \
-                     nodeport to expose the listener",
-                );
+                field.get("type").remark("converted to type internal, because Milena routes only TLS, and not through an Ingress: use \
+                     type tlsroute or loadbalancer to expose the listener");
                 None
             }
         };
@@ -79,7 +77,21 @@ impl<'a> Context<'a, '_> {
         }
         let exposure = outside.map_or(Ok(Exposure::default()), |_| Exposure::read(field, &self.templates));
         let exposure = exposure.map_err(|why| field.leave_out(why)).unwrap_or_default();
-        let configuration = self.configuration(field, kind, tls, &exposure);
+        let mut configuration = self.configuration(field, kind, tls, &exposure);
+        match outside {
+            Some("route" | "tlsroute") => {
+                let moved_from =
+                    self.kafka.namespace.filter(|_| self.kafka.namespace != self.cluster.namespace);
+                if let Err(why) =
+                    routes::convert(field, kind, &self.templates, moved_from, &mut configuration)
+                {
+                    field.leave_out(why);
+                }
+            }
+            _ => field
+                .at("configuration.bootstrap.host")
+                .leave_out("this host name points to Strimzi's brokers while both clusters run"),
+        }
         Some(Listener { field, name: name.to_owned(), port, outside, tls, authentication, configuration })
     }
 
@@ -125,6 +137,8 @@ impl<'a> Context<'a, '_> {
             Some(true) => set(Some(&mut way), "audience", json!(field.get("clientId").text_up_to(1024))),
             _ => field.remark(ANY_AUDIENCE),
         }
+        set(Some(&mut way), "groupsClaim", json!(field.get("groupsClaim").text_up_to(256)));
+        set(Some(&mut way), "groupsClaimDelimiter", json!(field.get("groupsClaimDelimiter").text_up_to(8)));
         let seconds = field.get("maxSecondsWithoutReauthentication").number(1..=i32::MAX.into());
         set(Some(&mut way), "maxSecondsWithoutReauthentication", json!(seconds));
         let (from, to) = (self.kafka.namespace, self.cluster.namespace);
@@ -162,7 +176,6 @@ impl<'a> Context<'a, '_> {
         let names = bootstrap.get("alternativeNames").texts().into_iter();
         let names: Vec<_> =
             names.chain(listener.at("overrides.bootstrap.address").text()).take(100).collect();
-        bootstrap.get("host").leave_out("this host name points to Strimzi's brokers while both clusters run");
         let only = |name: &str, kinds: &[&str]| {
             if kinds.contains(&kind) { field.get(name) } else { Field::default() }
         };

@@ -62,12 +62,31 @@ fn listener_that_cannot_stay_private_is_not_exposed() {
             json!({ "type": "ingress", "tls": true, "configuration": { "class": "nginx-internal" } }),
             "type internal",
         ),
-        (json!({ "type": "route", "tls": true }), "type internal"),
+        (json!({ "type": "tlsroute", "tls": true }), "requires configuration.parentRefs"),
     ] {
         let (listener, notes) = listener(&given, &json!({}));
         assert!(listener.get("type").is_none(), "{listener}");
         assert!(notes.contains(note), "{notes}");
     }
+}
+
+#[test]
+fn routes_keep_their_gateway_and_restrictions_but_get_new_hosts() {
+    let parents = json!([{ "name": "edge", "namespace": "infra", "sectionName": "kafka" }]);
+    let options = json!({ "parentRefs": parents, "hostTemplate": "b{nodeId}.example", "bootstrap": { "host": "a.example" } });
+    let metadata = json!({ "labels": { "router": "private" }, "annotations": { "allowlist": "10.0.0.0/8" } });
+    let (listener, notes) = listener(
+        &json!({ "type": "tlsroute", "tls": true, "configuration": options }),
+        &json!({ "perPodRoute": { "metadata": metadata } }),
+    );
+    assert_eq!(listener["type"], "tlsroute", "{notes}");
+    let expected = json!({
+        "parentRefs": parents,
+        "hostTemplate": "milena-b{nodeId}.example",
+        "bootstrap": { "host": "milena-a.example", "annotations": metadata["annotations"] },
+        "routeLabels": metadata["labels"],
+    });
+    assert_eq!(listener["configuration"], expected);
 }
 
 fn connect(address: &str, with_kafka: bool, cluster: Option<&str>) -> (Value, String) {

@@ -146,7 +146,12 @@ fn client_ports(cluster: &ResolvedCluster) -> impl Iterator<Item = ServicePort> 
         name: Some("tcp-schema-registry".to_owned()),
         ..port("schemas", registry.port)
     });
-    ports.into_iter().chain(registry)
+    let rest = cluster
+        .spec
+        .rest_api
+        .as_ref()
+        .map(|api| ServicePort { name: Some("tcp-rest-api".to_owned()), ..port("rest", api.port) });
+    ports.into_iter().chain(registry).chain(rest)
 }
 
 /// Returns a Service port for a listener. The name prefix tells service meshes the protocol.

@@ -216,6 +216,10 @@ fn environment(cluster: &ResolvedCluster, pool: &Pool) -> Vec<EnvVar> {
         all.push(fixed("MILENA_SCHEMAS_LISTEN", format!("0.0.0.0:{}", registry.port)));
         all.extend(registry.listener.clone().map(|name| fixed("MILENA_SCHEMAS_LISTENER", name)));
     }
+    if let Some(api) = &cluster.spec.rest_api {
+        all.push(fixed("MILENA_REST_LISTEN", format!("0.0.0.0:{}", api.port)));
+        all.extend(api.listener.clone().map(|name| fixed("MILENA_REST_LISTENER", name)));
+    }
     all.extend(object_storage::variables(&cluster.spec).map(|(name, value)| fixed(name, value)));
     all
 }
@@ -223,8 +227,9 @@ fn environment(cluster: &ResolvedCluster, pool: &Pool) -> Vec<EnvVar> {
 fn ports(cluster: &ResolvedCluster) -> Vec<ContainerPort> {
     let zookeeper = cluster.spec.zookeeper.as_ref().map(|_| port("zookeeper", names::ZOOKEEPER_PORT));
     let schemas = cluster.spec.schema_registry.as_ref().map(|registry| port("schemas", registry.port));
+    let rest = cluster.spec.rest_api.as_ref().map(|api| port("rest", api.port));
     let always = [port("kafka", names::KAFKA_PORT), port("http", names::HTTP_PORT)];
-    always.into_iter().chain(zookeeper).chain(schemas).collect()
+    always.into_iter().chain(zookeeper).chain(schemas).chain(rest).collect()
 }
 
 fn port(name: &str, number: u16) -> ContainerPort {

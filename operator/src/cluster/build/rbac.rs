@@ -2,6 +2,7 @@
 
 use k8s_openapi::api::core::v1::ServiceAccount;
 use k8s_openapi::api::rbac::v1::{PolicyRule, Role, RoleBinding, RoleRef, Subject};
+use kube::core::DynamicObject;
 use milena_crds::{GROUP, names};
 
 use super::metadata;
@@ -27,6 +28,9 @@ pub fn service_account(cluster: &ResolvedCluster) -> ServiceAccount {
 /// request a cutover.
 pub fn role(cluster: &ResolvedCluster) -> Role {
     let mut role = role_without_users(cluster);
+    if cluster.has_connects {
+        role.rules.get_or_insert_default().extend(console_rules(cluster));
+    }
     if cluster.has_mirrors {
         role.rules.get_or_insert_default().push(rule(GROUP, &["kafkamirrors"], &["list", "patch"]));
     } else if cluster.spec.listeners.is_none() && cluster.spec.authorization.is_none() {
@@ -94,4 +98,18 @@ fn rule(group: &str, resources: &[&str], verbs: &[&str]) -> PolicyRule {
         verbs: owned(verbs),
         ..PolicyRule::default()
     }
+}
+
+/// Returns the permissions with which the web console lists connectors and, unless it is read-only, restarts them.
+fn console_rules(cluster: &ResolvedCluster) -> [PolicyRule; 2] {
+    let changes = cluster.spec.config.get("milena.page.changes");
+    let may_restart = changes.is_some_and(|value| value.as_str().trim().eq_ignore_ascii_case("true"));
+    let verbs: &[&str] = if may_restart { &["list", "patch"] } else { &["list"] };
+    [rule(GROUP, &["kafkaconnects"], &["list"]), rule(GROUP, &["kafkaconnectors"], verbs)]
+}
+
+/// Returns whether an existing Role has a rule for KafkaConnectors.
+pub fn grants_connectors(role: &DynamicObject) -> bool {
+    let mut rules = role.data.get("rules").and_then(|rules| rules.as_array()).into_iter().flatten();
+    rules.any(|rule| rule.pointer("/resources/0").is_some_and(|resource| resource == "kafkaconnectors"))
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{Node, Service};
+use milena_crds::listeners::RouteStatus;
 
 use crate::cluster::build::{BOOTSTRAP_PORT, broker_port};
 use crate::cluster::validate::ResolvedCluster;
@@ -26,6 +27,8 @@ pub struct ExternalAddresses {
     pub bootstrap: Vec<PartialAddress>,
     /// Address of each broker.
     pub brokers: BTreeMap<i32, PartialAddress>,
+    /// The routes that lead to these addresses, if the listener has any.
+    pub routes: Vec<RouteStatus>,
 }
 
 /// Returns the addresses of a load balancer listener. A broker's address comes from its own Service if
@@ -46,6 +49,7 @@ pub fn of_load_balancer(
     ExternalAddresses {
         bootstrap: vec![found(bootstrap, BOOTSTRAP_PORT)],
         brokers: cluster.brokers().map(broker).collect(),
+        routes: Vec::new(),
     }
 }
 
@@ -69,6 +73,7 @@ pub fn of_node_ports(
             .brokers()
             .map(|broker| (broker, found(hosts.get(&broker), &broker_port(broker))))
             .collect(),
+        routes: Vec::new(),
     }
 }
 

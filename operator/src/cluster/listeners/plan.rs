@@ -11,6 +11,7 @@ use milena_crds::listeners::{
 };
 use milena_crds::names;
 
+use super::ROUTE_NOT_ACCEPTED;
 use super::addresses::{ExternalAddresses, PartialAddress};
 use crate::cluster::validate::ResolvedCluster;
 use crate::secrets::text;
@@ -113,6 +114,7 @@ pub fn plan(cluster: &ResolvedCluster, inputs: &PlanInputs<'_>) -> Plan {
         } else {
             None
         };
+        plan.problems.extend(route_problem(listener, inputs));
         let addresses = addresses(cluster, listener, inputs, &mut plan);
         let is_oauth = authentication.as_ref().is_some_and(|how| how.kind == AuthenticationType::OAuth);
         let issuer_authorities = if is_oauth {
@@ -378,6 +380,7 @@ fn addresses(
     if let Some(unknown) = cluster.brokers().find(|broker| !all.contains_key(broker)) {
         let service = crate::cluster::build::service_of_broker(cluster, listener, unknown);
         let why = match listener.kind {
+            ListenerType::Route => "OpenShift has not assigned a host to its Route yet".to_owned(),
             ListenerType::LoadBalancer => {
                 format!("the Service {service} has no load balancer address yet")
             }
@@ -433,5 +436,18 @@ fn status(
         token_endpoint: first.map(|first| format!("https://{first}/token")),
         bootstrap_servers: bootstrap_servers.join(","),
         certificates: authorities.and_then(Clone::clone).into_iter().collect(),
+        routes: inputs
+            .external
+            .get(&listener.name)
+            .map(|external| external.routes.clone())
+            .unwrap_or_default(),
     })
+}
+
+/// Reports the first of a listener's routes that is not accepted.
+fn route_problem(listener: &Listener, inputs: &PlanInputs<'_>) -> Option<ListenerProblem> {
+    let route = inputs.external.get(&listener.name)?.routes.iter().find(|route| !route.accepted)?;
+    let cause = route.message.as_deref().unwrap_or_default();
+    let message = format!("listener {}: {} {}: {cause}", listener.name, route.kind, route.name);
+    Some(ListenerProblem { reason: ROUTE_NOT_ACCEPTED, message, is_unserved: false })
 }

@@ -8,7 +8,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::{Cluster, Error, Result};
 
@@ -16,7 +16,7 @@ use crate::{Cluster, Error, Result};
 macro_rules! codes {
     ($(#[$doc:meta])* $type:ident { $($(#[$about:meta])* $name:ident = $code:literal $text:literal,)* }) => {
         $(#[$doc])*
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
         #[serde(rename_all = "kebab-case")]
         pub enum $type { $($(#[$about])* $name,)* }
 
@@ -104,7 +104,7 @@ codes! {
 }
 
 /// An ACL that allows or denies an operation.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Acl {
     /// The principal, such as `User:alice`, or `User:*` for all users.

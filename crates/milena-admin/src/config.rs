@@ -78,6 +78,9 @@ pub enum Sasl {
     TokenFile(String),
     /// OAUTHBEARER with tokens from the OAuth 2 client credentials flow.
     Issuer(Box<Issuer>),
+    /// OAUTHBEARER with a token that the process signs with its AWS identity.
+    #[cfg(feature = "clouds")]
+    MskIam(crate::MskIam),
 }
 
 impl fmt::Debug for Tls {
@@ -113,6 +116,8 @@ impl Sasl {
             Sasl::Scram { sha512: false, .. } => "SCRAM-SHA-256",
             Sasl::Scram { sha512: true, .. } => "SCRAM-SHA-512",
             Sasl::Token(_) | Sasl::TokenFile(_) | Sasl::Issuer(_) => "OAUTHBEARER",
+            #[cfg(feature = "clouds")]
+            Sasl::MskIam(_) => "OAUTHBEARER",
         }
     }
 }

@@ -118,7 +118,13 @@ impl Connection {
 
     /// Returns true if the connection is closed or its SASL session is about to expire.
     pub fn is_closed(&self) -> bool {
-        self.0.pipe.is_closed() || self.0.login_ends.get().is_some_and(|end| *end <= Instant::now())
+        self.0.pipe.is_closed() || self.is_session_expiring()
+    }
+
+    /// Returns whether the broker will soon close the connection because its SASL session expires.
+    #[must_use]
+    pub fn is_session_expiring(&self) -> bool {
+        self.0.login_ends.get().is_some_and(|end| *end <= Instant::now())
     }
 
     /// Closes the connection, including for all clones of this handle.

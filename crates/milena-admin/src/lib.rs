@@ -43,6 +43,7 @@ mod quotas;
 mod reader;
 mod reassignments;
 mod record;
+mod record_page;
 mod resource_configs;
 mod sasl;
 mod scan;
@@ -81,9 +82,12 @@ pub use mirrors::{Mirror, MirrorCondition, MirrorSwitch, MirroredTopic, Possibly
 pub use offsets::{OffsetSpec, Offsets};
 pub use quotas::{QuotaEntity, Quotas, parse_limit};
 pub use reader::{InOrder, Query, Reader, Start};
-pub use reassignments::Reassignment;
+pub use reassignments::{Assignment, Reassignment};
 pub use record::{Header, Record};
+pub use record_page::RecordPage;
 pub use resource_configs::{Resource, Setting, Source};
+#[cfg(feature = "clouds")]
+pub use sasl::MskIam;
 pub use scan::Span;
 pub use topics::{DeletedTopic, NewTopic, Partition, Topic};
 pub use traffic::{TrafficBy, TrafficCounts, TrafficRow, ZoneBytes};

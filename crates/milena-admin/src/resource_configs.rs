@@ -261,6 +261,23 @@ impl Cluster {
         resource: &Resource,
         changes: &BTreeMap<String, Option<String>>,
     ) -> Result<()> {
+        self.alter_configs(resource, changes, false).await
+    }
+
+    /// Checks that the user has the AlterConfigs permission on the cluster, without changing anything.
+    ///
+    /// # Errors
+    /// Fails if the user lacks it, or if the cluster is unreachable.
+    pub async fn check_may_alter_configs(&self) -> Result<()> {
+        self.alter_configs(&Resource::Brokers, &BTreeMap::new(), true).await
+    }
+
+    async fn alter_configs(
+        &self,
+        resource: &Resource,
+        changes: &BTreeMap<String, Option<String>>,
+        validate_only: bool,
+    ) -> Result<()> {
         let change = |(name, value): (&String, &Option<String>)| {
             AlterableConfig::default()
                 .with_name(StrBytes::from_string(name.clone()))
@@ -271,7 +288,9 @@ impl Cluster {
             .with_resource_type(resource.kind())
             .with_resource_name(resource.name())
             .with_configs(changes.iter().map(change).collect());
-        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![changed]);
+        let request = IncrementalAlterConfigsRequest::default()
+            .with_resources(vec![changed])
+            .with_validate_only(validate_only);
         self.retry(async || {
             let response = match resource {
                 Resource::Broker(id) | Resource::LogLevels(id) => self.ask(*id, &request, i16::MAX).await?,

@@ -1,6 +1,8 @@
 //! The client side of SASL exchanges.
 
 mod issuer;
+#[cfg(feature = "clouds")]
+mod msk_iam;
 mod scram;
 
 use std::fs;
@@ -9,6 +11,8 @@ use bytes::Bytes;
 
 use crate::config::Sasl;
 pub use issuer::request_token;
+#[cfg(feature = "clouds")]
+pub use msk_iam::MskIam;
 use scram::Scram;
 pub use scram::salted;
 
@@ -43,6 +47,8 @@ impl SaslExchange {
             }
             Sasl::Token(token) => bearer(token, &[]),
             Sasl::Issuer(issuer) => bearer(&request_token(issuer).await?, &issuer.extensions),
+            #[cfg(feature = "clouds")]
+            Sasl::MskIam(iam) => bearer(&iam.token().await?, &[]),
             Sasl::TokenFile(path) => match fs::read_to_string(path) {
                 Ok(token) => bearer(&token, &[]),
                 Err(error) => return Err(format!("the token in {path} cannot be read: {error}")),

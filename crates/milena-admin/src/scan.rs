@@ -142,7 +142,7 @@ impl Cluster {
         Ok(())
     }
 
-    async fn fetch(
+    pub(crate) async fn fetch(
         &self,
         leader: i32,
         topic: &str,

@@ -10,6 +10,8 @@ mod subjects;
 mod uses;
 
 pub use client::Registry;
+#[cfg(feature = "clouds")]
+pub(crate) use client::percent_encoded;
 pub use decoder::{Decoded, DecodedRecord, Decoder, Part, SchemaId};
 pub use diff::{LinePair, side_by_side};
 pub use encoder::{Encoder, SchemaChoice};

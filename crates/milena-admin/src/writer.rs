@@ -261,7 +261,11 @@ impl Writer {
         batches.into_iter().map(outcome).collect()
     }
 
-    fn partition(&self, record: &NewRecord) -> Result<i32> {
+    /// Returns the partition to which [`Writer::add`] would add the record.
+    ///
+    /// # Errors
+    /// Fails if the record names a partition that does not exist.
+    pub fn partition(&self, record: &NewRecord) -> Result<i32> {
         let count = self.leaders.len();
         let place = match (record.partition, &record.key) {
             (Some(partition), _) if self.leaders.contains_key(&partition) => return Ok(partition),
@@ -275,7 +279,11 @@ impl Writer {
         self.leaders.keys().nth(place).copied().ok_or_else(missing)
     }
 
-    async fn find_leaders(&mut self) -> Result<()> {
+    /// Refreshes the topic's partitions and their leaders.
+    ///
+    /// # Errors
+    /// Fails if the topic does not exist or the cluster is unreachable.
+    pub async fn find_leaders(&mut self) -> Result<()> {
         let topic = self.cluster.topic(&self.topic).await?;
         self.leaders = topic.partitions.iter().map(|it| (it.partition, it.leader)).collect();
         Ok(())

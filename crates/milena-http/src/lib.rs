@@ -10,11 +10,15 @@
 //! - A server limits the size of a request's headers and the time to receive them. Its handler must limit the body.
 
 mod client;
+#[cfg(feature = "clouds")]
+mod cloud;
 mod server;
 
 use std::{error::Error, iter::successors};
 
 pub use client::{Client, ClientConfig, Connection, read_body};
+#[cfg(feature = "clouds")]
+pub use cloud::CloudClient;
 pub use server::ServerConfig;
 
 /// An error of any type.

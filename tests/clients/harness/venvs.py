@@ -22,6 +22,8 @@ ENVIRONMENTS = {
     "kafka-python-1.3.5": ("python3.6", ["kafka-python==1.3.5", *OLD_CODECS]),
     "pykafka-2.8.0": ("python3.6", ["pykafka==2.8.0", "xxhash==3.2.0", *OLD_CODECS]),
     "kazoo-2.11.0": (None, ["kazoo==2.11.0"]),
+    "msk-signer-1.0.2": (None, ["aws-msk-iam-sasl-signer-python==1.0.2"]),
+    "openapi-0.7.2": (None, ["openapi-spec-validator==0.7.2"]),
     "avro-1.12.0": (None, ["avro==1.12.0"]),
     "confluent-kafka-2.16.1": (None, ["confluent-kafka==2.16.1"]),
     "confluent-kafka-2.16.1-schemas": (None, ["confluent-kafka[avro,json,protobuf]==2.16.1", "fastavro==1.14.0"]),

@@ -27,9 +27,11 @@ pub fn sasl(properties: &Properties) -> Result<Sasl> {
             let sha512 = mechanism.ends_with("512");
             credentials().map(|(username, password)| Sasl::Scram { username, password, sha512 })
         }
+        "AWS_MSK_IAM" => msk_iam(properties, &options),
+        "OAUTHBEARER" if names_msk_handler(properties) => msk_iam(properties, &options),
         "OAUTHBEARER" => token(properties, &options),
         _ => Err(Error::Setting(format!(
-            "sasl.mechanism must be PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER, not {mechanism}"
+            "sasl.mechanism must be PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or AWS_MSK_IAM, not {mechanism}"
         ))),
     }
 }
@@ -101,6 +103,32 @@ fn value(letters: &mut Peekable<Chars<'_>>) -> Option<String> {
             letter => value.push(letter),
         }
     }
+}
+
+/// Returns whether the properties name a callback handler of AWS's Java library.
+fn names_msk_handler(properties: &Properties) -> bool {
+    let keys = ["sasl.login.callback.handler.class", "sasl.client.callback.handler.class"];
+    keys.into_iter()
+        .filter_map(|key| properties.get(key))
+        .any(|class| class.starts_with("software.amazon.msk."))
+}
+
+#[cfg(feature = "clouds")]
+fn msk_iam(properties: &Properties, options: &BTreeMap<String, String>) -> Result<Sasl> {
+    // Ignoring these options would authenticate as a different identity.
+    if let Some(option) =
+        ["awsRoleArn", "awsProfileName"].into_iter().find(|name| options.contains_key(*name))
+    {
+        return Err(Error::Setting(format!(
+            "sasl.jaas.config: {option} is not supported; give the pod that role, or export its credentials"
+        )));
+    }
+    crate::MskIam::new(properties).map(Sasl::MskIam).map_err(Error::Setting)
+}
+
+#[cfg(not(feature = "clouds"))]
+fn msk_iam(_: &Properties, _: &BTreeMap<String, String>) -> Result<Sasl> {
+    Err(Error::Setting("IAM authentication requires a build with the feature `clouds`".to_owned()))
 }
 
 #[cfg(test)]

@@ -1,6 +1,9 @@
 //! Decodes the records of one partition in a fetch response.
 
-use std::collections::HashSet;
+use std::{
+    collections::HashSet,
+    ops::ControlFlow::{self, Break, Continue},
+};
 
 use kafka_protocol::messages::fetch_response::PartitionData;
 use milena_records::{Batch, LOG_OVERHEAD, MAGIC_V2, RecordsError, entry_len, magic_of, up_convert};
@@ -13,10 +16,30 @@ const MAX_BATCH: usize = 256 << 20;
 /// Appends the records from offset `next` up to `end`, exclusive. Returns the next offset to fetch.
 pub fn records(
     data: &PartitionData,
-    mut next: i64,
+    next: i64,
     end: Option<i64>,
     committed: bool,
     records: &mut Vec<Record>,
+) -> Result<i64, RecordsError> {
+    visit(data, next, committed, MAX_BATCH, &mut |record| {
+        if end.is_none_or(|end| record.offset < end) {
+            records.push(Record::new(data.partition_index, record));
+        }
+        true
+    })
+}
+
+/// Receives a record. Returning false leaves this record and all later ones unread.
+type Visitor<'a> = dyn FnMut(&milena_records::Record<'_>) -> bool + 'a;
+
+/// Passes the records from offset `next` to `take`, and returns the next offset to fetch. `max_batch` limits the
+/// decompressed size of a batch, in bytes.
+pub fn visit(
+    data: &PartitionData,
+    mut next: i64,
+    committed: bool,
+    max_batch: usize,
+    take: &mut Visitor<'_>,
 ) -> Result<i64, RecordsError> {
     let mut aborted: Vec<(i64, i64)> = Vec::new();
     if committed {
@@ -30,7 +53,10 @@ pub fn records(
     while let Some((entry, others)) = next_entry(rest)? {
         rest = others;
         if magic_of(entry) != Some(MAGIC_V2) {
-            next = decode_legacy_messages(data.partition_index, entry, next, end, records)?;
+            match visit_legacy_messages(entry, next, max_batch, take)? {
+                Continue(offset) => next = offset,
+                Break(offset) => return Ok(offset),
+            }
             continue;
         }
         let batch = Batch::parse(entry)?;
@@ -43,10 +69,10 @@ pub fn records(
             aborting.remove(&header.producer_id);
         } else if !(header.is_transactional() && aborting.contains(&header.producer_id)) {
             batch.verify_crc()?;
-            for record in &batch.records(MAX_BATCH)? {
+            for record in &batch.records(max_batch)? {
                 let record = record?;
-                if record.offset >= next && end.is_none_or(|end| record.offset < end) {
-                    records.push(Record::new(data.partition_index, &record));
+                if record.offset >= next && !take(&record) {
+                    return Ok(record.offset);
                 }
             }
         }
@@ -71,26 +97,27 @@ fn next_entry(bytes: &[u8]) -> Result<Option<EntryAndRest<'_>>, RecordsError> {
 
 /// Decodes a message or wrapper message in the format of Kafka before 0.11, which newer brokers return
 /// unconverted.
-fn decode_legacy_messages(
-    partition: i32,
+fn visit_legacy_messages(
     entry: &[u8],
     next: i64,
-    end: Option<i64>,
-    records: &mut Vec<Record>,
-) -> Result<i64, RecordsError> {
+    max_batch: usize,
+    take: &mut Visitor<'_>,
+) -> Result<ControlFlow<i64, i64>, RecordsError> {
     // A compressed wrapper message has the offset of its last inner message.
-    let Some(last) = entry.first_chunk().map(|offset| i64::from_be_bytes(*offset)) else { return Ok(next) };
-    let batch = up_convert(entry, MAX_BATCH)?;
+    let Some(last) = entry.first_chunk().map(|offset| i64::from_be_bytes(*offset)) else {
+        return Ok(Continue(next));
+    };
+    let batch = up_convert(entry, max_batch)?;
     let batch = Batch::parse(&batch)?;
     let first = last - i64::from(batch.header.record_count - 1);
-    for record in &batch.records(MAX_BATCH)? {
+    for record in &batch.records(max_batch)? {
         let mut record = record?;
         record.offset += first;
-        if record.offset >= next && end.is_none_or(|end| record.offset < end) {
-            records.push(Record::new(partition, &record));
+        if record.offset >= next && !take(&record) {
+            return Ok(Break(record.offset));
         }
     }
-    Ok(next.max(last + 1))
+    Ok(Continue(next.max(last + 1)))
 }
 
 #[cfg(test)]

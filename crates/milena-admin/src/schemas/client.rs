@@ -244,6 +244,8 @@ async fn authorization(login: &Sasl) -> std::result::Result<String, String> {
         Sasl::TokenFile(path) => fs::read_to_string(path)
             .map_err(|error| format!("the token in {path} cannot be read: {error}"))?,
         Sasl::Issuer(issuer) => request_token(issuer).await?,
+        #[cfg(feature = "clouds")]
+        Sasl::MskIam(_) => return Err("a schema registry does not accept MSK IAM tokens".to_owned()),
     };
     Ok(format!("Bearer {}", token.trim()))
 }
@@ -258,7 +260,7 @@ fn parse_error_response(registry: &str, status: u16, answer: &[u8]) -> Error {
 }
 
 /// Percent-encodes a path segment or query value.
-pub(super) fn percent_encoded(name: &str) -> String {
+pub(crate) fn percent_encoded(name: &str) -> String {
     let mut encoded = String::with_capacity(name.len());
     for byte in name.bytes() {
         match byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {

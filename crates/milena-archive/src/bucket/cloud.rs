@@ -28,7 +28,7 @@ use super::{
     BucketError, Entry, Location, Options, Scheme, Version,
     connection_string::Connection,
     emulator::Emulator,
-    http::Http,
+    http::http_client,
     store::{Condition, Page, Part, Store, StoreFuture},
 };
 
@@ -93,7 +93,7 @@ pub(super) fn open(location: &Location, options: &Options) -> Result<Arc<dyn Sto
     if location.scheme() == Scheme::Google
         && let Some(endpoint) = find_emulator(options, &variables).map_err(failed)?
     {
-        let http = Http::new(variables.get(CA_FILE).map(String::as_str)).map_err(failed)?;
+        let http = http_client(variables.get(CA_FILE).map(String::as_str)).map_err(failed)?;
         return Ok(Arc::new(Emulator { http, endpoint, bucket: location.root().to_owned() }));
     }
     let client = Mutex::new((build(location, options, &variables).map_err(failed)?, variables));
@@ -224,7 +224,7 @@ fn build(location: &Location, options: &Options, variables: &Variables) -> Resul
             "the region, the access key or the session token contains a space or a line break".to_owned()
         );
     }
-    let http = Http::new(variables.get(CA_FILE).map(String::as_str))?;
+    let http = http_client(variables.get(CA_FILE).map(String::as_str))?;
     // Turn off `object_store`'s retries. This crate's `Requests` retries instead, so that all retries share
     // one rate limit.
     let once = RetryConfig { max_retries: 0, ..RetryConfig::default() };

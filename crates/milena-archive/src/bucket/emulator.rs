@@ -17,14 +17,13 @@ use serde::{Deserialize, de::DeserializeOwned};
 use super::{
     BucketError, Entry, Version,
     cloud::{MAX_QUOTED_CHARS, NOT_IMPLEMENTED},
-    http::Http,
     size_of_pieces,
     store::{Condition, Page, Part, Store, StoreFuture},
     upload::PART,
 };
 
 pub(super) struct Emulator {
-    pub http: Http,
+    pub http: milena_http::CloudClient,
     /// The endpoint URL, without a trailing slash.
     pub endpoint: String,
     pub bucket: String,

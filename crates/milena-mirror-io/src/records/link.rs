@@ -203,10 +203,10 @@ impl Fetcher {
         }
     }
 
-    /// Fetches over one connection, until it fails or no partition is left.
+    /// Fetches until the connection fails or no partition is left.
     async fn fetch(&mut self) -> milena_admin::Result<()> {
         self.link.requested_at.store(monotonic_ms(), Ordering::Relaxed);
-        let connection = self.link.cluster.dedicated_connection(self.link.broker).await?;
+        let mut connection = self.link.cluster.dedicated_connection(self.link.broker).await?;
         self.max_bytes = RESPONSE_BYTES.0;
         let (mut due, mut pause) = (Vec::new(), Duration::ZERO);
         loop {
@@ -222,6 +222,10 @@ impl Fetcher {
             self.apply_route_changes();
             if self.session.is_empty() {
                 return Ok(());
+            }
+            // Authenticate again before the SASL session expires. The fetch session outlives the connection.
+            if connection.is_session_expiring() {
+                connection = self.link.cluster.dedicated_connection(self.link.broker).await?;
             }
             let version = connection.version::<FetchRequest>(self.session.newest_version())?;
             let sent = self.send(&connection, version).await;

@@ -1,7 +1,8 @@
 //! Connects the web console to this process: client configuration for the cluster, and the traffic of all
 //! brokers.
 
-mod connect;
+mod operations;
+mod permissions;
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,12 +15,15 @@ use hyper::{Request, header::HOST};
 use milena_admin::{Config, host_and_port};
 use milena_crds::names;
 use milena_http::Connection;
-use milena_node::{memory, node::Node};
+use milena_node::memory;
 use milena_page::{Credentials, Host, LogIn, LoginWays, Page, Traffic};
 use tokio::{net::TcpStream, time::timeout};
 
-use crate::{process::BrokerProcess, traffic::Recorder};
-use connect::{SameCluster, choose, login_ways, sasl_for};
+use crate::{
+    local_client::{SameCluster, choose, login_ways, own_address, sasl_for},
+    process::BrokerProcess,
+    traffic::Recorder,
+};
 
 /// Timeout for fetching another broker's throughput samples from its `/traffic` endpoint.
 const TRAFFIC_TIMEOUT: Duration = Duration::from_secs(1);
@@ -53,8 +57,7 @@ impl Host for ConsoleHost {
             let listener = choose(&served.listeners, credentials)?;
             addresses.extend(own_address(broker, Some(listener.port)));
             if listener.tls.is_some() {
-                let listener = listener.name.clone();
-                config.dial = Arc::new(SameCluster { broker: Arc::downgrade(broker), listener });
+                config.dial = Arc::new(SameCluster::new(broker, listener));
             }
             config.sasl = credentials.and_then(|credentials| sasl_for(listener, credentials));
         }
@@ -70,6 +73,10 @@ impl Host for ConsoleHost {
         let Some(broker) = self.process.brokers().pop() else { return LoginWays::default() };
         let wanted = broker.control.listeners(broker.id).borrow().clone();
         wanted.served.map(|served| login_ways(&served.listeners)).unwrap_or_default()
+    }
+
+    fn operations(&self) -> Option<Box<dyn milena_page::Operations>> {
+        Some(Box::new(operations::BrokerOperations(self.process.brokers().pop()?)))
     }
 
     fn has_mirrors(&self) -> bool {
@@ -122,16 +129,6 @@ impl ConsoleHost {
             view.image.brokers.iter().filter(|(id, info)| info.alive && own.iter().all(|own| own.id != **id));
         others.filter_map(|(_, info)| info.pod_ip.clone()).collect()
     }
-}
-
-/// Returns this broker's client address. In a pod it is the pod IP, because a loopback client would be
-/// treated as a port-forward and redirected to localhost ports.
-fn own_address(broker: &Node, port: Option<u16>) -> Option<String> {
-    let view = broker.view();
-    let info = view.image.brokers.get(&broker.id)?;
-    let port = port.unwrap_or(info.port);
-    let host = info.pod_ip.as_deref().or(info.host.as_deref()).unwrap_or("127.0.0.1");
-    Some(host_and_port(host, port))
 }
 
 /// Fetches another broker's traffic samples. Returns `None` on timeout or if its release does not serve them.

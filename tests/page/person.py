@@ -40,7 +40,7 @@ class Person:
 
     def type(self, label: str, text: str) -> None:
         self.steps += 1
-        field = self.page.get_by_label(label, exact=True)
+        field = self.page.get_by_label(label, exact=True).filter(visible=True)
         self.expect_within_window(field)
         self.tab_to(field) if self.by_keyboard else field.click()
         self.page.keyboard.press("ControlOrMeta+a")

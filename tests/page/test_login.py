@@ -129,3 +129,53 @@ def test_a_user_that_may_see_no_topics_is_told_so(page: Page, passwords: Site) -
     passwords.milena(*as_user("admin"), "produce", "salaries", stdin="1\n")
     assert passwords.milena(*as_user("admin"), "traffic", "-o", "name") == "admin salaries\n"
     assert "password is wrong" in passwords.milena(*as_user("guest", "guessed"), "topics")
+
+
+def test_administrator_manages_users_and_acls(page: Page, passwords: Site) -> None:
+    person, rows = Person(page, by_keyboard=False), page.locator("main tbody tr")
+    person.open(passwords.url("#/access"))
+    log_in(person, "admin")
+    person.use("button", "Set password")
+    person.type("User name", "carol")
+    person.type("New password", PASSWORD)
+    person.use("button", "Save password")
+    expect(rows.filter(has_text="User:carol")).to_contain_text("SCRAM-SHA-512")
+    person.use("link", "ACLs")
+    for principal, permission, name in [("User:carol", "allow", "sal*"), ("Group:<b>", "deny", "salaries")]:
+        person.use("button", "New ACL")
+        person.type("Principal", "carol")
+        person.use("button", "Create ACL")
+        person.sees("not a valid principal")
+        person.type("Principal", principal)
+        page.get_by_label("Permission", exact=True).select_option(permission)
+        person.type("Resource name", name)
+        person.use("button", "Create ACL")
+        expect(rows.filter(has_text=principal)).to_contain_text(f"{permission}readtopic/{name}")
+    assert "salaries" in passwords.milena(*as_user("carol"), "topics")
+
+    person.use("link", "User:carol")
+    expect(rows).to_have_text(["topic/sal**Read, Describe–"])
+    person.type("OAuth groups", "<b>")
+    person.use("button", "Show permissions")
+    expect(rows).to_have_text(["topic/sal**Read, Describe–", "topic/salaries*DescribeRead"])
+    person.type("Principal", "admin")
+    person.use("button", "Show permissions")
+    person.sees("is a super user")
+
+    person.use("link", "ACLs")
+    rows.filter(has_text="User:carol").get_by_role("button", name="Remove").click()
+    person.use("button", "Remove ACL")
+    expect(rows).to_have_count(1)
+    assert "salaries" not in passwords.milena(*as_user("carol"), "topics")
+
+
+def test_guest_cannot_administer(page: Page, passwords: Site) -> None:
+    page.goto(passwords.url("#/access"))
+    log_in(Person(page, by_keyboard=False), "guest")
+    expect(page.get_by_role("alert")).to_contain_text("CLUSTER_AUTHORIZATION_FAILED")
+    status = """async ([method, route, data]) =>
+        (await import("./api.js"))[method](route, data).then(() => 200, (error) => error.status)"""
+    for route in ("acls", "permissions", "connectors", "backups"):
+        assert page.evaluate(status, ["get", route, {"principal": "User:admin"}]) == 403
+    assert page.evaluate(status, ["post", "restart", {"connector": "a"}]) == 403
+    assert page.evaluate(status, ["post", "users", {"action": "remove", "name": "admin"}]) == 403

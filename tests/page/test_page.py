@@ -27,7 +27,7 @@ def opened(page: Page, site: Site, key: str) -> Locator:
 def test_overview_shows_cluster_health(page: Page, site: Site) -> None:
     page.goto(site.url())
     expect(page.get_by_role("heading", level=1)).to_have_text("Cluster is healthy")
-    expect(page.locator(".verdict")).to_contain_text("1 broker · 10,001 topics")
+    expect(page.locator(".verdict")).to_contain_text("1 broker · 10,000 topics · 1 internal")
     expect(page.get_by_role("table", name="Brokers").locator("tbody tr")).to_have_count(1)
     expect(page.get_by_role("img", name="Bytes per second")).to_be_visible()
 

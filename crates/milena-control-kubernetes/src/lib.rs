@@ -16,6 +16,7 @@ mod api_error;
 mod broker_identity;
 mod catch_up;
 mod cluster_copy;
+mod connectors;
 mod dynamic_config;
 mod elections;
 mod forbidden;
@@ -145,6 +146,7 @@ pub struct Kubernetes {
     topics: Topics,
     settings: Settings,
     users: Users,
+    connectors: connectors::ConnectorClient,
     mirrors: Mirrors,
     isr: Isr,
     owner: cluster_copy::Owner,
@@ -277,6 +279,7 @@ impl Kubernetes {
             topics,
             settings,
             users,
+            connectors: connectors::ConnectorClient::new(client.clone(), &place),
             mirrors: Mirrors::new(client, &place),
             isr,
             owner,
@@ -384,6 +387,10 @@ impl ControlPlane for Kubernetes {
     fn put_user(&self, object: &str, spec: Option<KafkaUserSpec>) -> BoxFuture<'_, Result<(), Refusal>> {
         let object = object.to_owned();
         async move { self.users.put(&object, spec).await }.boxed()
+    }
+
+    fn connectors(&self) -> Option<&dyn milena_control::Connectors> {
+        Some(&self.connectors)
     }
 
     fn mirrors(&self) -> BoxFuture<'_, Result<Vec<KafkaMirror>, Refusal>> {

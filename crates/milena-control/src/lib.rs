@@ -99,6 +99,11 @@ pub trait ControlPlane: Send + Sync {
     /// Returns this cluster's KafkaMirrors with their status, without `spec.source.config`.
     fn mirrors(&self) -> BoxFuture<'_, Result<Vec<KafkaMirror>, Refusal>>;
 
+    /// Returns access to the cluster's KafkaConnectors, which exist only in Kubernetes.
+    fn connectors(&self) -> Option<&dyn Connectors> {
+        None
+    }
+
     /// Sets which cluster should serve a mirror's topics, and whether a cutover may proceed without the
     /// source.
     fn set_serving(
@@ -324,3 +329,12 @@ pub fn check_spelling<'a>(name: &str, others: impl Iterator<Item = &'a str>) -> 
 
 #[doc(hidden)]
 pub use partition_requests as wanted;
+
+/// The KafkaConnectors of the KafkaConnects that use this cluster and are in its namespace.
+pub trait Connectors: Send + Sync {
+    /// Lists the connectors.
+    fn list(&self) -> BoxFuture<'_, Result<Vec<milena_crds::KafkaConnector>, Refusal>>;
+
+    /// Asks the operator to restart a connector and its tasks.
+    fn restart<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), Refusal>>;
+}

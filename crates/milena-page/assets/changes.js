@@ -8,11 +8,11 @@ import * as parts from "./parts.js";
 
 const { choice, table } = parts;
 const dialog = document.getElementById("dialog");
-const field = (name, input, hint) => parts.field(name, input, hint, "dialog");
+export const field = (name, input, hint) => parts.field(name, input, hint, "dialog");
 
 /// Opens a dialog. `act` receives the form values and returns content to display, or undefined to close the
 /// dialog.
-function ask(title, name, fields, act) {
+export function ask(title, name, fields, act) {
   const said = h("output", null);
   const close = () => dialog.close();
   const submit = async (event) => {
@@ -47,7 +47,7 @@ function ask(title, name, fields, act) {
   dialog.querySelector("input:focus")?.select();
 }
 
-const text = (name, attributes = {}) => h("input", { name, spellcheck: "false", autocomplete: "off", ...attributes });
+export const text = (name, attributes = {}) => h("input", { name, spellcheck: "false", autocomplete: "off", ...attributes });
 const number = (name, value, least = 1) => h("input", { name, type: "number", min: least, value, required: true });
 const area = (name, rows, attributes = {}) => h("textarea", { name, rows, spellcheck: "false", ...attributes });
 

@@ -1,7 +1,10 @@
 // Renders the view for the current URL, and refreshes it while the tab is visible.
 
 import { Failure, currentLogin, get, logOut } from "./api.js";
+import { access } from "./access.js";
+import { backups } from "./backups.js";
 import { clients } from "./clients.js";
+import { connectors } from "./connectors.js";
 import { h, show } from "./dom.js";
 import { line } from "./format.js";
 import { listenToKeys } from "./keyboard.js";
@@ -34,7 +37,7 @@ function view({ path }) {
   if (room === "topics" && name !== undefined) return part === undefined || part === "records" ? records : topic;
   if (room === "groups" && name !== undefined) return group;
   if (room === "schemas") return name === undefined ? subjects : subject;
-  return new Map(Object.entries({ topics, groups, clients, traffic, mirrors })).get(room) ?? overview;
+  return new Map(Object.entries({ topics, groups, clients, traffic, access, connectors, mirrors, backups })).get(room) ?? overview;
 }
 
 function refresh() {
@@ -83,7 +86,7 @@ function render(wanted, place, told, address) {
   name(wanted, place);
   for (const link of document.querySelectorAll("header nav a")) {
     const room = link.dataset.view;
-    if (room === "mirrors" || room === "schemas") link.hidden = !session[room] && place.path[0] !== room;
+    if (["schemas", "connectors", "mirrors", "backups"].includes(room)) link.hidden = !session[room] && place.path[0] !== room;
     if (room === (place.path[0] ?? "overview")) link.setAttribute("aria-current", "page");
     else link.removeAttribute("aria-current");
     // A link in the navigation bar opens its list with the search, sort order and page that the user last

@@ -34,7 +34,7 @@ export const overview = {
   },
 };
 
-function verdict({ brokers: running, away, topics, partitions, offline, behind, full, lagging, topicsHidden }) {
+function verdict({ brokers: running, away, topics, internalTopics, partitions, offline, behind, full, lagging, topicsHidden }) {
   const wrong = [
     topicsHidden && "Not authorized to see any topics",
     away.length && `${many(away.length, "broker")} down`,
@@ -48,7 +48,7 @@ function verdict({ brokers: running, away, topics, partitions, offline, behind, 
     "div",
     { class: `verdict ${state}` },
     h("h1", null, wrong.length ? wrong.join(", ") : "Cluster is healthy"),
-    h("p", { class: "dim" }, topicsHidden ? NO_TOPICS_ALLOWED : [many(running.length, "broker"), many(topics, "topic"), many(partitions, "partition")].join(" · ")),
+    h("p", { class: "dim" }, topicsHidden ? NO_TOPICS_ALLOWED : [many(running.length, "broker"), many(topics, "topic"), internalTopics && `${count(internalTopics)} internal`, many(partitions, "partition")].filter(Boolean).join(" · ")),
   );
 }
 

@@ -16,6 +16,7 @@ use tokio::{
 };
 
 use crate::{
+    access,
     answer::{self, ApiError, ApiResult},
     call::ApiRequest,
     records::record_at,
@@ -125,6 +126,8 @@ pub async fn answer(session: &Session, route: &str, call: &ApiRequest) -> ApiRes
         "records" => produce(session, call.body()?).await,
         "copies" => send_again(session, call.body()?).await,
         "skip" => skip_record(session, call.body()?).await,
+        "acls" => access::change_acl(session, call.body()?).await,
+        "users" => access::change_password(session, call.body()?).await,
         "quotas" => change_quota(session, call.body()?).await,
         "offsets" => reset_offsets(session, call.body()?).await,
         _ => Err(ApiError::new(StatusCode::NOT_FOUND, format!("there is no POST /api/{route}"))),

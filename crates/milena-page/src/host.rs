@@ -3,6 +3,7 @@
 use futures::future::BoxFuture;
 use milena_admin::Config;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 /// The broker that serves the console.
 pub trait Host: Send + Sync + 'static {
@@ -30,6 +31,39 @@ pub trait Host: Send + Sync + 'static {
 
     /// Returns the recent throughput of all brokers.
     fn traffic(&self) -> BoxFuture<'_, Traffic>;
+
+    /// Returns access to the state that the Kafka protocol does not expose, or `None` if no broker is running.
+    fn operations(&self) -> Option<Box<dyn Operations>> {
+        None
+    }
+}
+
+/// Operations that run with the broker's own access. The console checks the user's permissions before it calls them.
+pub trait Operations: Send + Sync {
+    /// Returns whether the cluster can have KafkaConnectors.
+    fn has_connectors(&self) -> bool;
+
+    /// Returns whether the cluster has object storage.
+    fn has_bucket(&self) -> bool;
+
+    /// Returns what ACLs allow and deny a principal that is in these OAuth groups.
+    ///
+    /// # Errors
+    /// Fails if the principal is invalid.
+    fn permissions(&self, principal: &str, groups: &[&str]) -> Result<Value, String>;
+
+    /// Lists the connectors with their status.
+    fn connectors(&self) -> BoxFuture<'_, Result<Vec<Value>, String>>;
+
+    /// Restarts a connector and its tasks, and names `user` in the audit log.
+    fn restart_connector<'a>(
+        &'a self,
+        name: &'a str,
+        user: Option<Credentials>,
+    ) -> BoxFuture<'a, Result<(), String>>;
+
+    /// Returns a page of the restore points, newest first.
+    fn restore_points(&self, skip: usize, count: usize) -> BoxFuture<'_, Result<Value, String>>;
 }
 
 /// A user's credentials. Does not implement `Debug`, so that it cannot be logged.

@@ -4,6 +4,7 @@
 //! listener. The console reaches the cluster as an ordinary Kafka client with the user's credentials, so the
 //! brokers enforce ACLs on everything it shows or changes.
 
+mod access;
 mod answer;
 mod cache;
 mod call;
@@ -13,6 +14,7 @@ mod files;
 mod groups;
 mod guard;
 mod host;
+mod operations;
 mod overview;
 mod rates;
 mod records;
@@ -28,7 +30,7 @@ use http_body_util::Full;
 use hyper::{Method, Request, Response, body::Body};
 use std::{error::Error, sync::Arc};
 
-pub use host::{Credentials, Host, LogIn, LoginWays, Traffic};
+pub use host::{Credentials, Host, LogIn, LoginWays, Operations, Traffic};
 
 use call::ApiRequest;
 use sessions::Sessions;

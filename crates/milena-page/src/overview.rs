@@ -23,6 +23,8 @@ struct Overview<'a> {
     topics: usize,
     /// Whether ACLs hide all topics from this user.
     topics_hidden: bool,
+    /// Number of internal topics. Like the list of topics, `topics` excludes them.
+    internal_topics: usize,
     partitions: usize,
     offline: usize,
     behind: usize,
@@ -95,11 +97,13 @@ pub async fn answer(session: &Session) -> ApiResult {
         |broker: Broker| BrokerRow { load: load(broker.id), disks: disks_of(&disks, broker.id), broker };
     let brokers: Vec<BrokerRow<'_>> = seen.brokers.into_iter().map(row).collect();
     let unusable = |disk: &&Disk<'_>| disk.error.is_some() || disk.free == Some(0);
+    let internal_topics = topics.iter().filter(|topic| topic.internal).count();
     answer::json(&Overview {
         cluster_id: seen.cluster_id,
         full: brokers.iter().flat_map(|row| &row.disks).filter(unusable).count(),
         away: health.missing.iter().map(|id| DownBroker { id: *id, load: load(*id) }).collect(),
-        topics: topics.len(),
+        topics: topics.len() - internal_topics,
+        internal_topics,
         topics_hidden,
         partitions: health.partitions,
         offline,

@@ -5,10 +5,10 @@ use hyper::{Method, StatusCode};
 use serde_json::json;
 
 use crate::{
-    Page,
+    Page, access,
     answer::{self, ApiError, ApiResult},
     call::ApiRequest,
-    changes, clients, groups, guard, overview, records, schemas, topic, topics, traffic,
+    changes, clients, groups, guard, operations, overview, records, schemas, topic, topics, traffic,
 };
 
 /// Handles one request. Boxed, because the compiler cannot prove that the unboxed future is `Send`.
@@ -28,7 +28,10 @@ async fn find(page: &Page, route: &str, call: ApiRequest) -> ApiResult {
             let text = "the web console is read-only: set the broker config milena.page.changes=true to allow changes";
             return Err(ApiError::new(StatusCode::FORBIDDEN, text));
         }
-        return changes::answer(session, route, &call).await;
+        return match route {
+            "restart" => operations::restart_connector(page.host.as_ref(), session, &call).await,
+            _ => changes::answer(session, route, &call).await,
+        };
     }
     if call.method != Method::GET {
         return Ok(answer::wrong_method());
@@ -38,11 +41,14 @@ async fn find(page: &Page, route: &str, call: ApiRequest) -> ApiResult {
             // The session connects to the cluster on first use, so this is where invalid credentials are
             // rejected.
             let has_schemas = session.cluster().await?.serves_registry().await;
+            let operations = page.host.operations();
             answer::json(&json!({
                 "schemas": has_schemas,
                 "login": page.host.login_ways(),
                 "changes": page.host.allows_changes(),
                 "mirrors": page.host.has_mirrors(),
+                "connectors": operations.as_ref().is_some_and(|it| it.has_connectors()),
+                "backups": operations.is_some_and(|it| it.has_bucket()),
                 "version": env!("CARGO_PKG_VERSION"),
             }))
         }
@@ -59,6 +65,11 @@ async fn find(page: &Page, route: &str, call: ApiRequest) -> ApiResult {
         "transactions" => clients::transactions(session).await,
         "quotas" => clients::quotas(session).await,
         "mirrors" => answer::json(&json!({ "mirrors": session.cluster().await?.mirrors().await? })),
+        "acls" => access::acls(session, &call).await,
+        "users" => access::users(session, &call).await,
+        "permissions" => operations::permissions(page.host.as_ref(), session, &call).await,
+        "connectors" => operations::connectors(page.host.as_ref(), session).await,
+        "backups" => operations::restore_points(page.host.as_ref(), session, &call).await,
         "export" => records::export(session, &call, page.host.memory_bytes()).await,
         "subjects" => schemas::subjects(session, &call).await,
         "subject" => schemas::one(session, &call).await,

@@ -1,5 +1,4 @@
-//! Chooses how the console connects when `spec.listeners` is set: through a listener that accepts the user's
-//! credentials, otherwise through one without authentication.
+//! Connects the web console and the REST API to their own cluster as Kafka clients, with a user's credentials.
 
 use std::{
     io,
@@ -7,7 +6,7 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use milena_admin::{Dial, Endpoint, Sasl, Stream};
+use milena_admin::{Dial, Endpoint, Sasl, Stream, host_and_port};
 use milena_crds::listeners::{AuthenticationType, ServedListener};
 use milena_node::node::Node;
 use milena_page::{Credentials, LogIn, LoginWays};
@@ -60,16 +59,32 @@ pub fn login_ways(listeners: &[ServedListener]) -> LoginWays {
     }
 }
 
-/// Connects with TLS and pins this broker's own certificate, which all brokers of a cluster share.
+/// Connects to one listener of this cluster. With TLS, it pins this broker's certificate, which all brokers share.
 pub struct SameCluster {
     /// The broker whose certificate is pinned. The reference is weak, because the broker may stop while a
     /// console session is open.
-    pub broker: Weak<Node>,
+    broker: Weak<Node>,
     /// Name of the listener.
-    pub listener: String,
+    listener: String,
+    port: u16,
+    has_tls: bool,
 }
 
 impl SameCluster {
+    pub fn new(broker: &Arc<Node>, listener: &ServedListener) -> SameCluster {
+        SameCluster {
+            broker: Arc::downgrade(broker),
+            listener: listener.name.clone(),
+            port: listener.port,
+            has_tls: listener.tls.is_some(),
+        }
+    }
+
+    /// Returns a broker's pod IP, because the address that an external listener advertises may be unreachable from here.
+    fn pod_ip(&self, endpoint: &Endpoint) -> Option<Arc<str>> {
+        self.broker.upgrade()?.view().image.brokers.get(&endpoint.broker?)?.pod_ip.clone()
+    }
+
     /// Returns a TLS config that pins the broker's current certificate, which may be renewed during a console
     /// session. The schema registry may present the certificate of any listener.
     fn config(&self, is_registry: bool) -> io::Result<ClientConfig> {
@@ -89,10 +104,16 @@ impl SameCluster {
     }
 
     async fn connect(&self, endpoint: &Endpoint, is_registry: bool) -> io::Result<Box<dyn Stream>> {
+        let pod_ip = self.pod_ip(endpoint).filter(|_| self.port != 0);
+        let port = if pod_ip.is_some() && !is_registry { self.port } else { endpoint.port };
+        let tcp = TcpStream::connect((pod_ip.as_deref().unwrap_or(&endpoint.host), port)).await?;
+        tcp.set_nodelay(true)?;
+        if !self.has_tls {
+            return Ok(Box::new(tcp));
+        }
         let config = Arc::new(self.config(is_registry)?);
         let name = ServerName::try_from(endpoint.host.clone()).map_err(io::Error::other)?;
-        let tcp = TcpStream::connect((endpoint.host.as_str(), endpoint.port)).await?;
-        tcp.set_nodelay(true)?;
+
         Ok(Box::new(TlsConnector::from(config).connect(name, tcp).await?))
     }
 }
@@ -150,6 +171,16 @@ impl ServerCertVerifier for PinnedCertificates {
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.provider.signature_verification_algorithms.supported_schemes()
     }
+}
+
+/// Returns this broker's client address. In a pod it is the pod IP, because a loopback client would be
+/// treated as a port-forward and redirected to localhost ports.
+pub fn own_address(broker: &Node, port: Option<u16>) -> Option<String> {
+    let view = broker.view();
+    let info = view.image.brokers.get(&broker.id)?;
+    let port = port.unwrap_or(info.port);
+    let host = info.pod_ip.as_deref().or(info.host.as_deref()).unwrap_or("127.0.0.1");
+    Some(host_and_port(host, port))
 }
 
 #[cfg(test)]

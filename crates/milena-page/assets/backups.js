@@ -1,0 +1,33 @@
+// Backups view: the restore points in the cluster's bucket.
+import { get } from "./api.js";
+import { h } from "./dom.js";
+import { count, line } from "./format.js";
+import { pages, table } from "./parts.js";
+
+const POINTS_PER_PAGE = 25;
+const countColumn = (name, key) => ({ name, number: true, cell: (point) => (point.error ? "–" : count(point[key])) });
+const COLUMNS = [
+  { name: "Restore point", cell: ({ moment }) => h("code", null, moment) },
+  countColumn("Topics", "topics"),
+  countColumn("With records", "tieredTopics"),
+  countColumn("Groups", "groups"),
+  countColumn("Users", "users"),
+  { name: "Consistent", grow: true, cell: ({ error, sequence }) => (error ? h("b", { class: "bad" }, line(error)) : sequence === null ? "no" : "yes") },
+];
+
+export const backups = {
+  title: () => "Restore points",
+  // Each refresh sends requests to the bucket, which cost money.
+  every: () => 60,
+  load: ({ query }, signal) => get("backups", { from: (query.page ?? 0) * POINTS_PER_PAGE, count: POINTS_PER_PAGE }, signal),
+  render({ url, found, points }) {
+    return [
+      h("h1", null, "Restore points ", h("span", { class: "dim" }, count(found))),
+      url
+        ? h("p", null, "To restore, create a KafkaCluster with spec.restoreFrom.url set to ", h("code", null, line(url)), " and spec.restoreFrom.moment set to a restore point.")
+        : h("p", { class: "empty" }, "This cluster has no bucket. Set spec.objectStorage to get restore points."),
+      points.length > 0 && table("Restore points", COLUMNS, points, ({ moment }) => moment, { stacked: true }),
+      pages(found, POINTS_PER_PAGE),
+    ];
+  },
+};

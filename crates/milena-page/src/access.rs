@@ -1,0 +1,101 @@
+//! Routes for ACLs and users.
+
+use std::{collections::BTreeMap, net::IpAddr};
+
+use milena_admin::{Acl, AclFilter};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::{
+    answer::{self, ApiError, ApiResult},
+    call::ApiRequest,
+    sessions::Session,
+};
+
+#[derive(Default, Serialize)]
+struct PrincipalRow {
+    principal: String,
+    mechanisms: Vec<String>,
+    acls: usize,
+}
+
+#[derive(Deserialize)]
+pub struct ChangeAcl {
+    acl: Acl,
+    #[serde(default)]
+    remove: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(tag = "action", rename_all = "lowercase")]
+pub enum ChangePassword {
+    Set { name: String, password: String },
+    Remove { name: String },
+}
+
+/// Lists the ACLs whose principal or resource name matches the search.
+pub async fn acls(session: &Session, call: &ApiRequest) -> ApiResult {
+    let acls = list_acls(session).await?;
+    page(call, acls.is_some(), acls.unwrap_or_default(), |acl| format!("{} {}", acl.principal, acl.name))
+}
+
+/// Lists the principals that have a password or an ACL.
+pub async fn users(session: &Session, call: &ApiRequest) -> ApiResult {
+    let acls = list_acls(session).await?;
+    let mut rows = BTreeMap::<String, PrincipalRow>::new();
+    for user in session.cluster().await?.users().await? {
+        rows.entry(format!("User:{}", user.name)).or_default().mechanisms =
+            user.credentials.into_iter().map(|credential| credential.mechanism).collect();
+    }
+    for acl in acls.iter().flatten() {
+        rows.entry(acl.principal.clone()).or_default().acls += 1;
+    }
+    let rows = rows.into_iter().map(|(principal, row)| PrincipalRow { principal, ..row });
+    page(call, acls.is_some(), rows.collect(), |row| row.principal.clone())
+}
+
+/// Returns all ACLs, or `None` if authorization is disabled.
+async fn list_acls(session: &Session) -> Result<Option<Vec<Acl>>, ApiError> {
+    match session.cluster().await?.acls(&AclFilter::default()).await {
+        Err(error) if error.is_security_disabled() => Ok(None),
+        acls => Ok(Some(acls?)),
+    }
+}
+
+fn page<T: Serialize>(
+    call: &ApiRequest,
+    is_enforced: bool,
+    mut rows: Vec<T>,
+    text: impl Fn(&T) -> String,
+) -> ApiResult {
+    let (skip, count) = call.window()?;
+    let search = call.get("search").unwrap_or_default().trim().to_lowercase();
+    rows.retain(|row| text(row).to_lowercase().contains(&search));
+    let page: Vec<&T> = rows.iter().skip(skip).take(count).collect();
+    answer::json(&json!({ "isEnforced": is_enforced, "found": rows.len(), "rows": page }))
+}
+
+pub async fn change_acl(session: &Session, ChangeAcl { acl, remove }: ChangeAcl) -> ApiResult {
+    let cluster = session.cluster().await?;
+    if remove {
+        cluster.delete_acls(&[acl]).await?;
+    } else if acl.host == "*" || acl.host.parse::<IpAddr>().is_ok() {
+        cluster.create_acls(&[acl]).await?;
+    } else {
+        // Like Kafka, brokers would store such an ACL, but it would never match.
+        return Err(ApiError::bad_request("the host must be one IP address, or * for all"));
+    }
+    answer::json(&json!({}))
+}
+
+pub async fn change_password(session: &Session, change: ChangePassword) -> ApiResult {
+    let cluster = session.cluster().await?;
+    match change {
+        ChangePassword::Set { password, .. } if password.is_empty() => {
+            return Err(ApiError::bad_request("the password is empty"));
+        }
+        ChangePassword::Set { name, password } => cluster.set_password(&name, &password).await?,
+        ChangePassword::Remove { name } => cluster.delete_user(&name).await?,
+    }
+    answer::json(&json!({}))
+}

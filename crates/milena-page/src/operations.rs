@@ -1,0 +1,67 @@
+//! Routes that the broker serves from its own state. Each first sends a Kafka request that needs the same
+//! permission, so that the brokers decide whether the user has it.
+
+use hyper::StatusCode;
+use milena_admin::{AclFilter, Resource};
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::{
+    Host, Operations,
+    answer::{self, ApiError, ApiResult},
+    call::ApiRequest,
+    sessions::Session,
+};
+
+#[derive(Deserialize)]
+struct Restart {
+    connector: String,
+}
+
+/// Explains what a principal may do. Requires Describe on the cluster.
+pub async fn permissions(host: &dyn Host, session: &Session, call: &ApiRequest) -> ApiResult {
+    let principal = call.need("principal")?.trim();
+    session
+        .cluster()
+        .await?
+        .acls(&AclFilter { principal: Some(principal.to_owned()), ..AclFilter::default() })
+        .await?;
+    let groups: Vec<&str> = call
+        .get("groups")
+        .unwrap_or_default()
+        .split(',')
+        .map(str::trim)
+        .filter(|group| !group.is_empty())
+        .collect();
+    answer::json(&operations(host)?.permissions(principal, &groups).map_err(ApiError::bad_request)?)
+}
+
+/// Lists connectors. Requires DescribeConfigs on the cluster.
+pub async fn connectors(host: &dyn Host, session: &Session) -> ApiResult {
+    session.cluster().await?.settings(&[Resource::Brokers], None).await?;
+    let connectors = operations(host)?.connectors().await.map_err(bad_gateway)?;
+    answer::json(&json!({ "connectors": connectors }))
+}
+
+/// Restarts a connector. Requires AlterConfigs on the cluster.
+pub async fn restart_connector(host: &dyn Host, session: &Session, call: &ApiRequest) -> ApiResult {
+    let Restart { connector } = call.body()?;
+    session.cluster().await?.check_may_alter_configs().await?;
+    operations(host)?.restart_connector(&connector, call.credentials()).await.map_err(bad_gateway)?;
+    answer::json(&json!({}))
+}
+
+/// Lists restore points. Requires DescribeConfigs on the cluster.
+pub async fn restore_points(host: &dyn Host, session: &Session, call: &ApiRequest) -> ApiResult {
+    let (skip, count) = call.window()?;
+    session.cluster().await?.settings(&[Resource::Brokers], None).await?;
+    answer::json(&operations(host)?.restore_points(skip, count).await.map_err(bad_gateway)?)
+}
+
+fn operations(host: &dyn Host) -> Result<Box<dyn Operations>, ApiError> {
+    host.operations().ok_or_else(|| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "no broker is running"))
+}
+
+fn bad_gateway(cause: String) -> ApiError {
+    ApiError::new(StatusCode::BAD_GATEWAY, cause)
+}

@@ -106,6 +106,14 @@ pub struct Cli {
     #[arg(long, env = "MILENA_SCHEMAS_LISTENER", value_name = "NAME")]
     pub schemas_listener: Option<String>,
 
+    /// Address for the REST API, which produces and reads records over HTTP. Off by default.
+    #[arg(long, env = "MILENA_REST_LISTEN", value_name = "HOST:PORT", value_parser = listen_address)]
+    pub rest_listen: Option<SocketAddr>,
+
+    /// Kafka listener whose TLS and authentication the REST API uses. By default, it accepts the clients of all.
+    #[arg(long, env = "MILENA_REST_LISTENER", value_name = "NAME")]
+    pub rest_listener: Option<String>,
+
     /// Address for a ZooKeeper-compatible listener for old tools, such as kafka-topics.sh --zookeeper
     /// localhost:2181. Disabled by default.
     #[arg(long, env = "MILENA_ZOOKEEPER_LISTEN", value_name = "HOST:PORT", value_parser = listen_address)]

@@ -1,14 +1,16 @@
 //! Listeners and connection handling.
 //!
 //! [`ports`] accepts clients, [`login`] authenticates them, and [`client`] dispatches their requests in
-//! order. Brokers and the operator connect to the [`internal_port`], and schema registry clients to
+//! order. Brokers and the operator connect to the [`internal_port`], and HTTP clients to [`rest`] and
 //! [`schemas`].
 
 mod client;
+mod http_port;
 mod internal_port;
 mod login;
 mod pipeline;
 mod ports;
+mod rest;
 mod schemas;
 
 use std::io;
@@ -17,6 +19,7 @@ use tokio::sync::watch;
 
 pub use internal_port::serve_internal_port;
 pub use ports::serve_clients;
+pub use rest::serve_rest;
 pub use schemas::serve_schemas;
 
 /// Completes when the broker must stop.

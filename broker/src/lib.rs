@@ -25,6 +25,7 @@ mod fetch;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 pub mod http;
+mod local_client;
 pub mod logging;
 pub mod login;
 mod page;

@@ -10,7 +10,8 @@ static HEAP: milena_system::Heap = milena_system::Heap;
 fn main() -> ExitCode {
     // If this binary was invoked as `milena`, run the CLI. The container images ship one binary for both the
     // broker and the CLI, because the two share most of their code.
-    if env::args_os().next().is_some_and(|name| Path::new(&name).ends_with("milena")) {
+    let program = env::args_os().next().unwrap_or_default();
+    if ["milena", "kubectl-milena"].iter().any(|name| Path::new(&program).ends_with(name)) {
         return milena_cli::run();
     }
     milena_system::limit_malloc_arenas();

@@ -219,6 +219,14 @@ async fn listen_schemas(cli: &Cli) -> Result<Option<Listener>, String> {
     }
 }
 
+/// Binds the REST API's listener if an address is configured.
+async fn listen_rest(cli: &Cli) -> Result<Option<Listener>, String> {
+    match cli.rest_listen {
+        Some(address) => Listener::bind(address, "--rest-listen, or spec.restApi").await.map(Some),
+        None => Ok(None),
+    }
+}
+
 /// Records the schema registry's port, which the broker advertises to the CLI and the console.
 fn announce_schemas(broker: &Broker, cli: &Cli) {
     if let Some(address) = cli.schemas_listen {

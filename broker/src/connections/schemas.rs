@@ -1,8 +1,6 @@
 //! The schema registry's listener, which serves both HTTP and HTTPS.
 
-mod security;
-
-use std::{io, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use http_body_util::Full;
 use hyper::{
@@ -10,26 +8,16 @@ use hyper::{
     body::{Body as _, Bytes, Incoming},
     header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue, ORIGIN, WWW_AUTHENTICATE},
 };
-use milena_http::ServerConfig;
 use milena_internal::schemas::Request as SchemaRequest;
-use milena_net::{Connection, Listener, PendingConnections};
+use milena_net::Listener;
 use milena_node::memory::{self, HTTP_RESPONSES, MemoryError};
 use milena_registry::{Error, Reply};
 use serde_json::json;
-use tokio::{
-    sync::Semaphore,
-    time::{sleep, timeout},
-};
-use tracing::debug;
+use tokio::{sync::Semaphore, time::timeout};
 
+use super::http_port::{BrokerProvider, HttpClient, HttpPort, Service};
 use crate::broker::Broker;
-use security::{RegistryClient, SecurityCache};
 
-/// Maximum number of schema registry connections. At the limit, a new connection evicts an existing
-/// connection, whose client then reconnects.
-const MAX_CONNECTIONS: usize = 1024;
-/// HTTP server config. It allows large headers, because they may include a bearer token.
-const HTTP: ServerConfig = ServerConfig { max_head_bytes: 64 * 1024, ..ServerConfig::DEFAULT };
 /// Maximum size of a request body in bytes. A stored schema is also limited by the `max.message.bytes` of the
 /// `_schemas` topic.
 const MAX_BODY_BYTES: usize = 8 << 20;
@@ -42,72 +30,28 @@ const SHORT_BODY_TOKENS: usize = 256;
 const MAX_LONG_BODIES: usize = 2;
 /// Time limit for receiving a request body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
-/// Delay after a failed accept, which usually means that file descriptors ran out.
-const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Returns the broker of this process that currently serves the registry.
-pub type BrokerProvider = Box<dyn Fn() -> Option<Arc<Broker>> + Send + Sync>;
-
-struct Port {
-    broker: BrokerProvider,
-    security_cache: SecurityCache,
+struct Registry {
+    port: Arc<HttpPort>,
     long_bodies: Semaphore,
 }
 
 /// Serves the registry for as long as the process lives.
 pub async fn serve_schemas(listener: Listener, broker: BrokerProvider) {
-    let port = Arc::new(Port {
-        broker,
-        security_cache: SecurityCache::default(),
-        long_bodies: Semaphore::new(MAX_LONG_BODIES),
-    });
-    // Scale the connection limit with the memory budget, because each connection may buffer its headers and a
-    // short body.
-    let (places, most) = (
-        PendingConnections::default(),
-        (memory::budgets().small_budget_bytes() >> 12).clamp(64, MAX_CONNECTIONS),
-    );
-    loop {
-        let connection = match listener.accept().await {
-            Ok(connection) => connection,
-            Err(error) => {
-                debug!(%error, "cannot accept a connection to the schema registry");
-                sleep(ACCEPT_RETRY_DELAY).await;
-                continue;
-            }
-        };
-        let (port, from) = (port.clone(), connection.peer().remote);
-        let place = places.enter(most, from.ip());
-        tokio::spawn(async move {
-            tokio::select! {
-                ended = port.serve(connection) => if let Err(error) = ended {
-                    debug!(%from, %error, "a connection to the schema registry ended");
-                },
-                () = place.lost() => debug!(%from, "evicted a schema registry connection: too many connections"),
-            }
-        });
-    }
+    let port = HttpPort::new(Service::Registry, broker);
+    let registry = Arc::new(Registry { port: port.clone(), long_bodies: Semaphore::new(MAX_LONG_BODIES) });
+    port.serve(listener, move |client, request| {
+        let registry = registry.clone();
+        async move { respond(registry.answer(&client, request).await) }
+    })
+    .await;
 }
 
-impl Port {
-    async fn serve(&self, connection: Connection) -> io::Result<()> {
-        // Drop the reference to the broker at the end of this block, because the broker may stop while the
-        // connection stays open.
-        let (connection, client) = {
-            let node = (self.broker)().ok_or(io::ErrorKind::NotConnected)?.node.clone();
-            connection.prepare(&node.config(), 1)?;
-            let security = self.security_cache.current(&node);
-            let connection = Box::pin(security.admit(connection, &node)).await?;
-            let client = RegistryClient::new(&connection, security);
-            (connection, client)
+impl Registry {
+    async fn answer(&self, client: &HttpClient, request: Request<Incoming>) -> Reply {
+        let Some(broker) = (self.port.broker)() else {
+            return Error::new(503, "No broker is running").into();
         };
-        let client = &client;
-        let handle = |request| async move { respond(self.answer(client, request).await) };
-        HTTP.serve(connection, handle).await.map_err(io::Error::other)
-    }
-
-    async fn answer(&self, client: &RegistryClient, request: Request<Incoming>) -> Reply {
-        let Some(broker) = (self.broker)() else { return Error::new(503, "No broker is running").into() };
         let reply = self.answer_by(&broker, client, request).await.unwrap_or_else(Reply::from);
         broker.schemas.count_request(reply.status);
         reply
@@ -116,7 +60,7 @@ impl Port {
     async fn answer_by(
         &self,
         broker: &Broker,
-        client: &RegistryClient,
+        client: &HttpClient,
         request: Request<Incoming>,
     ) -> Result<Reply, Error> {
         let (head, body) = request.into_parts();
@@ -131,7 +75,7 @@ impl Port {
         }
         let authorization = head.headers.get(AUTHORIZATION).map(HeaderValue::as_bytes);
         let requester = client
-            .log_in(broker, self.security_cache.current(&broker.node), authorization)
+            .log_in(broker, self.port.security.current(&broker.node), authorization)
             .await
             .map_err(|denied| {
                 Error::new(

@@ -1,4 +1,4 @@
-//! HTTP authentication for the schema registry, with the same credentials as the Kafka listeners.
+//! HTTP authentication for the schema registry and the REST API, with the credentials of the Kafka listeners.
 
 use std::{sync::Arc, time::Duration};
 
@@ -6,6 +6,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use milena_auth::{Denied, Principal};
 use milena_crds::listeners::{AuthenticationType, ServedListener};
 use milena_net::Peer;
+use milena_page::Credentials;
 
 use super::{
     Logins, certificate_principal,
@@ -35,11 +36,6 @@ pub struct Admitted<'a> {
     pub lifetime: Option<Duration>,
 }
 
-enum Secret {
-    Password { user: String, password: String },
-    Token(String),
-}
-
 impl Logins {
     /// Authenticates an HTTP client with the authentication config of these Kafka listeners. A password,
     /// token or certificate is ignored if none of the listeners supports that kind of credential.
@@ -52,7 +48,7 @@ impl Logins {
         shown: Shown<'a>,
     ) -> Result<Admitted<'a>, Denied> {
         let mut refusal = None;
-        for secret in shown.authorization.map(read_secrets).unwrap_or_default() {
+        for secret in shown.authorization.map(read_credentials).unwrap_or_default() {
             for listener in listeners {
                 match self.check_secret(listener, &secret, shown.is_private).await {
                     Some(Ok(Proven { principal, lifetime })) => {
@@ -84,14 +80,14 @@ impl Logins {
     async fn check_secret(
         self: &Arc<Self>,
         listener: &ServedListener,
-        secret: &Secret,
+        secret: &Credentials,
         is_private: bool,
     ) -> Option<Result<Proven, Denied>> {
         use AuthenticationType::{OAuth, Plain, ScramSha256, ScramSha512, ServiceAccount};
         let way = listener.authentication.as_ref()?;
         let fits = match secret {
-            Secret::Password { .. } => matches!(way.kind, Plain | ScramSha256 | ScramSha512),
-            Secret::Token(_) => matches!(way.kind, OAuth | ServiceAccount),
+            Credentials::Password { .. } => matches!(way.kind, Plain | ScramSha256 | ScramSha512),
+            Credentials::Token(_) => matches!(way.kind, OAuth | ServiceAccount),
         };
         if !fits {
             return None;
@@ -104,8 +100,8 @@ impl Logins {
             ))));
         }
         Some(match secret {
-            Secret::Token(token) => self.tokens.check(listener, token).await,
-            Secret::Password { user, password } => {
+            Credentials::Token(token) => self.tokens.check(listener, token).await,
+            Credentials::Password { username: user, password } => {
                 match Exchange::Plain.answer(self, listener, format!("\0{user}\0{password}").as_bytes()).await
                 {
                     Ok(Step::Done(proven, _)) => Ok(proven),
@@ -119,18 +115,18 @@ impl Logins {
 
 /// Parses the `Authorization` header. A password that looks like a JWT is also tried as a bearer token, for
 /// clients that support only Basic authentication.
-fn read_secrets(header: &[u8]) -> Vec<Secret> {
+pub fn read_credentials(header: &[u8]) -> Vec<Credentials> {
     let header = String::from_utf8_lossy(header);
     let (scheme, rest) = header.trim().split_once(' ').unwrap_or_default();
     if scheme.eq_ignore_ascii_case("bearer") {
-        return vec![Secret::Token(rest.trim().to_owned())];
+        return vec![Credentials::Token(rest.trim().to_owned())];
     }
     let decoded = STANDARD.decode(rest.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"));
     let decoded = decoded.and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default();
     let Some((user, password)) = decoded.split_once(':') else { return Vec::new() };
-    let token = password.starts_with("eyJ").then(|| Secret::Token(password.trim().to_owned()));
+    let token = password.starts_with("eyJ").then(|| Credentials::Token(password.trim().to_owned()));
     token
         .into_iter()
-        .chain([Secret::Password { user: user.to_owned(), password: password.to_owned() }])
+        .chain([Credentials::Password { username: user.to_owned(), password: password.to_owned() }])
         .collect()
 }

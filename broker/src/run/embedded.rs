@@ -7,6 +7,7 @@ mod identity;
 mod kafka_listeners;
 mod listeners;
 mod mirrors;
+mod rest;
 mod schema_objects;
 mod schemas;
 mod users;
@@ -37,7 +38,14 @@ use super::{
     DEFAULT_CONSOLE_ADDRESS, Running, StopSignals, announce_schemas, control,
     legacy_throttles::LegacyThrottles, listen_http, listen_zookeeper, serve_http, settings::StartupConfig,
 };
-use crate::{api, broker::Broker, cli::Cli, connections::serve_schemas, disks::generation, zookeeper};
+use crate::{
+    api,
+    broker::Broker,
+    cli::Cli,
+    connections::{serve_rest, serve_schemas},
+    disks::generation,
+    zookeeper,
+};
 use banner::{console_line, greeting};
 use fleet::Fleet;
 use identity::NewIds;
@@ -163,12 +171,18 @@ pub async fn serve(
     let for_zookeeper = listen_zookeeper(&cli).await?;
     let for_schemas = schemas::listen(&mut cli, &embedded, first_id).await?;
     listening += &schemas::banner_line(&cli, &embedded, first_id);
+    let for_rest = rest::listen(&mut cli, &embedded, first_id).await?;
+    listening.extend(for_rest.as_ref().map(|listener| format!("REST API: {}\n", listener.address())));
     let running = start_all(&cli, &embedded, &values, dirs, listeners, adopted).await?;
     let mut fleet = Fleet::new(cli.clone(), embedded.clone(), values, running);
     serve_http(http, fleet.probed());
     if let Err(refusal) = schema_objects::register(schema_objects, &fleet.probed()).await {
         fleet.stop_all().await;
         return Err(refusal);
+    }
+    if let Some(listener) = for_rest {
+        let brokers = fleet.probed();
+        tokio::spawn(serve_rest(listener, cli.rest_listener.clone(), Box::new(move || brokers.first())));
     }
     if let Some(listener) = for_schemas {
         let brokers = fleet.probed();

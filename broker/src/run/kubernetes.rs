@@ -28,11 +28,16 @@ use tokio::{
 use tracing::{info, warn};
 
 use super::{
-    Running, StopSignals, announce_schemas, legacy_throttles::LegacyThrottles, listen_http, listen_schemas,
-    listen_zookeeper, serve_http, settings::StartupConfig,
+    Running, StopSignals, announce_schemas, legacy_throttles::LegacyThrottles, listen_http, listen_rest,
+    listen_schemas, listen_zookeeper, serve_http, settings::StartupConfig,
 };
 use crate::{
-    api, broker::Broker, cli::Cli, connections::serve_schemas, disks::generation, process::BrokerProcess,
+    api,
+    broker::Broker,
+    cli::Cli,
+    connections::{serve_rest, serve_schemas},
+    disks::generation,
+    process::BrokerProcess,
     zookeeper,
 };
 use readiness::CatchUp;
@@ -78,6 +83,7 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
     let listener = Listener::bind(cli.listen, "--listen").await?;
     let for_zookeeper = listen_zookeeper(&cli).await?;
     let for_schemas = listen_schemas(&cli).await?;
+    let for_rest = listen_rest(&cli).await?;
     let internal = Listener::bind(internal_address(&cli), "MILENA_INTERNAL_LISTEN").await?;
     let started = StartupConfig::new(file, given, LegacyThrottles::load(dir.path()))
         .in_cluster(&kubernetes.image().borrow());
@@ -117,6 +123,10 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
     let copy = milena_archive_io::Storage::of(&broker.node).filter(|storage| storage.is_copy());
     let copy_watch = OptionFuture::from(copy.map(|_| kubernetes.watch_copy(&cluster))).await;
     let running = Running::start(broker.clone(), started, vec![listener], Some(internal)).await;
+    if let Some(listener) = for_rest {
+        let broker = broker.clone();
+        tokio::spawn(serve_rest(listener, cli.rest_listener.clone(), Box::new(move || Some(broker.clone()))));
+    }
     if let Some(listener) = for_schemas {
         let answering = broker.clone();
         tokio::spawn(serve_schemas(listener, Box::new(move || Some(answering.clone()))));
@@ -162,6 +172,7 @@ fn listen_on_both_families(cli: &mut Cli) {
     let optional = [
         &mut cli.http_listen,
         &mut cli.schemas_listen,
+        &mut cli.rest_listen,
         &mut cli.zookeeper_listen,
         &mut cli.kubernetes.internal_listen,
     ];

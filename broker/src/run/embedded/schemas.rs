@@ -49,7 +49,7 @@ pub fn banner_line(cli: &Cli, embedded: &Embedded, first: i32) -> String {
     }
 }
 
-fn kafka_listeners(embedded: &Embedded, broker: i32) -> Vec<ServedListener> {
+pub fn kafka_listeners(embedded: &Embedded, broker: i32) -> Vec<ServedListener> {
     let served = embedded.listeners(broker).borrow().served.clone();
     served.map_or_else(|| vec![ListenerState::plain(0)], |served| served.listeners.clone())
 }

@@ -114,7 +114,9 @@ impl Authorizer {
                  org.apache.kafka.metadata.authorizer.StandardAuthorizer"
             ));
         }
-        let names = principals.split(';').filter_map(|principal| principal.trim().strip_prefix("User:"));
+        let names = principals
+            .split(';')
+            .filter_map(|principal| milena_auth::acl::user_of_principal(principal.trim()));
         Ok(Authorizer::On(Authorization {
             super_users: names.map(str::to_owned).collect(),
             ..Authorization::default()

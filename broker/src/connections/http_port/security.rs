@@ -1,4 +1,4 @@
-//! TLS and authentication for the schema registry. It has no security configuration of its own: it uses the
+//! TLS and authentication for the schema registry and the REST API. They use the
 //! certificates and authentication methods of the Kafka listeners.
 
 use std::{
@@ -25,38 +25,62 @@ const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Time after which a connection's credentials are checked again.
 const LOGIN_LIFETIME: Duration = Duration::from_secs(60);
 
-/// The schema registry's TLS and authentication configuration, derived from the Kafka listeners at one point
+/// An HTTP port's TLS and authentication configuration, derived from the Kafka listeners at one point
 /// in time.
 pub struct Security {
-    /// The Kafka listeners that the registry's security configuration was derived from, kept to detect when
+    /// The service's name in error messages.
+    title: &'static str,
+    /// The listener name under which failed authentications are logged.
+    audit_name: &'static str,
+    /// The Kafka listeners that this security configuration was derived from, kept to detect when
     /// they change.
     served: Option<Arc<ServedListeners>>,
     listeners: Vec<ServedListener>,
     tls: Option<Arc<ServerConfig>>,
 }
 
-/// Caches the schema registry's security configuration, and rebuilds it when the Kafka listeners change.
-#[derive(Default)]
-pub struct SecurityCache(Mutex<Option<Arc<Security>>>);
+/// Caches an HTTP port's security configuration, and rebuilds it when the Kafka listeners change.
+pub struct SecurityCache {
+    service: Service,
+    current: Mutex<Option<Arc<Security>>>,
+}
+
+/// What an HTTP port serves.
+pub enum Service {
+    Registry,
+    /// The REST API, with the name of the only Kafka listener whose clients it accepts.
+    Rest(Option<String>),
+}
 
 impl SecurityCache {
+    pub fn new(service: Service) -> SecurityCache {
+        SecurityCache { service, current: Mutex::default() }
+    }
+
     pub fn current(&self, node: &Node) -> Arc<Security> {
         let served = node.control.listeners(node.id).borrow().served.clone();
         let address = |served: &Option<Arc<ServedListeners>>| served.as_ref().map(Arc::as_ptr);
-        let mut known = self.0.lock();
+        let mut known = self.current.lock();
         match known.as_ref().filter(|security| address(&security.served) == address(&served)) {
             Some(security) => security.clone(),
-            None => known.insert(Arc::new(Security::new(node, served))).clone(),
+            None => known.insert(Arc::new(Security::new(node, &self.service, served))).clone(),
         }
     }
 }
 
 impl Security {
-    fn new(node: &Node, served: Option<Arc<ServedListeners>>) -> Security {
+    fn new(node: &Node, service: &Service, served: Option<Arc<ServedListeners>>) -> Security {
         let mut listeners =
             served.as_ref().map_or_else(|| vec![ListenerState::plain(0)], |it| it.listeners.clone());
-        listeners.retain(|listener| crate::schemas::port(node, &listener.name).is_some());
-        let mut security = Security { served, listeners, tls: None };
+        listeners.retain(|listener| match service {
+            Service::Registry => crate::schemas::port(node, &listener.name).is_some(),
+            Service::Rest(only) => only.as_ref().is_none_or(|only| *only == listener.name),
+        });
+        let (title, audit_name) = match service {
+            Service::Registry => ("schema registry", "registry"),
+            Service::Rest(_) => ("REST API", "rest"),
+        };
+        let mut security = Security { title, audit_name, served, listeners, tls: None };
         let clients = security
             .mtls_listener()
             .and_then(|listener| listener.tls.as_ref()?.client_authorities.as_deref());
@@ -100,7 +124,7 @@ impl Security {
 }
 
 /// A connected client.
-pub struct RegistryClient {
+pub struct HttpClient {
     peer: Arc<Peer>,
     is_encrypted: bool,
     /// The security configuration at the time of the TLS handshake.
@@ -118,10 +142,10 @@ struct CachedAuthentication {
     requester: Arc<Requester>,
 }
 
-impl RegistryClient {
-    pub fn new(connection: &Connection, at_handshake: Arc<Security>) -> RegistryClient {
+impl HttpClient {
+    pub fn new(connection: &Connection, at_handshake: Arc<Security>) -> HttpClient {
         let (peer, is_encrypted) = (connection.peer().clone(), connection.is_encrypted());
-        RegistryClient { peer, is_encrypted, at_handshake, login: Mutex::default() }
+        HttpClient { peer, is_encrypted, at_handshake, login: Mutex::default() }
     }
 
     /// Authenticates a request with the given `Authorization` header.
@@ -164,9 +188,9 @@ impl RegistryClient {
             security.listeners.iter().filter(|it| self.is_encrypted || it.tls.is_none()).collect();
         if listeners.is_empty() {
             let why = if security.listeners.is_empty() {
-                "the Kafka listener that the schema registry authenticates with is not open"
+                format!("the Kafka listener that the {} authenticates with is not open", security.title)
             } else {
-                "the schema registry requires TLS: use https"
+                format!("the {} requires TLS: use https", security.title)
             };
             return Err(Denied::openly(why));
         }
@@ -198,8 +222,10 @@ impl RegistryClient {
             // send credentials only after a 401 response.
             Err(denied) if authorization.is_none() && !has_certificate => Err(denied),
             Err(denied) => {
-                let named =
-                    ServedListener { name: "registry".to_owned(), ..ListenerState::plain(peer.local.port()) };
+                let named = ServedListener {
+                    name: security.audit_name.to_owned(),
+                    ..ListenerState::plain(peer.local.port())
+                };
                 broker.logins.refuse(
                     &Peer::for_listener(named, peer.remote, peer.local.ip()),
                     mechanism,

@@ -1,0 +1,155 @@
+//! The REST API's listener. It authenticates and authorizes requests, and passes them to [`milena_rest`].
+
+use std::{net::IpAddr, sync::Arc, time::Duration};
+
+use http_body_util::Full;
+use hyper::{
+    HeaderMap, Request, Response, StatusCode,
+    body::{Bytes, Incoming},
+    header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HOST, HeaderValue, ORIGIN, WWW_AUTHENTICATE},
+    http::uri::Authority,
+};
+use milena_admin::Config;
+use milena_auth::acl::{AclOperation, AclResourceType};
+use milena_net::{Listener, Peer};
+use milena_node::{
+    auth::Requester,
+    memory::{self, HTTP_RESPONSES},
+    node::Node,
+};
+use milena_rest::{Caller, OPENAPI, RestApi, RestError, Route};
+
+use super::http_port::{BrokerProvider, HttpClient, HttpPort, Service};
+use crate::{
+    local_client::{SameCluster, own_address, sasl_for},
+    login::http::read_credentials,
+};
+
+/// Time for which a request is retried, for example while a new leader is elected.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Serves the REST API for as long as the process lives. `only` restricts it to the clients of one Kafka listener.
+pub async fn serve_rest(listener: Listener, only: Option<String>, broker: BrokerProvider) {
+    let port = HttpPort::new(Service::Rest(only), broker);
+    let shared = (port.clone(), Arc::new(RestApi::new(memory::budgets().page_bytes() / 2)));
+    port.serve(listener, move |client, request| {
+        let (port, api) = shared.clone();
+        async move {
+            if request.uri().path() == "/openapi.yaml" {
+                return respond(StatusCode::OK, "application/yaml", OPENAPI.into());
+            }
+            match Box::pin(handle(&port, &api, &client, request)).await {
+                Ok(body) => respond(StatusCode::OK, "application/json", body),
+                Err(error) => respond(error.status, "application/json", error.body().into()),
+            }
+        }
+    })
+    .await;
+}
+
+async fn handle(
+    port: &HttpPort,
+    api: &RestApi,
+    client: &HttpClient,
+    request: Request<Incoming>,
+) -> Result<Bytes, RestError> {
+    let route = Route::parse(request.method(), request.uri().path())?;
+    let broker = (port.broker)()
+        .ok_or_else(|| RestError::new(StatusCode::SERVICE_UNAVAILABLE, "no broker is running"))?;
+    let authorization = request.headers().get(AUTHORIZATION).map(HeaderValue::as_bytes);
+    let requester = client.log_in(&broker, port.security.current(&broker.node), authorization).await;
+    let requester = requester.map_err(|denied| {
+        RestError::new(StatusCode::UNAUTHORIZED, denied.told().unwrap_or("invalid credentials"))
+    })?;
+    reject_web_pages(&requester.peer, request.headers())?;
+    let caller = caller(&broker.node, &requester.peer, authorization.unwrap_or_default())?;
+    authorize(&broker.node, &requester, &route).await?;
+    let cluster_id = broker.node.view().image.cluster_id.clone();
+    // In standalone mode, this broker can be stopped while the request is waiting for another.
+    drop(broker);
+    let body = api.handle(&cluster_id, caller, &route, request).await?;
+    HTTP_RESPONSES.hold(body.into()).map_err(|error| RestError::new(StatusCode::SERVICE_UNAVAILABLE, error))
+}
+
+/// Prevents cross-site request forgery, and DNS rebinding against a broker on a developer's machine.
+fn reject_web_pages(peer: &Peer, headers: &HeaderMap) -> Result<(), RestError> {
+    if headers.contains_key(ORIGIN) {
+        return Err(RestError::new(
+            StatusCode::FORBIDDEN,
+            "web pages may not use this API: the request has an Origin header",
+        ));
+    }
+    let host = headers.get(HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
+    let host = host.as_ref().map_or("localhost", |host| host.host().trim_matches(['[', ']']));
+    let is_local = host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok();
+    if peer.listener.authentication.is_none() && peer.local.ip().is_loopback() && !is_local {
+        return Err(RestError::new(
+            StatusCode::FORBIDDEN,
+            "anonymous requests to a loopback address must use localhost or an IP address",
+        ));
+    }
+    Ok(())
+}
+
+/// Checks the ACLs with the caller's address. The partition's leader checks them too, but sees this broker's address.
+async fn authorize(node: &Node, requester: &Requester, route: &Route) -> Result<(), RestError> {
+    let (operation, topic) = match route {
+        Route::Produce { topic } => (AclOperation::Write, topic.as_str()),
+        Route::Read { topic, .. } => (AclOperation::Read, topic.as_str()),
+        Route::Clusters | Route::Cluster => return Ok(()),
+    };
+    milena_crds::names::check_topic_name(topic)
+        .map_err(|error| RestError::new(StatusCode::BAD_REQUEST, error))?;
+    let permissions = requester.rights(&node.authorizer);
+    permissions.review_access(operation, AclResourceType::Topic, [topic]).await;
+    if permissions.allow(operation, AclResourceType::Topic, topic) {
+        return Ok(());
+    }
+    let principal = requester.peer.principal.load();
+    Err(RestError::new(
+        StatusCode::FORBIDDEN,
+        format!("{} lacks the {operation:?} permission on topic {topic}", **principal),
+    ))
+}
+
+/// Builds the config with which the API connects to the Kafka listener that accepted the caller.
+fn caller(node: &Arc<Node>, peer: &Peer, authorization: &[u8]) -> Result<Caller, RestError> {
+    let listener = &peer.listener;
+    let sasl = read_credentials(authorization).iter().find_map(|credentials| sasl_for(listener, credentials));
+    if sasl.is_none() && listener.authentication.is_some() {
+        return Err(RestError::new(
+            StatusCode::UNAUTHORIZED,
+            "the REST API needs a password or a token instead of a client certificate",
+        ));
+    }
+    // Port 0 stands for the default listener of a cluster without `spec.listeners`.
+    let address = own_address(node, Some(listener.port).filter(|port| *port != 0));
+    let address =
+        address.ok_or_else(|| RestError::new(StatusCode::SERVICE_UNAVAILABLE, "the broker is starting"))?;
+    // A session must not outlive the broker, the address or the protocol that it was created for.
+    let target = format!("{:p} {address} {} {sasl:?} ", Arc::as_ptr(node), listener.security_protocol());
+    let key = [target.as_bytes(), if sasl.is_some() { authorization } else { &[] }].concat();
+    let dial = Arc::new(SameCluster::new(node, listener));
+    Ok(Caller {
+        key,
+        config: Config {
+            sasl,
+            dial,
+            client_id: "milena-rest".to_owned(),
+            patience: RETRY_TIMEOUT,
+            ..Config::new(&address)
+        },
+    })
+}
+
+fn respond(status: StatusCode, content_type: &'static str, body: Bytes) -> Response<Full<Bytes>> {
+    let mut response = Response::new(Full::new(body));
+    *response.status_mut() = status;
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    if status == StatusCode::UNAUTHORIZED {
+        headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"Kafka\""));
+    }
+    response
+}

@@ -1,9 +1,13 @@
 """The CLI, inside a broker pod and on a workstation, and the web console."""
 import json
+import os
+import subprocess
+import tarfile
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
-from harness import machine
+from harness import connect, machine
 from harness.client import make_known
 from harness.kube import Namespace, cluster, namespace, topic
 from harness.people import MILENA, milena, page, token
@@ -50,6 +54,22 @@ def test_cli_inside_and_outside_a_pod(demo: Namespace) -> None:
     for said in (demo.run(*pod, *read), machine.inside(MILENA, *named), milena(*named).stdout):
         assert sorted(said.split()) == ["0", "1", "2"]
     demo.delete("kafkatopic", "spoken")
+
+
+def test_support_bundle_as_a_kubectl_plugin(guarded: Namespace, tmp_path: Path) -> None:
+    """The Kubernetes part is collected even though the brokers reject the anonymous CLI."""
+    (tmp_path / "kubectl-milena").symlink_to(MILENA)
+    guarded.apply(connect.connector("database", "missing", "Sink", {"connection": "hunter2"}))
+    command = ["kubectl", "milena", "-n", guarded.name, "support-bundle", "-f", tmp_path / "bundle.tar.gz"]
+    subprocess.run(command, env={**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}"}, check=True)
+    with tarfile.open(tmp_path / "bundle.tar.gz") as archive:
+        files = {one.name.partition("/")[2]: archive.extractfile(one).read().decode() for one in archive}
+    assert "kafka: " in files["errors.txt"]
+    assert "milena_replicas" in files["metrics/demo-0.txt"]
+    assert "logs/demo-0.log" in files and any(name.startswith("logs/milena-") for name in files)
+    assert '"Ready"' in files["kubernetes/kafkaclusters.json"]
+    assert "database" in files["kubernetes/kafkaconnectors.json"]
+    assert "hunter2" not in str(files) and "PRIVATE KEY" not in str(files)
 
 
 def test_cli_with_authentication(guarded: Namespace) -> None:

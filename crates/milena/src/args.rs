@@ -8,8 +8,8 @@ use clap::{Parser, Subcommand, ValueEnum};
 use milena_admin::{GroupWatch, units};
 
 use crate::commands::{
-    acls, backup, configs, consume, convert, groups, health, log_dirs, log_levels, mirror, produce, quotas,
-    schemas, topics, traffic, users,
+    acls, backup, configs, consume, convert, groups, health, log_dirs, log_levels, mirror, produce, profiles,
+    quotas, reassignments, schemas, support_bundle, topics, traffic, users,
 };
 
 pub use kubectl_order::normalize_order;
@@ -64,6 +64,14 @@ pub struct Args {
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Cluster")]
 pub struct Connect {
+    /// Name of a saved profile with these options [default: $MILENA_PROFILE, or the current profile]
+    #[arg(long, global = true, value_name = "NAME")]
+    pub profile: Option<String>,
+
+    /// Whether the program runs as `kubectl milena`.
+    #[arg(skip)]
+    pub is_kubectl_plugin: bool,
+
     /// Comma-separated list of brokers to connect to [default: $MILENA_BOOTSTRAP_SERVER]
     #[arg(short, long, global = true, value_name = "HOST:PORT")]
     pub bootstrap_server: Option<String>,
@@ -95,12 +103,13 @@ pub struct Connect {
 }
 
 impl Connect {
-    /// Returns true if a flag selects a cluster in Kubernetes.
+    /// Returns true if a flag, or running as a kubectl plugin, selects a cluster in Kubernetes.
     pub fn selects_kafka_cluster(&self) -> bool {
         self.cluster.is_some()
             || self.namespace.is_some()
             || self.context.is_some()
             || self.kubeconfig.is_some()
+            || self.is_kubectl_plugin && self.bootstrap_server.is_none()
     }
 }
 
@@ -189,6 +198,14 @@ pub enum Command {
     /// List the restore points in a cluster's bucket, or delete the objects of a cluster copy
     #[command(visible_alias = "backups", after_help = backup::EXAMPLES)]
     Backup(backup::Args),
+    /// Move partition replicas between brokers, and show the progress
+    #[command(visible_aliases = ["reassignment", "reassign"], after_help = reassignments::EXAMPLES)]
+    Reassignments(reassignments::Args),
+    /// Save versions, resources, conditions, logs and metrics to an archive, without secrets or records
+    SupportBundle(support_bundle::Args),
+    /// List, save, select and delete named connection options
+    #[command(visible_alias = "profile", after_help = profiles::EXAMPLES)]
+    Profiles(profiles::Args),
     /// Print a shell completion script
     #[command(after_help = "Example:\n  source <(milena completions bash)")]
     Completions {

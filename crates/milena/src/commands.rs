@@ -13,8 +13,11 @@ pub mod log_dirs;
 pub mod log_levels;
 pub mod mirror;
 pub mod produce;
+pub mod profiles;
 pub mod quotas;
+pub mod reassignments;
 pub mod schemas;
+pub mod support_bundle;
 pub mod topics;
 pub mod traffic;
 pub mod transactions;
@@ -31,12 +34,22 @@ use crate::{
 };
 
 /// Runs the selected command.
-pub async fn run(args: Args, out: &mut Out) -> CommandResult {
+pub async fn run(mut args: Args, out: &mut Out) -> CommandResult {
     if let Command::Completions { shell, typed } = args.command {
         return match typed.is_empty() {
             true => Ok(out.write_all(script(shell).as_bytes())?),
             false => write_names(shell, typed, out).await,
         };
+    }
+    if let Command::Profiles(profiles) = args.command {
+        return profiles::run(profiles, args.connect, out);
+    }
+    // These commands do not connect to a cluster.
+    if !matches!(args.command, Command::Convert(_) | Command::Backup(_)) {
+        crate::profiles::apply(&mut args.connect)?;
+    }
+    if let Command::SupportBundle(bundle) = args.command {
+        return support_bundle::run(bundle, &args.connect, out).await;
     }
     if let Command::LogLevels(levels) = &args.command
         && levels.operator
@@ -70,10 +83,14 @@ pub async fn run(args: Args, out: &mut Out) -> CommandResult {
         Command::Transactions => transactions::run(&cluster, out).await,
         Command::Clients => clients::run(&cluster, out).await,
         Command::Traffic(args) => traffic::run(args, &cluster, out).await,
+        Command::Reassignments(args) => reassignments::run(args, &cluster, out).await,
         Command::Mirror(args) => mirror::run(args, &cluster, out).await,
-        Command::Backup(_) | Command::Convert(_) | Command::Schemas(_) | Command::Completions { .. } => {
-            Ok(())
-        }
+        Command::Backup(_)
+        | Command::Convert(_)
+        | Command::Schemas(_)
+        | Command::Profiles(_)
+        | Command::SupportBundle(_)
+        | Command::Completions { .. } => Ok(()),
     }
 }
 

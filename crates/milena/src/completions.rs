@@ -46,7 +46,8 @@ pub async fn write_names(shell: Shell, typed: Vec<OsString>, out: &mut Out) -> C
     let mut words = normalize_order(typed);
     words.push(CURSOR_WORD.into());
     let Ok(matches) = Args::command().ignore_errors(true).try_get_matches_from(words) else { return Ok(()) };
-    let Ok(cluster) = Connect::from_arg_matches(&matches) else { return Ok(()) };
+    let Ok(mut cluster) = Connect::from_arg_matches(&matches) else { return Ok(()) };
+    crate::profiles::apply(&mut cluster)?;
     // For zsh, print the subcommands too. Clap's zsh script does not complete them at a position that also
     // accepts a topic or group name, such as after `milena topics`.
     if let (Shell::Zsh, Some((command, inner))) = (shell, matches.subcommand())

@@ -34,7 +34,8 @@ pub fn configured_registry(properties: &Properties) -> Result<Option<Registry>, 
 
 /// Merges the client properties from the config file, the environment and the command line.
 pub fn read_properties(args: &Connect) -> Result<Properties, CommandError> {
-    let said = |name| env::var_os(name).filter(|value| !value.is_empty());
+    // A profile replaces the environment variables.
+    let said = |name| env::var_os(name).filter(|value| !value.is_empty() && args.profile.is_none());
     let file = args.command_config.clone().or_else(|| said("MILENA_COMMAND_CONFIG").map(PathBuf::from));
     let mut properties = match file {
         Some(file) => Properties::read(&file)?,

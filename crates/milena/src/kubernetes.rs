@@ -4,6 +4,7 @@ mod forward;
 mod listener;
 pub mod operator;
 mod pods;
+pub mod support;
 
 use std::{env, sync::Arc, time::Duration};
 
@@ -96,23 +97,7 @@ fn access(args: &Connect) -> Result<Access, CommandError> {
 /// Properties that the user did not set are derived from the cluster's listeners.
 pub async fn find(mut properties: Properties, args: &Connect) -> Result<(Config, String), CommandError> {
     let access = access(args)?;
-    let (name, namespace) = (args.cluster.as_deref(), args.namespace.as_deref());
-    let anywhere = name.is_none() && namespace.is_none();
-    // If the CLI runs in a broker pod, default to that broker's KafkaCluster.
-    let own = env::var("MILENA_CLUSTER").ok().filter(|_| anywhere && access.is_own_cluster());
-    let name = name.or(own.as_deref());
-    let namespace = namespace.unwrap_or(&access.namespace).to_owned();
-    let client = milena_kubeclient::client(&access, USER_AGENT).map_err(CommandError::new)?;
-    let mut clusters = list(&client, &format!("/namespaces/{namespace}"), name).await?;
-    if clusters.is_empty() && anywhere {
-        // Search all namespaces, if RBAC allows it.
-        clusters = list(&client, "", name).await.unwrap_or_default();
-    }
-    clusters.retain(|cluster| name.is_none_or(|name| cluster.metadata.name == name));
-    let [cluster] = clusters.as_slice() else {
-        let place = args.selects_kafka_cluster().then_some(namespace.as_str());
-        return Err(selection_error(&clusters, name, place));
-    };
+    let (client, cluster) = select(&access, args).await?;
     let Metadata { name, namespace } = &cluster.metadata;
     let found = format!("{name} in namespace {namespace}");
     let plain = vec![Listener::plain(POD_CLIENT_PORT)];
@@ -194,4 +179,27 @@ fn cause(error: &kube::Error) -> String {
         kube::Error::Api(status) if status.code == 401 => UNAUTHORIZED_MESSAGE.to_owned(),
         other => other.to_string(),
     }
+}
+
+/// Returns the only KafkaCluster that matches the flags.
+async fn select(access: &Access, args: &Connect) -> Result<(Client, KafkaCluster), CommandError> {
+    let (name, namespace) = (args.cluster.as_deref(), args.namespace.as_deref());
+    let anywhere = name.is_none() && namespace.is_none();
+    // If the CLI runs in a broker pod, default to that broker's KafkaCluster.
+    let own = env::var("MILENA_CLUSTER").ok().filter(|_| anywhere && access.is_own_cluster());
+    let name = name.or(own.as_deref());
+    let namespace = namespace.unwrap_or(&access.namespace).to_owned();
+    let client = milena_kubeclient::client(access, USER_AGENT).map_err(CommandError::new)?;
+    let mut clusters = list(&client, &format!("/namespaces/{namespace}"), name).await?;
+    if clusters.is_empty() && anywhere {
+        // Search all namespaces, if RBAC allows it.
+        clusters = list(&client, "", name).await.unwrap_or_default();
+    }
+    clusters.retain(|cluster| name.is_none_or(|name| cluster.metadata.name == name));
+    let is_unique = clusters.len() == 1;
+    let Some(cluster) = clusters.pop_if(|_| is_unique) else {
+        let place = args.selects_kafka_cluster().then_some(namespace.as_str());
+        return Err(selection_error(&clusters, name, place));
+    };
+    Ok((client, cluster))
 }

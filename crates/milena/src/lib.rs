@@ -13,6 +13,7 @@
 
 mod advice;
 mod args;
+mod bundle;
 mod commands;
 mod completions;
 mod connect;
@@ -20,10 +21,11 @@ mod input;
 #[cfg_attr(not(feature = "kubernetes"), path = "no_kubernetes.rs")]
 mod kubernetes;
 mod output;
+mod profiles;
 #[cfg(test)]
 mod reference;
 
-use std::{env, fmt, io, process::ExitCode};
+use std::{env, fmt, io, path::Path, process::ExitCode};
 
 use milena_admin::user_input::parse_arguments;
 
@@ -100,7 +102,11 @@ impl From<io::Error> for CommandError {
 
 /// Runs the command in the process's arguments, and returns the exit code.
 pub fn run() -> ExitCode {
-    let args: Args = parse_arguments(args::normalize_order(env::args_os().collect()));
+    let mut words = args::normalize_order(env::args_os().collect());
+    let plugin = words.first_mut().filter(|program| Path::new(program).ends_with("kubectl-milena"));
+    let is_kubectl_plugin = plugin.map(|program| *program = "kubectl milena".into()).is_some();
+    let mut args: Args = parse_arguments(words);
+    args.connect.is_kubectl_plugin = is_kubectl_plugin;
     let mut out = Out::new(args.output, args.color, args.sort.clone());
     // One thread is enough, because commands mostly wait for the cluster.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

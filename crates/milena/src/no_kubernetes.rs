@@ -34,3 +34,13 @@ pub mod operator {
         Err(super::unsupported_error())
     }
 }
+
+pub mod support {
+    pub async fn collect(
+        _: &crate::args::Connect,
+        _: u32,
+        _: &mut crate::bundle::Bundle,
+    ) -> crate::CommandResult {
+        Err(super::unsupported_error())
+    }
+}

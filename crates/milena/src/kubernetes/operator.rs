@@ -15,7 +15,7 @@ use crate::CommandError;
 const LEVELS_ANNOTATION: &str = "milena.dev/log-levels";
 /// Label selector for the operator's Deployment. Finding the Deployment also gives the name of the operator's
 /// Lease, because the Helm chart names them the same.
-const OPERATOR_LABEL: &str = "app.kubernetes.io/name=milena-operator";
+pub const OPERATOR_LABEL: &str = "app.kubernetes.io/name=milena-operator";
 
 #[derive(Deserialize)]
 struct Objects {

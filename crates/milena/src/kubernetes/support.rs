@@ -1,0 +1,124 @@
+//! Collects the Kubernetes part of a support bundle. It never requests Secrets or ConfigMaps.
+
+use k8s_openapi::api::core::v1::Pod;
+use kube::{
+    Api, Client, ResourceExt as _,
+    api::{ListParams, LogParams},
+    core::Request,
+};
+use serde_json::Value;
+
+use super::{Metadata, access, cause, operator::OPERATOR_LABEL, select};
+use crate::{
+    CommandError, CommandResult,
+    args::Connect,
+    bundle::{Bundle, fetch_metrics},
+};
+
+const CUSTOM_RESOURCES: [&str; 8] = [
+    "kafkaclusters",
+    "kafkaconnectors",
+    "kafkaconnects",
+    "kafkamirrors",
+    "kafkapartitions",
+    "kafkaschemas",
+    "kafkatopics",
+    "kafkausers",
+];
+/// The API path and the plural of each kind that has the cluster's label.
+const LABELED_RESOURCES: [(&str, &str); 5] = [
+    ("api/v1", "persistentvolumeclaims"),
+    ("api/v1", "services"),
+    ("apis/apps/v1", "statefulsets"),
+    ("apis/coordination.k8s.io/v1", "leases"),
+    ("apis/policy/v1", "poddisruptionbudgets"),
+];
+
+/// Adds the resources, logs and metrics of the selected KafkaCluster and of the operator.
+pub async fn collect(flags: &Connect, log_lines: u32, bundle: &mut Bundle) -> CommandResult {
+    let (client, cluster) = match async { select(&access(flags)?, flags).await }.await {
+        Ok(selected) => selected,
+        Err(error) => {
+            bundle.report("kubernetes", error);
+            return Ok(());
+        }
+    };
+    let Metadata { name, namespace } = &cluster.metadata;
+    bundle.add_json("kubernetes/version", async { client.apiserver_version().await.map_err(failed) }).await?;
+    let (all, labeled) =
+        (ListParams::default(), ListParams::default().labels(&format!("milena.dev/cluster={name}")));
+    let custom = CUSTOM_RESOURCES.map(|plural| ("apis/milena.dev/v1alpha1", plural, &all));
+    for (api, plural, selector) in custom
+        .into_iter()
+        .chain(LABELED_RESOURCES.map(|(api, plural)| (api, plural, &labeled)))
+        .chain([("api/v1", "events", &all)])
+    {
+        let request = Request::new(format!("/{api}/namespaces/{namespace}/{plural}"))
+            .list(selector)
+            .map_err(CommandError::new)?;
+        bundle
+            .add_json(&format!("kubernetes/{plural}"), async {
+                client.request::<Value>(request).await.map_err(failed)
+            })
+            .await?;
+    }
+    // Connect's workers are left out, because connectors log their configs and records.
+    let brokers = format!("milena.dev/cluster={name},app.kubernetes.io/component=broker");
+    for (container, pods, labels) in [
+        ("broker", Api::<Pod>::namespaced(client.clone(), namespace), brokers.as_str()),
+        ("operator", Api::all(client.clone()), OPERATOR_LABEL),
+    ] {
+        match pods.list(&ListParams::default().labels(labels)).await {
+            Ok(pods) => {
+                for pod in pods {
+                    collect_pod(&client, &pod, container, log_lines, bundle).await?;
+                }
+            }
+            Err(error) => bundle.report(&format!("{container} pods"), failed(error)),
+        }
+    }
+    Ok(())
+}
+
+async fn collect_pod(
+    client: &Client,
+    pod: &Pod,
+    container: &str,
+    log_lines: u32,
+    bundle: &mut Bundle,
+) -> CommandResult {
+    let (api, name) =
+        (Api::<Pod>::namespaced(client.clone(), &pod.namespace().unwrap_or_default()), pod.name_any());
+    bundle.add_json(&format!("pods/{name}"), async { Ok::<_, CommandError>(pod) }).await?;
+    let mut statuses = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
+    let has_restarted = statuses.any(|status| status.name == container && status.restart_count > 0);
+    for (suffix, previous) in [("", false)].into_iter().chain(has_restarted.then_some((".previous", true))) {
+        let options = LogParams {
+            container: Some(container.to_owned()),
+            previous,
+            tail_lines: Some(log_lines.into()),
+            ..LogParams::default()
+        };
+        bundle
+            .add(&format!("logs/{name}{suffix}.log"), async {
+                api.logs(&name, &options).await.map(String::into_bytes).map_err(failed)
+            })
+            .await?;
+    }
+    let metrics = async {
+        let no_port = || CommandError::new("the pod has no HTTP port");
+        let containers =
+            pod.spec.iter().flat_map(|spec| &spec.containers).filter(|one| one.name == container);
+        let port = containers
+            .flat_map(|one| one.ports.iter().flatten())
+            .find(|port| port.name.as_deref() == Some("http"));
+        let port = port.and_then(|port| u16::try_from(port.container_port).ok()).ok_or_else(no_port)?;
+        let mut forwarder = api.portforward(&name, &[port]).await.map_err(failed)?;
+        fetch_metrics(forwarder.take_stream(port).ok_or_else(no_port)?).await
+    };
+    Ok(bundle.add(&format!("metrics/{name}.txt"), metrics).await?)
+}
+
+fn failed(error: kube::Error) -> CommandError {
+    CommandError::new(cause(&error))
+}

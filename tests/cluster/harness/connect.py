@@ -1,20 +1,25 @@
 """Builds Kafka Connect images from the local JDK and Kafka's jars, and the custom resources that use them."""
 
 import contextlib
+import inspect
 import os
 import re
 import shutil
 import signal
 import subprocess
 import tempfile
+import zlib
 from pathlib import Path
 
 from harness import machine, tools
 from harness.kube import GROUP, kubectl
+from harness.programs import copy_jars
 from harness.wait import until
 
 WORKER, PLUGINS = "milena.test/connect:1", "milena.test/connect-plugins:1"
 DEBEZIUM, DEBEZIUM_VERSION = "milena.test/debezium:1", "3.7.1.Final"
+ICEBERG = "milena.test/iceberg:1"
+WITHOUT_WORKER_JARS = "-DexcludeGroupIds=org.apache.kafka,org.slf4j"
 POSTGRES = max(Path("/usr/lib/postgresql").glob("*/bin"), default=None)
 CACHE = (
     Path(os.environ.get("MILENA_TEST_CACHE", Path.home() / ".cache/milena-tests"))
@@ -77,6 +82,10 @@ def fill_worker(root):
     ).stdout
     for library in set(re.findall(r"\s(/lib\S+)", needed)):
         copy(library, root, library)
+        # zstd-jni links against libpthread, which the JDK does not.
+        if library.endswith("/libc.so.6"):
+            pthread = Path(library).with_name("libpthread.so.0")
+            copy(pthread, root, pthread)
     for jar in Path(tools.libs()).glob("*.jar"):
         if not NOT_FOR_WORKERS.match(jar.name):
             copy(jar, root, f"opt/kafka/libs/{jar.name}")
@@ -103,30 +112,25 @@ def fill_debezium(root):
         "<project><modelVersion>4.0.0</modelVersion><groupId>test</groupId><artifactId>test</artifactId><version>1</version>"
         f"<dependencies><dependency>{connector}</dependency></dependencies></project>"
     )
-    subprocess.run(
-        [
-            "mvn",
-            "-q",
-            "-B",
-            "-f",
-            pom,
-            "dependency:copy-dependencies",
-            "-DincludeScope=runtime",
-            "-DexcludeGroupIds=org.apache.kafka,org.slf4j",
-            f"-DoutputDirectory={root}/jars",
-        ],
-        check=True,
-    )
+    copy_jars(pom, root / "jars", WITHOUT_WORKER_JARS)
+
+
+def fill_iceberg(root):
+    tests, classes = Path(__file__).resolve().parents[1], root.parent / "classes"
+    copy_jars(tests.parents[1] / "examples/iceberg/pom.xml", root / "jars", WITHOUT_WORKER_JARS)
+    source = tests / "drivers/FlatAvroConverter.java"
+    subprocess.run(["javac", "-proc:none", "-cp", f"{root}/jars/*:{tools.libs()}/*", "-d", classes, source], check=True)
+    (classes / "META-INF/services").mkdir(parents=True)
+    (classes / "META-INF/services/org.apache.kafka.connect.storage.Converter").write_text(source.stem)
+    subprocess.run(["jar", "cf", root / "jars/converter.jar", "-C", classes, "."], check=True)
 
 
 def load_images(*images):
-    """Builds each image, cached per Kafka release, and loads it onto every node."""
+    """Builds each image, cached per Kafka release and recipe, and loads it onto every node."""
     CACHE.mkdir(parents=True, exist_ok=True)
     for image in images:
-        fill = {WORKER: fill_worker, PLUGINS: fill_plugins, DEBEZIUM: fill_debezium}[
-            image
-        ]
-        archive = CACHE / f"{fill.__name__}-{version()}.tar"
+        fill = {WORKER: fill_worker, PLUGINS: fill_plugins, DEBEZIUM: fill_debezium, ICEBERG: fill_iceberg}[image]
+        archive = CACHE / f"{fill.__name__}-{version()}-{zlib.crc32(inspect.getsource(fill).encode()):x}.tar"
         if not archive.exists():
             with tempfile.TemporaryDirectory() as folder:
                 root = Path(folder) / "root"

@@ -83,11 +83,14 @@ nav:
           - Share groups: guides/share-groups.md
           - Streams groups: guides/streams-groups.md
           - Kafka Connect: guides/connect.md
+          - Iceberg tables: guides/iceberg.md
+          - Records over HTTP: guides/rest-api.md
           - Schemas: guides/schemas.md
           - Schemas as resources: guides/schema-resources.md
       - Migration:
           - From Apache Kafka: guides/migration.md
           - From Strimzi: guides/migrate-from-strimzi.md
+          - From Amazon MSK: guides/migrate-from-msk.md
       - Object storage:
           - Bucket setup: guides/object-storage.md
           - Tiered storage: guides/tiered-storage.md

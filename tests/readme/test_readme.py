@@ -58,6 +58,17 @@ ELSEWHERE = {
     "kubectl patch -n kafka kafkamirror/": "nothing: it needs Strimzi",
     "kubectl apply -f milena.yaml": "nothing: it needs Strimzi",
     "milena convert strimzi.yaml": "crates/milena-convert/tests",
+    "milena profiles ": "tests/clients/test_cli_operations.py",
+    "milena --profile ": "tests/clients/test_cli_operations.py",
+    "kubectl milena support-bundle": "tests/cluster/test_cli_and_console.py",
+    "curl localhost:8082/": "tests/clients/test_rest.py",
+    "curl 'localhost:8082/": "tests/clients/test_rest.py",
+    "kubectl exec demo-0 -- milena -b BOOTSTRAP_SERVER": "tests/clients/test_msk_iam.py, outside a pod and against a mock",
+    "mvn -f examples/iceberg/pom.xml": "tests/cluster/test_iceberg.py",
+    "printf 'FROM busybox": "not tested: it pushes to a registry",
+    "kubectl create secret generic warehouse": "tests/cluster/test_iceberg.py",
+    "kubectl apply -f examples/iceberg/connect.yaml": "tests/cluster/test_iceberg.py",
+    "from pyiceberg.catalog": "tests/cluster/test_iceberg.py",
     "milena backup list": "tests/clients/test_backups.py",
     "kubectl exec demo-0 -- milena backup list": "tests/clients/test_backups.py, outside a pod",
     "kubectl wait kafkacluster/demo --for=condition=ObjectStorage": "nothing: it needs a bucket",
@@ -82,13 +93,14 @@ FRAGMENTS = {
     "configuration": (CLUSTER + "spec:\n  listeners:\n" + LISTENER, "    ", STORAGE),
 }
 # Files in examples/ that need Kubernetes.
-KUBERNETES_EXAMPLES = ("connect.yaml", "production.yaml", "secure.yaml")
+KUBERNETES_EXAMPLES = ("connect.yaml", "iceberg/connect.yaml", "production.yaml", "secure.yaml")
 STRIMZI = "apiVersion: kafka.strimzi.io/"
 # Text that identifies YAML examples which the test cluster cannot validate, such as other projects'
 # resources.
 FOREIGN_YAML = (
     STRIMZI,
     "apiVersion: argoproj.io/",
+    "apiVersion: gateway.networking.k8s.io/",
     "apiVersion: helm.toolkit.fluxcd.io/",
     "apiVersion: keda.sh/",
     # A Compose file.

@@ -205,7 +205,11 @@ pub const CASES: &[Case] = &[
         .refused("no listener can be named zookeeper or have port 2181"),
     cluster("t", "{storage: {size: 1Gi}, listeners: [{name: a, port: 443}]}").refused("greater than or equal to 1024"),
     cluster("t", "{storage: {size: 1Gi}, listeners: [{name: a-b, port: 9092}]}").refused("should match"),
-    cluster("t", "{storage: {size: 1Gi}, listeners: [{name: a, port: 9092, type: route}]}").refused("supported values"),
+    cluster("t", "{storage: {size: 1Gi}, listeners: [{name: a, port: 9092, type: ingress}]}").refused("supported values"),
+    cluster("t", "{storage: {size: 1Gi}, listeners: [{name: a, port: 9092, type: route}]}").refused("needs tls: true"),
+    cluster("rest", "{storage: {size: 1Gi}, restApi: {}, schemaRegistry: {}}"),
+    cluster("rest", "{storage: {size: 1Gi}, restApi: {port: 8081}, schemaRegistry: {}}").refused("must differ"),
+    cluster("rest", "{storage: {size: 1Gi}, restApi: {listener: a}}").refused("one of spec.listeners"),
     cluster("t", "{storage: {size: 1Gi}, listeners: [{name: a, port: 9092, authentication: {type: plain}}]}")
         .refused("needs tls: true"),
     cluster(
@@ -255,5 +259,7 @@ pub const CASES: &[Case] = &[
     user("bob", "{cluster: demo, authorization: {acls: [{resource: {type: topic}, operations: [Read]}]}}")
         .refused("needs resource.name"),
     user("bob", "{cluster: demo, userName: 'User:bob'}").refused("must not have the User: prefix"),
+    user("billing", "{cluster: demo, userName: 'Group:billing'}"),
+    user("billing", "{cluster: demo, userName: 'Group:billing', authentication: {type: tls}}").refused("can only have ACLs"),
     user("bob", "{cluster: demo, authorization: {acls: [{resource: {type: cluster}, operations: [Describe]}]}}"),
 ];

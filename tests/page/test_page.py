@@ -32,6 +32,11 @@ def test_overview_shows_cluster_health(page: Page, site: Site) -> None:
     expect(page.get_by_role("img", name="Bytes per second")).to_be_visible()
 
 
+def test_permissions_without_authorization(page: Page, site: Site) -> None:
+    page.goto(site.url("#/access/permissions?principal=alice"))
+    expect(page.get_by_text("every client may do everything")).to_be_visible()
+
+
 def test_a_link_to_what_is_not_there_says_so(page: Page, site: Site) -> None:
     page.goto(site.url("#/topics/everything"))
     expect(page).to_have_title("everything – Milena")

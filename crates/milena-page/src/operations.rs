@@ -21,11 +21,11 @@ struct Restart {
 /// Explains what a principal may do. Requires Describe on the cluster.
 pub async fn permissions(host: &dyn Host, session: &Session, call: &ApiRequest) -> ApiResult {
     let principal = call.need("principal")?.trim();
-    session
-        .cluster()
-        .await?
-        .acls(&AclFilter { principal: Some(principal.to_owned()), ..AclFilter::default() })
-        .await?;
+    let filter = AclFilter { principal: Some(principal.to_owned()), ..AclFilter::default() };
+    match session.cluster().await?.acls(&filter).await {
+        Err(error) if error.is_security_disabled() => return answer::json(&json!({ "isEnforced": false })),
+        acls => acls?,
+    };
     let groups: Vec<&str> = call
         .get("groups")
         .unwrap_or_default()

@@ -10,6 +10,8 @@
 
 mod encode;
 mod error;
+#[cfg(feature = "fuzzing")]
+pub mod fuzzing;
 mod produce;
 mod read;
 mod request;

@@ -1,6 +1,7 @@
 //! The table of targets.
 
 use milena_broker::fuzzing;
+use milena_rest::fuzzing as rest;
 
 use crate::{bucket, logs, memory, registry, samples, schemas, wire, yaml, zookeeper};
 
@@ -55,6 +56,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "zookeeper", longest: 8192, run: zookeeper::conversation, seeds: zookeeper::samples },
     Target { name: "schema", longest: 2048, run: schemas::schema_and_record, seeds: schemas::samples },
     Target { name: "registry", longest: 2048, run: registry::conversation, seeds: registry::samples },
+    Target { name: "rest", longest: 2048, run: rest::parse, seeds: rest::seeds },
     Target { name: "yaml", longest: 4096, run: yaml::check, seeds: yaml::samples },
     Target { name: "batch", longest: 8192, run: wire::batch, seeds: samples::batches },
     Target { name: "message_set", longest: 8192, run: wire::message_set, seeds: samples::message_sets },

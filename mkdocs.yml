@@ -94,6 +94,7 @@ nav:
       - Object storage:
           - Bucket setup: guides/object-storage.md
           - Tiered storage: guides/tiered-storage.md
+          - Replication through object storage: guides/object-storage-replication.md
           - Backup and disaster recovery: guides/backup.md
       - Operations:
           - Monitoring: guides/monitoring.md

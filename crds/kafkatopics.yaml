@@ -263,6 +263,13 @@ spec:
                     - LogAppendTime
                     maxLength: 32767
                     type: string
+                  milena.replication.transport:
+                    description: 'How records travel between zones: from broker to broker (`direct`), or through the cluster''s bucket (`object-storage`), which avoids cross-zone charges and adds several hundred milliseconds of latency. Default: direct.'
+                    enum:
+                    - direct
+                    - object-storage
+                    maxLength: 32767
+                    type: string
                   min.cleanable.dirty.ratio:
                     description: 'Minimum uncompacted fraction of a log at which it is compacted. Default: 0.5.'
                     maxItems: 0

@@ -17,6 +17,7 @@ use milena_node::{
     node::Node,
 };
 use milena_protocol::{ApiKey, DecodeError, EncodeError, HeadError, RequestHead, ResponseFrame};
+use milena_replicas::ObjectBytes;
 use tokio::time::Instant;
 use tracing::debug;
 
@@ -59,6 +60,7 @@ mod fetch;
 mod find_coordinator;
 mod heartbeat;
 mod incremental_alter_configs;
+mod ingress;
 mod init_producer_id;
 mod join_group;
 mod leave_group;
@@ -120,6 +122,15 @@ pub struct Call {
     /// state, its handler reserves memory entry by entry and stops when that fails. The partial response is
     /// then replaced with an error.
     memory: Reservation,
+    /// Set for a Produce request that an ingress forwarded for its client.
+    forwarded: Option<Box<Forwarded>>,
+}
+
+/// The origin of a forwarded Produce request.
+#[derive(Clone)]
+struct Forwarded {
+    /// The part of a transport object that contains the request, unless the ingress sent it directly.
+    source: Option<ObjectBytes>,
 }
 
 /// A failure that closes the connection, because it cannot be reported in a response.
@@ -222,7 +233,7 @@ impl Call {
         // budget and block the brokers' requests for transaction markers and share group state.
         let is_member = requester.peer.member.get().is_some();
         let memory = if is_member { Reservation::unlimited() } else { node.request_memory.reservation() };
-        Ok(Call { node: node.clone(), requester: requester.clone(), head, rights, memory })
+        Ok(Call { node: node.clone(), requester: requester.clone(), head, rights, memory, forwarded: None })
     }
 
     /// Address and identity of the client.

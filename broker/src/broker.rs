@@ -107,6 +107,9 @@ impl Broker {
                 memory::process_budgets().state_bytes(),
             );
         }
+        let (used, limit) = self.node.transport.memory_usage();
+        metrics.memory.set_usage("transport", used, Some(limit));
+        metrics.replication.fallback.set(self.node.transport.fallback_reason().is_some().into());
         let (sessions, partitions) = self.fetch_sessions.size();
         metrics.fetch_sessions.set(count(sessions));
         metrics.fetch_session_partitions.set(count(partitions));

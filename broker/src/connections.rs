@@ -6,6 +6,7 @@
 
 mod client;
 mod http_port;
+mod ingress_link;
 mod internal_port;
 mod login;
 mod pipeline;

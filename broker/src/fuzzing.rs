@@ -6,7 +6,10 @@ use bytes::Bytes;
 use milena_control::embedded::kafka::quorum;
 use milena_control_kubernetes::memory::{CacheLocation, MetadataCache};
 use milena_crds::partition::{Generation, Member};
-use milena_node::peers::{wire, wire::PartitionResponse};
+use milena_node::{
+    peers::{references, wire, wire::PartitionResponse},
+    transport::wire::{Delivery, Reply, Request, decode_section},
+};
 use milena_protocol::{FramePiece, Records};
 
 /// Decodes an inter-broker message, whose type the first byte selects, and checks that it re-encodes to the
@@ -17,11 +20,15 @@ use milena_protocol::{FramePiece, Records};
 pub fn exchange(input: &[u8]) {
     let Some((kind, frame)) = input.split_first() else { return };
     let frame = Bytes::copy_from_slice(frame);
-    match kind % 4 {
+    match kind % 5 {
         0 => {
             if let Ok(hello) = wire::Hello::decode(frame.clone()) {
                 assert!(wire::is_exchange(&frame), "is_exchange rejects a frame that decodes as Hello");
-                assert!(frame.starts_with(&hello.encode()), "Hello does not re-encode to the same bytes");
+                assert_eq!(
+                    wire::Hello::decode(hello.encode().freeze()),
+                    Ok(hello),
+                    "Hello does not round-trip"
+                );
             }
         }
         1 => drop(wire::Welcome::decode(frame)),
@@ -36,6 +43,7 @@ pub fn exchange(input: &[u8]) {
                 );
             }
         }
+        4 => transport(&frame),
         _ => {
             if let Ok(told) = wire::decode_responses(frame.clone()) {
                 let written = written(told);
@@ -43,6 +51,26 @@ pub fn exchange(input: &[u8]) {
             }
         }
     }
+}
+
+/// Decodes a frame as each message of replication through object storage, and checks the round trip.
+fn transport(frame: &Bytes) {
+    if let Ok(request) = Request::decode(frame.clone()) {
+        assert!(frame.starts_with(&request.encode()), "Request does not round-trip");
+    }
+    if let Ok(delivery) = Delivery::decode(frame.clone()) {
+        assert!(frame.starts_with(&delivery.encode().concat()), "Delivery does not round-trip");
+    }
+    if let Ok(reply) = Reply::decode(frame.clone()) {
+        assert_eq!(Reply::decode(reply.encode()), Ok(reply));
+    }
+    if let Ok(responses) = references::decode(frame.clone()) {
+        for batch in responses.iter().flat_map(|response| &response.records) {
+            let _ = batch.rebuild(frame, batch.max_timestamp, 0, &mut Vec::new());
+        }
+        assert_eq!(references::decode(references::encode(&responses)), Ok(responses));
+    }
+    let _ = decode_section(frame.clone());
 }
 
 /// Encodes a leader's replication responses as one frame, without its length prefix. Returns no bytes if they
@@ -67,7 +95,18 @@ pub fn exchange_examples() -> Vec<Vec<u8>> {
     let told = |kind: u8, rest: &[u8]| [&[3, 0, 0, 0, 1][..], &[1; 16], &[kind], rest].concat();
     let records = [&[0; 16][..], &[0, 0, 0, 2, b'a', b'b']].concat();
     let welcome = [&[1][..], &wire::Welcome::new(3).encode()].concat();
-    vec![hello, welcome, ask, told(0, &[]), told(1, &[1; 12]), told(2, &[1; 8]), told(3, &records)]
+    let one = [0, 0, 0, 1];
+    let transport = [
+        [&[4, 0x4d, 0x80, 2][..], &[1; 36]].concat(),
+        [&[4][..], &[1; 37]].concat(),
+        [&[4, 3][..], &[1; 8], &one, &[1; 10], &one, b"a", &one, &one, &one, b"b"].concat(),
+        [&[4][..], &[0xff; 36], &one, &[1; 28], &one, &[1; 22]].concat(),
+        [&[4][..], &[1; 18], &one, b"a"].concat(),
+    ];
+    [hello, welcome, ask, told(0, &[]), told(1, &[1; 12]), told(2, &[1; 8]), told(3, &records)]
+        .into_iter()
+        .chain(transport)
+        .collect()
 }
 
 /// Fuzz target that parses the KRaft metadata log in `folder` and discards the result.

@@ -9,7 +9,7 @@ use std::{
 
 use futures::future::OptionFuture;
 use milena_net::Listener;
-use milena_node::{coordinators, memory};
+use milena_node::{coordinators, memory, transport};
 use milena_replicas::stalls;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::{
@@ -109,6 +109,7 @@ pub struct Running {
     stop: watch::Sender<bool>,
     server: JoinHandle<()>,
     manager: JoinHandle<()>,
+    transport: JoinHandle<()>,
 }
 
 impl Running {
@@ -143,7 +144,8 @@ impl Running {
             };
             join!(clients, OptionFuture::from(members));
         });
-        Running { broker, stop, server, manager }
+        let transport = tokio::spawn(transport::run(broker.peers.clone()));
+        Running { broker, stop, server, manager, transport }
     }
 
     /// Returns the broker.
@@ -192,6 +194,15 @@ impl Running {
             );
             abort.abort();
         }
+        if timeout(DRAIN_TIMEOUT, self.broker.node.transport.drain()).await.is_err() {
+            warn!(
+                broker = self.broker.node.id,
+                "dropping forwarded requests that their leaders have not acknowledged"
+            );
+        }
+        self.transport.abort();
+        // The only possible error is the cancellation.
+        let _ = self.transport.await;
         self.broker.peers.replication.stop();
         if let Err(error) = self.manager.await {
             warn!(broker = self.broker.node.id, %error, "logs were not closed cleanly; the next start will recover them");
@@ -300,6 +311,7 @@ mod tests {
         testing::host(&broker.peers, &partition);
         let task = || tokio::spawn(async {});
         let running = Running {
+            transport: task(),
             broker: broker.clone(),
             stop: watch::Sender::new(false),
             server: task(),

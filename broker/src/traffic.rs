@@ -53,7 +53,10 @@ impl Recorder {
 async fn close_idle_accounts(recorder: Weak<Recorder>, process: Arc<dyn BrokerProcess>) {
     while recorder.strong_count() > 0 {
         sleep(ACCOUNT_IDLE_TIME).await;
-        process.brokers().iter().for_each(|broker| broker.metrics.accounts.close_idle());
+        for broker in process.brokers() {
+            broker.metrics.accounts.close_idle();
+            broker.metrics.replication.remove_deleted(&broker.view().image);
+        }
     }
 }
 

@@ -11,10 +11,11 @@ const ANONYMOUS: &str = "ANONYMOUS";
 const UNNAMED: &str = "(unnamed)";
 
 impl Call {
-    /// Adds bytes that this client produced to `replica` to the traffic counters of the broker, the client's
+    /// Adds a batch that this client produced to `replica` to the traffic counters of the broker, the client's
     /// application and, with `leadNearProducers`, the client's zone.
     pub(super) fn count_produced(&self, replica: &Partition, bytes: u64) {
         self.node.metrics.bytes_in.inc_by(bytes);
+        self.node.metrics.batches_in.inc();
         let geography = self.node.geography();
         let zone = geography.clients.zone_of(self.peer().remote.ip()).map(AsRef::as_ref);
         let origin = zone.filter(|_| geography.clients.lead_near_producers);

@@ -7,22 +7,33 @@ use kafka_protocol::{
     ResponseError,
     messages::{
         DeleteRecordsRequest, DeleteRecordsResponse,
+        delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
         delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult},
     },
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::Refusal;
 use milena_mirror_io::{Mirrors, TopicProxy};
+use milena_node::peers::Peers;
 use milena_replicas::{Partition, PartitionError};
 use tokio::time::{Instant, sleep};
 
-use super::{Call, request_wait};
+use super::{
+    Call,
+    ingress::{ByTopic, ForLeaders},
+    request_wait,
+};
 
 /// Interval between checks of the followers' log start offsets.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Handles DeleteRecords.
-pub async fn handle(call: &Call, mirrors: &Mirrors, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
+pub async fn handle(
+    call: &Call,
+    mirrors: &Mirrors,
+    peers: &Peers,
+    request: DeleteRecordsRequest,
+) -> DeleteRecordsResponse {
     let until = Instant::now() + request_wait(request.timeout_ms);
     let (operation, kind) = (AclOperation::Delete, AclResourceType::Topic);
     call.prefetch_permissions(operation, kind, request.topics.iter().map(|topic| topic.name.as_str())).await;
@@ -36,6 +47,7 @@ pub async fn handle(call: &Call, mirrors: &Mirrors, request: DeleteRecordsReques
         })
         .await;
     let (mut waits, mut topics) = (Vec::new(), Vec::new());
+    let mut for_leaders = ForLeaders::new();
     for topic in request.topics {
         let may = call.is_allowed(operation, kind, &topic.name);
         let mut partitions = Vec::new();
@@ -52,7 +64,12 @@ pub async fn handle(call: &Call, mirrors: &Mirrors, request: DeleteRecordsReques
                     waits.push(((topics.len(), partitions.len()), replica, start));
                     answer.with_low_watermark(start)
                 }
-                Err(error) => answer.with_low_watermark(-1).with_error_code(error.code.code()),
+                Err(error) => {
+                    if error.code == ResponseError::NotLeaderOrFollower {
+                        for_leaders.add(call, &topic.name, asked.partition_index, asked);
+                    }
+                    answer.with_low_watermark(-1).with_error_code(error.code.code())
+                }
             });
         }
         let deleted = waits.iter().filter(|((at, _), ..)| *at == topics.len());
@@ -63,6 +80,7 @@ pub async fn handle(call: &Call, mirrors: &Mirrors, request: DeleteRecordsReques
         }
         topics.push(DeleteRecordsTopicResult::default().with_name(topic.name).with_partitions(partitions));
     }
+    ask_leaders(call, peers, request.timeout_ms, for_leaders, &mut topics).await;
     loop {
         // Wait for the followers to raise their log start offsets, except for followers whose broker is down.
         let view = call.node.view();
@@ -85,6 +103,52 @@ pub async fn handle(call: &Call, mirrors: &Mirrors, request: DeleteRecordsReques
         }
     }
     DeleteRecordsResponse::default().with_topics(topics)
+}
+
+/// Lets the leaders delete the records of the partitions for which this broker stands in.
+async fn ask_leaders(
+    call: &Call,
+    peers: &Peers,
+    timeout_ms: i32,
+    for_leaders: ForLeaders<DeleteRecordsPartition>,
+    topics: &mut [DeleteRecordsTopicResult],
+) {
+    let build = |topics: ByTopic<DeleteRecordsPartition>| {
+        // The leader's audit log cannot name the client.
+        for (name, partitions) in &topics {
+            let describe = |one: &DeleteRecordsPartition| {
+                format!("{}-{} before {}", &**name, one.partition_index, one.offset)
+            };
+            let change = partitions.iter().map(describe).collect::<Vec<_>>().join(", ");
+            call.audit_change(
+                AclOperation::Delete,
+                format_args!("topic/{}", &**name),
+                Some(format!("sent to the leader: {change}")),
+            );
+        }
+        let topic =
+            |(name, partitions)| DeleteRecordsTopic::default().with_name(name).with_partitions(partitions);
+        DeleteRecordsRequest::default()
+            .with_timeout_ms(timeout_ms)
+            .with_topics(topics.into_iter().map(topic).collect())
+    };
+    let split = |response: DeleteRecordsResponse| {
+        let topics = response.topics.into_iter();
+        topics
+            .map(|topic| {
+                (topic.name, topic.partitions.into_iter().map(|one| (one.partition_index, one)).collect())
+            })
+            .collect()
+    };
+    let mut results =
+        for_leaders.ask(peers, call.head.api_version, request_wait(timeout_ms), build, split).await;
+    for topic in topics {
+        for partition in &mut topic.partitions {
+            if let Some(result) = results.take(&topic.name, partition.partition_index) {
+                *partition = result;
+            }
+        }
+    }
 }
 
 async fn delete(

@@ -9,6 +9,7 @@ mod offsets_reached;
 mod peer_cluster;
 mod schemas;
 mod share_partitions;
+mod topic_traffic;
 mod traffic;
 
 use std::borrow::Cow;
@@ -26,7 +27,10 @@ use kafka_protocol::{
 };
 use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 use milena_config::{BrokerConfig, Layers, MinInSync, Values};
-use milena_control::Refusal;
+use milena_control::{
+    Refusal,
+    cluster::{Features, OBJECT_STORAGE},
+};
 use milena_crds::{
     partition::PartitionState,
     settings,
@@ -86,6 +90,8 @@ pub async fn handle(
             connections::describe(call, &resource).await
         } else if traffic::is_requested(&resource) {
             traffic::describe(call, &resource).await
+        } else if topic_traffic::is_requested(&resource) {
+            topic_traffic::describe(call, &resource).await
         } else if mirrors::is_requested(&resource) {
             mirrors::describe(call, &resource).await
         } else if schemas::is_requested(&resource) {
@@ -223,7 +229,7 @@ pub fn check_broker_name(call: &Call, name: &str) -> Result<(), Refusal> {
 }
 
 /// Describes the config of a topic whose topic-level overrides are `own`. Config keys that are specific to
-/// Milena are listed only if they are set.
+/// Milena are listed only if they are set, except that a broker with a bucket always lists the transport.
 pub fn topic_settings(
     broker: &BrokerConfig,
     own: &Config,
@@ -232,9 +238,12 @@ pub fn topic_settings(
     let layers = broker.layers.sorted();
     let min_in_sync = MinInSync::resolve(broker, own);
     let min_in_sync = partitions.iter().flatten().map(|state| min_in_sync.of(state)).min();
+    let has_bucket = Features::own().level(OBJECT_STORAGE) > 0;
+    let is_relevant =
+        |name: &str| own.contains_key(name) || (has_bucket && name == "milena.replication.transport");
     TOPIC_SETTINGS
         .iter()
-        .filter(|setting| !setting.is_internal || own.contains_key(setting.name))
+        .filter(|setting| !setting.is_internal || is_relevant(setting.name))
         .map(|setting| {
             let min_in_sync = min_in_sync.filter(|_| setting.name == "min.insync.replicas");
             let value = match min_in_sync {

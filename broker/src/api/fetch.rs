@@ -1,6 +1,7 @@
 //! Fetch: returns record batches as they are stored in the log. A request waits for appends until it has
 //! `min_bytes`.
 
+mod ingress;
 mod request;
 
 use std::sync::Arc;
@@ -8,7 +9,7 @@ use std::sync::Arc;
 use kafka_protocol::{ResponseError, messages::FetchRequest};
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_net::{Limits, QueuedResponse};
-use milena_node::{memory, metrics::OTHERS};
+use milena_node::{memory, metrics::OTHERS, peers::Peers};
 use milena_protocol::{FetchResponseData, FetchedPartition, FetchedTopic, Records};
 use milena_replicas::{MOST_IN_MEMORY, PartitionError, Reach, View};
 use tokio::time::{Instant, timeout_at};
@@ -33,10 +34,15 @@ const REPORTS_LEADER: i16 = 16;
 const LOW_MEMORY_RESPONSE_BYTES: usize = 16 * 1024;
 
 /// Handles Fetch.
-pub async fn handle(call: &Call, fetch_sessions: &SessionCache, request: FetchRequest) -> FetchResponseData {
+pub async fn handle(
+    call: &Call,
+    fetch_sessions: &SessionCache,
+    peers: &Peers,
+    request: FetchRequest,
+) -> FetchResponseData {
     let has_sessions = call.head.api_version >= SESSIONS;
     let answered = match Fetch::begin(call, fetch_sessions, &request, has_sessions) {
-        Ok(fetch) => answer_in_time(call, fetch_sessions, &request, fetch).await,
+        Ok(fetch) => answer_in_time(call, fetch_sessions, peers, &request, fetch).await,
         Err(error) => Err(error),
     };
     answered.unwrap_or_else(|error| FetchResponseData {
@@ -48,6 +54,7 @@ pub async fn handle(call: &Call, fetch_sessions: &SessionCache, request: FetchRe
 async fn answer_in_time(
     call: &Call,
     fetch_sessions: &SessionCache,
+    peers: &Peers,
     request: &FetchRequest,
     mut fetch: Fetch,
 ) -> Result<FetchResponseData, ResponseError> {
@@ -70,8 +77,11 @@ async fn answer_in_time(
         let now = Instant::now();
         let is_late = now >= deadline;
         asking.waits_for_bucket = now < bucket_deadline;
-        if let Some(answered) = fetch.try_read(&view, &asking, min_bytes, is_late)? {
+        if let Some(mut answered) = fetch.try_read(&view, &asking, min_bytes, is_late)? {
             let session_id = fetch.end(call, fetch_sessions, &view);
+            if answered.iter().any(|response| response.outcome.is_err()) {
+                Box::pin(ingress::check_errors(call, peers, &view, &mut answered)).await;
+            }
             let confirmed =
                 asking.nearby.as_ref().is_some_and(Nearby::needs_read_replica_hint).then_some(call.node.id);
             return Ok(answer(call, &view, answered, session_id, &request.rack_id, confirmed));
@@ -148,7 +158,7 @@ fn answer(
     let mut leaders = Vec::new();
     let mut topics: Vec<FetchedTopic> = Vec::new();
     let mut last = None;
-    for PartitionResponse { topic, index, outcome } in answered {
+    for PartitionResponse { topic, index, outcome, .. } in answered {
         if let Some(found) = outcome.as_ref().ok().filter(|found| !found.records.is_empty()) {
             let name = match &topic {
                 TopicKey::Id(id) => view.image.names.get(id),

@@ -8,13 +8,14 @@ use kafka_protocol::{
     ResponseError,
     messages::{
         ListOffsetsRequest, ListOffsetsResponse,
-        list_offsets_request::ListOffsetsPartition,
+        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
         list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse},
     },
 };
 use milena_admin::REMOTE_FAILURE_TAG;
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::cluster::Topic;
+use milena_node::peers::Peers;
 use milena_protocol::legacy::max_num_offsets;
 use milena_replicas::{FoundOffset, Partition, PartitionError, Reach, View};
 
@@ -22,13 +23,19 @@ use milena_archive_io::tiering::remote_failure;
 use milena_mirror_io::{Mirrors, wait_for_source_end};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{Call, request_wait};
+use super::{
+    Call,
+    ingress::{ByTopic, ForLeaders},
+    request_wait,
+};
 use crate::fetch::Nearby;
 
 /// First version whose response has leader epochs (KIP-320).
 const REPORTS_EPOCH: i16 = 4;
 /// First version whose clients understand OFFSET_NOT_AVAILABLE (KIP-207).
 const KNOWS_NOT_AVAILABLE: i16 = 5;
+/// Highest version that brokers send to each other.
+const MAX_PROXIED_VERSION: i16 = 10;
 /// Replica ID that consumers send.
 const CONSUMER: i32 = -1;
 /// Replica ID of debugging tools, which may query any replica.
@@ -89,7 +96,12 @@ struct LookupParams {
 }
 
 /// Handles ListOffsets.
-pub async fn handle(call: &Call, mirrors: &Mirrors, request: ListOffsetsRequest) -> ListOffsetsResponse {
+pub async fn handle(
+    call: &Call,
+    mirrors: &Mirrors,
+    peers: &Peers,
+    request: ListOffsetsRequest,
+) -> ListOffsetsResponse {
     // If the metadata refresh fails, the client gets UNKNOWN_TOPIC_OR_PARTITION and retries.
     let _ = call
         .node
@@ -121,6 +133,7 @@ pub async fn handle(call: &Call, mirrors: &Mirrors, request: ListOffsetsRequest)
     let has_bucket = call.node.object_storage.get().is_some();
     let wants_remote_failures = request.unknown_tagged_fields.contains_key(&REMOTE_FAILURE_TAG);
     let mut topics = Vec::with_capacity(request.topics.len());
+    let mut for_leaders = ForLeaders::new();
     for topic in request.topics {
         let found = view.image.topic(&topic.name);
         let may = call.is_allowed(AclOperation::Describe, AclResourceType::Topic, &topic.name);
@@ -139,7 +152,15 @@ pub async fn handle(call: &Call, mirrors: &Mirrors, request: ListOffsetsRequest)
             let index = asked.partition_index;
             match outcome {
                 Ok(all) => partitions.extend(all.iter().map(|found| answer(asking.version, index, found))),
-                Err(error) => partitions.push(refusal(asking.version, &error)),
+                Err(error) => {
+                    if error.code == ResponseError::NotLeaderOrFollower {
+                        match asking.version == 0 || asked.timestamp == EARLIEST_PENDING_UPLOAD {
+                            true => call.require_true_leaders(),
+                            false => for_leaders.add(call, &topic.name, index, asked),
+                        }
+                    }
+                    partitions.push(refusal(asking.version, &error));
+                }
             }
         }
         if let Some(topic) = found.filter(|_| may && wants_remote_failures) {
@@ -152,7 +173,44 @@ pub async fn handle(call: &Call, mirrors: &Mirrors, request: ListOffsetsRequest)
         }
         topics.push(ListOffsetsTopicResponse::default().with_name(topic.name).with_partitions(partitions));
     }
+    let template = ListOffsetsRequest::default()
+        .with_replica_id(request.replica_id)
+        .with_isolation_level(request.isolation_level)
+        .with_timeout_ms(request.timeout_ms);
+    ask_leaders(peers, asking, template, for_leaders, &mut topics).await;
     ListOffsetsResponse::default().with_topics(topics)
+}
+
+/// Replaces the results of the partitions for which this broker stands in with those of their leaders.
+async fn ask_leaders(
+    peers: &Peers,
+    asking: LookupParams,
+    template: ListOffsetsRequest,
+    for_leaders: ForLeaders<ListOffsetsPartition>,
+    topics: &mut [ListOffsetsTopicResponse],
+) {
+    let build = |topics: ByTopic<_>| {
+        let topic =
+            |(name, partitions)| ListOffsetsTopic::default().with_name(name).with_partitions(partitions);
+        template.clone().with_topics(topics.into_iter().map(topic).collect())
+    };
+    let split = |response: ListOffsetsResponse| {
+        let topics = response.topics.into_iter();
+        topics
+            .map(|topic| {
+                (topic.name, topic.partitions.into_iter().map(|one| (one.partition_index, one)).collect())
+            })
+            .collect()
+    };
+    let version = asking.version.min(MAX_PROXIED_VERSION);
+    let mut results = for_leaders.ask(peers, version, asking.timeout, build, split).await;
+    for topic in topics {
+        for partition in &mut topic.partitions {
+            if let Some(result) = results.take(&topic.name, partition.partition_index) {
+                *partition = result;
+            }
+        }
+    }
 }
 
 /// Returns whether the client is Kafka Streams restoring state from a changelog topic, judging by the topic
@@ -273,6 +331,8 @@ async fn find(
     while needs_manifest && replica.awaits_manifest() && began.elapsed() < MANIFEST_WAIT {
         sleep(POLL_INTERVAL).await;
     }
+    // The leader responds for an ingress, whose own latest offset may not include an acknowledged record yet.
+    let reads_here = reads_here && !replica.may_be_ingress();
     if reads_here && version > 0 && matches!(time, EARLIEST | LATEST) && !replica.is_leader() {
         replica.check_in_sync()?;
         return Ok(vec![if time == LATEST {

@@ -22,6 +22,7 @@ use milena_mirror_io::{Mirrors, TopicProxy};
 use milena_node::{
     peers::{Peers, wait_for_next_leader},
     topics,
+    transport::ingress_in_zone,
 };
 use tokio::time::timeout;
 use uuid::Uuid;
@@ -228,9 +229,10 @@ fn answer_one(
 }
 
 fn described(call: &Call, image: &ClusterImage, topic: &Arc<Topic>) -> MetadataResponseTopic {
+    let zone = call.ingress_zone(topic);
     let partitions = (0..)
         .zip(&topic.partitions)
-        .map(|(index, state)| partition(call, image, (topic.id, index), state.as_ref()))
+        .map(|(index, state)| partition(call, image, (topic.id, index), state.as_ref(), zone.as_deref()))
         .collect();
     MetadataResponseTopic::default()
         .with_name(Some(topic_name(&topic.name)))
@@ -244,6 +246,7 @@ fn partition(
     image: &ClusterImage,
     (topic, index): (Uuid, i32),
     state: Option<&PartitionState>,
+    ingress_zone: Option<&str>,
 ) -> MetadataResponsePartition {
     let Some(state) = state else {
         return MetadataResponsePartition::default()
@@ -254,6 +257,14 @@ fn partition(
     let version = call.head.api_version;
     let (leader, epoch) = call.node.leader_of(topic, index, state);
     let leader = leader.filter(|leader| image.live_broker(*leader).is_some());
+    let key = PartitionKey { topic_id: topic, partition: index };
+    let leader = match ingress_zone {
+        // An ingress is no use without a leader, and cannot be chosen from an outdated state.
+        Some(zone) if leader.is_some() && epoch == state.leader_epoch => {
+            ingress_in_zone(image, key, state, zone)
+        }
+        _ => leader,
+    };
     let is_up = |replica: &i32| image.live_broker(*replica).is_some();
     let code = match leader {
         None => ResponseError::LeaderNotAvailable.code(),
@@ -269,11 +280,7 @@ fn partition(
         .with_leader_epoch(epoch)
         .with_replica_nodes(state.replicas.iter().copied().map(BrokerId).collect())
         .with_isr_nodes(state.isr.iter().map(|member| BrokerId(member.broker)).collect())
-        .with_offline_replicas(offline_replicas(
-            image,
-            PartitionKey { topic_id: topic, partition: index },
-            state,
-        ))
+        .with_offline_replicas(offline_replicas(image, key, state))
 }
 
 /// Returns the replicas whose broker is down or cannot serve them, for example because of a failed log

@@ -1,20 +1,33 @@
 //! OffsetForLeaderEpoch (KIP-101, KIP-320): returns the end offset of a leader epoch.
 
+use std::time::Duration;
+
 use kafka_protocol::{
     ResponseError,
     messages::{
         OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
-        offset_for_leader_epoch_request::OffsetForLeaderPartition,
+        offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic},
         offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult},
     },
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
+use milena_node::peers::Peers;
 use milena_replicas::{PartitionError, View};
 
-use super::Call;
+use super::{
+    Call,
+    ingress::{ByTopic, ForLeaders},
+};
+
+/// The version that brokers send to each other.
+const PROXIED_VERSION: i16 = 4;
 
 /// Handles OffsetForLeaderEpoch.
-pub async fn handle(call: &Call, request: OffsetForLeaderEpochRequest) -> OffsetForLeaderEpochResponse {
+pub async fn handle(
+    call: &Call,
+    peers: &Peers,
+    request: OffsetForLeaderEpochRequest,
+) -> OffsetForLeaderEpochResponse {
     let view = call.node.view();
     let (describe, kind) = (AclOperation::Describe, AclResourceType::Topic);
     let may_all = call.is_allowed_on_cluster(AclOperation::ClusterAction).await;
@@ -22,13 +35,17 @@ pub async fn handle(call: &Call, request: OffsetForLeaderEpochRequest) -> Offset
         call.prefetch_permissions(describe, kind, request.topics.iter().map(|topic| topic.topic.as_str()))
             .await;
     }
-    let topics = request
+    let mut for_leaders = ForLeaders::new();
+    let mut topics: Vec<_> = request
         .topics
         .into_iter()
         .map(|topic| {
             let may = may_all || call.is_allowed(describe, kind, &topic.topic);
-            let find = |asked: &OffsetForLeaderPartition| match may {
-                true => find(&view, &topic.topic, asked),
+            let mut find = |asked: &OffsetForLeaderPartition| match may {
+                true => {
+                    for_leaders.add(call, &topic.topic, asked.partition, asked);
+                    find(&view, &topic.topic, asked)
+                }
                 false => Err(PartitionError::unauthorized(asked.partition)),
             };
             let partitions =
@@ -36,7 +53,37 @@ pub async fn handle(call: &Call, request: OffsetForLeaderEpochRequest) -> Offset
             OffsetForLeaderTopicResult::default().with_topic(topic.topic).with_partitions(partitions)
         })
         .collect();
+    ask_leaders(peers, for_leaders, &mut topics).await;
     OffsetForLeaderEpochResponse::default().with_topics(topics)
+}
+
+/// Replaces the results of the partitions for which this broker stands in with those of their leaders.
+async fn ask_leaders(
+    peers: &Peers,
+    for_leaders: ForLeaders<OffsetForLeaderPartition>,
+    topics: &mut [OffsetForLeaderTopicResult],
+) {
+    let build = |topics: ByTopic<_>| {
+        let topic =
+            |(name, partitions)| OffsetForLeaderTopic::default().with_topic(name).with_partitions(partitions);
+        OffsetForLeaderEpochRequest::default().with_topics(topics.into_iter().map(topic).collect())
+    };
+    let split = |response: OffsetForLeaderEpochResponse| {
+        let topics = response.topics.into_iter();
+        topics
+            .map(|topic| {
+                (topic.topic, topic.partitions.into_iter().map(|one| (one.partition, one)).collect())
+            })
+            .collect()
+    };
+    let mut results = for_leaders.ask(peers, PROXIED_VERSION, Duration::ZERO, build, split).await;
+    for topic in topics {
+        for partition in &mut topic.partitions {
+            if let Some(result) = results.take(&topic.topic, partition.partition) {
+                *partition = result;
+            }
+        }
+    }
 }
 
 fn answer(index: i32, found: Result<(i32, i64), PartitionError>) -> EpochEndOffset {

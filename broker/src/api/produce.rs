@@ -4,6 +4,8 @@
 
 mod authorization;
 mod diverted;
+mod forwarded;
+mod ingress;
 mod transactions;
 
 use std::{borrow::Cow, sync::Arc, time::Duration};
@@ -19,10 +21,10 @@ use milena_node::{
     auth::quotas::percent_seconds,
     coordinators::{Codes, Coordinators, join},
     memory::ClientState,
+    transport::wire::BatchResult,
 };
 use milena_protocol::{
-    EncodeError, ProducePartitionResult, ProduceRequest, ProduceResponseWriter, ProducedPartition,
-    ProducedTopic,
+    EncodeError, ProducePartitionResult, ProduceRequest, ProduceResponseWriter, ProducedTopic,
 };
 use milena_records::BatchHeader;
 use milena_replicas::{Acks, Partition, PartitionError, ProduceVersion, Produced, View, Waiter};
@@ -31,6 +33,7 @@ use tracing::info;
 
 use super::{Call, CallError, endpoint, throttle};
 use crate::schemas::{Freshness, check_records};
+use ingress::Forwarding;
 use transactions::Joins;
 
 /// First version that identifies topics by ID (KIP-516).
@@ -61,6 +64,8 @@ pub struct Appended {
     is_diverted: bool,
     /// Pending requests that proxy batches to a mirror's source.
     passed: Vec<ProxiedProduce>,
+    /// The batches that go to their leaders from here, if there are any.
+    forwarding: Option<Box<Forwarding>>,
 }
 
 /// A reusable buffer for the per-partition outcomes of a request.
@@ -73,6 +78,12 @@ impl Outcomes {
         self.0.clear();
         self.0.shrink_to(KEPT_OUTCOMES);
         self
+    }
+
+    fn set(&mut self, place: usize, outcome: Outcome) {
+        if let Some(known) = self.0.get_mut(place) {
+            *known = outcome;
+        }
     }
 }
 
@@ -87,6 +98,10 @@ impl Appended {
     /// Fails if the request is malformed or too large. Nothing is appended then.
     pub fn from_request(call: Call, body: Bytes, outcomes: Outcomes) -> Result<Appended, CallError> {
         let request = ProduceRequest::read(call.head.api_version, body)?;
+        Appended::new(call, request, outcomes)
+    }
+
+    fn new(call: Call, request: ProduceRequest, outcomes: Outcomes) -> Result<Appended, CallError> {
         // Only check that the parsed request fits the memory limit per request. Do not reserve that memory:
         // while the request waits for replication, its raw bytes already count against the memory budget for
         // queued requests.
@@ -107,6 +122,7 @@ impl Appended {
             throttle_time_ms: 0,
             is_diverted: false,
             passed: Vec::new(),
+            forwarding: None,
         };
         if !needs_permissions {
             appended.begin();
@@ -169,11 +185,22 @@ impl Appended {
         while let Some(topic) = topics.topic() {
             let found = may_write.and_then(|()| find(call, &view, &topic));
             while let Some(partition) = topics.partition() {
-                let guard =
-                    guards.map(|guards| guards.get(self.outcomes.0.len()).copied().unwrap_or(unasked));
+                let place = self.outcomes.0.len();
+                let guard = guards.map(|guards| guards.get(place).copied().unwrap_or(unasked));
                 let outcome = match transactions::refusal(call, refused, found, partition.index) {
                     Some(error) => Err(error),
-                    None => produce_to_partition(call, &view, found, acks, partition, guard),
+                    None => find_replica(&view, found, acks, partition.index).and_then(|replica| {
+                        ingress::intercept(
+                            &mut self.forwarding,
+                            call,
+                            &view,
+                            place,
+                            &replica,
+                            &partition.records,
+                        )?;
+                        let guard = guard.ok_or_else(|| PartitionError::diverted(partition.index))?;
+                        append(call, replica, partition.records, acks, guard, Freshness::Unchecked)
+                    }),
                 };
                 self.is_diverted |= outcome.as_ref().is_err_and(|error| error.is_diverted);
                 self.outcomes.0.push(outcome);
@@ -192,6 +219,9 @@ impl Appended {
     pub(crate) async fn acknowledged_with(&mut self, waiter: &Arc<Waiter>, timer: &mut LazyTimer) {
         if !self.passed.is_empty() {
             self.await_proxied().await;
+        }
+        if let Some(forwarding) = self.forwarding.as_mut().filter(|_| self.request.acks != 0) {
+            forwarding.await_results().await;
         }
         let acks = if self.request.acks == 1 { Acks::Leader } else { Acks::All };
         while let Some(outcome) = self.outcomes.0.get_mut(self.settled) {
@@ -236,14 +266,18 @@ impl Appended {
             self.request.topic_count,
         );
         let mut leaders = Vec::new();
-        let mut outcomes = self.outcomes.0.iter();
+        let mut outcomes = self.outcomes.0.iter().enumerate();
         let mut topics = self.request.topics();
         while let Some(topic) = topics.topic() {
             answer.topic(&topic.name, topic.id, topic.partition_count)?;
-            for outcome in outcomes.by_ref().take(topic.partition_count) {
-                match outcome {
-                    Ok((replica, produced)) => answer.partition(&taken(replica.index, produced))?,
-                    Err(error) => {
+            for (place, outcome) in outcomes.by_ref().take(topic.partition_count) {
+                match (
+                    outcome,
+                    self.forwarding.as_ref().and_then(|forwarding| forwarding.results.get(&place)),
+                ) {
+                    (Ok((replica, produced)), _) => answer.partition(&taken(replica.index, produced))?,
+                    (Err(error), Some(result)) => answer.partition(&from_leader(error.partition, result))?,
+                    (Err(error), None) => {
                         let told = error.leader.filter(|_| head.api_version >= REPORTS_LEADER);
                         leaders.extend(told.map(|(leader, _)| leader));
                         refused(&mut answer, error)?;
@@ -260,7 +294,10 @@ impl Appended {
     /// Fails if an `acks=0` request had an error. A closed connection makes the producer refresh its
     /// metadata; otherwise it would keep sending to the wrong broker until its metadata expires.
     fn check_unanswered(&self) -> Result<(), CallError> {
-        let mut errors = self.outcomes.0.iter().filter_map(|outcome| outcome.as_ref().err());
+        let is_pending =
+            |place| self.forwarding.as_ref().is_some_and(|forwarding| forwarding.is_pending(place));
+        let outcomes = self.outcomes.0.iter().enumerate().filter(|(place, _)| !is_pending(*place));
+        let mut errors = outcomes.filter_map(|(_, outcome)| outcome.as_ref().err());
         let Some(error) = errors.next() else { return Ok(()) };
         info!(
             client = self.call.head.client_id.as_deref(), partition = error.partition, %error,
@@ -279,7 +316,7 @@ pub(super) fn find<'a>(
         true => Ok(()),
         false => Err(ResponseError::TopicAuthorizationFailed),
     };
-    if call.head.api_version >= BY_TOPIC_ID {
+    if call.head.api_version >= BY_TOPIC_ID || call.forwarded.is_some() {
         let found = view.image.topic_by_id(topic.id).ok_or(ResponseError::UnknownTopicId)?;
         return may_write(&found.name).map(|()| found);
     }
@@ -288,15 +325,13 @@ pub(super) fn find<'a>(
     view.image.topic(name).ok_or(ResponseError::UnknownTopicOrPartition)
 }
 
-fn produce_to_partition(
-    call: &Call,
+/// Returns the replica that may take a batch.
+fn find_replica(
     view: &View,
     topic: Result<&Arc<Topic>, ResponseError>,
     acks: i16,
-    partition: ProducedPartition,
-    guard: Option<Guard>,
-) -> Outcome {
-    let index = partition.index;
+    index: i32,
+) -> Result<Arc<Partition>, PartitionError> {
     let refuse = |code, message: Cow<'static, str>| Err(PartitionError::new(index, code, message));
     if !(-1..=1).contains(&acks) {
         let message = format!("acks is {acks}; it must be 0, 1 or -1 (all)");
@@ -316,9 +351,7 @@ fn produce_to_partition(
             "clients cannot write to an internal topic".into(),
         );
     }
-    let replica = view.replica(topic, index)?;
-    let guard = guard.ok_or_else(|| PartitionError::diverted(index))?;
-    append(call, replica, partition.records, acks, guard, Freshness::Unchecked)
+    view.replica(topic, index)
 }
 
 fn append(
@@ -335,17 +368,19 @@ fn append(
         call.admit_producer(&replica, header.producer_id)?;
     }
     let version = ProduceVersion(call.head.api_version);
+    let source = call.forwarded.as_ref().and_then(|forwarded| forwarded.source.as_ref());
+    // Brokers themselves produce only the dead-letter records of share groups, which need no schema.
+    let is_dead_letter = call.peer().is_broker() && call.forwarded.is_none();
     let produced = replica
-        .produce_checked(records, acks == -1, version, guard, &|demands, batch| match call.peer().is_broker()
-        {
-            // Skip schema validation if the producer is another broker. Brokers produce only the dead-letter
-            // records of share groups.
+        .produce_from(records, source, acks == -1, version, guard, &|demands, batch| match is_dead_letter {
             true => Ok(()),
             false => check_records(&call.node, &replica, demands, batch, registry),
         })
         .map_err(|error| transactions::to_recoverable_error(call, error))?;
-    call.count_produced(&replica, produced.bytes);
-    call.node.metrics.batches_in.inc();
+    // A forwarded batch was counted by its ingress.
+    if call.forwarded.is_none() {
+        call.count_produced(&replica, produced.bytes);
+    }
     Ok((replica, produced))
 }
 
@@ -371,16 +406,31 @@ fn taken(index: i32, produced: &Produced) -> ProducePartitionResult<'static> {
     }
 }
 
+fn from_leader(index: i32, result: &BatchResult) -> ProducePartitionResult<'_> {
+    ProducePartitionResult {
+        index,
+        error_code: result.error_code,
+        base_offset: result.base_offset,
+        log_append_time_ms: result.log_append_time_ms,
+        log_start_offset: result.log_start_offset,
+        refused_records: &result.record_errors,
+        error_message: result.error_message.as_deref(),
+        leader: None,
+    }
+}
+
+fn record_errors(error: &PartitionError) -> Vec<(i32, String)> {
+    error.records.iter().map(|(index, fault)| (*index, fault.to_string())).collect()
+}
+
 fn refused(answer: &mut ProduceResponseWriter<'_>, error: &PartitionError) -> Result<(), EncodeError> {
-    let records: Vec<(i32, String)> =
-        error.records.iter().map(|(index, fault)| (*index, fault.to_string())).collect();
     answer.partition(&ProducePartitionResult {
         index: error.partition,
         error_code: error.code.code(),
         base_offset: -1,
         log_append_time_ms: -1,
         log_start_offset: error.log_start_offset,
-        refused_records: &records,
+        refused_records: &record_errors(error),
         error_message: Some(&error.message),
         leader: error.leader,
     })

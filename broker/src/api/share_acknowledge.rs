@@ -186,6 +186,11 @@ pub fn leader_for(
         return None;
     }
     let view = call.node.view();
+    if view.hosted.partition(topic_id, index).is_some_and(|replica| replica.may_be_ingress()) {
+        call.require_true_leaders();
+        // Clients ignore a hint with the epoch that they already know, so let them ask for metadata.
+        return Some((-1, -1));
+    }
     let state = view.image.topic_by_id(topic_id).and_then(|topic| topic.partition(index));
     let Some((Some(leader), epoch)) = state.map(|state| call.node.leader_of(topic_id, index, state)) else {
         return Some((-1, -1));

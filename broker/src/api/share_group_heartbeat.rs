@@ -48,6 +48,8 @@ async fn process_heartbeat(
     if !topics().all(|topic| call.is_allowed(describe, kind, topic)) {
         return Err(Error::TopicAuthorizationFailed.into());
     }
+    // Only a leader can hand out the records of a share partition.
+    call.require_true_leaders();
     let member = HeartbeatRequest {
         group_id: group_id.to_string(),
         member_id: request.member_id.to_string(),

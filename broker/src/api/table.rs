@@ -112,8 +112,8 @@ macro_rules! is_unstable {
 }
 
 apis! {
-    Fetch 0..=18 FetchRequest => fetch::handle(fetch_sessions) as records, needs [Read Topic];
-    ListOffsets 0..=11 ListOffsetsRequest => list_offsets::handle(mirrors), needs [Describe Topic];
+    Fetch 0..=18 FetchRequest => fetch::handle(fetch_sessions, peers) as records, needs [Read Topic];
+    ListOffsets 0..=11 ListOffsetsRequest => list_offsets::handle(mirrors, peers), needs [Describe Topic];
     Metadata 0..=13 MetadataRequest => metadata::handle(peers, mirrors),
         needs [Describe Topic, Create Cluster, Create Topic, Describe Cluster];
     OffsetCommit 0..=10 OffsetCommitRequest => offset_commit::handle(coordinators, mirrors),
@@ -137,11 +137,11 @@ apis! {
             Delete Topic];
     DeleteTopics 0..=6 DeleteTopicsRequest => delete_topics::handle(mirrors),
         needs [Delete Cluster, Delete Topic, Describe Topic];
-    DeleteRecords 0..=2 DeleteRecordsRequest => delete_records::handle(mirrors), needs [Delete Topic];
+    DeleteRecords 0..=2 DeleteRecordsRequest => delete_records::handle(mirrors, peers), needs [Delete Topic];
     InitProducerId 0..=5 InitProducerIdRequest => init_producer_id::handle(coordinators, mirrors),
         needs [Write TransactionalId, TwoPhaseCommit TransactionalId, IdempotentWrite Cluster, Write Topic],
         next unstable;
-    OffsetForLeaderEpoch 0..=4 OffsetForLeaderEpochRequest => offset_for_leader_epoch::handle(),
+    OffsetForLeaderEpoch 0..=4 OffsetForLeaderEpochRequest => offset_for_leader_epoch::handle(peers),
         needs [ClusterAction Cluster, Describe Topic];
     AddPartitionsToTxn 0..=5 AddPartitionsToTxnRequest => transactions::add_partitions(coordinators, mirrors),
         needs [Write TransactionalId, Write Topic, ClusterAction Cluster];

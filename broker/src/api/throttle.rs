@@ -95,7 +95,7 @@ impl Call {
         self.peer().member.get().is_none() && self.node.view().image.users.has_quotas()
     }
 
-    fn client(&self) -> &str {
+    pub(super) fn client(&self) -> &str {
         self.head.client_id.as_deref().unwrap_or_default()
     }
 

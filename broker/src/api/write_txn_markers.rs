@@ -57,6 +57,9 @@ async fn write(
     for topic in asked.topics {
         let answer = |index: i32| {
             let code = codes.get(&(topic.name.as_str().into(), index)).copied().unwrap_or(other);
+            if code == ResponseError::NotLeaderOrFollower.code() {
+                call.require_true_leaders();
+            }
             WritableTxnMarkerPartitionResult::default().with_partition_index(index).with_error_code(code)
         };
         let partitions = topic.partition_indexes.iter().map(|index| answer(*index)).collect();

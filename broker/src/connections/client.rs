@@ -26,6 +26,8 @@ use crate::{api, broker::Broker, reports};
 
 /// Interval between checks for a disconnected client during a slow request.
 const DISCONNECT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Memory that a forwarded request counts for at least, in bytes.
+const MIN_FORWARDED_BYTES: usize = 4096;
 
 /// State of a client connection.
 struct Client {
@@ -171,15 +173,27 @@ impl Client {
         if api::is_produce(&frame.bytes) {
             let metrics = &self.broker.node.metrics.requests;
             metrics.end_stage(&mut timer, RequestStage::Queue);
+            let (bytes, mut memory) = (frame.bytes.len().max(MIN_FORWARDED_BYTES), frame.memory);
             let request =
                 api::begin_produce(&self.broker.node, &self.requester, frame.bytes, self.pipeline.outcomes());
             let mut request = request.map_err(invalid)?;
             request.join_transaction(&self.broker.coordinators).await;
+            if request.is_forwarded() {
+                let node = self.broker.node.clone();
+                let forward = async {
+                    // Small requests are normally not counted, but thousands of these can be pending.
+                    if memory.is_none() {
+                        memory = node.limits.request(bytes).await;
+                    }
+                    request.forward().await;
+                };
+                Box::pin(self.respond_during(forward)).await?;
+            }
             if request.is_diverted() {
                 Box::pin(self.divert(&mut request)).await?;
             }
             self.broker.node.metrics.requests.end_stage(&mut timer, RequestStage::Log);
-            self.pipeline.push(request, timer, frame.memory);
+            self.pipeline.push(request, bytes, timer, memory);
             // Send ready responses before reading the next request or yielding to other tasks.
             while self.pipeline.ready().now_or_never().is_some() {
                 self.answer_oldest().await?;
@@ -199,19 +213,27 @@ impl Client {
     /// needs a refresh first. The responses to earlier requests are sent in the meantime.
     async fn divert(&mut self, request: &mut api::Appended) -> io::Result<()> {
         let (broker, mut relay) = (self.broker.clone(), self.relay.take().unwrap_or_default());
-        {
-            let mut diverted =
-                pin!(request.divert(&mut relay, &broker.mirrors, &broker.coordinators, &broker.schemas));
-            loop {
-                tokio::select! {
-                    biased;
-                    () = &mut diverted => break,
-                    () = self.pipeline.ready() => self.answer_oldest().await?,
-                }
-            }
-        }
+        self.respond_during(request.divert(
+            &mut relay,
+            &broker.mirrors,
+            &broker.coordinators,
+            &broker.schemas,
+        ))
+        .await?;
         self.relay = Some(relay);
         Ok(())
+    }
+
+    /// Runs `work`, and sends the responses to earlier requests in the meantime.
+    async fn respond_during(&mut self, work: impl Future<Output = ()>) -> io::Result<()> {
+        let mut work = pin!(work);
+        loop {
+            tokio::select! {
+                biased;
+                () = &mut work => return Ok(()),
+                () = self.pipeline.ready() => self.answer_oldest().await?,
+            }
+        }
     }
 
     /// Answers the oldest Produce request.

@@ -13,16 +13,17 @@ use milena_node::{
     auth::Requester,
     coordinators::handle_lag_request,
     peers::{
-        frame::Frames,
+        frame::{self, Frames},
         identity::{Proven, receive, until_replaced},
         session, wire,
     },
+    transport::{self, wire::Request as TransportRequest},
     write::{write_bytes, write_frame},
 };
 use tokio::{sync::watch, task::JoinSet, time::sleep};
 use tracing::{Instrument as _, debug, info_span, warn};
 
-use super::{invalid, stopped};
+use super::{ingress_link, invalid, stopped};
 use crate::{api, broker::Broker, reports};
 
 /// Limits on unauthenticated connections, in total and per IP. Connections from other brokers' addresses are
@@ -137,6 +138,23 @@ async fn serve_member(
         match member {
             Member::Broker(follower) if wire::is_exchange(&frame) => {
                 return session::serve(connection, frame, follower, broker.peers.clone(), stop).await;
+            }
+            Member::Broker(_) if TransportRequest::matches(&frame) => {
+                let response = match TransportRequest::decode(frame).map_err(invalid)? {
+                    TransportRequest::OpenLink => {
+                        return Box::pin(ingress_link::serve(&connection, frames, &broker, stop)).await;
+                    }
+                    TransportRequest::Read(object, spans) => {
+                        Box::pin(transport::read_locally(&broker.node, object, &spans))
+                            .await
+                            .unwrap_or_default()
+                    }
+                    TransportRequest::TrueLeaderClients(clients) => {
+                        broker.node.transport.true_leader_clients.extend(&clients);
+                        Vec::new()
+                    }
+                };
+                frame::write(&connection, &response).await?;
             }
             _ if schemas::is_request(&frame) => {
                 answer_for_registry(&connection, &frame, member, &broker).await?

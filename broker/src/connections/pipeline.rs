@@ -1,16 +1,16 @@
 //! Queues a connection's Produce requests while they wait for acknowledgment, so that later requests can be
-//! read. Their records are already appended, and they are answered in order.
+//! read. Their records are already appended or forwarded, and they are answered in order.
 
 use std::{collections::VecDeque, future::pending, sync::Arc};
 
 use milena_net::LazyTimer;
-use milena_node::metrics::RequestTimer;
+use milena_node::{memory, metrics::RequestTimer};
 use milena_replicas::Waiter;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::api::{Appended, CallError, Outcomes};
 
-/// Maximum number of pending requests. At this limit, the connection is not read.
+/// Maximum number of pending requests that were appended locally. At this limit, the connection is not read.
 const MAX_WAITING_PRODUCES: usize = 16;
 /// Capacity in bytes that the response buffer keeps between responses.
 const RETAINED_FRAME_BYTES: usize = 256;
@@ -19,6 +19,11 @@ const RETAINED_FRAME_BYTES: usize = 256;
 #[derive(Default)]
 pub struct Pipeline {
     waiting: VecDeque<Waiting>,
+    /// Number of pending requests that were appended locally.
+    local: usize,
+    /// Size of the pending requests that were forwarded. They take hundreds of milliseconds, so a limit on their
+    /// number would limit throughput.
+    forwarded_bytes: usize,
     /// Woken when the oldest request may be complete.
     waiter: Arc<Waiter>,
     /// Enforces the oldest request's timeout.
@@ -30,6 +35,8 @@ pub struct Pipeline {
 struct Waiting {
     request: Appended,
     timer: RequestTimer,
+    /// Size of the request if it was forwarded.
+    forwarded_bytes: Option<usize>,
     /// Reservation in the request memory budget, held until the response.
     _memory: Option<OwnedSemaphorePermit>,
 }
@@ -42,7 +49,7 @@ impl Pipeline {
 
     /// Returns whether another request can be queued.
     pub fn has_room(&self) -> bool {
-        self.waiting.len() < MAX_WAITING_PRODUCES
+        self.local < MAX_WAITING_PRODUCES && self.forwarded_bytes < memory::budgets().forwarded_bytes()
     }
 
     /// Takes the reusable buffer for the next request's results.
@@ -50,9 +57,20 @@ impl Pipeline {
         std::mem::take(&mut self.outcomes)
     }
 
-    /// Queues a request.
-    pub fn push(&mut self, request: Appended, timer: RequestTimer, memory: Option<OwnedSemaphorePermit>) {
-        self.waiting.push_back(Waiting { request, timer, _memory: memory });
+    /// Queues a request of `bytes` bytes.
+    pub fn push(
+        &mut self,
+        request: Appended,
+        bytes: usize,
+        timer: RequestTimer,
+        memory: Option<OwnedSemaphorePermit>,
+    ) {
+        let forwarded_bytes = request.is_forwarded().then_some(bytes);
+        match forwarded_bytes {
+            Some(bytes) => self.forwarded_bytes += bytes,
+            None => self.local += 1,
+        }
+        self.waiting.push_back(Waiting { request, timer, forwarded_bytes, _memory: memory });
     }
 
     /// Completes when the oldest request can be answered; never completes if the queue is empty. Cancel safe.
@@ -73,6 +91,10 @@ impl Pipeline {
         self.frame.clear();
         self.frame.shrink_to(RETAINED_FRAME_BYTES);
         let Some(first) = self.waiting.pop_front() else { return Ok(None) };
+        match first.forwarded_bytes {
+            Some(bytes) => self.forwarded_bytes -= bytes,
+            None => self.local -= 1,
+        }
         self.outcomes = first.request.answer(&mut self.frame)?;
         Ok(Some((&self.frame, first.timer)))
     }

@@ -184,6 +184,10 @@ impl Entry {
         {
             return Ok(Fetched { nearer: Some(nearer), ..replica.check_fetch(from)? });
         }
+        // A consumer that takes this replica for the leader would never leave it.
+        if replica.may_be_ingress() {
+            replica.check_in_sync()?;
+        }
         let found = convert::fetch(asking.version, &replica, from, limits)?;
         if let Some(nearby) = &asking.nearby {
             nearby.count(&replica, found.records.len());

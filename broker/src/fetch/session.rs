@@ -62,6 +62,8 @@ pub struct PartitionResponse {
     pub topic: TopicKey,
     /// The partition index.
     pub index: i32,
+    /// The fetch offset.
+    pub offset: i64,
     /// The result of the read.
     pub outcome: Outcome,
 }
@@ -278,7 +280,12 @@ impl Session {
             if (news || all)
                 && let Some(entry) = entry_of(&mut self.slots, number)
             {
-                answers.push(PartitionResponse { topic: entry.topic.clone(), index: entry.index, outcome });
+                answers.push(PartitionResponse {
+                    topic: entry.topic.clone(),
+                    index: entry.index,
+                    offset: entry.wanted.offset,
+                    outcome,
+                });
             }
         }
         starved.into_iter().rev().for_each(|number| self.queue.push_front(number));

@@ -45,5 +45,6 @@ mod temporary;
 mod tool_compatibility;
 mod topic_ids;
 mod transactions;
+mod transport;
 mod versions;
 mod zones;

@@ -83,6 +83,15 @@ groups:
           summary: "A disk will be full in {{ $value | humanizeDuration }} unless uploads to object storage resume"
           description: "The ObjectStorage condition shows why uploads fail. Expanding the volume buys time."
           runbook_url: docs/production/troubleshooting.md#milenabucketfillsdisk
+      - alert: MilenaTransportFallback
+        # Transaction markers always cross zones, so the rate has a threshold.
+        expr: max_over_time(milena_transport_fallback[2m]) > 0 or rate(milena_transport_fallback_bytes_total[5m]) > 500000
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Records of object-storage topics are replicated directly across zones"
+          description: "No data is at risk, but the traffic costs money. The ObjectStorage condition shows the cause: kubectl describe kafkacluster."
+          runbook_url: docs/production/troubleshooting.md#milenatransportfallback
       - alert: MilenaDiskFailed
         expr: milena_offline_log_directories > 0 or milena_failed_replicas > 0 or milena_damaged_replicas > 0
         labels: {severity: critical}

@@ -30,6 +30,7 @@ mod cluster;
 mod conditions;
 mod config;
 mod connection;
+pub mod costs;
 mod deprecated;
 mod dial;
 mod error;

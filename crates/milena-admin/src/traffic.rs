@@ -68,7 +68,7 @@ impl ZoneBytes {
         self.combine(other, i64::saturating_add)
     }
 
-    fn combine(self, other: Self, how: fn(i64, i64) -> i64) -> Self {
+    pub(crate) fn combine(self, other: Self, how: fn(i64, i64) -> i64) -> Self {
         Self {
             within_zone: how(self.within_zone, other.within_zone),
             across_zones: how(self.across_zones, other.across_zones),
@@ -89,8 +89,6 @@ impl TrafficCounts {
     /// Returns the increase since `earlier`. Brokers that are missing from `earlier` are omitted.
     #[must_use]
     pub fn since(mut self, earlier: &Self) -> Self {
-        // A counter that decreased was reset by a restart.
-        let growth = |now: i64, before: i64| if now >= before { now.saturating_sub(before) } else { now };
         self.0.retain(|broker, rows| {
             let Some(before) = earlier.0.get(broker) else { return false };
             for row in rows {
@@ -111,6 +109,11 @@ impl TrafficCounts {
     pub fn rows(&self, by: TrafficBy, is_wanted: impl Fn(&TrafficRow) -> bool) -> Vec<TrafficRow> {
         add_up(self.0.values().flatten().filter(|row| is_wanted(row)), by)
     }
+}
+
+/// Returns a counter's increase. A counter that decreased was reset by a restart.
+pub(crate) fn growth(now: i64, before: i64) -> i64 {
+    if now >= before { now.saturating_sub(before) } else { now }
 }
 
 fn add_up<'a>(rows: impl Iterator<Item = &'a TrafficRow>, by: TrafficBy) -> Vec<TrafficRow> {

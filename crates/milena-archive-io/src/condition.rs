@@ -35,6 +35,7 @@ const PARTITION_FAILURE_GRACE: Duration = Duration::from_secs(5);
 /// The reason in the `ObjectStorage` condition while the bucket is healthy.
 const READY: &str = "Ready";
 const RESTORING: &str = "Restoring";
+const TRANSPORT_FALLBACK: &str = "TransportFallback";
 
 /// The bucket's health, as used by alerts and `milena health`.
 #[derive(Clone, Default)]
@@ -52,6 +53,7 @@ pub(super) async fn report(storage: &Storage, node: &Node) {
     let (mut told, mut told_at) = ("", Instant::now());
     let mut free_before: Option<(Instant, Vec<u64>)> = None;
     let (mut missing_since, mut failing_since) = (None, None);
+    let mut had_fallback = false;
     let mut scanner = ReplicaScanner::default();
     loop {
         let missed = if_persistent(
@@ -66,6 +68,10 @@ pub(super) async fn report(storage: &Storage, node: &Node) {
         let state = find_problem(storage, lag_seconds, failing, missed)
             .or_else(|| Some(("RemoteDataUnavailable", bad_manifest?)))
             .or_else(|| Some(("DeletionRefused", compacted_deletion_refusal(&kept_compacted?))));
+        let fallback = node.transport.fallback_reason();
+        let state = add_fallback(state, fallback.as_deref());
+        let is_due = std::mem::replace(&mut had_fallback, fallback.is_some()) != had_fallback
+            || told_at.elapsed() >= RENEW_INTERVAL;
         if state.is_none() && !storage.was_open.load(Ordering::Relaxed) {
             sleep(CHECK_INTERVAL).await;
             continue;
@@ -79,9 +85,9 @@ pub(super) async fn report(storage: &Storage, node: &Node) {
                 *storage.outlook.lock() = BucketHealth::default();
                 node.control.report_object_storage(READY.to_owned());
             }
-            Some((_, mut message)) if reason != told || told_at.elapsed() >= RENEW_INTERVAL => {
+            Some((_, mut message)) if reason != told || is_due => {
                 let mut until_full_ms = None;
-                if reason != RESTORING {
+                if reason != RESTORING && reason != TRANSPORT_FALLBACK {
                     let free = block_in_place(|| free_space(node));
                     let (since, before) = free_before.get_or_insert_with(|| (Instant::now(), free.clone()));
                     until_full_ms = time_until_full(before, &free, since.elapsed());
@@ -99,6 +105,17 @@ pub(super) async fn report(storage: &Storage, node: &Node) {
         told = reason;
         sleep(CHECK_INTERVAL).await;
     }
+}
+
+/// Adds a fallback to direct replication to the condition. Any other problem keeps its reason, because it may
+/// put more than money at risk.
+fn add_fallback(
+    problem: Option<(&'static str, String)>,
+    fallback: Option<&str>,
+) -> Option<(&'static str, String)> {
+    let Some(cause) = fallback else { return problem };
+    let (reason, cause) = problem.unwrap_or_else(|| (TRANSPORT_FALLBACK, cause.to_owned()));
+    Some((reason, format!("object-storage topics fall back to direct replication across zones: {cause}")))
 }
 
 /// Returns `problem` only if every call for at least `duration` has had a problem. `since` keeps the time of

@@ -21,6 +21,7 @@ mod store;
 #[cfg(test)]
 mod tests;
 mod token_file;
+mod transport;
 mod upload;
 
 use std::{
@@ -338,6 +339,10 @@ impl Bucket {
     pub async fn delete(&self, name: &str) -> Result<(), BucketError> {
         self.pass_gate().await?;
         self.verify_owner().await?;
+        self.delete_unchecked(name).await
+    }
+
+    async fn delete_unchecked(&self, name: &str) -> Result<(), BucketError> {
         let key = self.location.key(name);
         match self.requests.send(Request::Delete, 0, &|| self.store.delete(&key)).await {
             Err(BucketError::NotFound) => Ok(()),

@@ -14,6 +14,8 @@ use uuid::Uuid;
 
 /// The folder of all topics.
 pub const TOPICS: &str = "topics";
+/// The folder of the short-lived objects that carry records between zones.
+pub const TRANSPORT: &str = "transport";
 
 /// Returns the folder of one topic.
 pub fn topic_folder(topic_id: Uuid) -> String {

@@ -165,6 +165,12 @@ broker_config! {
     replica_fetch_bytes: usize = "replica.fetch.max.bytes";
     /// Maximum size of one replication response, in bytes.
     replica_response_bytes: usize = "replica.fetch.response.max.bytes";
+    /// Maximum time for which records are collected for one transport object.
+    transport_linger: Duration = "milena.replication.transport.linger.ms";
+    /// Minimum time for which a transport object stays in the bucket.
+    transport_retention: Duration = "milena.replication.transport.retention.ms";
+    /// Timeout for writing or reading a transport object.
+    transport_timeout: Duration = "milena.replication.transport.timeout.ms";
     /// The highest level of `share.version` that clients may use.
     max_share_version: i16 = "milena.max.share.version";
     /// The highest level of `streams.version` that clients may use.

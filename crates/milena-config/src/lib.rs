@@ -23,5 +23,5 @@ pub use layers::Layers;
 pub use milena_crds::settings::OffsetReset;
 pub use throttled::Throttled;
 pub use tier::{check_remote_deletion, check_tier_settings, compacted_deletion_refusal};
-pub use topic::{MinInSync, SchemaValidation, SubjectStrategy, TopicConfig};
+pub use topic::{MinInSync, ReplicationTransport, SchemaValidation, SubjectStrategy, TopicConfig};
 pub use values::{ReplicaSelector, SecurityProtocol, Values};

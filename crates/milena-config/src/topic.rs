@@ -39,6 +39,8 @@ pub struct TopicConfig {
     pub schemas: Option<SchemaValidation>,
     /// The tiered storage config.
     pub tier: TierConfig,
+    /// How records travel between zones.
+    pub transport: ReplicationTransport,
     /// The config of the local log.
     pub log: LogConfig,
 }
@@ -70,6 +72,7 @@ impl TopicConfig {
             ),
             schemas: settings.schema_validation(),
             tier: settings.tier(),
+            transport: ReplicationTransport::resolve(broker, own),
             log: LogConfig {
                 segment_bytes: settings.get("segment.bytes"),
                 segment_ms: settings.get("segment.ms"),
@@ -213,6 +216,26 @@ impl Effective<'_> {
             Compression::None | Compression::Snappy => None,
         };
         Some(Codec { compression, level })
+    }
+}
+
+/// The value of `milena.replication.transport`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReplicationTransport {
+    /// Brokers send records to each other.
+    Direct,
+    /// The bucket carries records between zones.
+    ObjectStorage,
+}
+
+impl ReplicationTransport {
+    /// Returns the transport of a topic with the overrides `own`.
+    pub fn resolve(broker: &BrokerConfig, own: &Config) -> ReplicationTransport {
+        const NAME: &str = "milena.replication.transport";
+        match own.get(NAME).or_else(|| broker.values.all().get(NAME)).map(|value| value.as_str().trim()) {
+            Some("object-storage") => ReplicationTransport::ObjectStorage,
+            _ => ReplicationTransport::Direct,
+        }
     }
 }
 

@@ -1,8 +1,8 @@
 //! Divides a broker's memory limit into budgets.
 //!
-//! Buffers get up to 10/16 of the limit. Another 5/16 is shared by three uses: requests in progress;
-//! responses that clients of the non-Kafka listeners have not read yet; and the state of producers,
-//! transactions and groups. The rest is for the program and its partitions.
+//! Buffers get up to 2/3 of the limit. Another 5/16 is shared by three uses: requests in progress, including
+//! cached transport objects; responses that clients of the non-Kafka listeners have not read yet; and the
+//! state of producers, transactions and groups. The rest is for the program and its partitions.
 //!
 //! Without a memory limit, only the sizes in the broker config apply.
 
@@ -64,6 +64,8 @@ const ALL_CLIENT_STATE: usize = 4;
 /// Requests share a budget with producer, transaction and group state. Even if that state is at its maximum,
 /// the memory limit divided by this number stays available for large requests.
 const REQUEST_HEADROOM: usize = 16;
+/// Cached transport objects may use the memory limit divided by this number.
+const TRANSPORT_CACHE: usize = 8;
 
 /// The memory limit to assume, in bytes, when sizing the request memory pools of a broker that has no limit.
 /// If the machine has less memory, that amount is used instead.
@@ -83,6 +85,8 @@ const LEAST_RECEIVE_BUFFER: usize = 64 << 10;
 /// Upper bound on the in-memory records of one fetch response, in bytes. It is 1/8 of the default
 /// `milena.queued.max.response.bytes`.
 const MAX_RESPONSE_BYTES: usize = 8 << 20;
+/// Upper bound on cached transport objects, in bytes.
+const MAX_TRANSPORT_CACHE_BYTES: usize = 384 << 20;
 /// Largest batch that format conversion accepts, in bytes.
 const LARGEST_BATCH: usize = 128 << 20;
 
@@ -209,6 +213,17 @@ impl Budgets {
     /// Returns how many replication frames of `frame_bytes` from one leader a follower may hold at a time.
     pub(crate) fn replication_frames(self, frame_bytes: usize) -> usize {
         self.share(ONE_RESPONSE) / frame_bytes.max(1)
+    }
+
+    /// Returns the budget for cached transport objects, in bytes.
+    pub(crate) fn transport_cache_bytes(self) -> usize {
+        self.share(TRANSPORT_CACHE).min(MAX_TRANSPORT_CACHE_BYTES)
+    }
+
+    /// Returns the budget for the requests that an ingress has in flight, in bytes. The cache has space for
+    /// those of three zones.
+    pub fn forwarded_bytes(self) -> usize {
+        self.transport_cache_bytes() / 3
     }
 
     /// Returns the maximum size of a web console response, in bytes.

@@ -3,11 +3,13 @@
 mod accounts;
 mod memory;
 mod mirrors;
+mod replication;
 mod requests;
 
 use std::{
     fmt,
     sync::{Arc, atomic::AtomicU64},
+    time::Instant,
 };
 
 use milena_replicas::Hosted;
@@ -26,6 +28,8 @@ use crate::audit::AuditLog;
 pub use accounts::{Accounts, Crossing, Direction, OTHERS};
 pub use memory::MemoryMetrics;
 pub use mirrors::MirrorMetrics;
+pub(crate) use replication::PathCounters;
+pub use replication::{ReplicationMetrics, ReplicationPath};
 pub use requests::{RequestMetrics, RequestStage, RequestTimer};
 
 /// Counters and gauges of one broker. They are atomics, so an update on the record path costs nanoseconds.
@@ -118,6 +122,10 @@ pub struct Metrics {
     pub coordination_reachable: Gauge,
     /// Metrics of KafkaMirrors.
     pub mirrors: MirrorMetrics,
+    /// Traffic to other brokers.
+    pub replication: ReplicationMetrics,
+    /// The time at which the counters started.
+    pub started_at: Instant,
     coordinators: Family<CoordinatorLabels, Gauge>,
 }
 
@@ -302,6 +310,8 @@ impl Metrics {
         registry.register_collector(Box::new(accounts.clone()));
         Metrics {
             mirrors: MirrorMetrics::register(&mut registry),
+            replication: ReplicationMetrics::register(&mut registry),
+            started_at: Instant::now(),
             memory: MemoryMetrics::register(&mut registry),
             registry,
             cleaner,

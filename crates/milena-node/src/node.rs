@@ -18,7 +18,7 @@ use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use milena_config::BrokerConfig;
 use milena_control::{
     ControlPlane,
-    cluster::{SHARE_VERSION, STREAMS_VERSION, Settings},
+    cluster::{ClusterImage, SHARE_VERSION, STREAMS_VERSION, Settings},
 };
 use milena_crds::partition::{Generation, PartitionState};
 use milena_net::{ConnectedClients, Limits};
@@ -32,8 +32,9 @@ use crate::{
     audit::AuditLog,
     auth::{authorization::Authorizer, quotas::QuotaBuckets},
     memory::{self, MemoryPool},
-    metrics::Metrics,
+    metrics::{Crossing, Metrics},
     throttle::Throttles,
+    transport::Transport,
 };
 
 pub use object_storage::{ObjectStorage, OriginTopic, StorageHandle};
@@ -68,6 +69,8 @@ pub struct Node {
     pub rates: QuotaBuckets,
     /// The cluster's object storage, if any. Set before the logs are opened.
     pub object_storage: OnceLock<Arc<StorageHandle>>,
+    /// The state of replication through object storage.
+    pub transport: Transport,
     /// This broker's cached copy of the schema registry's state.
     pub schemas: SchemaCache,
     /// The broker epoch, which increases with each start of this broker. In Kubernetes, it is the
@@ -123,6 +126,7 @@ impl Node {
             dirs,
             throttles,
             object_storage: OnceLock::new(),
+            transport: Transport::new(memory::budgets()),
             schemas: SchemaCache::default(),
             epoch: AtomicI64::new(0),
             started: watch::Sender::new(false),
@@ -173,6 +177,11 @@ impl Node {
         self.geography.load()
     }
 
+    /// Returns whether traffic to another broker crosses zones.
+    pub fn crossing_to(&self, image: &ClusterImage, broker: i32) -> Crossing {
+        self.geography().crossing(image.brokers.get(&broker).and_then(|other| other.rack.as_deref()))
+    }
+
     /// Returns the leader and leader epoch to report to clients. They can be newer than `state`, because
     /// followers tell a former leader who replaced it when they stop fetching.
     pub fn leader_of(&self, topic: Uuid, index: i32, state: &PartitionState) -> (Option<i32>, i32) {
@@ -198,6 +207,7 @@ impl Node {
             || !Arc::ptr_eq(&before.image.zones, &view.image.zones)
         {
             self.geography.store(Arc::new(ZoneLayout::of(&view.image, self.id)));
+            self.transport.update_support(&view.image);
         }
         self.view.store(Arc::new(view));
         self.changes.send_modify(|version| *version += 1);

@@ -6,6 +6,7 @@
 //!
 //! - [`wire`] defines the replication messages.
 //! - `fetcher` is the follower's side of a connection, and [`session`] is the leader's side.
+//! - [`references`] replaces records with their location in the bucket.
 //! - `fetcher_group` spreads the partitions of one leader over the connections.
 //! - `isr` changes the in-sync replicas.
 //! - `health` tracks the state of the other brokers, and [`probe`] checks whether they are running.
@@ -22,6 +23,7 @@ pub mod identity;
 mod isolation;
 mod isr;
 pub mod probe;
+pub mod references;
 pub mod session;
 mod slot;
 mod throttled;

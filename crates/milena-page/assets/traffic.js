@@ -1,4 +1,4 @@
-// Traffic view: bytes by application and topic, including cross-zone bytes.
+// Traffic view: bytes by application and topic, and what replication costs.
 
 import { get } from "./api.js";
 import { bytes, line } from "./format.js";
@@ -7,12 +7,29 @@ import { changed, link } from "./place.js";
 import { pages, search, table, tabs } from "./parts.js";
 
 const ROWS_PER_PAGE = 50;
-const GROUPINGS = [["Applications and topics", undefined], ["Applications", "application"], ["Topics", "topic"]];
+const GROUPINGS = [["Applications and topics", undefined], ["Applications", "application"], ["Topics", "topic"], ["Replication and cost", "cost"]];
 // The topic name of the row that sums up the topics that brokers do not track individually, and those that
 // the user is not authorized to see.
 const OTHER_TOPICS = "(others)";
 
 const total = ({ withinZone, acrossZones, unknown }) => withinZone + acrossZones + unknown;
+
+const money = (amount) => amount?.toLocaleString("en-US", { minimumFractionDigits: 2, maximumFractionDigits: 2 }) ?? "–";
+
+const COST_COLUMNS = [
+  { name: "Topic", cell: ({ topic }) => h("a", { href: link(["topics", topic]), "data-row": true }, line(topic)) },
+  { name: "Transport", cell: (row) => row.transport },
+  { name: "Replication", number: true, cell: (row) => bytes(total(row.replicated) + row.throughBucket) },
+  { name: "Cross-zone", number: true, cell: (row) => bytes(row.replicated.acrossZones) },
+  { name: "Via bucket", number: true, wide: true, cell: (row) => bytes(row.throughBucket) },
+  { name: "Cost, direct", number: true, cell: (row) => money(row.monthlyCostDirect) },
+  { name: "Cost, object storage", number: true, cell: (row) => money(row.monthlyCostObjectStorage) },
+  {
+    name: "Batches too small",
+    grow: true,
+    cell: (row) => Object.entries(row.smallBatches).map(([application, size]) => `${line(application)} (${bytes(size)})`).join(", "),
+  },
+];
 
 export const traffic = {
   title: () => "Traffic",
@@ -20,28 +37,34 @@ export const traffic = {
 
   async load({ query: { search: text, by, sort, up, page = 0 } }, signal) {
     try {
-      return await get("applications", { search: text, by, sort, up, from: page * ROWS_PER_PAGE, count: ROWS_PER_PAGE }, signal);
+      return await get(by === "cost" ? "costs" : "applications", { search: text, by, sort, up, from: page * ROWS_PER_PAGE, count: ROWS_PER_PAGE }, signal);
     } catch (error) {
       if (error.status === 403) return { refusal: error.message };
       throw error;
     }
   },
 
-  render({ refusal, rows, found, sum }, { query: { search: text, by, sort = "across", up } }) {
+  render({ refusal, rows, found, sum, prices, advice }, { query: { search: text, by, sort = "across", up } }) {
     if (refusal) return [h("h1", null, "Traffic"), h("p", { class: "empty" }, `Not authorized: ${refusal}`)];
     const nothing = text ? "No application or topic matches the search." : "No records were written or read since the brokers started.";
     return [
       h("h1", null, "Traffic"),
       tabs("Traffic by", GROUPINGS.map(([name, value]) => [name, changed({ by: value, sort: null, up: null, page: null }), value === by])),
       h("div", { class: "tools", key: "tools" }, search("Search applications and topics")),
-      found > 0 && h("p", { key: "sum" }, summary(sum)),
+      found > 0 && h("p", { key: "sum" }, prices ? priceList(prices) : summary(sum)),
       rows.length
-        ? table("Traffic", columns(by), rows, ({ application, topic }) => `${topic} ${application}`, { order: sort, descending: up !== "1", stacked: true })
+        ? table("Traffic", prices ? COST_COLUMNS : columns(by), rows, ({ application, topic }) => `${topic} ${application}`, { order: sort, descending: up !== "1", stacked: true })
         : h("p", { class: "empty" }, nothing),
       pages(found, ROWS_PER_PAGE),
+      rows.some((row) => Object.keys(row.smallBatches ?? {}).length) && h("p", { key: "advice" }, advice),
     ];
   },
 };
+
+function priceList({ crossZone, put, get }) {
+  const prices = `${crossZone} per GiB between zones, ${put} per 1,000 PUTs and ${get} per 1,000 GETs`;
+  return `Estimated cost per month from the traffic since the brokers started, at ${prices} (broker configs milena.price.*).`;
+}
 
 function summary(sum) {
   if (sum.unknown === total(sum)) return `${bytes(total(sum))} since the brokers started. The zones of these clients are not known.`;

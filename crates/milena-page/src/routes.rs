@@ -62,6 +62,7 @@ async fn find(page: &Page, route: &str, call: ApiRequest) -> ApiResult {
         "lagging" => groups::lagging(session).await.or_else(section_error),
         "clients" => clients::connected(session, &call).await,
         "applications" => traffic::by_application(session, &call).await,
+        "costs" => traffic::costs(session, &call).await,
         "transactions" => clients::transactions(session).await,
         "quotas" => clients::quotas(session).await,
         "mirrors" => answer::json(&json!({ "mirrors": session.cluster().await?.mirrors().await? })),

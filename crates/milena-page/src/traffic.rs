@@ -1,6 +1,6 @@
-//! The traffic route: bytes by application and topic, including cross-zone bytes.
+//! The traffic routes: bytes by application and topic, and what replication costs.
 
-use milena_admin::{TrafficBy, TrafficRow, ZoneBytes};
+use milena_admin::{TrafficBy, TrafficRow, ZoneBytes, costs::SMALL_BATCH_ADVICE};
 use serde_json::json;
 
 use crate::{
@@ -38,4 +38,18 @@ pub async fn by_application(session: &Session, call: &ApiRequest) -> ApiResult {
     let sum = rows.iter().fold(ZoneBytes::default(), |sum, row| sum.plus(row.both_ways()));
     let shown: Vec<&TrafficRow> = rows.iter().skip(from).take(count).collect();
     answer::json(&json!({ "found": rows.len(), "sum": sum, "rows": shown }))
+}
+
+/// Handles `/api/costs`: one page of the replication traffic and monthly cost by topic.
+pub async fn costs(session: &Session, call: &ApiRequest) -> ApiResult {
+    let (from, count) = call.window()?;
+    let wanted = call.get("search").unwrap_or_default().trim().to_lowercase();
+    let report = session.cluster().await?.cost_report().await?;
+    let (mut rows, prices) =
+        report.map(|report| (report.estimates(), Some(report.prices))).unwrap_or_default();
+    rows.retain(|row| row.topic.to_lowercase().contains(&wanted));
+    let shown: Vec<_> = rows.iter().skip(from).take(count).collect();
+    answer::json(
+        &json!({ "found": rows.len(), "rows": shown, "prices": prices, "advice": SMALL_BATCH_ADVICE }),
+    )
 }

@@ -99,6 +99,11 @@ impl ProduceRequest {
             partitions: 0,
         }
     }
+
+    /// Removes the topics and the transactional ID, which keep the request's frame in memory.
+    pub fn release_frame(&mut self) {
+        (self.transactional_id, self.topics, self.topic_count) = Default::default();
+    }
 }
 
 impl ProducedTopics {

@@ -5,18 +5,18 @@ use std::sync::{Arc, atomic::Ordering};
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
-use milena_config::SchemaValidation;
+use milena_config::{SchemaValidation, TopicConfig};
 use milena_coordinators::{
     Guard, LogRecord,
     transactions::{Marker, Producer},
 };
 use milena_records::{Batch, BatchBuilder};
 use milena_replication::Replica;
-use milena_storage::{AppendInfo, LogReader, Origin};
+use milena_storage::{AppendInfo, LogReader, Origin, ProducerError, StorageError};
 
 use super::{
-    Partition, PartitionError, Waiter,
-    accept::{ProduceVersion, accept},
+    ObjectBytes, ObjectRange, Partition, PartitionError, Waiter,
+    accept::{AcceptedBatch, ProduceVersion, accept},
     follower_slots::FollowerSlot,
     guard,
 };
@@ -55,6 +55,15 @@ pub enum Acks {
     All,
 }
 
+/// Optional parameters of a leader's append.
+#[derive(Clone, Copy, Default)]
+pub(super) struct AppendOptions {
+    /// The leader epoch and log end offset that the append requires.
+    pub expected: Option<(i32, i64)>,
+    /// Where the batch is in the bucket.
+    pub source: Option<ObjectRange>,
+}
+
 impl Partition {
     /// Appends a producer's batch. `all` is true for `acks=all`.
     ///
@@ -83,6 +92,42 @@ impl Partition {
         guard: Guard,
         check_schemas: &dyn Fn(SchemaValidation, &Batch<'_>) -> Result<(), PartitionError>,
     ) -> Result<Produced, PartitionError> {
+        self.produce_from(records, None, all, version, guard, check_schemas)
+    }
+
+    /// Validates a producer's records without appending them, and converts them to the topic's format.
+    ///
+    /// # Errors
+    /// The records are invalid.
+    pub fn validate(&self, records: Bytes, version: ProduceVersion) -> Result<Bytes, PartitionError> {
+        Ok(self.accept(records, &self.config.load(), version, clock::now_ms())?.bytes)
+    }
+
+    fn accept(
+        &self,
+        records: Bytes,
+        config: &TopicConfig,
+        version: ProduceVersion,
+        now_ms: i64,
+    ) -> Result<AcceptedBatch, PartitionError> {
+        aside(records.len() > BLOCKING_VALIDATION_BYTES, || accept(records, config, version, now_ms))
+            .map_err(|error| PartitionError::records(self.index, &error))
+    }
+
+    /// Like [`Partition::produce_checked`]. If `records` is a part of `source`, followers in other zones can
+    /// read the batch from the bucket.
+    ///
+    /// # Errors
+    /// As [`Partition::produce_checked`].
+    pub fn produce_from(
+        &self,
+        records: Bytes,
+        source: Option<&ObjectBytes>,
+        all: bool,
+        version: ProduceVersion,
+        guard: Guard,
+        check_schemas: &dyn Fn(SchemaValidation, &Batch<'_>) -> Result<(), PartitionError>,
+    ) -> Result<Produced, PartitionError> {
         // Check leadership before validating the records. Clients retry often while they look for a new
         // leader, and validating each retry would waste CPU time.
         if !self.is_leader() {
@@ -93,15 +138,17 @@ impl Partition {
         }
         let now_ms = clock::now_ms();
         let config = self.config.load();
-        let accepted =
-            aside(records.len() > BLOCKING_VALIDATION_BYTES, || accept(records, &config, version, now_ms))
-                .map_err(|error| PartitionError::records(self.index, &error))?;
+        let accepted = self.accept(records, &config, version, now_ms)?;
         if let Some(demands) = config.schemas {
             aside(accepted.bytes.len() > BLOCKING_VALIDATION_BYTES, || {
                 check_schemas(demands, &accepted.batch())
             })?;
         }
-        watched(|| self.write_as_leader(&accepted.batch(), Origin::Client, guard, all, now_ms, None))
+        let options = AppendOptions {
+            expected: None,
+            source: source.and_then(|source| source.locate(&accepted.bytes)),
+        };
+        watched(|| self.write_as_leader(&accepted.batch(), Origin::Client, guard, all, now_ms, options))
     }
 
     /// Appends a batch only if this broker leads in `leader_epoch` and the log ends at `end`. This is a
@@ -116,10 +163,8 @@ impl Partition {
         end: i64,
     ) -> Result<Produced, PartitionError> {
         let batch = Batch::parse(batch).map_err(|error| PartitionError::records(self.index, &error))?;
-        let expected = Some((leader_epoch, end));
-        watched(|| {
-            self.write_as_leader(&batch, Origin::Client, Guard::Epoch, true, clock::now_ms(), expected)
-        })
+        let options = AppendOptions { expected: Some((leader_epoch, end)), source: None };
+        watched(|| self.write_as_leader(&batch, Origin::Client, Guard::Epoch, true, clock::now_ms(), options))
     }
 
     /// Appends a batch that a coordinator on this broker wrote.
@@ -137,7 +182,16 @@ impl Partition {
     /// As [`Partition::produce`].
     pub fn write_guarded_batch(&self, batch: &[u8], guard: Guard) -> Result<Produced, PartitionError> {
         let batch = Batch::parse(batch).map_err(|error| PartitionError::records(self.index, &error))?;
-        watched(|| self.write_as_leader(&batch, Origin::Coordinator, guard, true, clock::now_ms(), None))
+        watched(|| {
+            self.write_as_leader(
+                &batch,
+                Origin::Coordinator,
+                guard,
+                true,
+                clock::now_ms(),
+                AppendOptions::default(),
+            )
+        })
     }
 
     /// Appends the marker that ends a producer's transaction in this partition.
@@ -201,7 +255,7 @@ impl Partition {
         guard: Guard,
         all: bool,
         now_ms: i64,
-        expected: Option<(i32, i64)>,
+        AppendOptions { expected, source }: AppendOptions,
     ) -> Result<Produced, PartitionError> {
         let mut log = self.log.lock();
         let Some(open) = &mut *log else { return Err(self.not_leader()) };
@@ -235,13 +289,25 @@ impl Partition {
             return Err(self.error(ResponseError::NotEnoughReplicas, message));
         }
         let waits = open.has_cold_end(now_ms);
-        let info: AppendInfo = match aside(waits, || open.append(batch, origin, epoch, now_ms)) {
+        let append = || aside(waits, || open.append(batch, origin, epoch, now_ms));
+        let info: AppendInfo = match self.with_reference(epoch, header, source, append) {
             Ok(info) => info,
+            // When a producer moves to another ingress, its next batch can overtake one that is still on its way.
+            // The usual error could make it abort its transaction, so the first attempt gets a retriable error.
+            Err(StorageError::Producer(ProducerError::OutOfOrderSequence { .. }))
+                if header.is_transactional() && self.may_be_ingress() && self.early.sends_back(header) =>
+            {
+                let message = "the batch arrived before an earlier batch of the producer; retry in order";
+                return Err(self.error(ResponseError::NotEnoughReplicas, message));
+            }
             Err(error) => {
                 let log_start_offset = open.log_start_offset();
                 return Err(PartitionError { log_start_offset, ..self.storage_error(&error) });
             }
         };
+        if self.may_be_ingress() {
+            self.early.forget(header.producer_id);
+        }
         self.advance();
         drop(log);
         self.followers.each(FollowerSlot::urgent);

@@ -117,8 +117,22 @@ impl Partition {
         max_bytes: usize,
         at_least: usize,
     ) -> Result<Option<(Records, i64)>, StorageError> {
+        self.read_for_follower_up_to(offset, i64::MAX, max_bytes, at_least)
+    }
+
+    /// Like [`Partition::read_for_follower`], but stops before the offset `up_to`.
+    ///
+    /// # Errors
+    /// Fails on a storage error.
+    pub fn read_for_follower_up_to(
+        &self,
+        offset: i64,
+        up_to: i64,
+        max_bytes: usize,
+        at_least: usize,
+    ) -> Result<Option<(Records, i64)>, StorageError> {
         let reader = self.reader();
-        let located = reader.locate(offset, max_bytes, i64::MAX, true)?;
+        let located = reader.locate(offset, max_bytes, up_to, true)?;
         let Some(slice) = located.filter(|slice| slice.len >= at_least) else { return Ok(None) };
         let next_offset = slice.next_offset;
         if slice.len > MAX_FOLLOWER_READ_IN_MEMORY {

@@ -40,6 +40,11 @@ impl EarlyBatches {
         early.insert(batch.producer_id, sent);
         true
     }
+
+    /// Forgets a producer's rejected batch, because the producer has made progress since.
+    pub fn forget(&self, producer_id: i64) {
+        self.0.lock().remove(&producer_id);
+    }
 }
 
 #[cfg(test)]

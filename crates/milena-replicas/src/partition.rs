@@ -29,6 +29,7 @@ use super::{
     mirror::Mirroring,
     overtaking::EarlyBatches,
     remote::Remote,
+    transport::TransportState,
     waiters::Waiters,
     watch::{Mailbox, Watchers},
 };
@@ -96,6 +97,7 @@ pub struct Partition {
     pub(super) archived: Option<Arc<ArchivedLog>>,
     /// What this replica knows about whether the partition has tiered records in the bucket.
     pub(super) remote: Remote,
+    pub(super) transport: TransportState,
 }
 
 impl Partition {
@@ -114,6 +116,8 @@ impl Partition {
             log.set_config(mirroring.log_config(&config));
         }
         let reader = log.reader();
+        let transport = TransportState::default();
+        transport.apply_config(&topic, &config);
         // Assume that this broker was the leader in the log's latest leader epoch, because it may have been
         // before it restarted (safety rule 10).
         let remembered = log.latest_epoch().map_or(-1, |latest| latest.epoch);
@@ -143,6 +147,7 @@ impl Partition {
             mirroring,
             archived: None,
             remote: Remote::default(),
+            transport,
             flush_waiters: Waiters::default(),
             watchers: Watchers::default(),
         }
@@ -205,6 +210,7 @@ impl Partition {
         let min_in_sync = config.min_in_sync.of(&self.state());
         let leader = replica.leader_mut();
         let moved = leader.is_some_and(|leader| leader.set_min_in_sync(min_in_sync));
+        self.transport.apply_config(&self.topic, &config);
         self.config.store(config);
         self.suspect_legacy_if_tiered();
         self.publish(&replica, moved);
@@ -427,6 +433,10 @@ impl Partition {
 
     /// Adds the current leader to an error (KIP-951).
     pub(super) fn with_leader(&self, error: PartitionError) -> PartitionError {
+        // Without the hint, the client asks for metadata and learns the ingress of its zone.
+        if self.may_be_ingress() {
+            return error;
+        }
         PartitionError { leader: self.leader().map(|known| (known.leader, known.epoch)), ..error }
     }
 

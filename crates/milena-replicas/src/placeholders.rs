@@ -11,7 +11,7 @@ use milena_replication::Replica;
 use milena_storage::{Log, Origin};
 use tracing::warn;
 
-use super::{Partition, PartitionError, follower_slots::FollowerSlot};
+use super::{Partition, PartitionError, append::AppendOptions, follower_slots::FollowerSlot};
 use crate::{clock, stalls::watched};
 
 impl Partition {
@@ -76,7 +76,8 @@ impl Partition {
         let bytes = placeholder_batch(None).map_err(records_error)?;
         let (batch, expected) = (Batch::parse(&bytes).map_err(records_error)?, Some((leader_epoch, end)));
         let now_ms = clock::now_ms();
-        watched(|| self.write_as_leader(&batch, Origin::Coordinator, Guard::Epoch, true, now_ms, expected))
+        let options = AppendOptions { expected, source: None };
+        watched(|| self.write_as_leader(&batch, Origin::Coordinator, Guard::Epoch, true, now_ms, options))
             .map(drop)
     }
 }

@@ -234,7 +234,7 @@ impl Partition {
     /// As [`Partition::fetch`].
     pub fn check_fetch(&self, from: FetchFrom) -> Result<Fetched, PartitionError> {
         self.check_epoch(from.leader_epoch)?;
-        let serves = self.is_leader() || (from.any_replica && self.follows());
+        let serves = self.is_leader() || ((from.any_replica || self.may_be_ingress()) && self.follows());
         if !serves || self.is_held() {
             return Err(self.not_leader());
         }

@@ -24,6 +24,7 @@ mod follower;
 mod leader;
 mod replica;
 mod rules;
+mod transport;
 
 #[cfg(test)]
 mod simulation;
@@ -37,3 +38,4 @@ pub use follower::{Follower, FollowerStep};
 pub use leader::{Change, Leader, Leadership, Outcome, PeerHealth, Served};
 pub use milena_crds::partition::Report;
 pub use replica::{Conditions, Learned, Replica, Role, Source};
+pub use transport::{NextResponse, References, choose_ingress};

@@ -40,6 +40,10 @@ pub(crate) enum Rule {
     /// on, the broker rejects all leader epochs in which it may have led or followed, so that the report
     /// stays true (safety rule 13).
     ReportFreezes,
+    /// A reference to a batch in the bucket is valid only in the leader epoch of its append (safety rule 24).
+    ReferencesInEpoch,
+    /// The reference to a batch that the log did not accept is removed (safety rule 24).
+    ForgetsRejected,
 }
 
 /// Returns whether a rule is enabled.

@@ -22,6 +22,7 @@ mod scenarios;
 mod store;
 #[cfg(test)]
 mod tests;
+mod transport;
 mod world;
 
 use checker::Violation;
@@ -36,6 +37,7 @@ struct RunResult {
     acknowledgements: u64,
     troubles: u32,
     cuts: u64,
+    bucket: transport::Bucket,
     /// Number of partition states recovered after an etcd restore.
     put_back: u32,
     /// Number of times that an etcd restore rolled back a partition's state, and a broker then changed that
@@ -57,7 +59,8 @@ fn run(seed: u64, case: Option<&Case>, trace: bool) -> RunResult {
     };
     crate::rules::disable(rule);
     let mut rng = Rng::new(seed);
-    let profile = case.map_or_else(|| Profile::random(&mut rng), |case| case.profile);
+    let profile =
+        case.map_or_else(|| Profile::random(&mut rng).with_random_transport(seed), |case| case.profile);
     let mut world = World::new(profile, rng, broken, trace);
     if let Some(stage) = case.and_then(|case| case.stage) {
         stage(&mut world);
@@ -77,6 +80,7 @@ fn run(seed: u64, case: Option<&Case>, trace: bool) -> RunResult {
         acknowledgements: world.checker.acknowledgements,
         troubles: world.troubles,
         cuts: world.checker.cuts,
+        bucket: world.bucket,
         put_back: world.put_back,
         undetected_restores: world.undetected_restores,
     }

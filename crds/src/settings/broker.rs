@@ -14,6 +14,8 @@ macro_rules! default_of {
     };
 }
 
+const PRICE: SettingType = SettingType::Double(0.0, 1_000_000.0);
+
 /// All broker configs, sorted by name.
 pub const BROKER_SETTINGS: &[Setting] = &[
     setting(
@@ -815,6 +817,19 @@ pub const BROKER_SETTINGS: &[Setting] = &[
          Service names are always allowed.",
     ),
     setting(
+        "milena.price.bucket.get",
+        PRICE,
+        "0.0004",
+        "Price of 1,000 GET requests to the bucket, for cost estimates. The default is the AWS list price in US dollars.",
+    ),
+    setting("milena.price.bucket.put", PRICE, "0.005", "Price of 1,000 PUT requests to the bucket, for cost estimates."),
+    setting(
+        "milena.price.cross.zone",
+        PRICE,
+        "0.02",
+        "Price of 1 GiB that crosses zones, for cost estimates. It is the sum of the sender's and the receiver's charge.",
+    ),
+    setting(
         "milena.queued.max.response.bytes",
         long(1),
         "67108864",
@@ -856,6 +871,27 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "4000",
         "A follower that has been both unresponsive and behind for this long is removed from the ISR if \
          min.insync.replicas replicas remain in it. Otherwise replica.lag.time.max.ms applies.",
+    ),
+    default_of!("milena.replication.transport", "milena.replication.transport"),
+    setting(
+        "milena.replication.transport.linger.ms",
+        between(1, 5000),
+        "250",
+        "Maximum time for which a broker collects records of `object-storage` topics before it writes them to the \
+         bucket as one object. A shorter time lowers latency and needs more requests.",
+    ),
+    setting(
+        "milena.replication.transport.retention.ms",
+        between(100, 86_400_000),
+        "60000",
+        "Minimum time for which an object that carried records between zones stays in the bucket.",
+    ),
+    setting(
+        "milena.replication.transport.timeout.ms",
+        between(1, 600_000),
+        "2000",
+        "Time in which the bucket must complete a write or read for an `object-storage` topic. Otherwise, the broker \
+         falls back to direct replication. Keep it below a third of the producers' request timeout.",
     ),
     setting(
         "milena.request.progress.ms",

@@ -12,7 +12,9 @@ fn tables_are_sorted_and_documented() {
             assert!(setting.doc.ends_with('.'), "{}", setting.name);
         }
     }
-    let of_kafka = TOPIC_SETTINGS.iter().filter(|setting| !setting.name.starts_with("confluent."));
+    let of_kafka = TOPIC_SETTINGS
+        .iter()
+        .filter(|setting| !setting.name.starts_with("confluent.") && !setting.name.starts_with("milena."));
     assert_eq!(of_kafka.count(), 37, "Kafka 4.4 has 37 topic configs");
 }
 

@@ -174,6 +174,15 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
     )
     .from(&[same("log.message.timestamp.type")]),
     setting(
+        "milena.replication.transport",
+        SettingType::Enum(&["direct", "object-storage"]),
+        "direct",
+        "How records travel between zones: from broker to broker (`direct`), or through the cluster's bucket \
+         (`object-storage`), which avoids cross-zone charges and adds several hundred milliseconds of latency.",
+    )
+    .from(&[same("milena.replication.transport")])
+    .internal(),
+    setting(
         "min.cleanable.dirty.ratio",
         SettingType::Double(0.0, 1.0),
         "0.5",

@@ -17,7 +17,7 @@ use milena_records::{
 use milena_replicas::{PartitionError, ProduceVersion, clock::now_ms};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::{Appended, Outcome, append, find, transactions};
+use super::{Appended, append, find, transactions};
 use crate::schemas::{Freshness, Schemas};
 
 /// Used for two limits on batches that cannot be appended at once:
@@ -101,17 +101,11 @@ impl Appended {
                         continue;
                     }
                 };
-                self.set_outcome(batch.place, Err(error));
+                self.outcomes.set(batch.place, Err(error));
             }
             if !waiting.is_empty() {
                 let _ = timeout(delays.next().unwrap_or_default(), changes.changed()).await;
             }
-        }
-    }
-
-    fn set_outcome(&mut self, place: usize, outcome: Outcome) {
-        if let Some(known) = self.outcomes.0.get_mut(place) {
-            *known = outcome;
         }
     }
 
@@ -194,7 +188,7 @@ impl Appended {
                         registry,
                     ) {
                         Err(error) if error.is_diverted => left.push((batch, Admission::Hold)),
-                        outcome => self.set_outcome(batch.place, outcome),
+                        outcome => self.outcomes.set(batch.place, outcome),
                     }
                 }
                 (None, Route::Source(passage)) => {
@@ -215,7 +209,7 @@ impl Appended {
                     self.passed.push(passed);
                     for ProxiedBatch { place, replica, .. } in batches {
                         let message = "the mirror's source did not accept the records in time";
-                        self.set_outcome(
+                        self.outcomes.set(
                             place,
                             Err(PartitionError::new(replica.index, ResponseError::RequestTimedOut, message)),
                         );
@@ -231,7 +225,7 @@ impl Appended {
     pub(super) async fn await_proxied(&mut self) {
         while let Some(passed) = self.passed.last_mut() {
             if let Ok(Ok(outcomes)) = timeout_at(self.deadline, passed).await {
-                outcomes.into_iter().for_each(|(place, outcome)| self.set_outcome(place, outcome));
+                outcomes.into_iter().for_each(|(place, outcome)| self.outcomes.set(place, outcome));
             }
             self.passed.pop();
         }

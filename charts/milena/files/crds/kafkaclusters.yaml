@@ -1220,6 +1220,45 @@ spec:
                     description: Comma-separated host names under which browsers reach the web console. IP addresses, localhost and Service names are always allowed.
                     maxLength: 32767
                     type: string
+                  milena.price.bucket.get:
+                    description: 'Price of 1,000 GET requests to the bucket, for cost estimates. The default is the AWS list price in US dollars. Default: 0.0004.'
+                    maxItems: 0
+                    maxLength: 64
+                    maxProperties: 0
+                    maximum: 1000000.0
+                    minimum: 0.0
+                    not:
+                      enum:
+                      - true
+                      - false
+                    pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([eE][+-]?[0-9]+)?$
+                    x-kubernetes-preserve-unknown-fields: true
+                  milena.price.bucket.put:
+                    description: 'Price of 1,000 PUT requests to the bucket, for cost estimates. Default: 0.005.'
+                    maxItems: 0
+                    maxLength: 64
+                    maxProperties: 0
+                    maximum: 1000000.0
+                    minimum: 0.0
+                    not:
+                      enum:
+                      - true
+                      - false
+                    pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([eE][+-]?[0-9]+)?$
+                    x-kubernetes-preserve-unknown-fields: true
+                  milena.price.cross.zone:
+                    description: 'Price of 1 GiB that crosses zones, for cost estimates. It is the sum of the sender''s and the receiver''s charge. Default: 0.02.'
+                    maxItems: 0
+                    maxLength: 64
+                    maxProperties: 0
+                    maximum: 1000000.0
+                    minimum: 0.0
+                    not:
+                      enum:
+                      - true
+                      - false
+                    pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([eE][+-]?[0-9]+)?$
+                    x-kubernetes-preserve-unknown-fields: true
                   milena.queued.max.response.bytes:
                     description: 'Maximum bytes of unsent responses in a broker''s memory. At the limit, no new response is started, and clients that read nothing are disconnected. Fetched records stay on disk and do not count. Default: 67108864.'
                     pattern: ^[+-]?[0-9]{1,19}$
@@ -1262,6 +1301,34 @@ spec:
                     x-kubernetes-validations:
                     - message: 'allowed: at least 500'
                       rule: int(self) >= 500
+                  milena.replication.transport:
+                    description: 'The default of milena.replication.transport for topics that do not set it. Default: direct.'
+                    enum:
+                    - direct
+                    - object-storage
+                    maxLength: 32767
+                    type: string
+                  milena.replication.transport.linger.ms:
+                    description: 'Maximum time for which a broker collects records of `object-storage` topics before it writes them to the bucket as one object. A shorter time lowers latency and needs more requests. Default: 250.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: 1 to 5000'
+                      rule: int(self) >= 1 && int(self) <= 5000
+                  milena.replication.transport.retention.ms:
+                    description: 'Minimum time for which an object that carried records between zones stays in the bucket. Default: 60000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: 100 to 86400000'
+                      rule: int(self) >= 100 && int(self) <= 86400000
+                  milena.replication.transport.timeout.ms:
+                    description: 'Time in which the bucket must complete a write or read for an `object-storage` topic. Otherwise, the broker falls back to direct replication. Keep it below a third of the producers'' request timeout. Default: 2000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: 1 to 600000'
+                      rule: int(self) >= 1 && int(self) <= 600000
                   milena.request.progress.ms:
                     description: 'Time in which a client must send the next 64 KiB of a request that it has begun. Otherwise, the broker closes the connection, because the request holds memory that others need. Default: 30000.'
                     pattern: ^[+-]?[0-9]{1,19}$
@@ -2172,6 +2239,42 @@ spec:
                     milena.page.hosts:
                       maxLength: 32767
                       type: string
+                    milena.price.bucket.get:
+                      maxItems: 0
+                      maxLength: 64
+                      maxProperties: 0
+                      maximum: 1000000.0
+                      minimum: 0.0
+                      not:
+                        enum:
+                        - true
+                        - false
+                      pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([eE][+-]?[0-9]+)?$
+                      x-kubernetes-preserve-unknown-fields: true
+                    milena.price.bucket.put:
+                      maxItems: 0
+                      maxLength: 64
+                      maxProperties: 0
+                      maximum: 1000000.0
+                      minimum: 0.0
+                      not:
+                        enum:
+                        - true
+                        - false
+                      pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([eE][+-]?[0-9]+)?$
+                      x-kubernetes-preserve-unknown-fields: true
+                    milena.price.cross.zone:
+                      maxItems: 0
+                      maxLength: 64
+                      maxProperties: 0
+                      maximum: 1000000.0
+                      minimum: 0.0
+                      not:
+                        enum:
+                        - true
+                        - false
+                      pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([eE][+-]?[0-9]+)?$
+                      x-kubernetes-preserve-unknown-fields: true
                     milena.queued.max.unsent.bytes:
                       maximum: 9.223372036854776e18
                       minimum: 1.0
@@ -2195,6 +2298,27 @@ spec:
                     milena.replica.silence.max.ms:
                       maximum: 9.223372036854776e18
                       minimum: 500.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
+                    milena.replication.transport:
+                      enum:
+                      - direct
+                      - object-storage
+                      maxLength: 32767
+                      type: string
+                    milena.replication.transport.linger.ms:
+                      maximum: 5000.0
+                      minimum: 1.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
+                    milena.replication.transport.retention.ms:
+                      maximum: 86400000.0
+                      minimum: 100.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
+                    milena.replication.transport.timeout.ms:
+                      maximum: 600000.0
+                      minimum: 1.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     milena.request.progress.ms:

@@ -209,6 +209,10 @@ pub async fn delete_copy(bucket: &Bucket, own: Option<&Claim>) -> Result<usize, 
         let deletions = stream::iter(names).map(|name| async move { bucket.delete(&name).await });
         deletions.buffer_unordered(MAX_CONCURRENT_DELETIONS).try_collect::<()>().await?;
     }
+    let carried = bucket.list_transport_objects().await?;
+    count += carried.len();
+    let deletions = stream::iter(carried).map(|id| bucket.delete_transport_object(id));
+    deletions.buffer_unordered(MAX_CONCURRENT_DELETIONS).try_collect::<()>().await?;
     bucket.delete(OWNER_OBJECT).await?;
     // `cluster.json` is deleted last, so that an interrupted deletion can be retried.
     bucket.delete(NAME).await.map(|()| count)

@@ -30,6 +30,7 @@ pub const NEARBY_READS: &str = "milena.nearby.reads.version";
 ///   has this level.
 /// - Level 2: the broker also takes part in creating consistent restore points, and keeps the objects that
 ///   restore points need (safety rule 23).
+/// - Level 3: the broker also supports `milena.replication.transport=object-storage`.
 pub const OBJECT_STORAGE: &str = "milena.object.storage.version";
 static HAS_OBJECT_STORAGE: AtomicBool = AtomicBool::new(false);
 
@@ -40,7 +41,7 @@ pub struct Features(Vec<(String, i16)>);
 impl Features {
     /// Returns the features of this broker.
     pub fn own() -> Features {
-        let bucket = HAS_OBJECT_STORAGE.load(Ordering::Relaxed).then_some(&(OBJECT_STORAGE, 2));
+        let bucket = HAS_OBJECT_STORAGE.load(Ordering::Relaxed).then_some(&(OBJECT_STORAGE, 3));
         Features(OWN.iter().chain(bucket).map(|(name, level)| ((*name).to_owned(), *level)).collect())
     }
 

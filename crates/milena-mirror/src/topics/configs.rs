@@ -45,6 +45,7 @@ pub struct Defaults<'a> {
 fn is_cluster_specific(name: &str) -> bool {
     name.ends_with(".throttled.replicas")
         || name.starts_with("confluent.")
+        || name == "milena.replication.transport"
         || name.starts_with("remote.")
         || name.starts_with("local.retention.")
 }

@@ -11,6 +11,7 @@ use super::{
     authorization::{Authorizer, CachedPermissions, Permissions},
     quotas::QuotaUsage,
 };
+use crate::transport::ProducerSession;
 
 /// The client of a connection, with its cached permissions and quota usage.
 #[derive(Debug)]
@@ -25,6 +26,8 @@ pub struct Requester {
     /// Whether the client has sent a Produce or Fetch request on this connection. If so, its requests do not
     /// wait for a metadata refresh, which would delay its records.
     pub carries_records: AtomicBool,
+    /// Created when this broker first forwards a batch of the connection to a leader.
+    pub producer_session: OnceLock<Box<ProducerSession>>,
     rights: CachedPermissions,
 }
 
@@ -35,6 +38,7 @@ impl Requester {
             peer,
             spending: QuotaUsage::default(),
             held: OnceLock::new(),
+            producer_session: OnceLock::new(),
             carries_records: AtomicBool::new(false),
             rights: CachedPermissions::default(),
         })

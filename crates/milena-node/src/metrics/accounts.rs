@@ -50,6 +50,13 @@ pub enum Crossing {
     Unknown,
 }
 
+impl Crossing {
+    /// Returns whether the zones are known to differ.
+    pub fn is_yes(self) -> bool {
+        matches!(self, Crossing::Yes)
+    }
+}
+
 /// Prometheus label values, in the order of the variants of [`Direction`] and, below, of [`Crossing`].
 const DIRECTION_LABELS: [&str; 2] = ["in", "out"];
 const CROSSING_LABELS: [&str; 3] = ["no", "yes", "unknown"];
@@ -67,6 +74,8 @@ pub struct Statement {
     pub topic: Option<Arc<str>>,
     /// Byte counts, indexed by [`Direction`] and then by [`Crossing`].
     pub bytes: [[u64; 3]; 2],
+    /// Number of batches that the application produced.
+    pub batches: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -85,6 +94,7 @@ struct Application {
 #[derive(Debug, Default)]
 struct Account {
     bytes: [[AtomicU64; 3]; 2],
+    batches: AtomicU64,
     /// The sum of `bytes` when [`Accounts::close_idle`] last ran. An unchanged sum means no traffic since.
     reviewed: AtomicU64,
 }
@@ -98,6 +108,7 @@ impl Default for Accounts {
 
 impl Accounts {
     /// Adds `bytes` to the traffic counter of this application and topic, and creates the counter if needed.
+    /// For producers, each call is one batch.
     pub fn count(
         &self,
         application: &str,
@@ -112,6 +123,9 @@ impl Accounts {
                 let counts = account.bytes.get(direction as usize);
                 if let Some(count) = counts.and_then(|counts| counts.get(crossing as usize)) {
                     count.fetch_add(bytes, Relaxed);
+                }
+                if matches!(direction, Direction::In) {
+                    account.batches.fetch_add(1, Relaxed);
                 }
                 return;
             }
@@ -158,7 +172,12 @@ impl Accounts {
         for (name, application) in &self.0.load().applications {
             let topics = application.topics.iter().map(|(topic, account)| (Some(topic.clone()), account));
             statements.extend(topics.chain([(None, &application.other_topics)]).map(|(topic, account)| {
-                Statement { application: name.clone(), topic, bytes: account.read() }
+                Statement {
+                    application: name.clone(),
+                    topic,
+                    bytes: account.read(),
+                    batches: account.batches.load(Relaxed),
+                }
             }));
         }
         statements
@@ -223,7 +242,7 @@ impl Collector for Accounts {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
         let help = "Bytes of record batches from producers (in) and to consumers (out), by principal or else client id.";
         let mut family = encoder.encode_descriptor("application_bytes", help, None, MetricType::Counter)?;
-        for Statement { application, topic, bytes } in self.statements() {
+        for Statement { application, topic, bytes, .. } in self.statements() {
             // Export the catch-all series even at 0, so that a PromQL sum returns 0 instead of no data when
             // there is no traffic.
             let is_always_shown = *application == *OTHERS && topic.is_none();

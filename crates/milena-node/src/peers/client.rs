@@ -139,6 +139,9 @@ impl PeerClient {
             frame::write(&self.connection, &[frame]).await?;
             self.frames.next(&self.connection).await
         };
-        timeout(patience, exchange).await?
+        let response = timeout(patience, exchange).await?;
+        // A pooled connection must not keep the memory of a large response.
+        self.frames.release_buffer();
+        response
     }
 }

@@ -9,7 +9,7 @@ use std::{
 
 use backon::{BackoffBuilder as _, ExponentialBuilder};
 use bytes::Bytes;
-use futures::future::OptionFuture;
+use futures::{StreamExt as _, future::OptionFuture, stream::FuturesUnordered};
 use milena_internal::Member;
 use milena_net::{Connection, FairShare, LazyTimer};
 use milena_replicas::{Partition, Taken, Waiter};
@@ -26,8 +26,9 @@ use super::{
     frame::Frames,
     identity::{key_of, until_encrypted, until_replaced},
     probe::{note_hang_up, reach},
+    references::{self, Resolved},
     wire,
-    wire::{Hello, PartitionRequest, RequestFrame, Welcome},
+    wire::{Hello, PartitionRequest, PartitionResponse, RequestFrame, Welcome},
 };
 
 /// Time without a frame after which the follower reconnects. The leader sends a heartbeat every 500 ms.
@@ -74,6 +75,10 @@ pub struct Fetcher {
     failed: HashSet<u32>,
     /// Partitions (by slot number) whose append failure must be reported to the leader.
     stuck: Vec<u32>,
+    /// Partitions (by slot number) whose references could not be used, so that the leader must send the records.
+    unreadable: Vec<u32>,
+    /// A reusable buffer for batches that are rebuilt from references.
+    rebuilt: Vec<u8>,
     /// Time of the last frame sent to the leader.
     last_sent_at: Instant,
     /// Partitions (by slot number) that must be flushed before they fetch more (`flush.messages`).
@@ -117,6 +122,8 @@ impl Fetcher {
             supports_full_copies: false,
             failed: HashSet::new(),
             stuck: Vec::new(),
+            unreadable: Vec::new(),
+            rebuilt: Vec::new(),
             last_sent_at: Instant::now(),
             flushing: HashSet::new(),
             held: HashSet::new(),
@@ -228,6 +235,7 @@ impl Fetcher {
         // A new session has no state on the leader, so request every partition.
         self.left.clear();
         self.stuck.clear();
+        self.unreadable.clear();
         self.due = self.followed.keys().copied().collect();
         self.followed.values_mut().for_each(|one| one.asked = None);
         let (broker, leader, key) =
@@ -250,6 +258,8 @@ impl Fetcher {
         let mut retry_at = Instant::now();
         let mut share = FairShare::default();
         let mut read_timer = LazyTimer::default();
+        // Reads from the bucket run beside the session, so that they delay neither other partitions nor heartbeats.
+        let mut resolving = FuturesUnordered::new();
         loop {
             self.send_requests(connection).await?;
             if self.followed.is_empty() {
@@ -270,11 +280,16 @@ impl Fetcher {
                 frame = next_frame(frames, connection, &mut read_timer) => {
                     let frame = frame?;
                     let bytes = frame.len();
-                    if self.apply_responses(frame)? == 0 {
+                    if references::matches(&frame) {
+                        let responses = references::decode(frame).map_err(super::session::invalid)?;
+                        resolving.push(references::resolve(self.peers.clone(), responses));
+                    } else if self.apply_responses(frame)? == 0 {
                         frames.release_buffer();
+                        self.rebuilt = Vec::new();
                     }
                     share.count(bytes).await;
                 }
+                Some(resolved) = resolving.next() => share.count(self.apply_resolved(resolved)).await,
                 () = throttled, if !self.held.is_empty() => {
                     self.due.extend(self.held.drain());
                 }
@@ -296,6 +311,9 @@ impl Fetcher {
             if asks.len() >= MAX_REQUESTS_PER_FRAME {
                 frame::write(connection, &[asks.take_frame().freeze()]).await?;
             }
+        }
+        for number in std::mem::take(&mut self.unreadable) {
+            asks.push(number, &PartitionRequest::Unreadable);
         }
         for number in std::mem::take(&mut self.due) {
             let Some(one) = self.followed.get_mut(&number) else { continue };
@@ -347,43 +365,63 @@ impl Fetcher {
     fn apply_responses(&mut self, frame: Bytes) -> io::Result<usize> {
         let all = wire::decode_responses(frame).map_err(super::session::invalid)?;
         let count = all.len();
-        for told in all {
-            let Some(one) = self.followed.get_mut(&told.slot) else { continue };
-            let matches = |asked: &FollowerFetch| {
-                (asked.leader_epoch, asked.offset) == (told.leader_epoch, told.offset)
-            };
-            let Some(asked) = one.asked.filter(matches) else {
-                let is_ahead = |asked: FollowerFetch| {
-                    asked.leader_epoch == told.leader_epoch && asked.offset < told.offset
-                };
-                // The leader sent records that start beyond this follower's fetch offset, so appending them
-                // would leave a gap. Ask the leader to resend from the fetch offset.
-                if !told.records.is_empty() && one.asked.is_some_and(is_ahead) {
-                    one.needs_reset = true;
-                    if !self.failed.contains(&told.slot) {
-                        self.due.push(told.slot);
-                    }
-                }
+        all.iter().for_each(|response| self.apply_response(response));
+        Ok(count)
+    }
+
+    /// Applies responses whose batches came through the bucket, and returns their size in bytes.
+    fn apply_resolved(&mut self, all: Vec<Resolved>) -> usize {
+        let (mut buffer, mut bytes) = (std::mem::take(&mut self.rebuilt), 0);
+        for resolved in all {
+            let slot = resolved.response.slot;
+            let Some(response) = resolved.rebuild(&mut buffer) else {
+                self.unreadable.push(slot);
+                self.due.push(slot);
                 continue;
             };
-            if is_throttled(&one.partition) {
-                self.peers.node.throttles.follower.took(told.records.len());
-            }
-            match one.partition.take_answer(&asked, &told.answer, &told.records) {
-                Taken::Again => self.due.push(told.slot),
-                Taken::Failed => {
-                    self.failed.insert(told.slot);
-                    self.stuck.push(told.slot);
-                }
-                Taken::Nothing
-                    if matches!(told.answer, LeaderResponse::Refused(_)) || !told.records.is_empty() =>
-                {
-                    self.failed.insert(told.slot);
-                }
-                Taken::Nothing => {}
+            bytes += response.records.len();
+            self.apply_response(&response);
+            // The log may have rejected a batch's checksum, so the retry must not use the bucket.
+            if self.failed.contains(&slot) {
+                self.unreadable.push(slot);
             }
         }
-        Ok(count)
+        self.rebuilt = buffer;
+        bytes
+    }
+
+    fn apply_response(&mut self, told: &PartitionResponse<impl AsRef<[u8]>>) {
+        let records = told.records.as_ref();
+        let Some(one) = self.followed.get_mut(&told.slot) else { return };
+        let matches =
+            |asked: &FollowerFetch| (asked.leader_epoch, asked.offset) == (told.leader_epoch, told.offset);
+        let Some(asked) = one.asked.filter(matches) else {
+            let is_ahead =
+                |asked: FollowerFetch| asked.leader_epoch == told.leader_epoch && asked.offset < told.offset;
+            // The leader sent records that start beyond this follower's fetch offset, so appending them
+            // would leave a gap. Ask the leader to resend from the fetch offset.
+            if !records.is_empty() && one.asked.is_some_and(is_ahead) {
+                one.needs_reset = true;
+                if !self.failed.contains(&told.slot) {
+                    self.due.push(told.slot);
+                }
+            }
+            return;
+        };
+        if is_throttled(&one.partition) {
+            self.peers.node.throttles.follower.took(records.len());
+        }
+        match one.partition.take_answer(&asked, &told.answer, records) {
+            Taken::Again => self.due.push(told.slot),
+            Taken::Failed => {
+                self.failed.insert(told.slot);
+                self.stuck.push(told.slot);
+            }
+            Taken::Nothing if matches!(told.answer, LeaderResponse::Refused(_)) || !records.is_empty() => {
+                self.failed.insert(told.slot);
+            }
+            Taken::Nothing => {}
+        }
     }
 }
 

@@ -21,6 +21,11 @@ impl Frames {
         Frames { buffer: BytesMut::new(), limit }
     }
 
+    /// Allows frames that are larger by `bytes`.
+    pub fn raise_limit(&mut self, bytes: usize) {
+        self.limit = self.limit.saturating_add(bytes);
+    }
+
     /// Frees the buffer if it is empty, so that an idle session holds no memory.
     pub fn release_buffer(&mut self) {
         if self.buffer.is_empty() {

@@ -25,12 +25,13 @@ use super::{
     Peers, frame,
     frame::Frames,
     probe::probe_follower,
-    slot::Slot,
+    references::{self, ReferenceResponse},
+    slot::{Outgoing, Slot},
     throttled::HeldBack,
     wire,
     wire::{Hello, MAX_SLOTS, PartitionRequest, Welcome, WireError},
 };
-use crate::write::write_frame;
+use crate::{metrics::ReplicationPath, write::write_frame};
 
 /// Interval between heartbeats on an idle session.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
@@ -47,6 +48,7 @@ const MAX_KEPT_BUFFER_BYTES: usize = 64 * 1024;
 /// One replication session of a follower, which may have several.
 pub struct Session {
     follower: Member,
+    supports_references: bool,
     signal: Arc<Signal>,
     slots: Mutex<Slots>,
     close: Notify,
@@ -71,7 +73,7 @@ pub async fn serve(
     peers: Arc<Peers>,
     mut stop: watch::Receiver<bool>,
 ) -> io::Result<()> {
-    let hello = Hello::decode(hello).map_err(invalid)?;
+    let (hello, supports_references) = Hello::decode_with_support(hello).map_err(invalid)?;
     if hello.follower.broker != follower {
         let text = format!(
             "the peer authenticated as broker {follower}, but claims to be broker {}",
@@ -90,6 +92,7 @@ pub async fn serve(
     }
     let session = Arc::new(Session {
         follower: hello.follower,
+        supports_references,
         signal: Arc::new(Signal::default()),
         slots: Mutex::default(),
         close: Notify::new(),
@@ -170,6 +173,10 @@ impl Session {
                 slots.by_number.get_mut(&number).into_iter().for_each(Slot::mark_full_copy);
                 return Ok(false);
             }
+            PartitionRequest::Unreadable => {
+                slots.by_number.get_mut(&number).into_iter().for_each(Slot::mark_unreadable);
+                return Ok(false);
+            }
             PartitionRequest::Leave => {
                 slots.by_number.remove(&number);
                 return Ok(false);
@@ -242,10 +249,14 @@ impl Session {
                     () = heartbeat.sleep_until(heartbeat_due) => alive = true,
                 }
             }
-            if let Some(frame) = self.next_frame(peers, &mut backlog, &mut held, alive)? {
+            let mut referenced = Vec::new();
+            if let Some(frame) = self.next_frame(peers, &mut backlog, &mut held, &mut referenced, alive)? {
                 gone = true;
                 write_frame(connection, frame, &peers.node, &mut share).await?;
                 heartbeat_due = Instant::now() + HEARTBEAT_INTERVAL;
+            }
+            if !referenced.is_empty() {
+                frame::write(connection, &[references::encode(&referenced)]).await?;
             }
         }
     }
@@ -262,17 +273,20 @@ impl Session {
     }
 
     /// Builds the next response frame for the follower, up to the size limit. Partitions that do not fit stay
-    /// in `backlog`, and throttled partitions go to `held`. If there is nothing to send, `alive` requests an
-    /// empty frame as a heartbeat.
+    /// in `backlog`, and throttled partitions go to `held`. Responses with references go to `referenced`. If there
+    /// is nothing to send, `alive` requests an empty frame as a heartbeat.
     fn next_frame(
         &self,
         peers: &Peers,
         backlog: &mut VecDeque<u32>,
         held: &mut HeldBack,
+        referenced: &mut Vec<ReferenceResponse>,
         alive: bool,
     ) -> io::Result<Option<ResponseFrame>> {
         backlog.extend(self.signal.take());
         let config = peers.node.config();
+        let crossing = peers.node.crossing_to(&peers.node.view().image, self.follower.broker);
+        let prefers_references = self.supports_references && crossing.is_yes();
         let mut slots = self.slots.lock();
         let (mut all, mut len) = (Vec::new(), 0);
         while len < config.replica_response_bytes {
@@ -290,13 +304,25 @@ impl Session {
                     continue;
                 }
             }
-            if let Some(told) = slot.next_answer(peers, number, most) {
-                if let Some(throttle) = throttle {
-                    throttle.took(slot.growth.send(told.encoded_len(), rate_has_room));
+            let sent = match slot.next_answer(peers, number, most, prefers_references) {
+                None => continue,
+                Some(Outgoing::Direct(response)) => {
+                    let bytes = response.encoded_len();
+                    slot.count(peers, ReplicationPath::of(crossing, false), response.records.len());
+                    all.push(response);
+                    bytes
                 }
-                len += told.encoded_len();
-                all.push(told);
+                Some(Outgoing::References(response)) => {
+                    let bytes = response.records.iter().map(|batch| batch.range.len as usize).sum();
+                    slot.count(peers, ReplicationPath::Bucket, bytes);
+                    referenced.push(response);
+                    bytes
+                }
+            };
+            if let Some(throttle) = throttle {
+                throttle.took(slot.growth.send(sent, rate_has_room));
             }
+            len += sent;
         }
         if all.is_empty() && !alive {
             return Ok(None);

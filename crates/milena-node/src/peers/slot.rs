@@ -5,16 +5,18 @@ use std::{collections::VecDeque, sync::Arc};
 
 use milena_protocol::Records;
 use milena_replicas::{FollowerSlot, Partition};
-use milena_replication::{FollowerFetch, LeaderResponse, Refusal};
+use milena_replication::{FollowerFetch, LeaderResponse, NextResponse, Refusal};
 use milena_storage::StorageError;
 use tracing::debug;
 use uuid::Uuid;
 
 use super::{
     Peers,
+    references::ReferenceResponse,
     throttled::{Growth, Throttled},
     wire::PartitionResponse,
 };
+use crate::metrics::{PathCounters, ReplicationPath};
 
 /// Maximum number of in-flight responses per partition. Allowing several lets the next response travel while
 /// the follower writes the previous one.
@@ -41,6 +43,16 @@ pub(super) struct Slot {
     /// Tracks how much the log grows while the follower copies it. These newly produced bytes may be sent in
     /// addition to the replication throttle rate.
     pub(super) growth: Growth,
+    /// The offset below which the follower gets records, because it could not read their references.
+    direct_until: i64,
+    /// The topic's traffic counters, once the follower has been sent something.
+    counters: Option<Arc<PathCounters>>,
+}
+
+/// The next response for a partition.
+pub(super) enum Outgoing {
+    Direct(PartitionResponse<Records>),
+    References(ReferenceResponse),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,6 +83,8 @@ impl Slot {
             told,
             is_rebuilding: false,
             growth: Growth::default(),
+            direct_until: 0,
+            counters: None,
         }
     }
 
@@ -88,6 +102,9 @@ impl Slot {
             Some(at) => drop(self.sent.drain(..=at)),
             None => self.sent.clear(),
         }
+        if fetch.leader_epoch != self.fetch.leader_epoch {
+            self.direct_until = 0;
+        }
         self.fetch = *fetch;
     }
 
@@ -98,6 +115,19 @@ impl Slot {
         {
             peers.replication.check_isr(partition);
         }
+    }
+
+    /// Sends the records that are now in the log without references.
+    pub(super) fn mark_unreadable(&mut self) {
+        self.direct_until =
+            self.partition.as_ref().map_or(0, |partition| partition.reader().log_end_offset());
+    }
+
+    /// Adds record bytes for the follower to the traffic counters.
+    pub(super) fn count(&mut self, peers: &Peers, path: ReplicationPath, bytes: usize) {
+        let Some(partition) = self.partition.as_ref().filter(|_| bytes > 0) else { return };
+        let metrics = &peers.node.metrics.replication;
+        metrics.count(self.counters.get_or_insert_with(|| metrics.topic(self.topic)), partition, path, bytes);
     }
 
     /// Returns the start offset of the next response.
@@ -179,17 +209,20 @@ impl Slot {
         }
     }
 
-    /// Returns the next response for this partition, if any.
+    /// Returns the next response for this partition, if any. `prefers_references` is true for a follower in
+    /// another zone.
     pub(super) fn next_answer(
         &mut self,
         peers: &Peers,
         number: u32,
         max_bytes: usize,
-    ) -> Option<PartitionResponse<Records>> {
+        prefers_references: bool,
+    ) -> Option<Outgoing> {
         self.news.taken();
         let (leader_epoch, offset) = (self.fetch.leader_epoch, self.next_offset());
-        let told =
-            |answer, records| PartitionResponse { slot: number, leader_epoch, offset, answer, records };
+        let told = |answer, records| {
+            Outgoing::Direct(PartitionResponse { slot: number, leader_epoch, offset, answer, records })
+        };
         match self.state {
             State::AwaitingFetch => return None,
             State::Respond(answer) => {
@@ -216,7 +249,32 @@ impl Slot {
             false if partition.config().log.cleanup_compact => usize::MAX,
             false => MIN_PIPELINED_BYTES.min(max_bytes),
         };
-        let found = match partition.read_for_follower(offset, max_bytes, at_least) {
+        let next = match prefers_references && partition.may_be_ingress() {
+            true if offset < self.direct_until => NextResponse::Records { up_to: self.direct_until },
+            true => partition.next_response(leader_epoch, offset, max_bytes),
+            false => NextResponse::Records { up_to: i64::MAX },
+        };
+        let up_to = match next {
+            NextResponse::Records { up_to } => up_to,
+            // The follower resolves references in the background, so nothing else may be in flight with them.
+            NextResponse::References(_) if !self.sent.is_empty() => offset,
+            NextResponse::References(_) if !partition.leads_in(leader_epoch) => {
+                self.state = State::Parked;
+                return None;
+            }
+            NextResponse::References(records) => {
+                self.state = State::AwaitingFetch;
+                let answer = LeaderResponse::Records { high_watermark, log_start };
+                return Some(Outgoing::References(PartitionResponse {
+                    slot: number,
+                    leader_epoch,
+                    offset,
+                    answer,
+                    records,
+                }));
+            }
+        };
+        let found = match partition.read_for_follower_up_to(offset, up_to, max_bytes, at_least) {
             Ok(found) => found,
             Err(StorageError::OffsetOutOfRange { .. }) => {
                 self.sent.clear();

@@ -2,16 +2,19 @@
 //! session starts like a Kafka request, with an API key that Kafka does not use.
 //!
 //! ```text
-//! hello       key i16, version i16, follower i32, its generation u32 u32, expected leader i32
+//! hello       key i16, version i16, follower i32, its generation u32 u32, expected leader i32, level i16 (0 if absent)
 //! welcome     version i16, leader i32, level i16 (0 if absent): the request kinds supported beyond the first three
 //! requests    count u32 (0 is a heartbeat), of: slot u32, kind u8 (1 fetch, 2 leave, 3 cannot append the records;
-//!             level 1 adds 4 leave for another leader; level 2 adds 5 copying the whole log)
+//!             level 1 adds 4 leave for another leader; level 2 adds 5 copying the whole log;
+//!             level 3 adds 6 cannot read the references)
 //!             fetch: topic id 16 bytes, partition i32, leader epoch i32, offset i64, last epoch i32, log start i64
 //!             leave for another leader: new leader i32, leader epoch i32
 //! responses   count u32, of: slot u32, leader epoch i32, offset i64 (both from the fetch), kind u8
 //!             0 refused; 1 diverging: epoch i32, end offset i64; 2 starts later: log start i64
 //!             3 records: high watermark i64, log start i64, length u32, batches
 //! ```
+//!
+//! A follower with level 3 also accepts frames of [`references`](super::references).
 
 use bytes::{Buf, BufMut, Bytes, BytesMut, TryGetError};
 use milena_crds::partition::{Generation, Member};
@@ -26,13 +29,15 @@ const KEY: i16 = 0x4d49;
 /// break rolling upgrades. To add a request kind, raise `LEVEL` instead, which may differ between brokers.
 const VERSION: i16 = 1;
 /// Highest protocol level that this broker supports. Each level adds a request kind.
-const LEVEL: i16 = 2;
+const LEVEL: i16 = 3;
 /// First protocol level (see `LEVEL`) with the request by which a follower tells its former leader who leads
 /// the partition now.
 const SUCCESSOR_LEVEL: i16 = 1;
 /// First protocol level (see `LEVEL`) with the request by which a follower reports that it is copying the
 /// whole log.
 const FULL_COPY_LEVEL: i16 = 2;
+/// First protocol level (see `LEVEL`) with references to batches in the bucket.
+const REFERENCE_LEVEL: i16 = 3;
 /// Maximum number of partitions per session.
 pub const MAX_SLOTS: usize = 1_000_000;
 
@@ -41,6 +46,7 @@ const LEAVE: u8 = 2;
 const CANNOT_APPEND: u8 = 3;
 const REPLACED: u8 = 4;
 const FULL_COPY: u8 = 5;
+const UNREADABLE: u8 = 6;
 
 const REFUSED: u8 = 0;
 const DIVERGING: u8 = 1;
@@ -91,11 +97,17 @@ impl Hello {
         frame.put_u32(self.follower.generation.disk);
         frame.put_u32(self.follower.generation.unclean_starts);
         frame.put_i32(self.leader);
+        frame.put_i16(LEVEL);
         frame
     }
 
     /// Decodes a frame without its length prefix.
-    pub fn decode(mut frame: Bytes) -> Result<Hello, WireError> {
+    pub fn decode(frame: Bytes) -> Result<Hello, WireError> {
+        Hello::decode_with_support(frame).map(|(hello, _)| hello)
+    }
+
+    /// Decodes a frame, and also returns whether the follower supports references.
+    pub(super) fn decode_with_support(mut frame: Bytes) -> Result<(Hello, bool), WireError> {
         for expected in [KEY, VERSION] {
             let got = frame.try_get_i16()?;
             if got != expected {
@@ -104,7 +116,8 @@ impl Hello {
         }
         let broker = frame.try_get_i32()?;
         let generation = Generation { disk: frame.try_get_u32()?, unclean_starts: frame.try_get_u32()? };
-        Ok(Hello { follower: Member { broker, generation }, leader: frame.try_get_i32()? })
+        let hello = Hello { follower: Member { broker, generation }, leader: frame.try_get_i32()? };
+        Ok((hello, frame.try_get_i16().unwrap_or(0) >= REFERENCE_LEVEL))
     }
 }
 
@@ -173,6 +186,8 @@ pub enum PartitionRequest {
     /// The follower is rebuilding this replica: its log started empty and has not been in sync since. The
     /// leader may throttle the partition.
     FullCopy,
+    /// The follower cannot read the batches that the leader referred to, and needs the records.
+    Unreadable,
 }
 
 /// Builds a frame of partition requests.
@@ -204,6 +219,7 @@ impl RequestFrame {
             PartitionRequest::Leave => self.bytes.put_u8(LEAVE),
             PartitionRequest::CannotAppend => self.bytes.put_u8(CANNOT_APPEND),
             PartitionRequest::FullCopy => self.bytes.put_u8(FULL_COPY),
+            PartitionRequest::Unreadable => self.bytes.put_u8(UNREADABLE),
             PartitionRequest::Replaced(Successor { leader, epoch }) => {
                 self.bytes.put_u8(REPLACED);
                 self.bytes.put_i32(*leader);
@@ -247,6 +263,7 @@ pub fn decode_requests(mut frame: Bytes, replica: Member) -> Result<Vec<(u32, Pa
             LEAVE => PartitionRequest::Leave,
             CANNOT_APPEND => PartitionRequest::CannotAppend,
             FULL_COPY => PartitionRequest::FullCopy,
+            UNREADABLE => PartitionRequest::Unreadable,
             REPLACED => PartitionRequest::Replaced(Successor {
                 leader: frame.try_get_i32()?,
                 epoch: frame.try_get_i32()?,
@@ -441,6 +458,14 @@ mod tests {
         assert!(Welcome::new(7).supports_successors());
         let older = Welcome::decode(welcome.slice(..6)).unwrap();
         assert_eq!((older.leader, older.supports_successors()), (7, false));
+    }
+
+    #[test]
+    fn follower_of_an_earlier_release_gets_no_references() {
+        let hello = Hello { follower: member(), leader: 7 };
+        let frame = hello.encode().freeze();
+        assert_eq!(Hello::decode_with_support(frame.slice(..20)), Ok((hello, false)));
+        assert_eq!(Hello::decode_with_support(frame), Ok((hello, true)));
     }
 
     #[test]

@@ -4,6 +4,7 @@ use super::log::Record;
 use super::network::Message;
 use super::node::{MAX_LAG_MS, Patch, TEST_TIMEOUT_MS};
 use super::rules::Broken;
+use super::transport::Write;
 use super::world::World;
 use crate::{
     Change, FollowerFetch, FollowerStep, LeaderResponse, LogView, Outcome, PeerHealth, Refusal, Source,
@@ -11,7 +12,13 @@ use crate::{
 
 impl World {
     /// Sends a produce request to a broker, which may not be the leader.
-    pub fn produce(&mut self, broker: usize, partition: usize, all: bool) {
+    pub fn produce(&mut self, broker: usize, partition: usize, acks_all: bool) {
+        self.values += 1;
+        self.append(broker, Write { partition, value: self.values, acks_all, reference: None });
+    }
+
+    /// Appends a record if the broker is the leader.
+    pub fn append(&mut self, broker: usize, Write { partition, value, acks_all: all, reference }: Write) {
         let now_ms = self.now + self.nodes[broker].skew;
         let node = &mut self.nodes[broker];
         if node.full {
@@ -23,9 +30,17 @@ impl World {
         if all && !leader.has_enough_in_sync() {
             return;
         }
-        self.values += 1;
-        let record = Record { epoch: leader.epoch(), value: self.values };
+        let record = Record { epoch: leader.epoch(), value };
         let offset = log.log_end();
+        if let Some(reference) = reference {
+            part.references.insert(record.epoch, offset..offset + 1, reference);
+            // The log rejects some batches, for example duplicates.
+            let is_rejected = self.rng.percent(10);
+            part.references.retain(part.high_watermark..offset + i64::from(!is_rejected));
+            if is_rejected {
+                return;
+            }
+        }
         log.append(record);
         leader.appended(log.log_end(), log.log_end(), now_ms);
         if all {
@@ -150,6 +165,9 @@ impl World {
     pub fn receive(&mut self, message: Message) {
         match message {
             Message::Fetch { partition, life, to, fetch } => self.serve(partition, life, to, fetch),
+            Message::Transport { from, to, message } if self.nodes[to].process.is_some() => {
+                self.receive_transport(from, to, message)
+            }
             Message::CannotAppend { partition, to, fetch } => {
                 let Some(process) = self.nodes[to].process.as_mut() else { return };
                 if let Some(leader) = process.parts[partition].replica.leader_mut() {
@@ -186,7 +204,7 @@ impl World {
         }
     }
 
-    fn lives(&self, broker: usize, life: u32) -> bool {
+    pub fn lives(&self, broker: usize, life: u32) -> bool {
         self.nodes[broker].process.as_ref().is_some_and(|process| process.life == life)
     }
 
@@ -218,8 +236,11 @@ impl World {
         }
         let high_watermark = self.nodes[broker].process.as_ref().unwrap().parts[partition].high_watermark;
         let answer = LeaderResponse::Records { high_watermark, log_start: log.log_start() };
+        let Some(up_to) = self.send_references(partition, life, broker, fetch, answer) else { return };
+        let log = &self.nodes[broker].disk.logs[partition];
         let most = self.rng.within(0, self.max_fetch_records);
-        let records = (fetch.offset..fetch.offset + most).map_while(|offset| log.record(offset)).collect();
+        let records =
+            (fetch.offset..up_to.min(fetch.offset + most)).map_while(|offset| log.record(offset)).collect();
         self.answer(partition, life, broker, fetch, answer, records);
     }
 
@@ -247,7 +268,7 @@ impl World {
     }
 
     /// Handles a fetch response at the follower.
-    fn handle_fetch_response(
+    pub fn handle_fetch_response(
         &mut self,
         partition: usize,
         broker: usize,

@@ -7,10 +7,17 @@ use milena_internal::known_states::PartitionRequest;
 use super::log::Record;
 use super::restore::KnownStateReport;
 use super::rng::Rng;
+use super::transport::TransportMessage;
 use crate::{Change, FollowerFetch, LeaderResponse};
 
 #[derive(Clone, Debug)]
 pub enum Message {
+    /// A message of replication through object storage.
+    Transport {
+        from: usize,
+        to: usize,
+        message: TransportMessage,
+    },
     Fetch {
         partition: usize,
         life: u32,
@@ -219,9 +226,9 @@ impl Network {
             | Message::LogEndResponse { .. }
             | Message::KnownStateRequest { .. }
             | Message::KnownStateResponse { .. } => false,
-            Message::FetchResponse { from, to, .. } | Message::Replaced { from, to, .. } => {
-                self.is_partitioned(*from, *to)
-            }
+            Message::FetchResponse { from, to, .. }
+            | Message::Replaced { from, to, .. }
+            | Message::Transport { from, to, .. } => self.is_partitioned(*from, *to),
             Message::Patch { from: broker, .. }
             | Message::Read { from: broker, .. }
             | Message::PatchResponse { to: broker, .. }

@@ -1,7 +1,7 @@
 //! A simulated broker: its machine, its disk, and a process with real [`Replica`]s. This module drives the
 //! replicas in the same way as the real broker does.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use milena_crds::partition::{Generation, Member, PartitionState};
 
@@ -9,8 +9,11 @@ use super::log::{Log, Record};
 use super::network::Message;
 use super::rules::Broken;
 use super::store::key;
+use super::transport::Reference;
 use super::world::{Event, World};
-use crate::{Change, Conditions, Follower, FollowerFetch, Leader, Learned, LogView, Replica, Source};
+use crate::{
+    Change, Conditions, Follower, FollowerFetch, Leader, Learned, LogView, References, Replica, Source,
+};
 
 /// The state that survives a broker restart.
 #[derive(Debug)]
@@ -98,6 +101,9 @@ pub struct HostedReplica {
     /// The followers' log end offsets in the last epoch in which this replica led. Used only to violate a
     /// safety rule on purpose ([`Broken::ThisEpoch`]).
     pub former: Vec<(Member, i64)>,
+    pub references: References<Reference>,
+    /// For each follower that could not read references, the offset below which it gets records.
+    pub direct_until: BTreeMap<usize, i64>,
 }
 
 /// `replica.lag.time.max.ms`.
@@ -113,6 +119,8 @@ impl HostedReplica {
             waiting: Vec::new(),
             fetching_until: 0,
             former: Vec::new(),
+            references: References::default(),
+            direct_until: BTreeMap::new(),
         }
     }
 }

@@ -73,6 +73,10 @@ pub struct Profile {
     pub records: i64,
     /// Produce rate. Each simulation step produces a record with a probability of `3 * writes` percent.
     pub writes: u32,
+    /// Percentage of writes that go through an ingress and the bucket.
+    pub through_bucket: u32,
+    /// Percentage of bucket requests that fail, lose objects or return wrong data. These faults never heal.
+    pub bucket_faults: u32,
 }
 
 impl Profile {
@@ -121,12 +125,22 @@ impl Profile {
             restores: Restores::Stopped,
             prompt: rng.percent(30),
             records: rng.within(1, 5),
+            through_bucket: 0,
+            bucket_faults: 0,
             writes: 2 + u32::try_from(rng.below(8)).unwrap(),
         };
         if rng.percent(30) {
             profile.restore(rng);
         }
         profile
+    }
+
+    /// Adds replication through object storage to the runs with even seeds. It has its own generator, so that
+    /// the other runs do not depend on it.
+    pub fn with_random_transport(self, seed: u64) -> Profile {
+        let mut rng = Rng::new(!seed);
+        let (through_bucket, bucket_faults) = ([50, 90, 100][rng.below(3)], [0, 5, 20, 60][rng.below(4)]);
+        if seed.is_multiple_of(2) { Profile { through_bucket, bucket_faults, ..self } } else { self }
     }
 
     /// Enables one or two etcd restores per simulation run. Disables disk loss and power loss, because

@@ -72,6 +72,8 @@ pub enum Broken {
     LeavesInNewEpoch,
     /// Only the partition's leader completes a reassignment; the operator does not (safety rules 7 and 14).
     LeaderEndsMoves,
+    /// A broker verifies the checksum of what it reads from the bucket (safety rule 24).
+    Checksum,
 }
 
 /// A test case that disables one safety rule, with a simulation profile under which that causes a violation.
@@ -111,6 +113,8 @@ const BASE: Profile = Profile {
     prompt: false,
     records: 1,
     writes: 6,
+    through_bucket: 0,
+    bucket_faults: 0,
 };
 
 const ODDS: Odds = Odds {
@@ -153,6 +157,9 @@ const PROMPT: Profile = Profile {
 
 /// Two of three replicas in sync, with frequent ISR shrinks and expansions.
 const CHANGES: Profile = Profile { in_sync: 2, misjudged: 10, late: 15, lost: 5, ..BASE };
+
+/// Half of the writes go through the bucket.
+const TRANSPORT: Profile = Profile { through_bucket: 50, ..PROMPT };
 
 /// Power loss on all machines at once and on single machines.
 const POWER: Profile =
@@ -332,4 +339,8 @@ pub const CASES: &[Case] = &[
         },
     )
     .staged(scenarios::power_lost_after_a_hand_over),
+    case("checksum", Broken::Checksum, Profile { bucket_faults: 20, ..TRANSPORT }),
+    machine("references_in_epoch", Rule::ReferencesInEpoch, TRANSPORT)
+        .staged(scenarios::leader_returns_with_truncated_log),
+    machine("forgets_rejected", Rule::ForgetsRejected, TRANSPORT),
 ];

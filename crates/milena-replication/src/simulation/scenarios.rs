@@ -297,3 +297,16 @@ pub fn late_fetch_of_a_removed_replica(world: &mut World) {
     world.nodes[other].paused = true;
     send(world, [leader, other]);
 }
+
+/// A leader appends records that came through the bucket, and is deposed before they are replicated. It
+/// truncates them and is then reelected.
+pub fn leader_returns_with_truncated_log(world: &mut World) {
+    let [leader, follower, _] = world.replicas_leader_first()[..] else { return };
+    (0..3).for_each(|_| world.produce_in_zone(leader, 0, true));
+    world.deliver_all();
+    world.elect(follower);
+    world.replicas_leader_first();
+    world.fetch(leader, 2);
+    world.elect(leader);
+    world.replicas_leader_first();
+}

@@ -12,6 +12,7 @@ use super::profile::Profile;
 use super::rng::Rng;
 use super::rules::Broken;
 use super::store::{Lease, Store};
+use super::transport::Bucket;
 use crate::{Change, PeerHealth};
 
 /// An event that affects the broker with the given index.
@@ -23,6 +24,7 @@ pub struct World {
     pub now: i64,
     pub store: Store,
     pub net: Network,
+    pub bucket: Bucket,
     pub nodes: Vec<Node>,
     pub operators: Vec<Operator>,
     pub checker: Checker,
@@ -104,6 +106,7 @@ impl World {
             now: 0,
             store: Store::new(&states, leases, broken != Some(Broken::Swap)),
             net: Network { lost, late, repeated, ..Network::default() },
+            bucket: Bucket::default(),
             nodes: all.iter().map(node).collect(),
             operators: (0..operators).map(|_| Operator::new(0, brokers)).collect(),
             checker: Checker::new(partitions, brokers, broken.is_none()),
@@ -177,7 +180,9 @@ impl World {
     fn write_to(&mut self, broker: usize) {
         let partition = self.rng.below(self.partitions);
         let all = self.rng.percent(70);
-        if self.nodes[broker].acts() {
+        if self.profile.through_bucket > 0 && self.rng.percent(self.profile.through_bucket) {
+            self.produce_in_zone(broker, partition, all);
+        } else if self.nodes[broker].acts() {
             self.produce(broker, partition, all);
         }
     }
@@ -189,6 +194,7 @@ impl World {
             Message::Fetch { to, .. }
             | Message::ReadRecords { leader: to, .. }
             | Message::CannotAppend { to, .. }
+            | Message::Transport { to, .. }
             | Message::FetchResponse { to, .. }
             | Message::PatchResponse { to, .. }
             | Message::LogEndRequest { to, .. }

@@ -1,8 +1,14 @@
 //! `milena traffic`
 
-use std::time::Duration;
+mod costs;
 
-use milena_admin::{Cluster, TrafficBy, TrafficCounts, TrafficRow, ZoneBytes, units};
+use std::time::{Duration, Instant};
+
+use milena_admin::{
+    Cluster, TrafficBy, TrafficCounts, TrafficRow, ZoneBytes,
+    costs::{CostReport, TopicCost},
+    units,
+};
 
 use crate::{
     CommandError, CommandResult,
@@ -15,6 +21,7 @@ Examples:
   milena traffic                          totals since broker start, most cross-zone bytes first
   milena traffic --for 30s                measure the current traffic
   milena traffic --by application
+  milena traffic --cost --for 5m          which topics would cost less with object storage
   milena traffic --topic 'orders*' -o wide";
 
 #[derive(Debug, clap::Args)]
@@ -31,6 +38,11 @@ pub struct Args {
     /// Measure for this long, and show only that traffic
     #[arg(long = "for", value_name = "DURATION", value_parser = parse_sample_duration)]
     time: Option<Duration>,
+    /// Show only the replication traffic and monthly cost of each topic
+    #[arg(long, conflicts_with_all = ["by", "application"])]
+    cost: bool,
+    #[command(flatten)]
+    prices: costs::PriceArgs,
 }
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
@@ -48,10 +60,44 @@ fn parse_sample_duration(text: &str) -> Result<Duration, &'static str> {
 
 pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
     let mut counts = fetch_counts(cluster).await?;
+    let (mut report, began) = (cluster.cost_report().await?, Instant::now());
     if let Some(time) = args.time {
         tokio::time::sleep(time).await;
         counts = fetch_counts(cluster).await?.since(&counts);
+        let later = cluster.cost_report().await?;
+        let elapsed_ms = i64::try_from(began.elapsed().as_millis()).unwrap_or(i64::MAX);
+        report = later.zip(report).map(|(later, earlier)| later.since(&earlier, elapsed_ms));
     }
+    if !args.cost {
+        show_applications(&args, &counts, out)?;
+    }
+    match report {
+        Some(report) => show_costs(&args, report, out),
+        None if args.cost => {
+            Err(CommandError::new("this cluster runs a version of Milena that has no cost estimates"))
+        }
+        None => Ok(()),
+    }
+}
+
+fn show_costs(args: &Args, mut report: CostReport, out: &mut Out) -> CommandResult {
+    report.prices = args.prices.or(report.prices);
+    let mut rows = report.estimates();
+    rows.retain(|row| args.topic.as_ref().is_none_or(|pattern| matches(pattern, &row.topic)));
+    let is_replicated = |row: &TopicCost| row.replicated.total() > 0 || row.through_bucket > 0;
+    let is_about_topics = args.application.is_none() && !matches!(args.by, Some(By::Application));
+    if args.cost {
+        out.show(&rows, |row| row.topic.clone(), |rows, _| costs::table(rows))?;
+    } else if out.writes_tables() && is_about_topics && rows.iter().any(is_replicated) {
+        out.message("")?;
+        out.secondary_table(costs::table(&rows), usize::MAX)?;
+    } else {
+        return Ok(());
+    }
+    if out.writes_tables() { costs::explain(&rows, report.prices, out) } else { Ok(()) }
+}
+
+fn show_applications(args: &Args, counts: &TrafficCounts, out: &mut Out) -> CommandResult {
     let by = match args.by {
         None => TrafficBy::Both,
         Some(By::Application) => TrafficBy::Application,

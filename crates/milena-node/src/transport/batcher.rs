@@ -1,0 +1,144 @@
+//! Collects forwarded requests of all partitions into objects, and passes their sections to the leaders in the
+//! order of the requests.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::Arc,
+};
+
+use bytes::Bytes;
+use milena_replicas::{ObjectRange, TransportObject};
+use tokio::{
+    sync::mpsc::{UnboundedSender, unbounded_channel},
+    task::JoinSet,
+    time::{Instant, sleep_until},
+};
+use tracing::warn;
+
+use super::{
+    ingress::Queued,
+    link::{self, Section},
+    objects,
+    uploads::Uploads,
+    wire,
+};
+use crate::peers::Peers;
+
+/// The requests of the next object.
+#[derive(Default)]
+struct OpenObject {
+    by_leader: BTreeMap<i32, Vec<Queued>>,
+    bytes: usize,
+}
+
+impl OpenObject {
+    fn push(&mut self, request: Queued) {
+        self.bytes += request.bytes;
+        self.by_leader.entry(request.route.leader).or_default().push(request);
+    }
+
+    /// Returns the object's content, and the sections that it consists of, in order.
+    fn encode(self) -> (Bytes, Vec<Section>) {
+        let (mut content, mut parts) = (Vec::with_capacity(self.bytes), Vec::new());
+        for (leader, queued) in self.by_leader {
+            let (start, mut requests) = (content.len(), Vec::with_capacity(queued.len()));
+            for Queued { head, body, in_flight, .. } in queued {
+                match wire::encode_request(head, &body, &mut content) {
+                    Ok(()) => requests.push((head.id, in_flight)),
+                    Err(error) => warn!(%error, "cannot encode a forwarded request"),
+                }
+            }
+            parts.push((leader, start..content.len(), requests));
+        }
+        content.shrink_to_fit();
+        let content = Bytes::from(content);
+        let section = |(leader, range, requests)| Section {
+            leader,
+            bytes: content.slice(range),
+            range: None,
+            requests,
+        };
+        let sections = parts.into_iter().map(section).collect();
+        (content, sections)
+    }
+}
+
+/// Tells the sections of an uploaded object where they are. Sections without a range are sent directly.
+fn set_ranges(object: TransportObject, sections: &mut [Section]) {
+    let mut position = 0;
+    for section in sections {
+        let len = u32::try_from(section.bytes.len()).unwrap_or(object.len);
+        section.range = Some(ObjectRange { object, position, len });
+        position += len;
+    }
+}
+
+/// The connections to leaders, and the announcements in progress.
+struct Links<'a> {
+    peers: &'a Arc<Peers>,
+    by_leader: HashMap<i32, UnboundedSender<Section>>,
+    tasks: JoinSet<()>,
+}
+
+impl Links<'_> {
+    fn send(&mut self, sections: Vec<Section>) {
+        for section in sections {
+            let link = self.by_leader.entry(section.leader).or_insert_with(|| {
+                let (sender, receiver) = unbounded_channel();
+                self.tasks.spawn(link::run(self.peers.clone(), section.leader, receiver));
+                sender
+            });
+            // A link ends only with this task.
+            let _ = link.send(section);
+        }
+    }
+
+    /// Announces an object to the other zones that have in-sync replicas of its partitions.
+    fn announce(&mut self, object: TransportObject, sections: &[Section]) {
+        let (node, mut brokers) = (&self.peers.node, BTreeSet::new());
+        for (replica, _) in sections.iter().flat_map(Section::batches) {
+            brokers.extend(replica.state().isr.iter().map(|member| member.broker));
+        }
+        let image = &node.view().image;
+        brokers.retain(|id| node.crossing_to(image, *id).is_yes());
+        let zones: BTreeSet<_> =
+            brokers.iter().filter_map(|id| image.brokers.get(id)?.rack.clone()).collect();
+        for zone in zones {
+            self.tasks.spawn(objects::announce(self.peers.clone(), object, zone));
+        }
+    }
+}
+
+/// Forwards the admitted requests. Never returns.
+pub async fn run(peers: &Arc<Peers>) {
+    let (node, queue) = (&*peers.node, &peers.node.transport.queue);
+    let Some(mut requests) = queue.receiver.lock().take() else { return };
+    let mut links = Links { peers, by_leader: HashMap::new(), tasks: JoinSet::new() };
+    let (mut open, mut direct) = (OpenObject::default(), OpenObject::default());
+    let (mut due, mut uploads) = (Instant::now(), Uploads::new(node));
+    loop {
+        tokio::select! {
+            Some(request) = requests.recv() => {
+                if open.bytes == 0 {
+                    due = Instant::now() + node.config().transport_linger;
+                }
+                if request.route.through_bucket { open.push(request) } else { direct.push(request) }
+                if open.bytes >= queue.object_bytes() {
+                    uploads.push(std::mem::take(&mut open).encode());
+                }
+                if direct.bytes >= queue.object_bytes() || (direct.bytes > 0 && requests.is_empty()) {
+                    links.send(std::mem::take(&mut direct).encode().1);
+                }
+            }
+            () = sleep_until(due), if open.bytes > 0 => uploads.push(std::mem::take(&mut open).encode()),
+            Some((object, mut sections)) = uploads.next() => {
+                if let Some(object) = object {
+                    set_ranges(object, &mut sections);
+                    links.announce(object, &sections);
+                }
+                links.send(sections);
+            }
+            Some(_) = links.tasks.join_next() => {}
+        }
+    }
+}

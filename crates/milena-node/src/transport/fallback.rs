@@ -1,0 +1,75 @@
+//! A circuit breaker for the bucket. After a failure, records travel directly until a probe succeeds, so
+//! that producers wait for only one timeout.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
+use tracing::{info, warn};
+
+use super::objects::{TransportError, describe, download, upload, within_timeout};
+use crate::node::Node;
+
+/// Interval between probes of a failing bucket.
+const PROBE_INTERVAL: Duration = Duration::from_secs(5);
+/// Time before the first probe. It is short, because even a healthy bucket has a slow request now and then.
+const MIN_HOLD: Duration = Duration::from_millis(500);
+/// The time before the first probe doubles up to this limit while the bucket passes probes and then fails again.
+const MAX_HOLD: Duration = Duration::from_secs(16);
+
+/// The last failure, while the bucket is avoided.
+#[derive(Default)]
+pub struct Fallback(watch::Sender<Option<String>>);
+
+impl Fallback {
+    pub fn reason(&self) -> Option<String> {
+        self.0.borrow().clone()
+    }
+
+    /// Fails while the bucket is avoided.
+    pub fn check(&self) -> Result<(), TransportError> {
+        if self.0.borrow().is_some() { Err(TransportError::FallenBack) } else { Ok(()) }
+    }
+
+    /// Avoids the bucket from now on, if `error` shows that it is failing.
+    pub fn record(&self, error: &TransportError) {
+        let is_failing = matches!(
+            error,
+            TransportError::Bucket(_)
+                | TransportError::Checksum
+                | TransportError::TimedOut(_)
+                | TransportError::Backlog
+        );
+        if is_failing && self.0.send_replace(Some(error.to_string())).is_none() {
+            warn!(%error, "the bucket cannot carry records; falling back to direct replication across zones");
+        }
+    }
+}
+
+/// Probes the bucket whenever it is avoided, and ends the fallback once it works. Never returns.
+pub async fn recover(node: &Node) {
+    let Fallback(failure) = &node.transport.fallback;
+    let mut failures = failure.subscribe();
+    let (mut hold, mut recovered_at) = (MIN_HOLD, None::<Instant>);
+    while failures.wait_for(Option::is_some).await.is_ok() {
+        let is_relapse = recovered_at.is_some_and(|at| at.elapsed() < MAX_HOLD);
+        hold = if is_relapse { (hold * 2).min(MAX_HOLD) } else { MIN_HOLD };
+        sleep(hold).await;
+        while probe(node).await.is_err() {
+            sleep(PROBE_INTERVAL).await;
+        }
+        failure.send_replace(None);
+        recovered_at = Some(Instant::now());
+        info!("the bucket carries records between zones again");
+    }
+}
+
+async fn probe(node: &Node) -> Result<(), TransportError> {
+    let bytes = Bytes::from_static(&[0; 4096]);
+    let object = describe(node, &bytes)?;
+    within_timeout(node, upload(node, object, bytes)).await?;
+    within_timeout(node, download(node, object)).await.map(drop)
+}

@@ -1,0 +1,183 @@
+//! Admits the batches that this broker forwards to leaders, within a memory budget and in the order of each
+//! client connection.
+
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
+
+use bytes::Bytes;
+use kafka_protocol::{
+    messages::{
+        ProduceRequest, TransactionalId,
+        produce_request::{PartitionProduceData, TopicProduceData},
+    },
+    protocol::StrBytes,
+};
+use milena_crds::partition::PartitionKey;
+use milena_replicas::Partition;
+use parking_lot::Mutex;
+use tokio::sync::{OwnedRwLockReadGuard, RwLock, mpsc, oneshot};
+
+use super::{
+    Route, Transport,
+    budget::{Budget, Reserved},
+    wire::{BatchResult, RequestHead},
+};
+
+/// Size at which an object is written without waiting for more requests, in bytes.
+const MAX_OBJECT_BYTES: usize = 8 << 20;
+/// Minimum number of objects that fit in the budget, so that uploads can overlap.
+const MIN_OBJECTS_IN_FLIGHT: usize = 4;
+/// Estimated memory of a batch besides its records, in bytes.
+const BATCH_OVERHEAD_BYTES: usize = 1024;
+
+/// Source of the IDs of sessions and requests.
+static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+
+/// Completes with one result per batch. Fails if the leader did not respond, in which case it may or may not
+/// have appended the batches.
+pub type PendingResults = oneshot::Receiver<Vec<BatchResult>>;
+
+/// The state of a client connection whose batches are forwarded.
+#[derive(Debug)]
+pub struct ProducerSession {
+    id: u64,
+    /// The route of each partition that may have batches in flight.
+    routes: Mutex<HashMap<PartitionKey, Route>>,
+    /// Each request in flight holds a read lock.
+    in_flight: Arc<RwLock<()>>,
+}
+
+impl Default for ProducerSession {
+    fn default() -> ProducerSession {
+        ProducerSession {
+            id: NEXT_ID.fetch_add(1, Relaxed),
+            routes: Mutex::default(),
+            in_flight: Arc::default(),
+        }
+    }
+}
+
+impl ProducerSession {
+    /// Returns whether batches of a partition may be in flight.
+    pub fn has_route(&self, partition: PartitionKey) -> bool {
+        self.routes.lock().contains_key(&partition)
+    }
+
+    /// Records the routes of the next request, where `None` is a local append. If a partition's route changes,
+    /// first waits for all earlier requests, because the new route could overtake the old one.
+    pub async fn set_routes(&self, routes: &[(PartitionKey, Option<Route>)]) {
+        let has_changed = |(key, new): &(_, Option<Route>)| {
+            self.routes.lock().get(key).is_some_and(|old| Some(*old) != *new)
+        };
+        if routes.iter().any(has_changed) {
+            drop(self.in_flight.write().await);
+            self.routes.lock().clear();
+        }
+        self.routes.lock().extend(routes.iter().filter_map(|(key, route)| Some((*key, (*route)?))));
+    }
+}
+
+/// The batches of a client's request that share a route.
+pub struct ForwardedRequest {
+    version: i16,
+    body: ProduceRequest,
+    batches: Vec<(Arc<Partition>, usize)>,
+    bytes: usize,
+}
+
+impl ForwardedRequest {
+    /// Creates an empty request with the parameters of the client's request, whose API version is `version`.
+    pub fn new(version: i16, original: &milena_protocol::ProduceRequest) -> ForwardedRequest {
+        let id = StrBytes::from_utf8(original.transactional_id.clone()).ok().filter(|id| !id.is_empty());
+        let body = ProduceRequest::default()
+            .with_transactional_id(id.map(TransactionalId))
+            .with_acks(original.acks)
+            .with_timeout_ms(original.timeout_ms);
+        ForwardedRequest { version, body, batches: Vec::new(), bytes: original.transactional_id.len() }
+    }
+
+    /// Adds an authorized and validated batch.
+    pub fn push(&mut self, replica: Arc<Partition>, records: Bytes) {
+        let len = records.len();
+        let partition = PartitionProduceData::default().with_index(replica.index).with_records(Some(records));
+        let topic = TopicProduceData::default().with_topic_id(replica.topic_id);
+        self.body.topic_data.push(topic.with_partition_data(vec![partition]));
+        self.batches.push((replica, len));
+        self.bytes += len + BATCH_OVERHEAD_BYTES;
+    }
+
+    /// Returns whether the request fills an object, so that further batches need another request.
+    pub fn is_full(&self, transport: &Transport) -> bool {
+        self.bytes >= transport.queue.object_bytes()
+    }
+}
+
+/// An admitted request.
+pub(super) struct Queued {
+    pub route: Route,
+    pub head: RequestHead,
+    pub body: ProduceRequest,
+    /// An upper bound of the encoded size.
+    pub bytes: usize,
+    pub in_flight: InFlight,
+}
+
+/// What the ingress keeps of a request until the leader responds. Dropping it fails the request.
+pub(super) struct InFlight {
+    pub results: oneshot::Sender<Vec<BatchResult>>,
+    /// The replica and the size of each batch.
+    pub batches: Vec<(Arc<Partition>, usize)>,
+    _memory: Reserved,
+    _session: OwnedRwLockReadGuard<()>,
+}
+
+/// The admitted requests. The budget bounds this channel and all later queues.
+pub(super) struct Queue {
+    pub budget: Budget,
+    sender: mpsc::UnboundedSender<Queued>,
+    pub receiver: Mutex<Option<mpsc::UnboundedReceiver<Queued>>>,
+}
+
+impl Queue {
+    pub fn new(limit_bytes: usize) -> Queue {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        Queue { budget: Budget::new(limit_bytes), sender, receiver: Mutex::new(Some(receiver)) }
+    }
+
+    pub fn object_bytes(&self) -> usize {
+        (self.budget.limit / MIN_OBJECTS_IN_FLIGHT).min(MAX_OBJECT_BYTES)
+    }
+}
+
+impl Transport {
+    /// Queues a request for its leader. Waits while the requests in flight fill the memory budget.
+    pub async fn forward(
+        &self,
+        session: &ProducerSession,
+        route: Route,
+        request: ForwardedRequest,
+    ) -> PendingResults {
+        let ForwardedRequest { version, body, batches, bytes } = request;
+        let (results, pending) = oneshot::channel();
+        let in_flight = InFlight {
+            results,
+            batches,
+            _memory: self.queue.budget.reserve(bytes).await,
+            _session: session.in_flight.clone().read_owned().await,
+        };
+        let head = RequestHead { id: NEXT_ID.fetch_add(1, Relaxed), session: session.id, version };
+        // After shutdown, the request is dropped and therefore fails.
+        let _ = self.queue.sender.send(Queued { route, head, body, bytes, in_flight });
+        pending
+    }
+
+    /// Waits until no forwarded request is in flight. Nobody else waits for requests with `acks=0`.
+    pub async fn drain(&self) {
+        self.queue.budget.reserve(usize::MAX).await;
+    }
+}

@@ -1,0 +1,75 @@
+//! Decides which broker a client uses as a partition's leader, and how a batch gets from there to the log.
+
+use std::sync::atomic::Ordering;
+
+use milena_config::ReplicationTransport;
+use milena_control::cluster::{ClusterImage, OBJECT_STORAGE};
+use milena_crds::partition::{PartitionKey, PartitionState};
+use milena_replicas::Partition;
+use milena_replication::choose_ingress;
+use tracing::warn;
+
+use super::Transport;
+use crate::node::Node;
+
+/// The lowest level of the [`OBJECT_STORAGE`] feature that includes this transport.
+const FEATURE_LEVEL: i16 = 3;
+
+/// How a batch is forwarded to its leader, which may be this broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Route {
+    /// The leader's broker ID.
+    pub leader: i32,
+    /// Whether the batch is written to the bucket first.
+    pub through_bucket: bool,
+}
+
+impl Transport {
+    /// Returns whether every broker has a bucket and supports replication through it.
+    pub fn is_supported(&self) -> bool {
+        self.is_supported.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn update_support(&self, image: &ClusterImage) {
+        self.is_supported.store(image.features().level(OBJECT_STORAGE) >= FEATURE_LEVEL, Ordering::Relaxed);
+    }
+}
+
+/// Returns the broker that clients in `zone` are told is the leader of an `object-storage` partition.
+pub fn ingress_in_zone(
+    image: &ClusterImage,
+    key: PartitionKey,
+    state: &PartitionState,
+    zone: &str,
+) -> Option<i32> {
+    // Writes to a mirrored partition go on to another cluster, so an ingress would only add a hop.
+    if state.mirror.is_some() {
+        return state.leader;
+    }
+    choose_ingress(state, |id| {
+        let broker = image.live_broker(id);
+        broker.is_some_and(|broker| broker.rack.as_deref() == Some(zone) && !broker.offline.contains(&key))
+    })
+}
+
+/// Returns how to forward a client's batch, or `None` if the local replica should append or reject it.
+pub fn route(node: &Node, image: &ClusterImage, replica: &Partition) -> Option<Route> {
+    let transport = &node.transport;
+    let is_wanted = replica.config().transport == ReplicationTransport::ObjectStorage;
+    if !transport.is_supported() {
+        if is_wanted && transport.unsupported_warnings.is_due() {
+            warn!(
+                topic = %replica.topic,
+                "milena.replication.transport=object-storage has no effect until every broker has a bucket \
+                 (spec.objectStorage) and runs a release that supports it"
+            );
+        }
+        return None;
+    }
+    let leader = replica.leader()?.leader;
+    let through_bucket = is_wanted
+        && !replica.is_mirrored()
+        && replica.state().replicas.iter().any(|id| node.crossing_to(image, *id).is_yes())
+        && transport.fallback.check().is_ok();
+    (through_bucket || leader != node.id).then_some(Route { leader, through_bucket })
+}

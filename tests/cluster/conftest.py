@@ -50,6 +50,7 @@ ORDER = [
     "test_volumes.py",
     # The fault matrix and other tests on dedicated disks.
     "test_three_nodes",
+    "test_transport.py",
     # Tests that affect the whole Kubernetes cluster (the operator version, etcd, the CRDs), and disaster recovery.
     "test_release_upgrade.py",
     "test_etcd_restore.py",

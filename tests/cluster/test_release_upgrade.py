@@ -3,7 +3,7 @@ import os
 from pathlib import Path
 
 import pytest
-from harness import clusters, machine, operators, replicas
+from harness import clusters, machine, operators, replicas, zoned
 from harness.checker import Checker
 from harness.kube import cluster, topic
 from harness.wait import until
@@ -30,8 +30,8 @@ def release(operator):
     operators.upgrade(*operators.VALUES)
 
 
-def images(space):
-    return {pod["spec"]["containers"][0]["image"].rpartition(":")[2] for pod in space.list("pods", "milena.dev/cluster=old")}
+def images(space, name="old"):
+    return {pod["spec"]["containers"][0]["image"].rpartition(":")[2] for pod in space.list("pods", f"milena.dev/cluster={name}")}
 
 
 def await_all(space, tag):
@@ -66,3 +66,32 @@ def test_upgrade_and_rollback_lose_nothing(release, space):
         operators.upgrade(*tags("released"), chart=Path(RELEASED) / "chart")
         await_all(space, "released")
         checker.more()
+
+
+def test_bucket_carries_records_only_after_every_broker_is_upgraded(release, space):
+    if not any("objectStorage" in path.read_text() for path in Path(RELEASED).glob("chart/**/kafkaclusters.yaml")):
+        pytest.skip("this release has no object storage")
+
+    def uploads():
+        return zoned.metrics(space)["milena_transport_uploads_total"]
+
+    def is_upgraded():
+        before, running = uploads(), images(space, "demo")
+        assert not before or "released" not in running
+        return running == {"dev"}
+
+    with zoned.Minio() as minio:
+        operators.upgrade("--set", "operator.image.tag=dev,broker.image.tag=released")
+        zoned.create(space, minio.host, minio.port)
+        zoned.put_clients_near(space, 2)
+        space.apply(topic("kept", partitions=6, replicas=3, config={zoned.TRANSPORT: "object-storage"}))
+        space.wait_ready("kafkatopic", "kept")
+        with Checker("kept", f"demo-bootstrap.{space.name}:9092") as checker:
+            operators.upgrade(*operators.VALUES)
+            until("every broker is upgraded", is_upgraded)
+            until("the bucket carries records", uploads)
+            checker.more(20)
+            operators.upgrade("--set", "operator.image.tag=dev,broker.image.tag=released")
+            until("every broker is rolled back", lambda: images(space, "demo") == {"released"})
+            space.wait_ready("kafkacluster", "demo")
+            checker.more()

@@ -40,4 +40,12 @@ def test_cross_zone_traffic_is_attributed_to_its_application(
         expect(rows).to_have_text(["orders293 KiB0 B0 B0 B"])
         said = site.milena("traffic", "--application", "sh*")
         assert re.search(r"\nshop +orders +293[.\d]* KiB +0 B +0 B\n0 B of 293[.\d]* KiB crossed zones", said), said
+        site.milena("topics", "create", "events", "--partitions", "1", "--replicas", "2")
+        producer.produce("events", "x" * 2000)
+        assert producer.flush() == 0
+        person.activate(page.locator(".tabs").get_by_role("link", name="Replication and cost"))
+        person.type("Search applications and topics", "events")
+        expect(rows).to_have_text([re.compile(rf"eventsdirect(2[.\d]* KiB){{2}}0 B[.\d]+{re.escape(SCRIPT)} \(2")])
+        person.sees("0.02 per GiB between zones")
+        person.sees("batch.size")
         broker_ends.set()

@@ -3,8 +3,8 @@ import collections
 import threading
 import time
 
-from harness import machine, tools
-from harness.wait import PATIENCE, until
+from harness import machine, programs, tools
+from harness.wait import PATIENCE, Refused, until
 
 KINDS = ("librdkafka", "kafka-python")
 # Seconds between two records of one producer.
@@ -59,9 +59,9 @@ class Producer(Client):
     later response shows that it was written.
     """
 
-    def __init__(self, start, kind, bootstrap, topic, partitions, pause=PAUSE):
-        self.kind, self.acknowledged, self.unplaced = kind, {}, set()
-        super().__init__(start, kind, "producer", bootstrap, topic, partitions, kind, pause)
+    def __init__(self, start, kind, bootstrap, topic, partitions, pause=PAUSE, role="producer"):
+        self.kind, self.acknowledged, self.unplaced = kind if role == "producer" else f"{kind}-{role}", {}, set()
+        super().__init__(start, kind, role, bootstrap, topic, partitions, self.kind, pause)
 
     def note(self, partition, offset, what):
         value = f"{self.kind}-{what}"
@@ -87,14 +87,16 @@ class Consumer(Client):
 class Load:
     """A producer and a group of consumers of each kind on one topic."""
 
-    def __init__(self, bootstrap, topic, partitions, kinds=KINDS, security=None, pause=PAUSE):
+    def __init__(self, bootstrap, topic, partitions, kinds=KINDS, security=None, pause=PAUSE, roles=("producer",)):
         self.partitions = partitions
 
         def start(kind, *arguments):
+            if kind == "franz-go":
+                return machine.start_inside(programs.go_driver("load"), *arguments)
             command = tools.load(*arguments) if kind == "java" else machine.python("load.py", kind, *arguments)
             return machine.start_inside(*command, security=security)
 
-        self.producers = [Producer(start, kind, bootstrap, topic, partitions, pause) for kind in kinds]
+        self.producers = [Producer(start, kind, bootstrap, topic, partitions, pause, role) for kind in kinds for role in roles]
         self.consumers = [Consumer(start, kind, bootstrap, topic) for kind in kinds]
 
     @property
@@ -106,9 +108,13 @@ class Load:
         marks = {client: {one: len(client.times[one]) + records for one in range(self.partitions)} for client in self.clients}
 
         def all_on():
-            return all(len(client.times[one]) >= mark for client, all in marks.items() for one, mark in all.items())
+            assert all(client.process.poll() is None for client in self.clients), f"a client has exited: {self.trouble()}"
+            behind = [(client.name, one) for client, all in marks.items() for one, mark in all.items() if len(client.times[one]) < mark]
+            if behind:
+                raise Refused(f"no progress: {behind}; {self.trouble()}")
+            return True
 
-        until(f"every client makes progress in every partition; {self.trouble()}", all_on)
+        until("every client makes progress in every partition", all_on)
 
     def gaps(self, begun, ended):
         return {client.name: round(client.gap(begun, ended), 2) for client in self.clients}

@@ -1,4 +1,5 @@
 """Installs the programs that only a few long tests need."""
+import functools
 import json
 import os
 import subprocess
@@ -19,6 +20,15 @@ def copy_jars(pom, folder, *options):
     """Copies the runtime dependencies of a Maven project."""
     goal = ["dependency:copy-dependencies", "-DincludeScope=runtime", f"-DoutputDirectory={folder}"]
     subprocess.run(["mvn", "-q", "-B", "-f", pom, *goal, *options], check=True)
+
+
+@functools.cache
+def go_driver(name):
+    """Builds a driver with the dependencies of the client tests' Go module."""
+    tests, program = Path(__file__).resolve().parents[2], CACHE / "go" / name
+    source = tests / f"cluster/drivers/{name}.go"
+    subprocess.run(["go", "build", "-o", program, source], cwd=tests / "clients/drivers/go", check=True)
+    return program
 
 
 def gateway_crds():

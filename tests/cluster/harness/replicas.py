@@ -55,7 +55,11 @@ def lead_evenly(space, topic, count=3):
 
     This requests preferred leader elections, because a restarted broker would otherwise take minutes to lead again.
     """
-    wanted = {one: [(one + step) % count for step in range(count)] for one in of_topic(space, topic)}
+    return assign(space, topic, {one: [(one + step) % count for step in range(count)] for one in of_topic(space, topic)})
+
+
+def assign(space, topic, wanted):
+    """Gives each partition the replicas in `wanted`, with the first as its leader, and returns the partition states."""
     assigned = ";".join(f"{one}={','.join(map(str, brokers))}" for one, brokers in wanted.items())
     elected = ",".join(f"preferred:{one}" for one in wanted)
 
@@ -69,7 +73,7 @@ def lead_evenly(space, topic, count=3):
                   f"milena.dev/reassign={assigned}", f"milena.dev/elect-leaders={elected}")
         return False
 
-    return until("every broker leads", do_lead, every=1)
+    return until("the preferred replicas lead", do_lead, every=1)
 
 
 def lacking(space, cluster):

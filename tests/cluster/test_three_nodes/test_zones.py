@@ -8,18 +8,11 @@ from harness.kube import is_serving, kubectl
 from harness.load import Consumer, Producer, check_records
 from harness.people import milena
 from harness.wait import until
+from harness.zoned import APPLICATION
 
 pytestmark = pytest.mark.long
 
 KIND = "librdkafka"
-APPLICATION = {
-    "securityContext": {"runAsNonRoot": True, "runAsUser": 1000, "seccompProfile": {"type": "RuntimeDefault"}},
-    "terminationGracePeriodSeconds": 0,
-    "containers": [{
-        "name": "app", "image": "milena.test/busybox:1", "imagePullPolicy": "IfNotPresent", "command": ["sleep", "3600"],
-        "securityContext": {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}},
-    }],
-}
 
 
 @pytest.fixture

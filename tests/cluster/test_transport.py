@@ -64,6 +64,10 @@ def checked_load(scene):
     load = Load(scene.bootstrap, scene.topic, scene.partitions, KINDS, pause=0.02, roles=("producer", "transactions"))
     try:
         load.flows(5)
+        # kafka-python 3.0.12 drops a request, and then waits forever, if connecting to its transaction coordinator fails.
+        names = [one["metadata"]["name"] for one in scene.space.list("kafkatopics")]
+        coordinators = next(name for name in names if name.startswith("transaction-state"))
+        replicas.assign(scene.space, coordinators, dict.fromkeys(range(3), [2, LEADER, INGRESS]))
         await_traffic(scene, "producers write to the ingress", uses_ingress)
         began = time.monotonic()
         yield load

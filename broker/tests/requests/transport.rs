@@ -100,6 +100,20 @@ fn transaction_is_verified_and_survives_a_batch_that_overtakes() {
 }
 
 #[test]
+fn batch_that_overtakes_the_first_of_its_epoch_can_be_retried() {
+    let zones = Zones::start(&[]);
+    let mut producer = Producer::begin(&zones.process, "shop").newer();
+    producer.write("orders", 0, "earlier").unwrap();
+    producer.end(true).unwrap();
+    producer.add("orders", 0).unwrap();
+    let builder = BatchBuilder::new(0).producer(producer.producer_id, producer.epoch, 1).transactional();
+    let request =
+        request("orders", 0, numbered(builder, 1)).with_transactional_id(Some(transactional("shop")));
+    let code = zones.local(1).ask(12, &request).responses[0].partition_responses[0].error_code;
+    assert_eq!(code, ResponseError::NotEnoughReplicas.code());
+}
+
+#[test]
 fn switching_the_transport_keeps_a_connections_order() {
     for broker in [0, 1] {
         let zones = Zones::start(&[]);

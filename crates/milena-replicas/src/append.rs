@@ -292,10 +292,14 @@ impl Partition {
         let append = || aside(waits, || open.append(batch, origin, epoch, now_ms));
         let info: AppendInfo = match self.with_reference(epoch, header, source, append) {
             Ok(info) => info,
-            // When a producer moves to another ingress, its next batch can overtake one that is still on its way.
+            // When the ingress or the leader changes, a batch can overtake one that is in flight or has failed.
             // The usual error could make it abort its transaction, so the first attempt gets a retriable error.
-            Err(StorageError::Producer(ProducerError::OutOfOrderSequence { .. }))
-                if header.is_transactional() && self.may_be_ingress() && self.early.sends_back(header) =>
+            Err(StorageError::Producer(
+                ProducerError::OutOfOrderSequence { .. } | ProducerError::UnknownProducerId { .. },
+            )) if begins_later
+                && header.is_transactional()
+                && self.may_be_ingress()
+                && self.early.sends_back(header) =>
             {
                 let message = "the batch arrived before an earlier batch of the producer; retry in order";
                 return Err(self.error(ResponseError::NotEnoughReplicas, message));

@@ -26,7 +26,7 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 pub type ByTopic<T> = Vec<(TopicName, Vec<T>)>;
 
 impl Call {
-    /// Returns the zone whose ingresses this client is told are a topic's leaders, or `None` if it is told the
+    /// Returns the zone whose ingresses this client uses as a topic's leaders, or `None` if it receives the
     /// true leaders.
     pub(super) fn ingress_zone(&self, topic: &Topic) -> Option<Arc<str>> {
         let (transport, peer) = (&self.node.transport, self.peer());

@@ -36,7 +36,7 @@ pub struct TopicTraffic {
     pub elapsed_ms: i64,
     /// Bytes sent directly to other brokers.
     pub replicated: ZoneBytes,
-    /// Bytes that brokers in other zones were told to read from the bucket.
+    /// Bytes that brokers in other zones were asked to read from the bucket.
     pub through_bucket: i64,
     /// What each application produced.
     pub producers: BTreeMap<String, ProducerTraffic>,

@@ -47,7 +47,7 @@ pub use true_leaders::TrueLeaderClients;
 
 /// A broker's state for replication through object storage.
 pub struct Transport {
-    /// The clients that are told the true leaders.
+    /// The clients that receive the true leaders.
     pub true_leader_clients: TrueLeaderClients,
     /// Whether every broker has a bucket and supports this feature.
     is_supported: AtomicBool,

@@ -152,7 +152,7 @@ impl Partition {
         range: Option<ObjectRange>,
         append: impl FnOnce() -> T,
     ) -> T {
-        // Below `min.insync.replicas` the high watermark stands still, so references would pile up.
+        // Below `min.insync.replicas` the high watermark does not advance, so references would pile up.
         let Some(range) = range.filter(|_| self.has_enough_in_sync()) else { return append() };
         let reader = self.reader();
         let placed = BatchHeader { base_offset: reader.log_end_offset(), ..*header };

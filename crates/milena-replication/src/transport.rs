@@ -10,7 +10,7 @@ use crate::rules::{Rule, is_enabled};
 /// Maximum number of references per partition. Further batches are replicated directly.
 const MAX_REFERENCES: usize = 8192;
 
-/// Returns the *ingress* of a partition: the broker that the clients of one zone are told is the leader.
+/// Returns the *ingress* of a partition: the broker that Metadata reports to one zone as the leader.
 /// `is_in_zone` says whether a broker is in that zone and can serve the partition.
 ///
 /// The ingress is the leader if it is in the zone, and otherwise the first in-sync replica that is. If the

@@ -26,7 +26,7 @@ const VERSION: i16 = 12;
 
 /// Sends the consumer to the true leader if the leader may have records that this replica lacks.
 ///
-/// OFFSET_OUT_OF_RANGE is passed on only if the leader confirms it, because it makes the consumer reset its
+/// OFFSET_OUT_OF_RANGE is returned only if the leader confirms it, because it makes the consumer reset its
 /// offset and so skip or repeat records.
 pub async fn check_errors(call: &Call, peers: &Peers, view: &View, responses: &mut [PartitionResponse]) {
     let (mut for_leaders, mut unconfirmed) = (ForLeaders::new(), Vec::new());

@@ -35,7 +35,7 @@ impl Transport {
     }
 }
 
-/// Returns the broker that clients in `zone` are told is the leader of an `object-storage` partition.
+/// Returns the broker that clients in `zone` use as the leader of an `object-storage` partition.
 pub fn ingress_in_zone(
     image: &ClusterImage,
     key: PartitionKey,

@@ -29,7 +29,7 @@ const SHARE_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum time for which an unresponsive broker delays the next message.
 const SHARE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The clients that are told the true leaders. Each is identified by a hash of its address and client ID. A
+/// The clients that receive the true leaders. Each is identified by a hash of its address and client ID. A
 /// collision only makes a producer write across zones.
 #[derive(Default)]
 pub struct TrueLeaderClients {
@@ -40,7 +40,7 @@ pub struct TrueLeaderClients {
 }
 
 impl TrueLeaderClients {
-    /// Returns whether a client is told the true leaders.
+    /// Returns whether a client receives the true leaders.
     pub fn contains(&self, address: IpAddr, client_id: &str) -> bool {
         let client = hash(address, client_id);
         self.seen_at.lock().get(&client).is_some_and(|seen_at| seen_at.elapsed() < RETENTION)

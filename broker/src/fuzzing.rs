@@ -6,9 +6,11 @@ use bytes::Bytes;
 use milena_control::embedded::kafka::quorum;
 use milena_control_kubernetes::memory::{CacheLocation, MetadataCache};
 use milena_crds::partition::{Generation, Member};
-use milena_node::{
-    peers::{references, wire, wire::PartitionResponse},
+use milena_node::peers::{
+    references,
     transport::wire::{Delivery, Reply, Request, decode_section},
+    wire,
+    wire::PartitionResponse,
 };
 use milena_protocol::{FramePiece, Records};
 

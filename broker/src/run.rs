@@ -9,7 +9,7 @@ use std::{
 
 use futures::future::OptionFuture;
 use milena_net::Listener;
-use milena_node::{coordinators, memory, transport};
+use milena_node::{coordinators, memory, peers::transport};
 use milena_replicas::stalls;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::{

@@ -20,9 +20,8 @@ use milena_control::cluster::{ClusterImage, Topic};
 use milena_crds::partition::{PartitionKey, PartitionState};
 use milena_mirror_io::{Mirrors, TopicProxy};
 use milena_node::{
-    peers::{Peers, wait_for_next_leader},
+    peers::{Peers, transport::ingress_in_zone, wait_for_next_leader},
     topics,
-    transport::ingress_in_zone,
 };
 use tokio::time::timeout;
 use uuid::Uuid;

@@ -21,7 +21,7 @@ use milena_node::{
     auth::quotas::percent_seconds,
     coordinators::{Codes, Coordinators, join},
     memory::ClientState,
-    transport::wire::BatchResult,
+    transport_state::BatchResult,
 };
 use milena_protocol::{
     EncodeError, ProducePartitionResult, ProduceRequest, ProduceResponseWriter, ProducedTopic,

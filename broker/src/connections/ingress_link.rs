@@ -15,11 +15,14 @@ use milena_net::Connection;
 use milena_node::{
     auth::Requester,
     memory,
-    peers::frame::{self, Frames},
-    transport::{
-        self, HEARTBEAT_INTERVAL,
-        wire::{Delivery, Reply, RequestHead, decode_section},
+    peers::{
+        frame::{self, Frames},
+        transport::{
+            self, HEARTBEAT_INTERVAL,
+            wire::{Delivery, Reply, decode_section},
+        },
     },
+    transport_state::RequestHead,
 };
 use milena_replicas::ObjectBytes;
 use tokio::{

@@ -15,9 +15,10 @@ use milena_node::{
     peers::{
         frame::{self, Frames},
         identity::{Proven, receive, until_replaced},
-        session, wire,
+        session,
+        transport::{self, wire::Request as TransportRequest},
+        wire,
     },
-    transport::{self, wire::Request as TransportRequest},
     write::{write_bytes, write_frame},
 };
 use tokio::{sync::watch, task::JoinSet, time::sleep};

@@ -2,7 +2,7 @@
 //!
 //! - [`node::Node`] holds the broker's id, config, memory budgets, metrics and current view of the cluster.
 //! - [`peers::Peers`] replicates partitions and sends requests to other brokers.
-//! - [`transport`] carries records between zones through the bucket.
+//! - [`peers::transport`] carries records between zones through the bucket.
 //! - [`coordinators::Coordinators`] runs the group, transaction and share state machines over their logs.
 //!
 //! Nothing here depends on a Kafka API handler or on an optional feature. Mirrors (`milena-mirror-io`), object
@@ -23,5 +23,5 @@ pub mod retention;
 pub mod testing;
 pub mod throttle;
 pub mod topics;
-pub mod transport;
+pub mod transport_state;
 pub mod write;

@@ -34,7 +34,7 @@ use crate::{
     memory::{self, MemoryPool},
     metrics::{Crossing, Metrics},
     throttle::Throttles,
-    transport::Transport,
+    transport_state::TransportState,
 };
 
 pub use object_storage::{ObjectStorage, OriginTopic, StorageHandle};
@@ -70,7 +70,7 @@ pub struct Node {
     /// The cluster's object storage, if any. Set before the logs are opened.
     pub object_storage: OnceLock<Arc<StorageHandle>>,
     /// The state of replication through object storage.
-    pub transport: Transport,
+    pub transport: TransportState,
     /// This broker's cached copy of the schema registry's state.
     pub schemas: SchemaCache,
     /// The broker epoch, which increases with each start of this broker. In Kubernetes, it is the
@@ -126,7 +126,7 @@ impl Node {
             dirs,
             throttles,
             object_storage: OnceLock::new(),
-            transport: Transport::new(memory::budgets()),
+            transport: TransportState::new(memory::budgets()),
             schemas: SchemaCache::default(),
             epoch: AtomicI64::new(0),
             started: watch::Sender::new(false),

@@ -6,7 +6,7 @@
 //!
 //! - [`wire`] defines the replication messages.
 //! - `fetcher` is the follower's side of a connection, and [`session`] is the leader's side.
-//! - [`references`] replaces records with their location in the bucket.
+//! - [`transport`] carries records through the bucket, and [`references`] replaces them with their location there.
 //! - `fetcher_group` spreads the partitions of one leader over the connections.
 //! - `isr` changes the in-sync replicas.
 //! - `health` tracks the state of the other brokers, and [`probe`] checks whether they are running.
@@ -27,6 +27,7 @@ pub mod references;
 pub mod session;
 mod slot;
 mod throttled;
+pub mod transport;
 pub mod wire;
 
 use std::{

@@ -6,9 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use milena_mirror_io::ProduceProxy;
 use milena_node::{
-    auth::Requester,
-    memory::Reservation,
-    transport::wire::{BatchResult, PRODUCE_VERSION},
+    auth::Requester, memory::Reservation, peers::transport::wire::PRODUCE_VERSION,
+    transport_state::BatchResult,
 };
 use milena_protocol::{ApiKey, ProduceRequest, RequestHead};
 use milena_replicas::ObjectBytes;

@@ -5,7 +5,10 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
-use milena_node::transport::{self, ForwardedRequest, PendingResults, Route, wire::BatchResult};
+use milena_node::{
+    peers::transport,
+    transport_state::{BatchResult, ForwardedRequest, PendingResults, Route},
+};
 use milena_replicas::{Partition, PartitionError, ProduceVersion, View};
 
 use super::{Appended, Call};

@@ -11,7 +11,7 @@ use super::{
     authorization::{Authorizer, CachedPermissions, Permissions},
     quotas::QuotaUsage,
 };
-use crate::transport::ProducerSession;
+use crate::transport_state::ProducerSession;
 
 /// The client of a connection, with its cached permissions and quota usage.
 #[derive(Debug)]

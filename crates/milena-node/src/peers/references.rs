@@ -18,11 +18,11 @@ use milena_replication::LeaderResponse;
 
 use super::{
     Peers,
+    transport::{
+        self,
+        wire::{Span, get_all, get_list, get_object, put_count, put_object},
+    },
     wire::{PartitionResponse, WireError},
-};
-use crate::transport::{
-    self,
-    wire::{Span, get_all, get_list, get_object, put_count, put_object},
 };
 
 const MARKER: [u8; 4] = [0xff; 4];

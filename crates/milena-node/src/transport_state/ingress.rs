@@ -23,9 +23,8 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedRwLockReadGuard, RwLock, mpsc, oneshot};
 
 use super::{
-    Route, Transport,
+    TransportState,
     budget::{Budget, Reserved},
-    wire::{BatchResult, RequestHead},
 };
 
 /// Size at which an object is written without waiting for more requests, in bytes.
@@ -37,6 +36,43 @@ const BATCH_OVERHEAD_BYTES: usize = 1024;
 
 /// Source of the IDs of sessions and requests.
 static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+
+/// How a batch is forwarded to its leader, which may be this broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Route {
+    /// The leader's broker ID.
+    pub leader: i32,
+    /// Whether the batch is written to the bucket first.
+    pub through_bucket: bool,
+}
+
+/// The header of a forwarded request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RequestHead {
+    /// Identifies the request in the results.
+    pub id: u64,
+    /// Identifies the client's connection. The requests of a session are appended in order.
+    pub session: u64,
+    /// The API version of the client's request, which determines how its transaction is verified.
+    pub version: i16,
+}
+
+/// A leader's result for one batch, as in a Produce response.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BatchResult {
+    /// Kafka's error code, or 0.
+    pub error_code: i16,
+    /// The log start offset, or -1.
+    pub log_start_offset: i64,
+    /// Offset of the first record, or -1 with an error.
+    pub base_offset: i64,
+    /// Time of the append if the topic uses `LogAppendTime`, otherwise -1.
+    pub log_append_time_ms: i64,
+    /// The description of the error.
+    pub error_message: Option<String>,
+    /// The records that caused the error, by their index in the batch.
+    pub record_errors: Vec<(i32, String)>,
+}
 
 /// Completes with one result per batch. Fails if the leader did not respond, in which case it may or may not
 /// have appended the batches.
@@ -112,13 +148,13 @@ impl ForwardedRequest {
     }
 
     /// Returns whether the request fills an object, so that further batches need another request.
-    pub fn is_full(&self, transport: &Transport) -> bool {
+    pub fn is_full(&self, transport: &TransportState) -> bool {
         self.bytes >= transport.queue.object_bytes()
     }
 }
 
 /// An admitted request.
-pub(super) struct Queued {
+pub(crate) struct Queued {
     pub route: Route,
     pub head: RequestHead,
     pub body: ProduceRequest,
@@ -128,7 +164,7 @@ pub(super) struct Queued {
 }
 
 /// What the ingress keeps of a request until the leader responds. Dropping it fails the request.
-pub(super) struct InFlight {
+pub(crate) struct InFlight {
     pub results: oneshot::Sender<Vec<BatchResult>>,
     /// The replica and the size of each batch.
     pub batches: Vec<(Arc<Partition>, usize)>,
@@ -137,7 +173,7 @@ pub(super) struct InFlight {
 }
 
 /// The admitted requests. The budget bounds this channel and all later queues.
-pub(super) struct Queue {
+pub(crate) struct Queue {
     pub budget: Budget,
     sender: mpsc::UnboundedSender<Queued>,
     pub receiver: Mutex<Option<mpsc::UnboundedReceiver<Queued>>>,
@@ -154,7 +190,7 @@ impl Queue {
     }
 }
 
-impl Transport {
+impl TransportState {
     /// Queues a request for its leader. Waits while the requests in flight fill the memory budget.
     pub async fn forward(
         &self,

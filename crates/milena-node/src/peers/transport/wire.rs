@@ -25,7 +25,10 @@ use kafka_protocol::{messages::ProduceRequest, protocol::Encodable as _};
 use milena_replicas::{ObjectRange, TransportObject};
 use uuid::Uuid;
 
-use crate::peers::wire::WireError;
+use crate::{
+    peers::wire::WireError,
+    transport_state::{BatchResult, RequestHead},
+};
 
 /// The version in which forwarded Produce requests are encoded. It identifies topics by ID.
 pub const PRODUCE_VERSION: i16 = 13;
@@ -201,23 +204,6 @@ impl Reply {
     }
 }
 
-/// A leader's result for one batch, as in a Produce response.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BatchResult {
-    /// Kafka's error code, or 0.
-    pub error_code: i16,
-    /// The log start offset, or -1.
-    pub log_start_offset: i64,
-    /// Offset of the first record, or -1 with an error.
-    pub base_offset: i64,
-    /// Time of the append if the topic uses `LogAppendTime`, otherwise -1.
-    pub log_append_time_ms: i64,
-    /// The description of the error.
-    pub error_message: Option<String>,
-    /// The records that caused the error, by their index in the batch.
-    pub record_errors: Vec<(i32, String)>,
-}
-
 impl BatchResult {
     fn put(&self, out: &mut Vec<u8>) {
         out.put_i16(self.error_code);
@@ -254,17 +240,6 @@ impl BatchResult {
             record_errors,
         })
     }
-}
-
-/// The header of a forwarded request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RequestHead {
-    /// Identifies the request in the results.
-    pub id: u64,
-    /// Identifies the client's connection. The requests of a session are appended in order.
-    pub session: u64,
-    /// The API version of the client's request, which determines how its transaction is verified.
-    pub version: i16,
 }
 
 /// Adds a request to a section, which is unchanged if that fails.

@@ -10,7 +10,7 @@ use futures::{StreamExt as _, future::BoxFuture, stream::FuturesOrdered};
 use milena_replicas::TransportObject;
 use tokio::time::Instant;
 
-use super::{TransportError, objects};
+use super::{TransportError, fallback, objects};
 use crate::node::Node;
 
 /// The smallest window, in full objects.
@@ -72,7 +72,7 @@ impl<'a, T: Send + 'a> Uploads<'a, T> {
         {
             let (bytes, began) = (content.len(), Instant::now());
             if began - queued_at > node.config().transport_timeout * MAX_QUEUED_TIMEOUTS {
-                node.transport.fallback.record(&TransportError::Backlog);
+                fallback::record(node, &TransportError::Backlog);
             }
             self.running_bytes += bytes;
             self.running.push_back(Box::pin(async move {

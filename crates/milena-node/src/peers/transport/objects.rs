@@ -14,13 +14,14 @@ use tokio::{task::JoinSet, time::timeout};
 use uuid::Uuid;
 
 use super::{
-    budget::with_guard,
+    fallback,
     wire::{self, Request, Span},
 };
 use crate::{
     memory::MemoryError,
     node::Node,
     peers::{PeerRequestError, Peers},
+    transport_state::budget::with_guard,
 };
 
 /// Why records cannot travel through the bucket.
@@ -54,7 +55,7 @@ pub enum TransportError {
 
 /// Writes an object, and caches it for this zone.
 pub(super) async fn write(node: &Node, bytes: Bytes) -> Result<TransportObject, TransportError> {
-    node.transport.fallback.check()?;
+    fallback::check(node)?;
     let object = describe(node, &bytes)?;
     within_timeout(node, upload(node, object, bytes.clone())).await?;
     if let Ok(bytes) = node.request_memory.hold(bytes) {
@@ -114,7 +115,7 @@ pub async fn read_locally(
     let (transport, len) = (&node.transport, object.len as usize);
     check_spans(node, &object, spans)?;
     let load = async {
-        transport.fallback.check()?;
+        fallback::check(node)?;
         let reserved = (transport.cache.reserve(len).await, node.request_memory.reserve(len)?);
         Ok(with_guard(download(node, object).await?, reserved))
     };
@@ -129,7 +130,7 @@ async fn read_from_peer(
     spans: Vec<Span>,
 ) -> Result<Vec<Bytes>, TransportError> {
     let node = &*peers.node;
-    node.transport.fallback.check()?;
+    fallback::check(node)?;
     let reserved = node.transport.cache.reserve(check_spans(node, &object, &spans)?).await;
     let request = Request::Read(object, spans.clone()).encode();
     // The caller's timeout covers this request.
@@ -162,7 +163,7 @@ pub(super) async fn within_timeout<T>(
 ) -> Result<T, TransportError> {
     let limit = node.config().transport_timeout;
     let result = timeout(limit, work).await.unwrap_or(Err(TransportError::TimedOut(limit)));
-    result.inspect_err(|error| node.transport.fallback.record(error))
+    result.inspect_err(|error| fallback::record(node, error))
 }
 
 pub(super) fn describe(node: &Node, bytes: &[u8]) -> Result<TransportObject, TransportError> {

@@ -1,39 +1,14 @@
 //! Decides which broker a client uses as a partition's leader, and how a batch gets from there to the log.
 
-use std::sync::atomic::Ordering;
-
 use milena_config::ReplicationTransport;
-use milena_control::cluster::{ClusterImage, OBJECT_STORAGE};
+use milena_control::cluster::ClusterImage;
 use milena_crds::partition::{PartitionKey, PartitionState};
 use milena_replicas::Partition;
 use milena_replication::choose_ingress;
 use tracing::warn;
 
-use super::Transport;
-use crate::node::Node;
-
-/// The lowest level of the [`OBJECT_STORAGE`] feature that includes this transport.
-const FEATURE_LEVEL: i16 = 3;
-
-/// How a batch is forwarded to its leader, which may be this broker.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Route {
-    /// The leader's broker ID.
-    pub leader: i32,
-    /// Whether the batch is written to the bucket first.
-    pub through_bucket: bool,
-}
-
-impl Transport {
-    /// Returns whether every broker has a bucket and supports replication through it.
-    pub fn is_supported(&self) -> bool {
-        self.is_supported.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn update_support(&self, image: &ClusterImage) {
-        self.is_supported.store(image.features().level(OBJECT_STORAGE) >= FEATURE_LEVEL, Ordering::Relaxed);
-    }
-}
+use super::fallback;
+use crate::{node::Node, transport_state::Route};
 
 /// Returns the broker that clients in `zone` use as the leader of an `object-storage` partition.
 pub fn ingress_in_zone(
@@ -70,6 +45,6 @@ pub fn route(node: &Node, image: &ClusterImage, replica: &Partition) -> Option<R
     let through_bucket = is_wanted
         && !replica.is_mirrored()
         && replica.state().replicas.iter().any(|id| node.crossing_to(image, *id).is_yes())
-        && transport.fallback.check().is_ok();
+        && fallback::check(node).is_ok();
     (through_bucket || leader != node.id).then_some(Route { leader, through_bucket })
 }

@@ -9,25 +9,14 @@ use std::{
     time::Duration,
 };
 
-use futures::future::join_all;
 use milena_records::crc32c;
 use parking_lot::Mutex;
-use tokio::{
-    sync::Notify,
-    time::{Instant, sleep, timeout},
-};
-
-use super::wire::Request;
-use crate::peers::Peers;
+use tokio::{sync::Notify, time::Instant};
 
 /// Time for which a client is remembered. Share consumers renew it with each heartbeat.
 const RETENTION: Duration = Duration::from_secs(120);
 /// Maximum number of clients to remember.
 const MAX_CLIENTS: usize = 50_000;
-/// Minimum interval between messages to the other brokers.
-const SHARE_INTERVAL: Duration = Duration::from_millis(500);
-/// Maximum time for which an unresponsive broker delays the next message.
-const SHARE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The clients that receive the true leaders. Each is identified by a hash of its address and client ID. A
 /// collision only makes a producer write across zones.
@@ -56,6 +45,12 @@ impl TrueLeaderClients {
         }
     }
 
+    /// Waits for clients that the other brokers do not know yet.
+    pub(crate) async fn take_unshared(&self) -> Vec<u32> {
+        self.added.notified().await;
+        self.unshared.lock().drain().collect()
+    }
+
     /// Adds clients that another broker reported.
     pub fn extend(&self, clients: &[u32]) {
         let (mut seen_at, now) = (self.seen_at.lock(), Instant::now());
@@ -71,20 +66,4 @@ impl TrueLeaderClients {
 
 fn hash(address: IpAddr, client_id: &str) -> u32 {
     crc32c(format!("{address} {client_id}").as_bytes())
-}
-
-/// Sends newly added clients to the other brokers. Never returns.
-pub(super) async fn share(peers: &Peers) {
-    let clients = &peers.node.transport.true_leader_clients;
-    loop {
-        clients.added.notified().await;
-        let request = Request::TrueLeaderClients(clients.unshared.lock().drain().collect()).encode();
-        let image = peers.node.view().image.clone();
-        let others = image.brokers.iter().filter(|(id, broker)| broker.alive && **id != peers.node.id);
-        let requests: Vec<_> =
-            others.map(|(id, _)| peers.ask_frame(*id, request.clone(), SHARE_TIMEOUT)).collect();
-        // If a broker misses the message, it sends the client to an ingress, which adds the client again.
-        let _ = timeout(SHARE_TIMEOUT, join_all(requests)).await;
-        sleep(SHARE_INTERVAL).await;
-    }
 }

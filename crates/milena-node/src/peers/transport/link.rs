@@ -12,10 +12,7 @@ use parking_lot::Mutex;
 use tokio::{sync::mpsc, time::timeout};
 use tracing::debug;
 
-use super::{
-    ingress::InFlight,
-    wire::{Delivery, Reply, Request},
-};
+use super::wire::{Delivery, Reply, Request};
 use crate::{
     metrics::ReplicationPath,
     peers::{
@@ -24,6 +21,7 @@ use crate::{
         identity::until_encrypted,
         probe::reach,
     },
+    transport_state::ingress::InFlight,
 };
 
 /// Interval between a leader's heartbeats on an idle link.

@@ -4,10 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::{
-    sync::watch,
-    time::{Instant, sleep},
-};
+use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use super::objects::{TransportError, describe, download, upload, within_timeout};
@@ -20,38 +17,28 @@ const MIN_HOLD: Duration = Duration::from_millis(500);
 /// The time before the first probe doubles up to this limit while the bucket passes probes and then fails again.
 const MAX_HOLD: Duration = Duration::from_secs(16);
 
-/// The last failure, while the bucket is avoided.
-#[derive(Default)]
-pub struct Fallback(watch::Sender<Option<String>>);
+/// Fails while the bucket is avoided.
+pub fn check(node: &Node) -> Result<(), TransportError> {
+    if node.transport.failure.borrow().is_some() { Err(TransportError::FallenBack) } else { Ok(()) }
+}
 
-impl Fallback {
-    pub fn reason(&self) -> Option<String> {
-        self.0.borrow().clone()
-    }
-
-    /// Fails while the bucket is avoided.
-    pub fn check(&self) -> Result<(), TransportError> {
-        if self.0.borrow().is_some() { Err(TransportError::FallenBack) } else { Ok(()) }
-    }
-
-    /// Avoids the bucket from now on, if `error` shows that it is failing.
-    pub fn record(&self, error: &TransportError) {
-        let is_failing = matches!(
-            error,
-            TransportError::Bucket(_)
-                | TransportError::Checksum
-                | TransportError::TimedOut(_)
-                | TransportError::Backlog
-        );
-        if is_failing && self.0.send_replace(Some(error.to_string())).is_none() {
-            warn!(%error, "the bucket cannot carry records; falling back to direct replication across zones");
-        }
+/// Avoids the bucket from now on, if `error` shows that it is failing.
+pub fn record(node: &Node, error: &TransportError) {
+    let is_failing = matches!(
+        error,
+        TransportError::Bucket(_)
+            | TransportError::Checksum
+            | TransportError::TimedOut(_)
+            | TransportError::Backlog
+    );
+    if is_failing && node.transport.failure.send_replace(Some(error.to_string())).is_none() {
+        warn!(%error, "the bucket cannot carry records; falling back to direct replication across zones");
     }
 }
 
 /// Probes the bucket whenever it is avoided, and ends the fallback once it works. Never returns.
 pub async fn recover(node: &Node) {
-    let Fallback(failure) = &node.transport.fallback;
+    let failure = &node.transport.failure;
     let mut failures = failure.subscribe();
     let (mut hold, mut recovered_at) = (MIN_HOLD, None::<Instant>);
     while failures.wait_for(Option::is_some).await.is_ok() {

@@ -1,5 +1,6 @@
 use std::{collections::HashSet, time::Duration};
 
+use bytes::Bytes;
 use futures::{
     FutureExt as _,
     future::{BoxFuture, join_all},
@@ -13,12 +14,14 @@ use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
 use super::{
-    wire::{BatchResult, Reply, Span},
+    wire::{Reply, Span},
     *,
 };
 use crate::{
+    memory::Budgets,
     node::{Node, ObjectStorage, OriginTopic, StorageHandle},
     testing,
+    transport_state::{BatchResult, TransportState, cache::Cache},
 };
 
 const FIRST_BYTES: [Span; 1] = [Span { position: 0, len: 3 }];
@@ -149,7 +152,7 @@ async fn sweep_deletes_only_transport_objects_that_it_listed_before() {
 
 #[test]
 fn transport_is_off_until_every_broker_supports_it() {
-    let transport = Transport::new(Budgets::default());
+    let transport = TransportState::new(Budgets::default());
     for (levels, alive, is_supported) in [([3, 1], true, false), ([3, 1], false, false), ([3, 3], true, true)]
     {
         let mut image = ClusterImage::default();

@@ -16,13 +16,12 @@ use tokio::{
 use tracing::warn;
 
 use super::{
-    ingress::Queued,
     link::{self, Section},
     objects,
     uploads::Uploads,
     wire,
 };
-use crate::peers::Peers;
+use crate::{peers::Peers, transport_state::ingress::Queued};
 
 /// The requests of the next object.
 #[derive(Default)]

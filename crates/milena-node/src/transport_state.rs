@@ -1,0 +1,74 @@
+//! The state of replication through object storage that request handlers share with the tasks of
+//! [`crate::peers::transport`]. Nothing here does I/O.
+
+pub(crate) mod budget;
+pub(crate) mod cache;
+pub(crate) mod ingress;
+mod true_leaders;
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use milena_control::cluster::{ClusterImage, OBJECT_STORAGE};
+use milena_net::LogLimiter;
+use tokio::sync::watch;
+
+use crate::memory::Budgets;
+use cache::Cache;
+use ingress::Queue;
+
+pub use ingress::{BatchResult, ForwardedRequest, PendingResults, ProducerSession, RequestHead, Route};
+pub use true_leaders::TrueLeaderClients;
+
+/// The lowest level of the [`OBJECT_STORAGE`] feature that includes this transport.
+const FEATURE_LEVEL: i16 = 3;
+
+/// A broker's state for replication through object storage.
+pub struct TransportState {
+    /// The clients that receive the true leaders.
+    pub true_leader_clients: TrueLeaderClients,
+    is_supported: AtomicBool,
+    pub(crate) unsupported_warnings: LogLimiter,
+    pub(crate) queue: Queue,
+    pub(crate) cache: Cache,
+    /// The last failure, while the bucket is avoided.
+    pub(crate) failure: watch::Sender<Option<String>>,
+}
+
+impl TransportState {
+    pub(crate) fn new(budgets: Budgets) -> TransportState {
+        TransportState {
+            true_leader_clients: TrueLeaderClients::default(),
+            is_supported: AtomicBool::new(false),
+            unsupported_warnings: LogLimiter::default(),
+            queue: Queue::new(budgets.forwarded_bytes()),
+            cache: Cache::new(budgets.transport_cache_bytes()),
+            failure: watch::Sender::default(),
+        }
+    }
+
+    /// Returns whether every broker has a bucket and supports replication through it.
+    pub fn is_supported(&self) -> bool {
+        self.is_supported.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn update_support(&self, image: &ClusterImage) {
+        self.is_supported.store(image.features().level(OBJECT_STORAGE) >= FEATURE_LEVEL, Ordering::Relaxed);
+    }
+
+    /// Returns why this broker has fallen back to direct replication, or `None` if it has not.
+    pub fn fallback_reason(&self) -> Option<String> {
+        self.failure.borrow().clone()
+    }
+
+    /// Returns the used and the total bytes of the memory budgets for forwarded requests and cached objects.
+    pub fn memory_usage(&self) -> (usize, usize) {
+        let budgets = [&self.queue.budget, &self.cache.budget];
+        (budgets.iter().map(|budget| budget.used()).sum(), budgets.iter().map(|budget| budget.limit).sum())
+    }
+
+    /// Waits until the memory budget has space for `bytes`, and counts them until the result is dropped.
+    pub async fn hold(&self, bytes: Bytes) -> Bytes {
+        self.cache.reserve(bytes.len()).await.attach(bytes)
+    }
+}

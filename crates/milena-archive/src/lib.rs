@@ -15,7 +15,7 @@
 //! - Another cluster's objects are only read (safety rule 21).
 
 pub mod bucket;
-mod buffers;
+pub mod buffers;
 pub mod catalog;
 mod deprecated;
 pub mod layout;

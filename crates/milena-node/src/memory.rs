@@ -215,13 +215,13 @@ impl Budgets {
         self.share(ONE_RESPONSE) / frame_bytes.max(1)
     }
 
-    /// Returns the budget for cached transport objects, in bytes.
+    /// Returns the budget for cached transport objects and their spare buffers, in bytes.
     pub(crate) fn transport_cache_bytes(self) -> usize {
         self.share(TRANSPORT_CACHE).min(MAX_TRANSPORT_CACHE_BYTES)
     }
 
-    /// Returns the budget for the requests that an ingress has in flight, in bytes. The cache has space for
-    /// those of three zones.
+    /// Returns the budget for the requests that an ingress has in flight, in bytes. It is a third of the
+    /// cache, which receives the objects of three zones.
     pub fn forwarded_bytes(self) -> usize {
         self.transport_cache_bytes() / 3
     }

@@ -214,7 +214,7 @@ impl Archive {
     pub fn close_idle(&self) {
         self.indexes.close_idle();
         self.chunks.close_idle();
-        crate::buffers::release();
+        crate::buffers::release_if_idle();
     }
 
     /// Returns the topics that have objects in the bucket.

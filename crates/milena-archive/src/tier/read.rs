@@ -251,7 +251,7 @@ impl Archive {
             self.chunks.close_unused_for(Duration::ZERO);
             run_blocking(write)
         });
-        buffers::give_back(batches, self.limits.readers);
+        buffers::give_back(batches, self.limits.readers.saturating_mul(super::CHUNK_BYTES));
         written.map_err(cache_failed)
     }
 }

@@ -3,6 +3,7 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use milena_archive::buffers;
 use milena_replicas::TransportObject;
 use parking_lot::Mutex;
 use tokio::{
@@ -19,9 +20,12 @@ const LIFETIME: Duration = Duration::from_secs(8);
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between attempts to reserve memory while every cached object is in use.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
+/// The cache's limit divided by this number is set aside for the buffers of evicted objects.
+const SPARE_DIVISOR: usize = 8;
 
 pub struct Cache {
     pub budget: Budget,
+    spare_bytes: usize,
     entries: Mutex<HashMap<TransportObject, Entry>>,
 }
 
@@ -37,9 +41,33 @@ impl Entry {
     }
 }
 
+/// Returns its buffer to the pool when it is dropped.
+struct Recycled {
+    bytes: Bytes,
+    spare_bytes: usize,
+}
+
+impl AsRef<[u8]> for Recycled {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+impl Drop for Recycled {
+    fn drop(&mut self) {
+        buffers::give_back(std::mem::take(&mut self.bytes), self.spare_bytes);
+    }
+}
+
 impl Cache {
     pub fn new(limit_bytes: usize) -> Cache {
-        Cache { budget: Budget::new(limit_bytes), entries: Mutex::default() }
+        let spare_bytes = limit_bytes / SPARE_DIVISOR;
+        Cache { budget: Budget::new(limit_bytes - spare_bytes), spare_bytes, entries: Mutex::default() }
+    }
+
+    /// Returns the same bytes, and pools their buffer for another object when their last slice is dropped.
+    pub fn recycle_later(&self, bytes: Bytes) -> Bytes {
+        Bytes::from_owner(Recycled { bytes, spare_bytes: self.spare_bytes })
     }
 
     /// Returns an object, and runs `load` if it is not cached. Concurrent callers share one load.
@@ -55,7 +83,7 @@ impl Cache {
 
     /// Caches an object that this broker wrote, if there is space.
     pub fn insert(&self, object: TransportObject, bytes: Bytes) {
-        if let Some(reserved) = self.try_reserve(bytes.len()) {
+        if let Some(reserved) = self.try_reserve(buffers::capacity_for(bytes.len())) {
             // The entry is new, because nobody else knows the object yet.
             let _ = self.content(object).set(reserved.attach(bytes));
         }

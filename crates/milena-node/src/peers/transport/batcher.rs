@@ -7,6 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use milena_archive::buffers;
 use milena_replicas::{ObjectRange, TransportObject};
 use tokio::{
     sync::mpsc::{UnboundedSender, unbounded_channel},
@@ -21,7 +22,10 @@ use super::{
     uploads::Uploads,
     wire,
 };
-use crate::{peers::Peers, transport_state::ingress::Queued};
+use crate::{
+    peers::Peers,
+    transport_state::{cache::Cache, ingress::Queued},
+};
 
 /// The requests of the next object.
 #[derive(Default)]
@@ -37,8 +41,8 @@ impl OpenObject {
     }
 
     /// Returns the object's content, and the sections that it consists of, in order.
-    fn encode(self) -> (Bytes, Vec<Section>) {
-        let (mut content, mut parts) = (Vec::with_capacity(self.bytes), Vec::new());
+    fn encode(self, cache: &Cache) -> (Bytes, Vec<Section>) {
+        let (mut content, mut parts) = (buffers::take(self.bytes as u64), Vec::new());
         for (leader, queued) in self.by_leader {
             let (start, mut requests) = (content.len(), Vec::with_capacity(queued.len()));
             for Queued { head, body, in_flight, .. } in queued {
@@ -49,8 +53,8 @@ impl OpenObject {
             }
             parts.push((leader, start..content.len(), requests));
         }
-        content.shrink_to_fit();
-        let content = Bytes::from(content);
+        content.shrink_to(buffers::capacity_for(content.len()));
+        let content = cache.recycle_later(content.into());
         let section = |(leader, range, requests)| Section {
             leader,
             bytes: content.slice(range),
@@ -110,7 +114,7 @@ impl Links<'_> {
 
 /// Forwards the admitted requests. Never returns.
 pub async fn run(peers: &Arc<Peers>) {
-    let (node, queue) = (&*peers.node, &peers.node.transport.queue);
+    let (node, queue, cache) = (&*peers.node, &peers.node.transport.queue, &peers.node.transport.cache);
     let Some(mut requests) = queue.receiver.lock().take() else { return };
     let mut links = Links { peers, by_leader: HashMap::new(), tasks: JoinSet::new() };
     let (mut open, mut direct) = (OpenObject::default(), OpenObject::default());
@@ -123,13 +127,13 @@ pub async fn run(peers: &Arc<Peers>) {
                 }
                 if request.route.through_bucket { open.push(request) } else { direct.push(request) }
                 if open.bytes >= queue.object_bytes() {
-                    uploads.push(std::mem::take(&mut open).encode());
+                    uploads.push(std::mem::take(&mut open).encode(cache));
                 }
                 if direct.bytes >= queue.object_bytes() || (direct.bytes > 0 && requests.is_empty()) {
-                    links.send(std::mem::take(&mut direct).encode().1);
+                    links.send(std::mem::take(&mut direct).encode(cache).1);
                 }
             }
-            () = sleep_until(due), if open.bytes > 0 => uploads.push(std::mem::take(&mut open).encode()),
+            () = sleep_until(due), if open.bytes > 0 => uploads.push(std::mem::take(&mut open).encode(cache)),
             Some((object, mut sections)) = uploads.next() => {
                 if let Some(object) = object {
                     set_ranges(object, &mut sections);

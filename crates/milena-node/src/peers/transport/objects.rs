@@ -6,7 +6,10 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use milena_archive::bucket::{Bucket, BucketError};
+use milena_archive::{
+    bucket::{Bucket, BucketError},
+    buffers,
+};
 use milena_control::cluster::ClusterImage;
 use milena_records::crc32c;
 use milena_replicas::TransportObject;
@@ -112,12 +115,12 @@ pub async fn read_locally(
     object: TransportObject,
     spans: &[Span],
 ) -> Result<Vec<Bytes>, TransportError> {
-    let (transport, len) = (&node.transport, object.len as usize);
+    let (transport, len) = (&node.transport, buffers::capacity_for(object.len as usize));
     check_spans(node, &object, spans)?;
     let load = async {
         fallback::check(node)?;
         let reserved = (transport.cache.reserve(len).await, node.request_memory.reserve(len)?);
-        Ok(with_guard(download(node, object).await?, reserved))
+        Ok(with_guard(transport.cache.recycle_later(download(node, object).await?), reserved))
     };
     let bytes = within_timeout(node, transport.cache.get_or_load(object, load)).await?;
     Ok(spans.iter().map(|span| bytes.slice(span.range())).collect())

@@ -28,6 +28,8 @@ use crate::{api, broker::Broker, reports};
 const DISCONNECT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Memory that a forwarded request counts for at least, in bytes.
 const MIN_FORWARDED_BYTES: usize = 4096;
+/// Size in bytes up to which Produce responses are combined into one write.
+const MAX_COMBINED_BYTES: usize = 16 << 10;
 
 /// State of a client connection.
 struct Client {
@@ -238,12 +240,38 @@ impl Client {
 
     /// Answers the oldest Produce request.
     async fn answer_oldest(&mut self) -> io::Result<()> {
+        if self.pipeline.is_oldest_forwarded() {
+            return Box::pin(self.answer_ready()).await;
+        }
         let Some((answer, mut timer)) = self.pipeline.take_answer().map_err(invalid)? else { return Ok(()) };
         let metrics = &self.broker.node.metrics.requests;
         metrics.end_stage(&mut timer, RequestStage::Replication);
         write_bytes(&self.connection, &self.broker.node, answer).await?;
         metrics.end_request(timer);
         Ok(())
+    }
+
+    /// Answers the oldest Produce request and the completed requests after it, with one write. Hundreds of
+    /// forwarded requests can complete at once, because they share an object in the bucket.
+    async fn answer_ready(&mut self) -> io::Result<()> {
+        let metrics = &self.broker.node.metrics.requests;
+        let (mut responses, mut timers) = (Vec::new(), Vec::new());
+        let result = loop {
+            let (response, mut timer) = match self.pipeline.take_answer() {
+                Ok(Some(next)) => next,
+                Ok(None) => break Ok(()),
+                Err(error) => break Err(invalid(error)),
+            };
+            metrics.end_stage(&mut timer, RequestStage::Replication);
+            responses.extend_from_slice(response);
+            timers.push(timer);
+            if responses.len() >= MAX_COMBINED_BYTES || self.pipeline.ready().now_or_never().is_none() {
+                break Ok(());
+            }
+        };
+        write_bytes(&self.connection, &self.broker.node, &responses).await?;
+        timers.into_iter().for_each(|timer| metrics.end_request(timer));
+        result
     }
 
     /// Answers all pending Produce requests.

@@ -52,6 +52,11 @@ impl Pipeline {
         self.local < MAX_WAITING_PRODUCES && self.forwarded_bytes < memory::budgets().forwarded_bytes()
     }
 
+    /// Returns whether the oldest request was forwarded to its leaders.
+    pub fn is_oldest_forwarded(&self) -> bool {
+        self.waiting.front().is_some_and(|oldest| oldest.forwarded_bytes.is_some())
+    }
+
     /// Takes the reusable buffer for the next request's results.
     pub fn outcomes(&mut self) -> Outcomes {
         std::mem::take(&mut self.outcomes)

@@ -104,7 +104,7 @@ class Bench:
         }
         return {name: float(f"{used[what] / used[per] * scale:.3g}") for name, (what, per, scale) in ratios.items()}
 
-    def at_fixed_rate(self, transport, partitions, linger, megabytes=30):
+    def at_fixed_rate(self, transport, partitions, linger, megabytes):
         with self.topic(transport, partitions) as name, self.in_each_zone(
             CLIENT["flow"](), "-b", self.bootstrap, "-t", name, "-r", megabytes * 1e6 / 3, "-d", WARM_UP + SECONDS + 3,
             "-w", WARM_UP, "-a", "all", "-l", linger, "-p", partitions,
@@ -114,9 +114,9 @@ class Bench:
         assert all(report["acked"] == report["sent"] for report in reports)
         return result | {f"{rank} ms": round(max(report["ack"][rank] for report in reports)) for rank in ("p50", "p99")}
 
-    def librdkafka(self, name):
+    def librdkafka(self, name, *options):
         return self.in_each_zone(PERFORMANCE, "-P", "-b", self.bootstrap, "-t", name, "-s", 1000, "-a", -1, "-q",
-                                 "-X", "linger.ms=100", "-X", "queue.buffering.max.messages=100000")
+                                 "-X", "linger.ms=100", "-X", "queue.buffering.max.messages=100000", *options)
 
     def java(self, name):
         payload = self.minio.folder / "payload"
@@ -140,8 +140,8 @@ def bench(minio, brokers=3, memory="4Gi"):
 
 def test_fixed_rate(minio, figure):
     with bench(minio) as cluster:
-        for linger, transport in itertools.product((5, 100), TRANSPORTS):
-            figure(f"{transport}, linger.ms={linger}", cluster.at_fixed_rate(transport, 12, linger))
+        for number, rate, linger, transport in itertools.product(range(ROUNDS), (10, 30), (5, 100), TRANSPORTS):
+            figure(f"{transport}, {rate} MB/s, linger.ms={linger}, round {number + 1}", cluster.at_fixed_rate(transport, 12, linger, rate))
 
 
 def test_throughput(minio, figure):
@@ -154,11 +154,16 @@ def test_throughput(minio, figure):
                 figure(f"{producers.__name__}, {transport}, round {number + 1}", cluster.measure())
 
 
+def test_idempotent_librdkafka(minio, figure):
+    with bench(minio) as cluster, cluster.topic("object-storage") as name, cluster.librdkafka(name, "-X", "enable.idempotence=true"):
+        figure("3 idempotent librdkafka producers", cluster.measure())
+
+
 @pytest.mark.parametrize("brokers", [3, 6])
 def test_requests(minio, figure, brokers):
     with bench(minio, brokers) as cluster:
-        for partitions in (12, 300):
-            figure(f"{brokers} brokers, {partitions} partitions", cluster.at_fixed_rate("object-storage", partitions, 100, 6))
+        for partitions, transport in itertools.product((12, 300), TRANSPORTS):
+            figure(f"{transport}, {brokers} brokers, {partitions} partitions", cluster.at_fixed_rate(transport, partitions, 100, 6))
 
 
 def test_memory(minio, figure):

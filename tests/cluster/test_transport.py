@@ -6,7 +6,8 @@ import signal
 import time
 
 import pytest
-from harness import clusters, cuts, faults, replicas, zoned
+import yaml
+from harness import clusters, cuts, faults, operators, prometheus, replicas, zoned
 from harness.kube import namespace, topic
 from harness.load import Load
 from harness.people import milena
@@ -112,15 +113,23 @@ def cut_off(minio):
     return cuts.applied([f"add rule inet faults input tcp dport {minio.port} drop"])
 
 
+def fallback_alert_matches(space, operator):
+    groups = yaml.safe_load((operators.CHART / "files/alerts.yaml").read_text())["groups"]
+    query, = (rule["expr"] for group in groups for rule in group["rules"] if rule["alert"] == "MilenaTransportFallback")
+    return prometheus.ask(prometheus.scrape(space, operator, "demo"), [query])[query] > 0
+
+
 @pytest.mark.parametrize("fault", [killed, paused, cut_off])
-def test_bucket_fault_causes_a_fallback(scene, minio, fault):
+def test_bucket_fault_causes_a_fallback(scene, operator, minio, fault):
     with checked_load(scene) as load:
         with fault(minio):
             until("the condition is false", lambda: clusters.condition(scene.space, "demo", "ObjectStorage")["status"] == "False")
             until("the metric shows the fallback", lambda: zoned.metrics(scene.space)["milena_transport_fallback"])
+            assert fallback_alert_matches(scene.space, operator)
             load.flows()
         clusters.await_reason(scene.space, "demo", "ObjectStorage", "Ready")
         await_traffic(scene, "the bucket carries records again", uses_ingress)
+        until("the alert is resolved", lambda: not fallback_alert_matches(scene.space, operator))
 
 
 def test_transport_changes_under_load(scene, monkeypatch):

@@ -72,12 +72,15 @@ def test_bucket_carries_records_only_after_every_broker_is_upgraded(release, spa
     if not any("objectStorage" in path.read_text() for path in Path(RELEASED).glob("chart/**/kafkaclusters.yaml")):
         pytest.skip("this release has no object storage")
 
+    checked = []
+
     def uploads():
-        return zoned.metrics(space)["milena_transport_uploads_total"]
+        return zoned.metrics(space, seconds=3)["milena_transport_uploads_total"]
 
     def is_upgraded():
         before, running = uploads(), images(space, "demo")
         assert not before or "released" not in running
+        checked.append(running)
         return running == {"dev"}
 
     with zoned.Minio() as minio:
@@ -89,6 +92,7 @@ def test_bucket_carries_records_only_after_every_broker_is_upgraded(release, spa
         with Checker("kept", f"demo-bootstrap.{space.name}:9092") as checker:
             operators.upgrade(*operators.VALUES)
             until("every broker is upgraded", is_upgraded)
+            assert {"dev", "released"} in checked
             until("the bucket carries records", uploads)
             checker.more(20)
             operators.upgrade("--set", "operator.image.tag=dev,broker.image.tag=released")

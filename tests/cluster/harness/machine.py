@@ -51,10 +51,11 @@ def host_and_port(address, port):
     return f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
 
 
-def http_get(address, port, path, check=True):
-    """Sends a GET request to a pod and returns the body."""
+def http_get(address, port, path, check=True, seconds=None):
+    """Sends a GET request to a pod and returns the body. Without `seconds`, a deleted pod blocks it for minutes."""
+    limit = ["timeout", str(seconds)] if seconds else []
     try:
-        return inside("/bin/busybox", "wget", "-q", "-O", "-", f"http://{host_and_port(address, port)}/{path}", check=check)
+        return inside(*limit, "/bin/busybox", "wget", "-q", "-O", "-", f"http://{host_and_port(address, port)}/{path}", check=check)
     except AssertionError as error:
         raise Refused(str(error)) from None
 

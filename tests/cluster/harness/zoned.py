@@ -78,10 +78,10 @@ def put_clients_near(space, broker):
     space.wait_ready("kafkacluster", "demo")
 
 
-def metrics(space):
+def metrics(space, seconds=None):
     """Returns the sum of each series over all brokers."""
     sums = collections.Counter()
     for pod in clusters.pods(space, "demo").values():
-        lines = machine.http_get(pod["status"]["podIP"], 9404, "metrics").splitlines()
+        lines = machine.http_get(pod["status"]["podIP"], 9404, "metrics", seconds=seconds).splitlines()
         sums.update({line.rpartition(" ")[0]: float(line.split()[-1]) for line in lines if line.startswith("milena_")})
     return sums

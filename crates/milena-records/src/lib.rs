@@ -17,6 +17,7 @@ mod batches;
 mod builder;
 mod compression;
 mod crc;
+pub mod deletion;
 mod deprecated;
 mod error;
 mod header;

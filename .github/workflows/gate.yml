@@ -21,7 +21,11 @@ jobs:
       image: rust:1.95-bookworm
       options: --privileged --cgroupns=host --init --volume /var/tmp --volume /var/lib/containers
     steps:
+      # The compatibility checks read the last release from the history.
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/setup-go@v5
         with:
           go-version: stable

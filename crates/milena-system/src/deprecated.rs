@@ -1,4 +1,4 @@
-//! Deprecated aliases for renamed items.
+//! Deprecated items that released programs may use.
 
 use std::fs::File;
 
@@ -19,3 +19,7 @@ pub fn share_heaps() {
 pub fn syncs_tell_of_lost_writes(dir: &File) -> bool {
     crate::sync_reports_write_errors(dir)
 }
+
+/// Does nothing. The kernel reclaims the program's unused pages when it needs the memory.
+#[deprecated(note = "has no effect")]
+pub fn unmap_program_pages() {}

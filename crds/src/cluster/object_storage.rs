@@ -49,7 +49,8 @@ pub struct Origin {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64), regex(pattern = RESTORE_POINT))]
     pub moment: Option<String>,
-    /// Topics to restore, with * as a wildcard. Default: all.
+    /// Topics to restore, with * as a wildcard. Default: all. The topic _schemas is always restored unless
+    /// excludeTopics names it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 1000), inner(regex(pattern = "^[A-Za-z0-9._*-]+$")))]
     pub topics: Vec<String>,

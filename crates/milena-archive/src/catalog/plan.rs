@@ -16,7 +16,12 @@ const RETENTION_CONFIGS: [&str; 3] = ["cleanup.policy", "retention.bytes", "rete
 const LIMITED_BY_BROKER_COUNT: [&str; 3] = ["replication.factor", "min.insync.replicas", "min.isr"];
 /// Name fragments of configs that are specific to the original cluster's brokers or network, and are not
 /// restored.
-const ORIGIN_SPECIFIC: [&str; 3] = [".throttled.", "milena.page.", "remote.log.copy.disable"];
+const ORIGIN_SPECIFIC: [&str; 4] =
+    [".throttled.", "milena.page.", "milena.restore.", "remote.log.copy.disable"];
+
+/// The schema registry's topic. Without it, a new cluster would give the schema IDs in restored records to
+/// other schemas.
+pub(super) const SCHEMAS_TOPIC: &str = "_schemas";
 
 /// Returns whether a name matches a pattern in which `*` matches any text.
 pub fn matches(pattern: &str, name: &str) -> bool {
@@ -55,7 +60,7 @@ pub struct Target<'a> {
 }
 
 impl Catalog {
-    /// Returns the topics that a filter selects.
+    /// Returns the topics that a filter selects, and `_schemas` unless it is excluded by name.
     ///
     /// # Errors
     /// A pattern matches no topic, which is usually a typo.
@@ -71,8 +76,9 @@ impl Catalog {
             ));
         }
         let among = |patterns: &[String], name: &str| patterns.iter().any(|pattern| matches(pattern, name));
-        let is_chosen = |name: &str| {
-            (filter.topics.is_empty() || among(filter.topics, name)) && !among(filter.excluded, name)
+        let is_chosen = |name: &str| match name {
+            SCHEMAS_TOPIC => filter.excluded.iter().all(|excluded| excluded != name),
+            _ => (filter.topics.is_empty() || among(filter.topics, name)) && !among(filter.excluded, name),
         };
         let borrow = |topic: &CatalogTopic| RestoredTopic {
             origin_id: topic.id,

@@ -81,6 +81,25 @@ fn filters_select_topics_and_report_unmatched_patterns() {
 }
 
 #[test]
+fn schemas_are_restored_unless_excluded_by_name() {
+    for (excluded, is_restored) in [("other", true), ("_*", true), ("_schemas", false)] {
+        let filter = Filter { topics: &["orders".to_owned()], excluded: &[excluded.to_owned()] };
+        let chosen = catalog(&["orders", "_schemas"]).choose(filter).unwrap();
+        assert_eq!(chosen.contains_key("_schemas"), is_restored, "{excluded}");
+    }
+}
+
+#[tokio::test]
+async fn a_restore_is_incomplete_if_the_schemas_were_not_tiered() {
+    let mut catalog = catalog(&["local", "_schemas"]);
+    catalog.topics.values_mut().for_each(|topic| topic.tiered = false);
+    let mut plan =
+        RestorePlan { topics: catalog.choose(Filter::default()).unwrap(), ..RestorePlan::default() };
+    plan.verify(&catalog, &Bucket::in_memory()).await.unwrap();
+    assert_eq!(Vec::from_iter(plan.incomplete), ["_schemas"]);
+}
+
+#[test]
 fn a_smaller_cluster_keeps_retention_and_stays_writable() {
     let settings = config(&[
         ("log.retention.hours", "720"),

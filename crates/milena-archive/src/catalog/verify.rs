@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
-use super::{Catalog, History, RestorePlan, show_time};
+use super::{Catalog, History, RestorePlan, plan::SCHEMAS_TOPIC, show_time};
 use crate::{
     bucket::{Bucket, BucketError},
     layout::PartitionFolder,
@@ -19,6 +19,7 @@ const CONCURRENCY: usize = 16;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Shortfall {
     NotTiered,
+    NoSchemas,
     Inconsistent,
     NoManifest,
     NoHistory,
@@ -31,6 +32,10 @@ impl Shortfall {
     fn describe(self) -> &'static str {
         match self {
             Self::NotTiered => "these topics are restored without records because they were not tiered",
+            Self::NoSchemas => {
+                "the schema registry's topic was not tiered, so import the schemas with their old IDs before clients \
+                 register new ones"
+            }
             Self::Inconsistent => {
                 "these topics were mirrored or had remote.log.copy.disable set, so their transactions and group offsets \
                  may not match other topics"
@@ -52,9 +57,9 @@ impl Shortfall {
         }
     }
 
-    /// Returns whether this shortfall means that the bucket has lost records which it once had.
+    /// Returns whether this shortfall needs an administrator's attention.
     fn is_damage(self) -> bool {
-        matches!(self, Self::NoHistory | Self::MissingObjects | Self::CompactedSince)
+        matches!(self, Self::NoSchemas | Self::NoHistory | Self::MissingObjects | Self::CompactedSince)
     }
 }
 
@@ -72,7 +77,9 @@ impl RestorePlan {
         for (name, topic) in &catalog.topics {
             let Some(borrowed) = self.topics.get_mut(name) else { continue };
             if !topic.tiered {
-                found.entry(Shortfall::NotTiered).or_default().insert(name.clone());
+                let shortfall =
+                    if name == SCHEMAS_TOPIC { Shortfall::NoSchemas } else { Shortfall::NotTiered };
+                found.entry(shortfall).or_default().insert(name.clone());
                 continue;
             }
             if topic.inconsistent {

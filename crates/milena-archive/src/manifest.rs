@@ -1,6 +1,7 @@
 //! A partition's manifest, which is the source of truth for the partition's records in the bucket. This
 //! module also defines the valid changes to a manifest. Only [`Manifest::read`] does I/O.
 
+use milena_records::deletion;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -44,6 +45,9 @@ pub struct Manifest {
     /// compacted that range on its own and may have dropped different tombstones (safety rule 18).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) baseline_end: Option<i64>,
+    /// The records that were restored or copied from another cluster, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) restored: Option<RestoredRecords>,
     /// The log start offset.
     pub start: i64,
     /// The offset below which records have been compacted.
@@ -60,6 +64,18 @@ pub struct Manifest {
     /// time in milliseconds (safety rule 19).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub retired: Vec<(ObjectId, i64)>,
+}
+
+/// The leading records of a restored or copied partition. They age from the restore (safety rule 25).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct RestoredRecords {
+    /// The offset after the last restored record.
+    pub end: i64,
+    /// The time at which the restore completed, in milliseconds since the Unix epoch.
+    pub completed_ms: Option<i64>,
+    /// The topic's `retention.bytes` when the restore completed.
+    pub retention_bytes: i64,
 }
 
 /// A manifest's entry for one segment object in the bucket.
@@ -116,6 +132,7 @@ impl Manifest {
             remote_version: 0,
             takeover: None,
             baseline_end: None,
+            restored: None,
             start,
             cleaned_to: 0,
             segments: Vec::new(),
@@ -183,6 +200,17 @@ impl Manifest {
     /// the disk of the uploading replica.
     pub(crate) fn has_partial_baseline(&self) -> bool {
         !self.segments.is_empty() && self.baseline_end.is_some_and(|end| self.end() < end)
+    }
+
+    /// Returns when a segment was restored, or `None` if it was not. A restore in progress is in the future.
+    pub(crate) fn restored_ms(&self, segment: &Segment) -> Option<i64> {
+        let restored = self.restored.filter(|restored| segment.start < restored.end)?;
+        Some(restored.completed_ms.unwrap_or(i64::MAX))
+    }
+
+    /// Returns the time from which `retention.ms` counts for a segment.
+    pub(crate) fn retention_start_ms(&self, segment: &Segment) -> i64 {
+        deletion::retention_start_ms(segment.retained_from_ms(), self.restored_ms(segment))
     }
 
     /// Returns the offset at which a restore to the time `moment_ms` ends. That is the end of the last
@@ -291,6 +319,7 @@ impl Manifest {
         manifest.cleaned_to = theirs.cleaned_to.min(end);
         manifest.epochs = vec![(BORROWED_EPOCH, manifest.start)];
         manifest.segments = manifest.borrow(theirs, place, manifest.start..end);
+        manifest.restored = Some(RestoredRecords { end, completed_ms: None, retention_bytes: -1 });
         manifest
     }
 

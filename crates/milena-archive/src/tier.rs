@@ -5,6 +5,7 @@
 //! segments in the bucket) to readers. The local log stays an ordinary log with a later start offset.
 
 mod archive;
+mod audit;
 mod cache;
 mod compact;
 mod error;

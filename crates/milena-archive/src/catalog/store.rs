@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
+use milena_records::deletion;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::Catalog;
@@ -169,8 +170,8 @@ pub(super) fn expired_restore_points(sorted: &[i64], now_ms: i64, retention_ms: 
     let Some((_, earlier)) = sorted.split_last() else { return Vec::new() };
     let mut hours = BTreeSet::new();
     let mut stays = |time_ms: i64| {
-        let age_ms = now_ms.saturating_sub(time_ms);
-        age_ms <= retention_ms && (age_ms <= HOUR_MS || hours.insert(time_ms.div_euclid(HOUR_MS)))
+        let outlived = |period_ms| deletion::may_expire(time_ms, period_ms, now_ms);
+        !outlived(retention_ms) && (!outlived(HOUR_MS) || hours.insert(time_ms.div_euclid(HOUR_MS)))
     };
     earlier.iter().copied().filter(|time_ms| !stays(*time_ms)).collect()
 }

@@ -114,6 +114,10 @@ pub struct Archive {
     pub(super) proposals: Notify,
     /// Sorted sequence numbers of the retained restore points; empty until they are known.
     pub(super) retained: Mutex<Arc<[u64]>>,
+    /// Incremented to make every partition check that its objects exist.
+    pub(super) audit_round: AtomicU64,
+    /// The last object that was found missing while its records were on disk, and when.
+    pub(super) last_missing: Mutex<Option<(String, tokio::time::Instant)>>,
     /// The transfer counters.
     pub counters: Counters,
 }
@@ -145,6 +149,8 @@ impl Archive {
             requires_claim: AtomicBool::new(false),
             proposals: Notify::new(),
             retained: Mutex::default(),
+            audit_round: AtomicU64::new(0),
+            last_missing: Mutex::default(),
             counters: Counters::default(),
             limits,
         })

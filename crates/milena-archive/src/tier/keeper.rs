@@ -14,11 +14,13 @@ use std::{
 };
 
 use milena_crds::partition::{RemoteData, RemoteState};
+use milena_records::deletion;
 use milena_storage::LogReader;
 use tracing::{debug, error, info, warn};
 
 use super::{
     ArchivedLog, Policy, RemoteTracker, TierError,
+    audit::missing_segments,
     plan::{self, DAY_MS, Lineage},
     run_blocking,
     upload::Writer,
@@ -100,6 +102,8 @@ pub struct Keeper {
     /// is how far that has got: segments that start below this offset still have to be copied. Later segments
     /// were copied, or were skipped after an error.
     pub(super) borrowed_below: i64,
+    /// The value of `Archive::audit_round` at this partition's last audit.
+    pub(super) audited_round: u64,
 }
 
 /// The last known manifest in the bucket.
@@ -116,6 +120,7 @@ impl Keeper {
     /// `leader_epoch`.
     pub fn new(log: Arc<ArchivedLog>, local: Arc<dyn LocalLog>, leader_epoch: i32) -> Keeper {
         Keeper {
+            audited_round: log.archive.audit_round.load(Ordering::Acquire),
             log,
             local,
             leader_epoch,
@@ -153,20 +158,35 @@ impl Keeper {
             let taken = self.take_over(policy).await;
             taken.inspect_err(|_| self.held = None)?;
         }
+        self.record_completed_restore(policy).await?;
         self.expire(policy).await?;
         self.propose_remote_state(policy)?;
-        self.drop_local(policy)?;
+        self.drop_local(policy).await?;
         let copied = self.copy_next(policy).await?;
+        let repaired = self.audit(policy).await?;
         self.release_pins(policy).await?;
         self.sweep(policy).await?;
         let deleted = self.delete_retired(policy).await?;
         self.refresh_origin_segments().await?;
         let cleaned = self.copy_borrowed(policy).await? || self.rewrite(policy).await?;
-        Ok(copied || deleted || cleaned)
+        Ok(copied || repaired || deleted || cleaned)
     }
 
     pub(super) fn manifest(&self) -> Result<Arc<Manifest>, TierError> {
         self.held.as_ref().map(|held| held.manifest.clone()).ok_or(TierError::Changed)
+    }
+
+    /// Returns whether the manifest has been written to the bucket.
+    pub(super) fn has_stored_manifest(&self) -> bool {
+        self.held.as_ref().is_some_and(|held| held.version.is_some())
+    }
+
+    /// Checks that the bucket still has the cached manifest. If not, the next round starts by reading it.
+    pub(super) async fn confirm_manifest(&mut self) -> Result<(), TierError> {
+        let _turn = self.log.archive.manifests.acquire().await;
+        let stored = Manifest::read(&self.log.archive.bucket, self.log.folder).await?;
+        self.held.take_if(|held| stored.is_none_or(|(stored, _)| stored != *held.manifest));
+        self.manifest().map(drop)
     }
 
     /// Reads the manifest and reconciles it with the local log. Then writes the manifest back, which fences
@@ -232,7 +252,9 @@ impl Keeper {
         }
         let must_write = next != found
             || if is_new {
-                found.end() > log.start || (log.end == 0 && self.log.has_origin())
+                found.end() > log.start
+                    || (log.end == 0 && self.log.has_origin())
+                    || self.local.remote().is_present()
             } else {
                 found.leader_epoch < self.leader_epoch
             };
@@ -253,6 +275,9 @@ impl Keeper {
         }
         if lineage == Lineage::Shorter {
             let manifest = self.manifest()?;
+            if let Some(name) = self.find_missing_object(&manifest, log.clone()).await? {
+                return Err(TierError::Missing(name));
+            }
             if !run_blocking(|| self.local.go_on_from(self.leader_epoch, log.end, manifest.end())) {
                 return Err(TierError::Changed);
             }
@@ -315,11 +340,16 @@ impl Keeper {
             && (self.local.reader().log_start_offset() > 0 || policy.log.cleanup_compact)
     }
 
-    /// Checks that a partition for which no manifest was found really has none (safety rule 20).
+    /// Checks that a partition for which no manifest was found really has none, or that the local log
+    /// can replace it (safety rule 20).
     async fn confirm_no_manifest(&self, policy: &Policy) -> Result<(), TierError> {
         let (remote, local_start) = (self.local.remote(), self.local.reader().log_start_offset());
         if remote.is_present() {
-            return Err(TierError::ManifestMissing(self.manifest_url()));
+            if !self.can_rebuild_folder(policy).await {
+                return Err(TierError::ManifestMissing(self.manifest_url()));
+            }
+            self.report_missing_object(&self.log.folder.manifest());
+            return Ok(());
         }
         if !(self.must_verify(policy) || (remote.is_unverified() && self.local.is_held())) {
             return Ok(());
@@ -465,26 +495,39 @@ impl Keeper {
         Ok(())
     }
 
-    /// Deletes the local records that the manifest lists and that exceed local retention (safety rule 18).
-    fn drop_local(&self, policy: &Policy) -> Result<(), TierError> {
+    /// Deletes the local records that the manifest lists and that exceed local retention (safety rule 18),
+    /// after confirming that the bucket has them now (safety rule 25).
+    async fn drop_local(&mut self, policy: &Policy) -> Result<(), TierError> {
         let (manifest, reader) = (self.manifest()?, self.local.reader());
         if manifest.end() <= reader.log_start_offset() || self.log.waits_for_restore_point() {
             return Ok(());
         }
-        let may_tier = self.local.remote().allows_tiering(self.leader_epoch);
-        run_blocking(|| {
-            let expired_to_ms = match policy.tier.local_retention_ms {
-                ..0 => i64::MIN,
-                retention_ms => policy.now_ms.saturating_sub(retention_ms),
-            };
-            let sealed = reader.sealed_segments(reader.log_start_offset(), expired_to_ms)?;
-            let start = plan::local_start(&manifest, &sealed, reader.active_segment().bytes, policy);
-            let start = if may_tier { start } else { manifest.start };
-            if start > reader.log_start_offset() {
-                self.local.drop_below(self.leader_epoch, start);
-            }
-            Ok(())
-        })
+        let remote = self.local.remote();
+        let expired_to_ms = match policy.tier.local_retention_ms {
+            ..0 => i64::MIN,
+            retention_ms => policy.now_ms.saturating_sub(retention_ms),
+        };
+        let from = reader.log_start_offset();
+        let sealed = run_blocking(|| reader.sealed_segments(from, expired_to_ms))?;
+        let start = plan::local_start(&manifest, &sealed, reader.active_segment().bytes, policy);
+        let start = if remote.allows_tiering(self.leader_epoch) { start } else { manifest.start };
+        if start <= from {
+            return Ok(());
+        }
+        // Audit after an error too, because object stores reject a read past the end of a truncated object.
+        if !matches!(self.find_missing_object(&manifest, from..start).await, Ok(None)) {
+            self.log.audit.request();
+            return Ok(());
+        }
+        if self.has_stored_manifest() {
+            self.confirm_manifest().await?;
+        }
+        // A user may have discarded the records in the bucket during these requests.
+        if self.local.remote() != remote {
+            return Err(TierError::Changed);
+        }
+        run_blocking(|| self.local.drop_below(self.leader_epoch, start));
+        Ok(())
     }
 
     /// Uploads the oldest sealed segment that the bucket lacks, if its upload is due. Returns whether a
@@ -591,14 +634,16 @@ impl Keeper {
     /// and failed manifest writes leave such objects behind. Runs when this broker becomes the leader, again
     /// after the uploads of earlier leaders have ended, and then daily.
     async fn sweep(&mut self, policy: &Policy) -> Result<(), TierError> {
-        let has_manifest = self.held.as_ref().is_some_and(|held| held.version.is_some());
-        if policy.now_ms < self.sweep_at_ms || !has_manifest {
+        if policy.now_ms < self.sweep_at_ms || !self.has_stored_manifest() {
             return Ok(());
         }
         let listed = {
             let _turn = self.log.archive.manifests.acquire().await;
             self.log.archive.bucket.list(&self.log.folder.to_string()).await?
         };
+        if !missing_segments(self.log.folder, &self.manifest()?.segments, &listed).is_empty() {
+            self.log.request_audit();
+        }
         let Some(known) = self.sweep_tails(&listed).await? else { return Ok(()) };
         let folder = self.log.folder;
         let left =
@@ -631,18 +676,21 @@ impl Keeper {
     async fn delete_retired(&mut self, policy: &Policy) -> Result<bool, TierError> {
         let manifest = self.manifest()?;
         let due = manifest.retired.iter().filter(|(_, delete_at_ms)| *delete_at_ms <= policy.now_ms);
-        let due: Vec<_> = due.map(|(id, _)| *id).take(MAX_DELETES_PER_ROUND).collect();
+        let due: Vec<_> = due.copied().take(MAX_DELETES_PER_ROUND).collect();
         if due.is_empty() {
             return Ok(false);
         }
         // Do not delete an object that a restore point needs. It is scheduled for deletion again when the
         // last restore point that needs it expires (safety rule 23).
         let Some(pinned) = self.pinned_objects().await? else { return Ok(false) };
-        for id in due.iter().filter(|id| !pinned.contains(id)) {
+        for (id, delete_at_ms) in &due {
+            if !deletion::may_delete_object(*delete_at_ms, pinned.contains(id), policy.now_ms) {
+                continue;
+            }
             let _turn = self.log.archive.manifests.acquire().await;
             self.log.archive.delete(&self.log.folder.segment(*id)).await?;
         }
-        self.change(|next| next.retired.retain(|(id, _)| !due.contains(id))).await?;
+        self.change(|next| next.retired.retain(|(id, _)| due.iter().all(|(done, _)| done != id))).await?;
         Ok(true)
     }
 

@@ -11,7 +11,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 use uuid::Uuid;
 
-use super::{Archive, TierError, pins::Pins};
+use super::{Archive, TierError, audit::AuditState, pins::Pins};
 use crate::{bucket::Bucket, layout::PartitionFolder, manifest::Manifest};
 
 /// The topic in another cluster from which a restored or copied partition gets its first records.
@@ -45,6 +45,7 @@ pub struct ArchivedLog {
     pub(super) misses_borrowed: AtomicBool,
     pub(super) work: Notify,
     pub(super) pins: Pins,
+    pub(super) audit: AuditState,
     listener: OnceLock<Box<dyn Fn() + Send + Sync>>,
     trouble: Mutex<Option<Box<TierError>>>,
 }
@@ -61,6 +62,7 @@ impl ArchivedLog {
             misses_borrowed: AtomicBool::new(false),
             work: Notify::new(),
             pins: Pins::default(),
+            audit: AuditState::default(),
             listener: OnceLock::new(),
             trouble: Mutex::default(),
         })

@@ -80,7 +80,9 @@ pub(super) struct Saved {
     /// The transactions that were open at the restore point. Their batches were uploaded without records, so
     /// that a restored partition has no open transaction.
     emptied: BTreeSet<(i64, i64)>,
-    tails: Vec<Segment>,
+    pub(super) tails: Vec<Segment>,
+    /// Whether `restore-points.json` has an entry for the restore point.
+    pub(super) has_history: bool,
 }
 
 /// A guard that blocks compaction and deletion of the records that a restore point is about to save.
@@ -200,8 +202,12 @@ impl Mark {
                 }
             }
             self.hold.may_leave_orphan = false;
-            *log.pins.saved.lock() =
-                Some(Box::new(Saved { position: self.position.clone(), emptied, tails }));
+            *log.pins.saved.lock() = Some(Box::new(Saved {
+                position: self.position.clone(),
+                emptied,
+                tails,
+                has_history: contents.is_some(),
+            }));
             return Ok(());
         }
         Err(failed(TierError::Changed))

@@ -3,11 +3,14 @@
 
 use std::ops::Range;
 
+use milena_records::deletion;
 use milena_storage::{CleanerLimits, EpochEntry, LogConfig, SealedSegment, TierConfig};
 
 use crate::manifest::{Manifest, Segment};
 
 pub(super) const DAY_MS: i64 = 86_400_000;
+/// Time after a restore during which `retention.bytes` spares the restored records, in milliseconds.
+const RESTORED_SIZE_GRACE_MS: i64 = DAY_MS;
 /// Minimum number of small segments that is worth merging.
 const MIN_SEGMENTS_TO_MERGE: usize = 8;
 /// Maximum size of a merged segment, in bytes.
@@ -99,8 +102,7 @@ fn count_beyond_retention(
 ) -> usize {
     let goes = |(newest_ms, size): &(i64, u64)| {
         bytes = bytes.saturating_sub(*size);
-        let is_old = limit_ms >= 0 && now_ms.saturating_sub(*newest_ms) > limit_ms;
-        is_old || u64::try_from(limit_bytes).is_ok_and(|limit| bytes >= limit)
+        deletion::may_expire(*newest_ms, limit_ms, now_ms) || deletion::may_trim(bytes, limit_bytes)
     };
     segments.take_while(goes).count()
 }
@@ -111,8 +113,9 @@ pub(super) fn start_by_retention(manifest: &Manifest, uncopied_bytes: u64, polic
     if !policy.log.cleanup_delete {
         return manifest.start;
     }
-    let segments = manifest.segments.iter().map(|segment| (segment.retained_from_ms(), segment.bytes));
-    let limits = (policy.log.retention_ms, policy.log.retention_bytes);
+    let segments =
+        manifest.segments.iter().map(|segment| (manifest.retention_start_ms(segment), segment.bytes));
+    let limits = (policy.log.retention_ms, size_limit(manifest, policy));
     let gone = count_beyond_retention(
         segments,
         manifest.bytes().saturating_add(uncopied_bytes),
@@ -120,6 +123,25 @@ pub(super) fn start_by_retention(manifest: &Manifest, uncopied_bytes: u64, polic
         policy.now_ms,
     );
     manifest.segments.iter().take(gone).next_back().map_or(manifest.start, |last| last.end)
+}
+
+/// Returns the `retention.bytes` to apply. There is no limit shortly after a restore, unless the limit was
+/// lowered since.
+fn size_limit(manifest: &Manifest, policy: &Policy) -> i64 {
+    let limit = policy.log.retention_bytes;
+    let is_lowered =
+        manifest.restored.is_some_and(|restored| !(0..=limit).contains(&restored.retention_bytes));
+    if was_restored_within(manifest, RESTORED_SIZE_GRACE_MS, policy.now_ms) && !is_lowered {
+        -1
+    } else {
+        limit
+    }
+}
+
+/// Returns whether the partition has records that were restored at most `period_ms` ago.
+fn was_restored_within(manifest: &Manifest, period_ms: i64, now_ms: i64) -> bool {
+    let restored_ms = manifest.segments.first().and_then(|first| manifest.restored_ms(first));
+    restored_ms.is_some_and(|restored_ms| !deletion::may_expire(restored_ms, period_ms, now_ms))
 }
 
 /// Returns the offset below which local records may be deleted. It is never beyond the manifest's end, so
@@ -148,6 +170,11 @@ pub(super) fn local_start(
 /// Returns the leading segments to compact, if compaction is due by the same criteria as for a local log.
 pub(super) fn segments_to_clean<'a>(manifest: &'a Manifest, policy: &Policy) -> Option<&'a [Segment]> {
     let Policy { log, now_ms, .. } = policy;
+    // Restored consumer groups get the usual time to read tombstones and superseded values.
+    let grace_ms = log.delete_retention_ms.max(log.min_compaction_lag_ms).min(log.max_compaction_lag_ms);
+    if was_restored_within(manifest, grace_ms, *now_ms) {
+        return None;
+    }
     let is_dirty = |segment: &Segment| segment.end > manifest.cleaned_to;
     let is_young = |segment: &Segment| {
         log.min_compaction_lag_ms > 0 && segment.newest_ms > now_ms.saturating_sub(log.min_compaction_lag_ms)
@@ -230,8 +257,17 @@ pub(super) fn restart_baseline(
         // offset.
         return;
     }
-    let from = log.start.max(manifest.start);
-    manifest.cut(from, delete_at_ms);
+    restart_upload(manifest, log.start, epoch_at, delete_at_ms);
+}
+
+/// Removes the records at and after `from` from the manifest, so that the leader uploads them again.
+pub(super) fn restart_upload(
+    manifest: &mut Manifest,
+    from: i64,
+    epoch_at: impl Fn(i64) -> Option<i32>,
+    delete_at_ms: i64,
+) {
+    manifest.cut(from.max(manifest.start), delete_at_ms);
     if let Some(epoch) = epoch_at(manifest.start - 1).filter(|_| manifest.segments.is_empty()) {
         // The manifest has no segments left, so store the leader epoch of the last record below its start
         // offset. A future leader that still has that record compares the epochs to see that its log does not

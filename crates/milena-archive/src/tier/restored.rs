@@ -8,7 +8,7 @@ use super::{Keeper, Origin, Policy, TierError, keeper::delete_at_ms};
 use crate::{
     catalog::History,
     layout::PartitionFolder,
-    manifest::{Manifest, OriginLocation, Segment},
+    manifest::{Manifest, OriginLocation, RestoredRecords, Segment},
 };
 
 /// Builds the first manifest of a restored partition. The manifest lists the segments that the partition had
@@ -32,6 +32,22 @@ pub(super) async fn first_manifest(
 }
 
 impl Keeper {
+    /// Starts the retention period of the restored records. The policy has neither retention nor compaction
+    /// until the cluster's restore is complete.
+    pub(super) async fn record_completed_restore(&mut self, policy: &Policy) -> Result<(), TierError> {
+        let is_complete = policy.log.cleanup_delete || policy.log.cleanup_compact;
+        match self.manifest()?.restored {
+            Some(RestoredRecords { end, completed_ms: None, .. }) if is_complete => {
+                let (completed_ms, retention_bytes) = (Some(policy.now_ms), policy.log.retention_bytes);
+                self.change(|next| {
+                    next.restored = Some(RestoredRecords { end, completed_ms, retention_bytes })
+                })
+                .await
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// If this cluster was restored or copied from another cluster, copies one of that cluster's objects to
     /// this cluster's bucket prefix. Returns whether more objects may be left to copy.
     pub(super) async fn copy_borrowed(&mut self, policy: &Policy) -> Result<bool, TierError> {

@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use milena_records::Batches;
+use milena_records::{Batches, deletion};
 use milena_storage::LogReader;
 
 use super::{CHUNK_BYTES, Keeper, Policy, TierError, plan::Lineage, run_blocking};
@@ -120,5 +120,6 @@ fn has_expired(reader: &LogReader, policy: &Policy) -> Result<bool, TierError> {
     }
     let sealed = reader.sealed_segments(reader.log_start_offset(), i64::MAX)?;
     let newest_ms = sealed.iter().map(|segment| segment.newest_ms).chain(reader.newest_active_ms()?).max();
-    Ok(newest_ms.is_none_or(|newest_ms| policy.now_ms.saturating_sub(newest_ms) > policy.log.retention_ms))
+    Ok(newest_ms
+        .is_none_or(|newest_ms| deletion::may_expire(newest_ms, policy.log.retention_ms, policy.now_ms)))
 }

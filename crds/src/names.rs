@@ -9,7 +9,7 @@ mod tests;
 pub use objects::{
     bootstrap_service, broker_host, broker_of_lease, broker_of_pod, broker_service, ca_config_map, ca_secret,
     chunk_of_object, config_map, credentials_secret, external_service, headless_service, kafka_uuid, lease,
-    listeners_secret, partitions_object, pod, stateful_set, zookeeper_service,
+    listeners_secret, partitions_object, pod, restored_user, stateful_set, zookeeper_service,
 };
 pub use topic::{
     InvalidName, MAX_TOPIC_NAME, SHARE_STATE_TOPIC, check_topic_name, is_internal, metric_name, object_name,
@@ -104,6 +104,8 @@ pub const CLUSTER_ID: &str = "milena.dev/cluster-id";
 /// Annotation of a KafkaPartitions object: the object's own UID. If it differs from `metadata.uid`, the
 /// object was re-created from a backup.
 pub const OWN_UID: &str = "milena.dev/own-uid";
+/// Annotation of a KafkaTopic or KafkaUser that a broker created: the name of the broker's pod.
+pub const CREATED_BY: &str = "milena.dev/created-by-client-of";
 /// Annotation of any Milena resource: `true` pauses its reconciliation.
 pub const PAUSED: &str = "milena.dev/paused";
 /// Annotation of a KafkaUser's Secret: when the user's certificate is due for renewal, and the CA that signed

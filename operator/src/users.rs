@@ -8,6 +8,7 @@ mod certificate;
 mod credentials;
 mod decide;
 mod password;
+mod restored;
 mod status;
 
 #[cfg(test)]
@@ -68,6 +69,8 @@ struct UsersState {
 /// The cached KafkaCluster, KafkaUsers and Secret metadata that one reconcile works from.
 struct Observed {
     cluster: Option<Owner>,
+    /// Whether the KafkaCluster has `restoreFrom` or `copyOf`.
+    has_origin: bool,
     users: Vec<Arc<KafkaUser>>,
     secrets: BTreeMap<String, SecretMetadata>,
 }
@@ -138,6 +141,7 @@ fn observe(handle: &Handle) -> Observed {
     };
     Observed {
         cluster: cluster.and_then(|cluster| cluster.uid()).map(owner),
+        has_origin: cluster.is_some_and(|cluster| cluster.spec.origin().is_some()),
         users: state.users.values().cloned().collect(),
         secrets: state.secrets.clone(),
     }
@@ -168,6 +172,8 @@ async fn reconcile_all(
         |user: &KafkaUser| user.annotations().get(names::PAUSED).is_some_and(|value| value == "true");
     let is_ours = |user: &&Arc<KafkaUser>| user.metadata.deletion_timestamp.is_none() && !is_paused(user);
     let users: Vec<&Arc<KafkaUser>> = observed.users.iter().filter(is_ours).collect();
+    // A failed takeover must not delay other users' credentials.
+    let takeovers = restored::take_over(context, cluster, &users, observed.has_origin).await;
     let credentials = names::credentials_secret(&cluster.cluster);
     let version = observed.secrets.get(&credentials).map(|known| known.version.as_str());
     let has_passwords = users.iter().any(|user| decide::has_password(user));
@@ -186,6 +192,7 @@ async fn reconcile_all(
     for some in due_steps(&users, observed, saved).chunks(BATCH_SIZE) {
         reconcile_batch(handle, context, cluster, some, saved).await?;
     }
+    takeovers?;
     let next = saved.next_checks.values().min().map(|at| at.saturating_duration_since(Instant::now()));
     Ok(next.unwrap_or(POLL_INTERVAL).min(POLL_INTERVAL))
 }

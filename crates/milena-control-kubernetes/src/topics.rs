@@ -297,7 +297,7 @@ impl Topics {
             config: topic.config.clone(),
         };
         let mut annotations = topic.annotations().unwrap_or_default();
-        annotations.insert(CREATED_BY.to_owned(), self.created_by.clone());
+        annotations.insert(names::CREATED_BY.to_owned(), self.created_by.clone());
         let metadata = ObjectMeta {
             name: Some(name.to_owned()),
             labels: Some([(names::CLUSTER.to_owned(), self.cluster.clone())].into()),
@@ -327,10 +327,6 @@ pub(super) enum Merge {
         spec: Value,
     },
 }
-
-/// Annotation on the KafkaTopics and KafkaUsers that a broker creates at a Kafka client's request. Its value
-/// identifies that broker.
-pub(super) const CREATED_BY: &str = "milena.dev/created-by-client-of";
 
 fn parameters() -> PostParams {
     PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() }

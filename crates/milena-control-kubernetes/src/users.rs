@@ -35,7 +35,7 @@ use super::{
     BrokerIdentity, MANAGER,
     api_error::Failure,
     cluster_copy::Owner,
-    topics::{CREATED_BY, Retry, with_retries},
+    topics::{Retry, with_retries},
 };
 
 /// Maximum number of retries after a conflict.
@@ -123,7 +123,7 @@ impl Users {
         let metadata = ObjectMeta {
             name: Some(name.to_owned()),
             labels: Some([(names::CLUSTER.to_owned(), self.cluster.clone())].into()),
-            annotations: Some([(CREATED_BY.to_owned(), self.created_by.clone())].into()),
+            annotations: Some([(names::CREATED_BY.to_owned(), self.created_by.clone())].into()),
             owner_references: self.owner.lock().clone().map(|owner| vec![owner]),
             ..ObjectMeta::default()
         };
@@ -154,7 +154,7 @@ impl Users {
     async fn edit(&self, name: &str, edit: &UserEdit) -> Result<(), Refusal> {
         let changed = change_spec(&self.users, name, |user| edit.apply(&mut user.spec)).await?;
         let Some(user) = changed.filter(|user| is_empty(&user.spec)) else { return Ok(()) };
-        if !user.annotations().contains_key(CREATED_BY) {
+        if !user.annotations().contains_key(names::CREATED_BY) {
             return Ok(());
         }
         let unchanged = Preconditions { uid: user.uid(), resource_version: user.resource_version() };

@@ -136,3 +136,10 @@ pub fn kafka_uuid(id: Uuid) -> String {
         })
         .collect()
 }
+
+/// Returns the name of the KafkaUser that holds a user's restored ACLs and quotas until the user's own
+/// KafkaUser takes over. `cluster` is empty in standalone mode.
+#[must_use]
+pub fn restored_user(cluster: &str, user: &str) -> String {
+    super::object_name_in(cluster, &format!("restored-{user}"))
+}

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use kube::ResourceExt as _;
 use milena_auth::certificate::MappingRules;
+use milena_crds::names::restored_user;
 use milena_crds::user::{GROUP_PREFIX, UserAuthenticationType};
 use milena_crds::{KafkaClusterSpec, KafkaUser};
 
@@ -154,10 +155,13 @@ impl<'a> Names<'a> {
             let mut holders = self.holders.get(&alias).into_iter().flatten();
             if let Some((space, holder)) = holders.find_map(|holder| holder.has_priority(namespace, delegate))
             {
-                return no(
-                    NAME_TAKEN,
-                    format!("belongs to the KafkaUser {space}/{holder}: choose a different name"),
-                );
+                // A restore point does not say which namespace a user came from.
+                let cluster = user.spec.cluster.rsplit('/').next().unwrap_or_default();
+                let remedy = match holder == restored_user(cluster, &name) {
+                    true => "a restore created it, so ask the cluster's administrator to delete it",
+                    false => "choose a different name",
+                };
+                return no(NAME_TAKEN, format!("belongs to the KafkaUser {space}/{holder}: {remedy}"));
             }
         }
         None

@@ -6,15 +6,22 @@ use std::collections::BTreeMap;
 use milena_auth::scram::{is_password_for_all, user_credentials};
 use milena_controller::mirrors::{SecretData, client_properties};
 use milena_crds::{
-    KafkaCluster, KafkaMirror, KafkaTopic, KafkaUser,
+    KafkaCluster, KafkaMirror, KafkaTopic, KafkaTopicSpec, KafkaUser,
     mirror::ClientProperties,
-    namespaces,
+    names, namespaces,
     settings::Config,
     user::{SecretKey, UserAuthenticationType},
 };
 
 use super::{files::FileError, manifest::Manifest, store::Store};
-use crate::{ConfigChanges, cluster::Entity, users::CredentialEdit};
+use crate::{
+    ConfigChanges,
+    cluster::Entity,
+    users::{CredentialEdit, object_names},
+};
+
+/// Annotation of a KafkaTopic: the spec in the manifest that was last applied, as JSON.
+const LAST_APPLIED: &str = "milena.dev/last-applied";
 
 /// Validates all manifests, then applies them in order. Returns a line for each change.
 pub fn apply(store: &mut Store, manifests: &[Manifest]) -> Result<Vec<String>, String> {
@@ -74,7 +81,7 @@ fn check_topic(store: &Store, manifests: &[Manifest], topic: &KafkaTopic) -> Res
             topic.topic_name()
         ));
     }
-    if topic.spec.partitions < old.spec.partitions {
+    if merge_topic(old, &topic.spec).partitions < old.spec.partitions {
         return Err(format!(
             "KafkaTopic {name}: spec.partitions cannot shrink from {} to {}; allowed: {} or more",
             old.spec.partitions, topic.spec.partitions, old.spec.partitions
@@ -137,24 +144,30 @@ fn apply_groups(store: &mut Store, groups: &BTreeMap<String, Config>) -> Result<
     Ok(())
 }
 
+/// Merges a manifest into a stored topic. Like `kubectl apply`, it removes only the config keys that the
+/// previous manifest had. Keys and partitions that a restore or a client added stay.
+fn merge_topic(stored: &KafkaTopic, manifest: &KafkaTopicSpec) -> KafkaTopicSpec {
+    let annotation = stored.metadata.annotations.as_ref().and_then(|all| all.get(LAST_APPLIED));
+    let mut merged = KafkaTopicSpec { config: stored.spec.config.clone(), ..manifest.clone() };
+    if let Some(previous) = annotation.and_then(|text| serde_json::from_str::<KafkaTopicSpec>(text).ok()) {
+        merged.config.retain(|key, _| !previous.config.contains_key(key));
+        if previous.partitions == manifest.partitions {
+            merged.partitions = stored.spec.partitions;
+        }
+    }
+    merged.config.extend(manifest.config.clone());
+    merged
+}
+
 fn apply_topic(store: &mut Store, topic: &KafkaTopic) -> Result<Option<String>, String> {
     let name = topic.metadata.name.as_deref().unwrap_or_default();
-    let mut spec = topic.spec.clone();
+    let old = store.topic(name);
+    let mut spec = old.map_or_else(|| topic.spec.clone(), |old| merge_topic(old, &topic.spec));
     spec.cluster = store.cluster().metadata.name.clone().unwrap_or_default();
-    let Some(old) = store.topic(name) else {
-        store.put_new_topic(name, spec).map_err(|error| error.to_string())?;
-        return Ok(Some(format!("kafkatopic/{name} created")));
-    };
-    if old.spec == spec {
-        return Ok(None);
-    }
-    let kafka_name = old.topic_name().to_owned();
-    let changed = store.edit(&kafka_name, |object| {
-        object.spec = spec;
-        Ok(())
-    });
-    changed.map_err(|refusal| refusal.message)?;
-    Ok(Some(format!("kafkatopic/{name} configured")))
+    let change = old.map_or(Some("created"), |old| (old.spec != spec).then_some("configured"));
+    let applied = serde_json::to_string(&topic.spec).map_err(|error| error.to_string())?;
+    store.put_topic_spec(name, spec, (LAST_APPLIED, applied)).map_err(|error| error.to_string())?;
+    Ok(change.map(|change| format!("kafkatopic/{name} {change}")))
 }
 
 /// Resolves the client properties of a mirror's source, using the Secrets among the manifests.
@@ -194,13 +207,31 @@ fn check_user(store: &Store, manifests: &[Manifest], user: &KafkaUser) -> Result
     }
 }
 
-/// Applies a KafkaUser. Fields that the manifest omits keep the values that clients have set.
+/// Returns the names of the KafkaUsers that a restore or a client created for `user`.
+fn generated_users(store: &Store, manifests: &[Manifest], cluster: &str, user: &str) -> Vec<String> {
+    let is_generated = |name: &String| {
+        let is_applied = |manifest: &Manifest| matches!(manifest, Manifest::User(applied) if applied.metadata.name.as_ref() == Some(name));
+        store
+            .user(name)
+            .is_some_and(|stored| stored.user_name() == user && stored.spec.authentication.is_none())
+            && !manifests.iter().any(is_applied)
+    };
+    object_names(cluster, user)
+        .into_iter()
+        .chain([names::restored_user("", user)])
+        .filter(is_generated)
+        .collect()
+}
+
+/// Applies a KafkaUser, which replaces any generated KafkaUser of the same principal. Fields that the
+/// manifest omits keep the values that clients or a restore have set.
 fn apply_user(store: &mut Store, manifests: &[Manifest], user: &KafkaUser) -> Result<Option<String>, String> {
     let name = user.metadata.name.as_deref().unwrap_or_default();
     let mut spec = user.spec.clone();
     spec.cluster = store.cluster().metadata.name.clone().unwrap_or_default();
     let old = store.user(name).map(|old| old.spec.clone());
-    if let Some(old) = &old {
+    let generated = generated_users(store, manifests, &spec.cluster, &user.user_name());
+    for old in old.iter().chain(generated.iter().filter_map(|name| Some(&store.user(name)?.spec))) {
         spec.authorization = spec.authorization.or_else(|| old.authorization.clone());
         spec.quotas = spec.quotas.or_else(|| old.quotas.clone());
         if spec.quotas_by_client.is_empty() {
@@ -210,6 +241,9 @@ fn apply_user(store: &mut Store, manifests: &[Manifest], user: &KafkaUser) -> Re
     let mut is_new = old.as_ref() != Some(&spec);
     if is_new {
         store.put_user(name, spec).map_err(|error| error.to_string())?;
+    }
+    for name in &generated {
+        store.remove_user(name).map_err(|error| error.to_string())?;
     }
     if let Some(password) = password(manifests, user)? {
         let user = user.user_name();

@@ -70,11 +70,20 @@ impl Store {
         check_case_collision(name, self.topics.values().map(|object| object.topic_name()).chain(comes))
     }
 
-    /// Writes a new KafkaTopic with a uid and creation time.
-    pub fn put_new_topic(&mut self, object_name: &str, spec: KafkaTopicSpec) -> Result<Uuid, FileError> {
-        let id = Uuid::new_v4();
-        self.put_topic(new_topic(object_name, spec, id))?;
-        Ok(id)
+    /// Creates or updates a KafkaTopic, and sets one annotation on it.
+    pub fn put_topic_spec(
+        &mut self,
+        object_name: &str,
+        spec: KafkaTopicSpec,
+        (key, value): (&str, String),
+    ) -> Result<(), FileError> {
+        let old = self.topics.get(object_name).map(Arc::as_ref);
+        let mut object = old.cloned().unwrap_or_else(|| new_topic(object_name, spec.clone(), Uuid::new_v4()));
+        object.metadata.generation =
+            object.metadata.generation.map(|generation| generation + i64::from(object.spec != spec));
+        object.metadata.annotations.get_or_insert_default().insert(key.to_owned(), value);
+        object.spec = spec;
+        if old == Some(&object) { Ok(()) } else { self.put_topic(object) }
     }
 
     /// Writes a KafkaTopic.

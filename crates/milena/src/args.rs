@@ -195,7 +195,7 @@ pub enum Command {
     /// Convert Strimzi YAML, server.properties or mm2.properties to Milena resources and a KafkaMirror
     #[command(after_help = convert::EXAMPLES)]
     Convert(convert::Args),
-    /// List the restore points in a cluster's bucket, or delete the objects of a cluster copy
+    /// List a cluster's restore points, export its Secrets, or delete the objects of a cluster copy
     #[command(visible_alias = "backups", after_help = backup::EXAMPLES)]
     Backup(backup::Args),
     /// Move partition replicas between brokers, and show the progress

@@ -59,8 +59,8 @@ pub async fn run(mut args: Args, out: &mut Out) -> CommandResult {
     if let Command::Convert(files) = &args.command {
         return convert::run(files, &args.connect, out);
     }
-    if let Command::Backup(args) = args.command {
-        return backup::run(args, out).await;
+    if let Command::Backup(backup) = args.command {
+        return backup::run(backup, args.connect, out).await;
     }
     if let Command::Schemas(schemas) = args.command {
         return schemas::run(schemas, &args.connect, out).await;

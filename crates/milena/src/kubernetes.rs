@@ -4,6 +4,7 @@ mod forward;
 mod listener;
 pub mod operator;
 mod pods;
+pub mod secrets;
 pub mod support;
 
 use std::{env, sync::Arc, time::Duration};

@@ -35,6 +35,12 @@ pub mod operator {
     }
 }
 
+pub mod secrets {
+    pub async fn export(_: &crate::args::Connect) -> Result<serde_json::Value, crate::CommandError> {
+        Err(super::unsupported_error())
+    }
+}
+
 pub mod support {
     pub async fn collect(
         _: &crate::args::Connect,

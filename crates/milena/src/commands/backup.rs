@@ -1,5 +1,7 @@
 //! `milena backup`. Reads the bucket directly, because the cluster may no longer exist.
 
+use std::io::Write as _;
+
 use futures::{StreamExt as _, stream};
 use milena_archive::{
     bucket::{Bucket, BucketError, Location, Options},
@@ -8,14 +10,18 @@ use milena_archive::{
 
 use crate::{
     CommandError, CommandResult,
+    args::Connect,
     input::confirm,
+    kubernetes,
     output::{Out, Table},
+    profiles,
 };
 
 pub const EXAMPLES: &str = "\
 Examples:
   milena backup list s3://records/production
   milena backup list s3://records/production --endpoint http://localhost:9000
+  milena backup secrets --cluster demo > secrets.yaml
   milena backup delete file:///tmp/copy
 
 Credentials come from the environment, as for the cloud provider's tools (AWS_ACCESS_KEY_ID and so
@@ -36,6 +42,9 @@ pub struct Args {
 enum Action {
     /// List a cluster's restore points
     List(BucketArgs),
+    /// Print a KafkaCluster's Secrets for kubectl apply: its CA, its users' credentials, and the Secrets that the
+    /// cluster and its users refer to. The output is not encrypted
+    Secrets,
     /// Delete the objects that a disposable cluster copy (spec.copyOf) wrote to its bucket. Refuses if the
     /// URL belongs to a regular cluster
     Delete {
@@ -76,9 +85,17 @@ impl BucketArgs {
     }
 }
 
-pub async fn run(args: Args, out: &mut Out) -> CommandResult {
+pub async fn run(args: Args, mut flags: Connect, out: &mut Out) -> CommandResult {
     match args.action.unwrap_or(Action::List(args.place)) {
         Action::List(place) => list(&place.open()?.read_only(), out).await,
+        Action::Secrets => {
+            profiles::apply(&mut flags)?;
+            let secrets = kubernetes::secrets::export(&flags).await?;
+            if !out.writes_tables() {
+                return Ok(out.value(&secrets)?);
+            }
+            Ok(out.write_all(serde_yaml::to_string(&secrets).map_err(CommandError::new)?.as_bytes())?)
+        }
         Action::Delete { place, yes } => {
             let bucket = place.open()?;
             let url = bucket.location();

@@ -353,7 +353,22 @@ impl Brokers {
                 all.insert(id, Broker { liveness: Liveness::Unknown, ..broker.clone() });
             }
         }
+        for id in self.blocked_at_startup() {
+            if let Some(broker) = all.get_mut(&id).filter(|broker| broker.liveness == Liveness::Alive) {
+                broker.liveness = Liveness::Unknown;
+            }
+        }
         all
+    }
+
+    /// Returns the brokers that wait for a decision about their bucket. They hold their Leases but have not
+    /// opened their logs, so they must get no partitions, and restarting them costs no availability.
+    pub fn blocked_at_startup(&self) -> Vec<i32> {
+        let is_blocked = |parsed: &ParsedLease| {
+            let status = parsed.published.object_storage.as_deref().unwrap_or_default();
+            matches!(status.split_once(':'), Some(("BackupsFound" | "CannotBegin", _)))
+        };
+        self.parsed_leases().filter(|(_, parsed)| is_blocked(parsed)).map(|(id, _)| id).collect()
     }
 
     /// Returns the brokers that are connected to the operator and renewed their Leases recently. They count

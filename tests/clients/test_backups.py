@@ -3,7 +3,6 @@
 import json
 import os
 import shutil
-import subprocess
 import tarfile
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -11,8 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from harness import clients, released, wait
-from harness.backups import TIERED, list_restore_points, milena, next_restore_point, wait_in_bucket
-from harness.broker import Broker
+from harness.backups import TIERED, list_restore_points, milena, next_restore_point, refusal, wait_in_bucket
 from harness.records import Record, contents, numbered
 
 pytestmark = pytest.mark.own_broker
@@ -56,17 +54,6 @@ def topics(broker):
 
 def files(folder):
     return {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
-
-
-def refusal(*arguments, data_dir=None):
-    """Runs a broker that must fail to start, and returns its error."""
-    broker = Broker(arguments=list(map(str, arguments)), data_dir=data_dir)
-    try:
-        done = subprocess.run(broker.command(), capture_output=True, text=True, timeout=wait.PATIENCE, check=False)
-    finally:
-        broker.close()
-    assert done.returncode and "panicked" not in done.stderr, done.stderr
-    return done.stderr
 
 
 @pytest.fixture
@@ -171,10 +158,13 @@ def test_prefix_belongs_to_one_cluster_and_mistakes_are_reported(start_broker, a
     assert list_restore_points(urls("first"))[-1]["topics"] == 1, "shutdown writes a final restore point"
     before = files(tmp_path / "first")
 
-    second = start_broker(config=TIERED, arguments=["--object-storage", urls("first")])
+    second = start_broker(config=TIERED, arguments=["--object-storage", urls("second")])
     admin = admin_of(second)
-    admin.produce(admin.create("orders"), numbered(3))
-    second.wait_for_output("belongs to the cluster", "restoreFrom")
+    admin.create("orders")
+    second.arguments = ["--object-storage", urls("first")]
+    second.restart()
+    admin.produce("orders", numbered(3))
+    second.wait_for_output("belongs to the cluster", "start with an empty --data-dir")
     assert len(admin.read_all("orders")) == 3
     assert second.stop() == 0
     assert files(tmp_path / "first") == before
@@ -338,6 +328,12 @@ def test_a_restore_names_the_topics_whose_objects_are_missing(start_broker, admi
     new = restore("new")
     new.wait_for_output("objects are missing from the bucket: damaged\n", "RestoreIncomplete")
     assert values(admin_of(new), "whole") == expected(numbered(3, "whole"))
+
+    # Accept the result, as the condition advises.
+    new.arguments = ["--object-storage", urls("new")]
+    new.restart()
+    next_restore_point(urls("new"))
+    wait.until(lambda: milena("-b", new.bootstrap, "health"), "a healthy cluster")
 
 
 def test_restore_points_of_the_previous_release_restore_with_a_warning(admin_of, urls, restore, tmp_path):

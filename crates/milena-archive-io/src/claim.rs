@@ -28,8 +28,8 @@ use tracing::{debug, warn};
 use uuid::Uuid;
 
 use super::{
-    Claimed, RETRY_DELAYS, Storage, runs_cluster_tasks,
-    tiering::check_prefix,
+    Claimed, RETRY_DELAYS, Storage, condition, restore, runs_cluster_tasks,
+    tiering::{DISCARD_STEPS, check_prefix},
     tokens::{self, COPY_DELAY, RENEW_INTERVAL},
 };
 
@@ -162,7 +162,12 @@ pub(super) async fn acquire_claim(storage: &Storage, node: &Node) -> Result<Clai
             },
         };
         if version.is_none() {
-            check_prefix(bucket, node).await?;
+            check_prefix(bucket, node).await.map_err(|error| match condition::ignored_origin(storage) {
+                Some(message) if matches!(error, BucketError::Denied(_)) && !has_logs(node) => {
+                    BucketError::Denied(message)
+                }
+                _ => error,
+            })?;
         }
         match claim.write(bucket, version.as_ref()).await {
             Err(BucketError::LostRace) => {
@@ -191,7 +196,7 @@ async fn check_not_empty(bucket: &Bucket) -> Result<(), BucketError> {
     }
     Err(BucketError::Denied(format!(
         "{} is empty, although this cluster has written to it: check the endpoint and the volume mount. If its objects are \
-         permanently gone, use a new prefix",
+         permanently gone, {DISCARD_STEPS}. Then use a new prefix",
         bucket.location()
     )))
 }
@@ -203,10 +208,9 @@ fn check_owner(storage: &Storage, claim: &Claim, own: &Claim) -> Result<(), Buck
         return storage.claimant.as_ref().map_or(Ok(()), |claimant| claimant.check_resource_uids(claim, url));
     }
     Err(BucketError::Denied(format!(
-        "{url} belongs to the cluster {} {}: use another prefix for this cluster. To restore that cluster's records, set \
-                 restoreFrom (--restore-from) to {url}. If this cluster has that cluster's volumes and that cluster no longer \
-                 runs, keep the prefix and delete {url}/cluster.json",
-        claim.name, claim.cluster_id
+        "{url} belongs to the cluster {} {}: use another prefix for this cluster. If this cluster has that cluster's volumes \
+         and that cluster no longer runs, delete {url}/cluster.json instead. To restore that cluster's records, {}",
+        claim.name, claim.cluster_id, storage.replacement_steps(&url.to_string())
     ).replace("  ", " ")))
 }
 
@@ -223,6 +227,7 @@ async fn plan_restore(storage: &Storage, node: &Node) -> Result<Option<RestorePl
     let filter = Filter { topics: &args.topics, excluded: &args.exclude_topics };
     let catalog = Catalog::read(&origin, catalog_ms).await?;
     let topics = catalog.choose(filter).map_err(BucketError::Denied)?;
+    restore::check_authorization(node, &catalog).map_err(BucketError::Denied)?;
     let is_copy = args.copy_of.is_some();
     if is_copy {
         Claim::check_unused(&storage.ungated).await?;
@@ -282,7 +287,7 @@ pub(super) async fn maintain_ownership(storage: &Storage, node: &Node) {
     loop {
         let mut delays = RETRY_DELAYS.build();
         while let Err(error) = open_gate(storage, node).await {
-            storage.note_obstacle(Some(error.to_string()));
+            storage.note_obstacle(Some(condition::ownership_problem(storage, node, &error)));
             wait_for_change(&mut changes, Instant::now() + delays.next().unwrap_or_default()).await;
         }
         storage.note_obstacle(None);

@@ -137,8 +137,12 @@ impl Claimant {
         timeout(limit, async move { lineage.wait_for(holds).await.is_ok() }).await.unwrap_or(false)
     }
 
+    pub(super) fn namespace_and_name(&self) -> (&str, &str) {
+        self.name.split_once('/').unwrap_or_default()
+    }
+
     fn takeover_command(&self, owner: &str) -> String {
-        let (namespace, name) = self.name.split_once('/').unwrap_or_default();
+        let (namespace, name) = self.namespace_and_name();
         format!("kubectl -n {namespace} annotate --overwrite kc {name} {TAKES_OVER}={owner}")
     }
 

@@ -32,10 +32,16 @@ const MAX_LAG_SECONDS: u64 = 15 * 60;
 const RESTORE_POINT_FAILURE_GRACE: Duration = Duration::from_secs(60);
 /// Time for which partitions must keep failing before the condition reports it. A leader change causes brief failures.
 const PARTITION_FAILURE_GRACE: Duration = Duration::from_secs(5);
+/// Time for which the condition reports an object that had to be uploaded again. It is long enough for the
+/// alert `MilenaBucketFails` to fire.
+const MISSING_OBJECT_NOTICE: Duration = Duration::from_secs(15 * 60);
 /// The reason in the `ObjectStorage` condition while the bucket is healthy.
 const READY: &str = "Ready";
-const RESTORING: &str = "Restoring";
+pub(super) const RESTORING: &str = "Restoring";
 const TRANSPORT_FALLBACK: &str = "TransportFallback";
+
+/// The reason and message of a false `ObjectStorage` condition.
+pub(super) type Problem = (&'static str, String);
 
 /// The bucket's health, as used by alerts and `milena health`.
 #[derive(Clone, Default)]
@@ -65,9 +71,11 @@ pub(super) async fn report(storage: &Storage, node: &Node) {
             block_in_place(|| tiering::problems(node, &mut scanner));
         let failing = if_persistent(trouble, &mut failing_since, PARTITION_FAILURE_GRACE);
         let failing = failing.filter(|_| bad_manifest.is_none());
-        let state = find_problem(storage, lag_seconds, failing, missed)
-            .or_else(|| Some(("RemoteDataUnavailable", bad_manifest?)))
-            .or_else(|| Some(("DeletionRefused", compacted_deletion_refusal(&kept_compacted?))));
+        let state =
+            find_problem(storage, node, lag_seconds, failing, missed.filter(|_| bad_manifest.is_none()))
+                .or_else(|| Some(("RemoteDataUnavailable", bad_manifest?)))
+                .or_else(|| missing_object(storage))
+                .or_else(|| Some(("DeletionRefused", compacted_deletion_refusal(&kept_compacted?))));
         let fallback = node.transport.fallback_reason();
         let state = add_fallback(state, fallback.as_deref());
         let is_due = std::mem::replace(&mut had_fallback, fallback.is_some()) != had_fallback
@@ -109,10 +117,7 @@ pub(super) async fn report(storage: &Storage, node: &Node) {
 
 /// Adds a fallback to direct replication to the condition. Any other problem keeps its reason, because it may
 /// put more than money at risk.
-fn add_fallback(
-    problem: Option<(&'static str, String)>,
-    fallback: Option<&str>,
-) -> Option<(&'static str, String)> {
+fn add_fallback(problem: Option<Problem>, fallback: Option<&str>) -> Option<Problem> {
     let Some(cause) = fallback else { return problem };
     let (reason, cause) = problem.unwrap_or_else(|| (TRANSPORT_FALLBACK, cause.to_owned()));
     Some((reason, format!("object-storage topics fall back to direct replication across zones: {cause}")))
@@ -129,16 +134,14 @@ fn if_persistent(problem: Option<String>, since: &mut Option<Instant>, duration:
 /// Returns `None` if there is no problem.
 fn find_problem(
     storage: &Storage,
+    node: &Node,
     lag_seconds: u64,
     failing_partition: Option<String>,
     restore_point_error: Option<String>,
-) -> Option<(&'static str, String)> {
+) -> Option<Problem> {
     let obstacle = storage.obstacle.lock().clone();
     if storage.is_restoring() {
-        return Some((
-            RESTORING,
-            obstacle.unwrap_or_else(|| "restoring topics, ACLs and offsets".to_owned()),
-        ));
+        return obstacle.or_else(|| Some((RESTORING, "restoring topics, ACLs and offsets".to_owned())));
     }
     if let Some(trouble) = storage.bucket.trouble() {
         let reason = if matches!(trouble.error, BucketError::Denied(_)) { "Denied" } else { "Unavailable" };
@@ -148,8 +151,10 @@ fn find_problem(
         (lag_seconds >= MAX_LAG_SECONDS)
             .then(|| "segments roll faster than they are uploaded to the bucket".to_owned())
     };
-    let refusal = obstacle.or_else(|| Some(storage.ownership.fenced()?.reason));
-    (refusal.map(|why| ("PrefixRefused", why)))
+    obstacle
+        .or_else(|| {
+            Some(ownership_problem(storage, node, &BucketError::Denied(storage.ownership.fenced()?.reason)))
+        })
         .or_else(|| Some(("PartitionFailing", failing_partition?)))
         .or_else(|| Some(("Behind", behind()?)))
         .or_else(|| Some(("NoMoment", restore_point_error?)))
@@ -157,6 +162,35 @@ fn find_problem(
         .or_else(|| {
             Some(("OriginIgnored", ignored_origin(storage).filter(|_| storage.claimed.borrow().is_some())?))
         })
+}
+
+/// Returns the cause of a failed ownership check. The proof of ownership is in the API server, so without the
+/// API server the failure says nothing about the prefix.
+pub(super) fn ownership_problem(storage: &Storage, node: &Node, error: &BucketError) -> Problem {
+    let is_cut_off = storage
+        .claimant
+        .as_ref()
+        .is_some_and(|claimant| claimant.uids().is_err() || node.metrics.coordination_reachable.get() == 0);
+    match error {
+        _ if is_cut_off => {
+            let message = "uploads are paused because this broker cannot reach the Kubernetes API server, and resume \
+                           when it is back";
+            ("ApiServerUnavailable", message.to_owned())
+        }
+        BucketError::Denied(_) => ("PrefixRefused", error.to_string()),
+        _ => ("Unavailable", error.to_string()),
+    }
+}
+
+fn missing_object(storage: &Storage) -> Option<Problem> {
+    let name = storage.archive.get()?.recently_missing_object(MISSING_OBJECT_NOTICE)?;
+    let message = format!(
+        "objects such as {name} disappeared from the bucket. Their records are uploaded again from disk, but earlier \
+         restore points lack them. Stop the lifecycle rule or tool that deletes objects; this clears {} minutes after the \
+         last finding",
+        MISSING_OBJECT_NOTICE.as_secs() / 60
+    );
+    Some(("ObjectsMissing", message))
 }
 
 /// Returns a message if the cluster's config asks for a restore or copy from another cluster's bucket, and
@@ -171,8 +205,8 @@ pub(super) fn ignored_origin(storage: &Storage) -> Option<String> {
     (began.as_ref() != Some(&origin)).then(|| {
         format!(
             "cannot restore or copy from {origin}: only a new cluster can do that, and this one has run before. \
-            Create a cluster with empty volumes (another --data-dir), a new bucket prefix, and no \
-            KafkaPartitions left by a deleted cluster of the same name"
+            To keep this cluster, remove the request. To restore, {}",
+            storage.replacement_steps(&origin)
         )
     })
 }

@@ -21,6 +21,7 @@ mod marks;
 mod metrics;
 mod offsets;
 mod restore;
+mod startup;
 pub mod tiering;
 mod tokens;
 
@@ -29,7 +30,7 @@ use std::{
     time::Duration,
 };
 
-use backon::{BackoffBuilder as _, ExponentialBuilder, Retryable as _};
+use backon::{ExponentialBuilder, Retryable as _};
 use futures::future::BoxFuture;
 use milena_admin::BrokerCondition;
 use milena_archive::{
@@ -104,7 +105,7 @@ pub struct Storage {
     claimed: watch::Sender<Option<Arc<Claimed>>>,
     /// The error that currently prevents this cluster from taking ownership of its bucket prefix, or from
     /// completing its restore.
-    obstacle: Mutex<Option<String>>,
+    obstacle: Mutex<Option<condition::Problem>>,
     /// Why this broker failed to take the last restore point, if it is the broker that takes restore points.
     restore_point_error: Mutex<Option<String>>,
     outlook: Mutex<condition::BucketHealth>,
@@ -247,8 +248,8 @@ impl Storage {
         self.outlook.lock().condition.clone()
     }
 
-    fn note_obstacle(&self, obstacle: Option<String>) {
-        if let Some(why) = obstacle.as_ref().filter(|why| self.obstacle.lock().as_ref() != Some(why)) {
+    fn note_obstacle(&self, obstacle: Option<condition::Problem>) {
+        if let Some((_, why)) = obstacle.as_ref().filter(|_| *self.obstacle.lock() != obstacle) {
             warn!(url = %self.bucket.location(), "{why}");
         }
         *self.obstacle.lock() = obstacle;
@@ -257,8 +258,8 @@ impl Storage {
 
 /// Attaches the configured bucket, if any, to a broker. Call this before its logs are opened.
 ///
-/// Waits for the bucket only if the cluster still has to be restored from a restore point. In Kubernetes,
-/// where `claimant` is set, that wait retries indefinitely. In standalone mode, it fails on the first error.
+/// Waits if the cluster still has to be restored, or if it is new and finds another cluster's backups. In
+/// Kubernetes, where `claimant` is set, that wait is indefinite. In standalone mode, this fails instead.
 ///
 /// # Errors
 /// A message that describes the misconfiguration.
@@ -327,15 +328,11 @@ pub async fn open_with_sibling(
     };
     if let Some(claim) = remembered {
         storage.take_claim(claim)?;
+    } else if sibling.is_none() {
+        startup::wait_for_own_prefix(storage, node).await?;
     }
-    let mut delays = RETRY_DELAYS.build();
-    while waits && let Err(error) = claim::acquire_claim(storage, node).await {
-        if storage.claimant.is_none() {
-            return Err(error.to_string());
-        }
-        storage.note_obstacle(Some(error.to_string()));
-        node.control.report_object_storage(format!("CannotBegin: {error}"));
-        sleep(delays.next().unwrap_or_default()).await;
+    if waits {
+        startup::wait_for_restore_plan(storage, node).await?;
     }
     storage.note_obstacle(None);
     match condition::ignored_origin(storage) {

@@ -4,9 +4,10 @@
 //! broker can resume after a crash. The other brokers wait until `cluster.json` in the bucket marks the
 //! restore as done.
 
+mod access;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
     time::Duration,
 };
 
@@ -19,20 +20,16 @@ use milena_archive::{
     layout::PartitionFolder,
     manifest::Manifest,
 };
-use milena_auth::acl::bindings;
-use milena_control::{
-    ConfigChanges, NewTopic, Refusal,
-    cluster::Users,
-    quotas::{self, Quota},
-    users::AclChanges,
-};
-use milena_crds::{KafkaUser, moves::Moves, settings::Config};
+use milena_control::{ConfigChanges, NewTopic, Refusal};
+use milena_crds::{moves::Moves, settings::Config};
 use milena_node::{coordinators::OFFSETS_TOPIC, node::Node, topics};
 use milena_replicas::View;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use super::{RETRY_DELAYS, Storage, claim, offsets, runs_cluster_tasks};
+pub(super) use access::check_authorization;
+
+use super::{RETRY_DELAYS, Storage, claim, condition::RESTORING, offsets, runs_cluster_tasks};
 use crate::Services;
 
 /// Interval at which waiting brokers read `cluster.json` to see whether the restore is done.
@@ -61,7 +58,7 @@ pub(super) async fn run(storage: &Storage, broker: &Services) {
         };
         let failure = step.await.err();
         let has_failed = failure.is_some();
-        storage.note_obstacle(failure);
+        storage.note_obstacle(failure.map(|message| (RESTORING, message)));
         if has_failed {
             sleep(delays.next().unwrap_or_default()).await;
         }
@@ -92,8 +89,10 @@ async fn restore(storage: &Storage, broker: &Services) -> Result<(), String> {
     let restarts = !beginning.is_copy && storage.claimant.is_some();
     let target = Target { brokers, settings: own.all(), restarts };
 
+    check_authorization(node, &catalog)?;
     create_topics(node, &catalog, beginning, target).await?;
-    restore_acls_and_quotas(node, &catalog).await?;
+    let cluster = storage.claimant.as_ref().map_or("", |claimant| claimant.namespace_and_name().1);
+    access::restore_acls_and_quotas(node, cluster, &catalog).await?;
     commit_offsets(storage, broker, &catalog, beginning).await?;
     // Broker configs are restored last, because some of them restart the brokers.
     restore_configs(node, &catalog, target)
@@ -124,14 +123,15 @@ async fn restore(storage: &Storage, broker: &Services) -> Result<(), String> {
 /// Returns the message for the `ObjectStorage` condition if the restore found records missing from the
 /// bucket.
 pub(super) fn incomplete_topics(storage: &Storage) -> Option<String> {
-    storage.args.restore_from.as_ref()?;
+    let origin = storage.args.restore_from.as_ref()?;
     let claimed = storage.claimed.borrow().clone()?;
     let names: Vec<&str> = claimed.claim.beginning.as_ref()?.incomplete.iter().map(String::as_str).collect();
     (!names.is_empty()).then(|| {
         format!(
-            "the original cluster's bucket no longer had all records of these topics: {}. Restore again \
-            from another restore point, or remove restoreFrom (--restore-from) to accept the result",
-            names.join(", ")
+            "the restore point lacks records of these topics: {}. To accept the result, remove restoreFrom \
+            (--restore-from). To try another restore point, {}",
+            names.join(", "),
+            storage.replacement_steps(&origin.to_string())
         )
     })
 }
@@ -210,48 +210,6 @@ async fn wait_for_topics(
     topics.iter().find(|topic| !is_ready(&view, topic)).map_or(Ok(()), |topic| {
         Err(format!("topic {} has no leaders yet: see the conditions of its KafkaTopic", topic.name))
     })
-}
-
-/// Restores ACLs and quotas, except for users that already have their own in this cluster.
-async fn restore_acls_and_quotas(node: &Node, catalog: &Catalog) -> Result<(), String> {
-    let here = node.view().image.users.clone();
-    let mut then = Users { quotas: Arc::new(catalog.quotas.clone()), ..Users::default() };
-    for (number, spec) in catalog.users.iter().enumerate() {
-        then.apply(&KafkaUser::new(&number.to_string(), spec.clone()));
-    }
-    let grant = async {
-        for name in then.by_user.keys() {
-            let has_rights = here.of_user(name).any(|(_, user)| user.spec.authorization.is_some());
-            let rules = then.of_user(name).filter_map(|(_, user)| user.spec.authorization.as_ref());
-            let add: Vec<_> = rules.flat_map(|rules| bindings(name, &rules.acls)).collect();
-            if !has_rights && !add.is_empty() {
-                node.control.alter_acls(name, AclChanges { add, remove: Vec::new() }).await?;
-            }
-        }
-        let limited = quotas::all(&here);
-        for (entity, values) in
-            quotas::all(&then).into_iter().filter(|(entity, _)| !limited.contains_key(entity))
-        {
-            node.control
-                .alter_quotas(entity, Quota::ALL.map(|quota| (quota, quota.of(&values))).into())
-                .await?;
-        }
-        Ok::<(), Refusal>(())
-    };
-    if catalog.checks_rights && here.authorization.is_none() {
-        warn!(
-            "the original cluster enforced ACLs, but authorization is disabled in this cluster: set spec.authorization"
-        );
-    }
-    match grant.await {
-        // If this cluster has authorization disabled, its brokers may lack the RBAC permission to write
-        // KafkaUsers. Skip the ACLs and quotas instead of failing the restore.
-        Err(refusal) if here.authorization.is_none() && !refusal.code.is_retriable() => {
-            warn!(%refusal, "cannot restore ACLs and quotas; skipping them because authorization is disabled");
-            Ok(())
-        }
-        granted => granted.map_err(|refusal| format!("failed to restore ACLs and quotas: {refusal}")),
-    }
 }
 
 /// Commits each group's restored offsets for the restored topics. If a topic was not captured at the same

@@ -21,6 +21,7 @@ use tokio::{join, sync::watch};
 pub(super) use metrics::problems;
 pub use metrics::{Status, metrics_text, status};
 pub(super) use prefix::check_prefix;
+pub(super) use state::DISCARD_STEPS;
 pub use state::remote_failure;
 
 use super::{Storage, claim};

@@ -901,6 +901,13 @@ pub const BROKER_SETTINGS: &[Setting] = &[
          broker closes the connection, because the request holds memory that others need.",
     ),
     setting(
+        "milena.restore.without.authorization",
+        SettingType::Bool,
+        "false",
+        "Allow restoring or copying a cluster that enforced ACLs into a cluster without authorization, in which every \
+         client can read everything.",
+    ),
+    setting(
         "milena.socket.unsent.bytes",
         int(0),
         "262144",

@@ -77,7 +77,11 @@ pub async fn step(
         }
     }
     pods.stuck = waiting.as_ref().is_some_and(|(_, since)| since.elapsed() >= STALLED_ROLL_TIMEOUT);
-    let mut next = handle.state().controller.next_restart(&pods);
+    // A restore needs all brokers, so the first one to restart would never become ready on its own.
+    let needs_restart =
+        |id: &i32| pods.by_broker.get(id).is_some_and(|pod| !pod.is_current && pod.stage == Stage::Unready);
+    let blocked = handle.state().brokers.blocked_at_startup().into_iter().find(needs_restart);
+    let mut next = blocked.map_or_else(|| handle.state().controller.next_restart(&pods), Next::Restart);
     if matches!(next, Next::Restart(_)) && is_evicting(handle, resolved) {
         next = Next::Wait("a broker is being evicted".to_owned());
     }

@@ -6,7 +6,7 @@ import subprocess
 import urllib.request
 
 from . import wait
-from .broker import BINARY
+from .broker import BINARY, Broker
 
 TIERED = {
     "log.remote.storage.enable": "true",
@@ -33,6 +33,17 @@ def milena(*arguments, env=None, check=True):
     )
     assert not check or done.returncode == 0, done.stderr
     return done.stdout if check else done
+
+
+def refusal(*arguments, data_dir=None):
+    """Runs a broker that must fail to start, and returns its error."""
+    broker = Broker(arguments=list(map(str, arguments)), data_dir=data_dir)
+    try:
+        done = subprocess.run(broker.command(), capture_output=True, text=True, timeout=wait.PATIENCE, check=False)
+    finally:
+        broker.close()
+    assert done.returncode and "panicked" not in done.stderr, done.stderr
+    return done.stderr
 
 
 def list_restore_points(url, env=None):

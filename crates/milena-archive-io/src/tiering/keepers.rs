@@ -38,6 +38,9 @@ const RETRY_WAITS: ExponentialBuilder = ExponentialBuilder::new()
 /// interrupted it.
 const INTERRUPTED_RETRY_WAITS: ExponentialBuilder =
     RETRY_WAITS.with_min_delay(Duration::from_millis(25)).with_max_delay(Duration::from_millis(500));
+/// Interval at which a broker checks that one partition's objects exist. The partitions take turns, so that
+/// the number of requests does not grow with their number.
+const AUDIT_INTERVAL: Duration = Duration::from_secs(10);
 /// The cache of reads from the bucket uses at most `1 / CACHE_DIVISOR` of a volume.
 const CACHE_DIVISOR: u64 = 10;
 
@@ -77,6 +80,7 @@ pub(super) async fn run(node: &Arc<Node>, storage: &Storage, archive: &Arc<Archi
     let volume =
         node.dirs.in_service().next().and_then(|dir| dir.space().ok()).map_or(u64::MAX, |space| space.total);
     let (mut checked_at, mut scanner) = (Instant::now(), ReplicaScanner::default());
+    let (mut audited_at, mut audit_queue) = (Instant::now(), Vec::new());
     // The claim says which cluster a partition is restored from.
     let mut claims = storage.claimed.subscribe();
     loop {
@@ -107,7 +111,26 @@ pub(super) async fn run(node: &Arc<Node>, storage: &Storage, archive: &Arc<Archi
             checked_at = Instant::now();
             archive.close_idle();
         }
+        if audited_at.elapsed() >= AUDIT_INTERVAL {
+            audited_at = Instant::now();
+            audit_next(&all, &mut audit_queue);
+        }
         sleep(MIN_LOOP_INTERVAL).await;
+    }
+}
+
+/// Requests an audit of the next partition in `queue`. Refills the queue with the tiered partitions that this
+/// broker leads and that have records.
+fn audit_next(all: &HashMap<PartitionKey, WatchedReplica>, queue: &mut Vec<PartitionKey>) {
+    if queue.is_empty() {
+        let has_objects = |replica: &Partition| {
+            (replica.is_tiered() || replica.remote().is_present())
+                && replica.manifest().is_some_and(|manifest| manifest.start < replica.high_watermark())
+        };
+        queue.extend(all.iter().filter(|(_, watched)| has_objects(&watched.replica)).map(|(key, _)| *key));
+    }
+    if let Some(watched) = queue.pop().and_then(|key| all.get(&key)) {
+        watched.archived.request_audit();
     }
 }
 

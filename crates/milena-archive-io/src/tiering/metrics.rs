@@ -37,8 +37,8 @@ pub struct Status {
     pub trouble: Option<String>,
     /// Number of partitions whose records in the bucket are unavailable.
     pub unavailable: u64,
-    /// Error message for one of the partitions whose manifest in the bucket is missing or outdated, if there
-    /// are any.
+    /// Error message for one of the partitions whose manifest in the bucket is missing or outdated, or lists
+    /// missing objects.
     pub bad_manifest: Option<String>,
     /// Name of one compacted topic, if there is any, whose config disables tiering and sets
     /// `remote.log.delete.on.disable`. That key is ignored for compacted topics, so the topic's records stay
@@ -54,6 +54,17 @@ impl Status {
         if let Some(TierError::ManifestMissing(_) | TierError::ManifestOutdated { .. }) = error {
             self.bad_manifest = self.bad_manifest.take().or_else(|| describe_failure(replica));
         }
+        let missing_end = missing_records_end(replica);
+        if let Some(end) = missing_end {
+            self.bad_manifest.get_or_insert_with(|| {
+                format!(
+                    "objects with records of {} are missing from the bucket. Put them back, or delete the records below \
+                     offset {end} with kafka-delete-records.sh (for a compacted topic, first set \
+                     cleanup.policy=delete,retention.ms=-1 temporarily)",
+                    replica.name()
+                )
+            });
+        }
         if let Some(error) =
             error.as_ref().filter(|_| replica.is_tiered() || replica.may_have_remote_records())
         {
@@ -68,8 +79,12 @@ impl Status {
         self.lag_bytes += backlog.bytes;
         self.lag_segments += backlog.segments;
         self.lag_seconds = self.lag_seconds.max(u64::try_from(backlog.waited_ms / 1000).unwrap_or(0));
-        error.is_some() || refuses_deletion || backlog.segments > 0
+        error.is_some() || missing_end.is_some() || refuses_deletion || backlog.segments > 0
     }
+}
+
+fn missing_records_end(replica: &Partition) -> Option<i64> {
+    replica.archived()?.missing_records_end()
 }
 
 /// Computes only the upload lag and the errors of the status, without visiting healthy idle partitions.
@@ -85,7 +100,8 @@ pub(crate) fn problems(node: &Node, scanner: &mut ReplicaScanner) -> Status {
 pub fn status(node: &Node) -> Status {
     let (mut status, count) = (Status::default(), |count: usize| u64::try_from(count).unwrap_or(u64::MAX));
     for replica in node.view().hosted.replicas().filter(|replica| replica.is_leader()) {
-        status.unavailable += u64::from(replica.remote_failure().is_some());
+        status.unavailable +=
+            u64::from(replica.remote_failure().is_some() || missing_records_end(replica).is_some());
         status.add_problems(replica);
         if let Some(manifest) = replica.manifest() {
             status.bytes = status.bytes.saturating_add(manifest.bytes());

@@ -18,6 +18,7 @@ use milena_node::node::Node;
 use tokio::task::block_in_place;
 use uuid::Uuid;
 
+use super::DISCARD_STEPS;
 use crate::claim;
 
 /// Maximum number of partition manifests to look for when checking that the bucket URL is the right one.
@@ -49,7 +50,8 @@ pub async fn check_prefix(bucket: &Bucket, node: &Node) -> Result<(), BucketErro
     }
     Err(BucketError::Denied(format!(
         "{url} has no manifest for any topic that has tiered records, such as {example}, so nothing is \
-        written there. Check the bucket URL and, for a file:// URL, that its volume is mounted"
+        written there. Check the bucket URL and, for a file:// URL, that its volume is mounted. If the objects are \
+        permanently gone, {DISCARD_STEPS}"
     )))
 }
 

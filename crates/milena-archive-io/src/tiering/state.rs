@@ -22,6 +22,10 @@ use crate::{RETRY_DELAYS, Storage, claim};
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Delay for batching control plane writes that record whether partitions have records in the bucket.
 const BATCH_DELAY: Duration = Duration::from_millis(20);
+/// The remedy for tiered records that are permanently gone.
+pub(crate) const DISCARD_STEPS: &str = "give up each topic's tiered records by temporarily setting the topic configs \
+    remote.storage.enable=false,remote.log.delete.on.disable=true (for a compacted topic also \
+    cleanup.policy=delete,retention.ms=-1)";
 
 /// Records in the control plane whether each partition that this broker leads has records in the bucket. Runs
 /// until the task is dropped.
@@ -120,8 +124,7 @@ fn report_missing_bucket(node: &Node, failure: Option<String>, is_reported: &mut
 pub(super) fn describe_failure(replica: &Partition) -> Option<String> {
     let cause = replica.remote_failure()?;
     Some(format!(
-        "tiered records of {} are unavailable: {cause}. If the bucket is permanently gone, discard those \
-        records with the topic configs remote.storage.enable=false,remote.log.delete.on.disable=true",
+        "tiered records of {} are unavailable: {cause}. If the bucket is permanently gone, {DISCARD_STEPS}",
         replica.name()
     ))
 }
@@ -129,14 +132,12 @@ pub(super) fn describe_failure(replica: &Partition) -> Option<String> {
 /// Returns the error that keeps a partition's leader from using its tiered records, if any. The error may be
 /// specific to the partition or affect the whole bucket.
 pub fn remote_failure(node: &Node, replica: &Partition) -> Option<String> {
-    let of_bucket = || {
-        let storage =
-            Storage::of(node).filter(|_| replica.is_leader() && replica.may_have_remote_records())?;
-        storage
-            .bucket
-            .trouble()
-            .map(|trouble| trouble.error.to_string())
-            .or_else(|| storage.obstacle.lock().clone())
-    };
-    replica.remote_failure().or_else(of_bucket)
+    let storage = Storage::of(node).filter(|_| replica.is_leader() && replica.may_have_remote_records());
+    let obstacle = || Some(storage?.obstacle.lock().clone()?.1);
+    // A fenced partition's own error may suggest a takeover although only the API server is unavailable.
+    let fenced = storage.and_then(|storage| storage.ownership.fenced()).and_then(|_| obstacle());
+    fenced
+        .or_else(|| replica.remote_failure())
+        .or_else(|| Some(storage?.bucket.trouble()?.error.to_string()))
+        .or_else(obstacle)
 }

@@ -1,0 +1,101 @@
+//! Decides whether a starting broker may serve clients. A cluster that has served clients can no longer be
+//! restored, so a new cluster waits while its restore cannot begin or its prefix has another cluster's backups.
+
+use std::time::Duration;
+
+use backon::BackoffBuilder as _;
+use milena_archive::{
+    bucket::BucketError,
+    catalog::{Claim, list_restore_points, show_time},
+};
+use milena_node::node::Node;
+use tokio::time::{sleep, timeout};
+
+use super::{RETRY_DELAYS, Storage, claim, condition::Problem, tokens};
+
+/// Time for which a new cluster waits for its bucket to respond, before it starts without the bucket.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Waits while the cluster is new and its prefix has another cluster's restore points.
+pub(super) async fn wait_for_own_prefix(storage: &Storage, node: &Node) -> Result<(), String> {
+    let (mut delays, mut found) = (RETRY_DELAYS.build(), None);
+    while is_new_cluster(node) {
+        // A bucket failure does not undo an earlier finding.
+        if let Ok(Ok(newest_ms)) = timeout(PROBE_TIMEOUT, newest_foreign_restore_point(storage, node)).await {
+            found = newest_ms;
+        }
+        let Some(newest_ms) = found else { break };
+        let (url, newest) = (storage.ungated.location(), show_time(newest_ms));
+        let [own, origin] = storage.url_options();
+        let message = format!(
+            "this cluster is new, but {url} has another cluster's backups, up to {newest}. To restore them, set {own} to \
+             an unused prefix and {origin} to {url}. To leave them alone, only set {own} to an unused prefix"
+        );
+        block(storage, node, ("BackupsFound", message))?;
+        sleep(delays.next().unwrap_or_default()).await;
+    }
+    Ok(())
+}
+
+/// Waits until `cluster.json` has the plan for the requested restore.
+pub(super) async fn wait_for_restore_plan(storage: &Storage, node: &Node) -> Result<(), String> {
+    let mut delays = RETRY_DELAYS.build();
+    while let Err(error) = claim::acquire_claim(storage, node).await {
+        block(storage, node, ("CannotBegin", error.to_string()))?;
+        sleep(delays.next().unwrap_or_default()).await;
+    }
+    Ok(())
+}
+
+/// Reports why the broker waits. Fails in standalone mode, where only a restart can change the flags.
+fn block(storage: &Storage, node: &Node, (reason, message): Problem) -> Result<(), String> {
+    if storage.claimant.is_none() {
+        return Err(message);
+    }
+    node.control.report_object_storage(format!("{reason}: {message}"));
+    storage.note_obstacle(Some((reason, message)));
+    Ok(())
+}
+
+/// Returns whether the cluster has no partitions, and this broker has neither logs nor a history with a bucket.
+fn is_new_cluster(node: &Node) -> bool {
+    let image = node.control.image().borrow().clone();
+    image.known.is_empty() && !claim::has_logs(node) && !tokens::has_tokens(&node.dirs)
+}
+
+async fn newest_foreign_restore_point(storage: &Storage, node: &Node) -> Result<Option<i64>, BucketError> {
+    // List first: another broker of this cluster writes the claim before any restore point.
+    let Some(newest_ms) = list_restore_points(&storage.ungated).await?.pop() else { return Ok(None) };
+    let found = Claim::read(&storage.ungated).await?;
+    let cluster_id = node.control.image().borrow().cluster_id.to_string();
+    let is_own = found.zip(storage.claimant.as_ref()).is_some_and(|((claim, _), claimant)| {
+        (&claim.cluster_id, &claim.name) == (&cluster_id, &claimant.name)
+            && claimant.check_resource_uids(&claim, storage.ungated.location()).is_ok()
+    });
+    Ok((!is_own).then_some(newest_ms))
+}
+
+impl Storage {
+    /// Returns the names of the options for the cluster's own URL and for the URL to restore from.
+    fn url_options(&self) -> [&'static str; 2] {
+        match self.claimant {
+            Some(_) => ["spec.objectStorage.url", "spec.restoreFrom.url"],
+            None => ["--object-storage", "--restore-from"],
+        }
+    }
+
+    /// Returns the steps that replace this cluster with a new cluster that is restored from `url`.
+    pub(super) fn replacement_steps(&self, url: &str) -> String {
+        let [own, origin] = self.url_options();
+        let options = format!("{own} set to an unused prefix and {origin} to {url}");
+        let Some((namespace, name)) = self.claimant.as_ref().map(|claimant| claimant.namespace_and_name())
+        else {
+            return format!("start with an empty --data-dir, {options}");
+        };
+        let delete = format!("kubectl -n {namespace} delete");
+        format!(
+            "DELETE this cluster and its volumes with `{delete} kc {name} && {delete} pvc,kafkapartitions -l \
+             milena.dev/cluster={name} && {delete} kt --field-selector spec.cluster={name}`, then apply it again with {options}"
+        )
+    }
+}

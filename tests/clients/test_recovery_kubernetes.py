@@ -1,0 +1,147 @@
+"""Recovery from a bucket with a real API server. The operator and the broker are local processes."""
+
+import contextlib
+import json
+import os
+import re
+
+import pytest
+
+from harness import control_plane, wait
+from harness.backups import TIERED, milena, next_restore_point
+from harness.broker import BINARY, REPOSITORY
+
+pytestmark = [
+    pytest.mark.own_broker,
+    pytest.mark.xdist_group("recovery"),
+    pytest.mark.skipif(not control_plane.is_installed(), reason="KUBEBUILDER_ASSETS has no Kubernetes binaries"),
+]
+OPERATOR = os.environ.get("MILENA_OPERATOR") or BINARY.with_name("milena-operator")
+AUTHORIZATION = {"superUsers": ["ANONYMOUS"]}
+# The broker takes its real URLs from its environment.
+RESTORED = {"objectStorage": {"url": "s3://records/new"}, "restoreFrom": {"url": "s3://records/old"}}
+BY_BROKER = {"milena.dev/created-by-client-of": "demo-0"}
+
+
+def resource(kind, name, annotations=None, **spec):
+    metadata = {"name": name, "annotations": annotations or {}}
+    return json.dumps({"apiVersion": "milena.dev/v1alpha1", "kind": kind, "metadata": metadata, "spec": spec})
+
+
+def cluster(name, **spec):
+    return resource("KafkaCluster", name, brokers=1, storage={"size": "1Gi"}, **spec)
+
+
+def may_read(*topics):
+    return {"acls": [{"resource": {"type": "topic", "name": topic}, "operations": ["Read"]} for topic in topics]}
+
+
+@pytest.fixture(scope="module")
+def plane(tmp_path_factory):
+    with contextlib.closing(control_plane.ControlPlane(tmp_path_factory.mktemp("plane"))) as plane:
+        plane.start()
+        plane.kubectl("apply", "--server-side", "-f", REPOSITORY / "charts/milena/files/crds")
+        wait.until(lambda: plane.kubectl("wait", "crd", "--all", "--for=condition=Established"), "the CRDs")
+        plane.spawn("operator", OPERATOR, KUBECONFIG=plane.admin, MILENA_HTTP_LISTEN="127.0.0.1:0")
+        yield plane
+
+
+def restart_broker(plane, name, port, **variables):
+    if process := plane.processes.pop(name, None):
+        process.terminate()
+        assert process.wait(wait.PATIENCE) == 0
+    variables |= {
+        "CLUSTER": name,
+        "NAMESPACE": "default",
+        "POD_NAME": f"{name}-0",
+        "POD_IP": "127.0.0.1",
+        "LISTEN": f"127.0.0.1:{port}",
+        "INTERNAL_LISTEN": f"127.0.0.1:{port + 1}",
+        "HTTP_LISTEN": "127.0.0.1:0",
+        "DATA_DIR": plane.root / name,
+    }
+    plane.spawn(name, BINARY, KUBECONFIG=plane.admin, **{f"MILENA_{key}": value for key, value in variables.items()})
+
+
+def wait_for_reason(plane, name, reason, kind="ObjectStorage"):
+    def has_reason():
+        found = plane.kubectl("get", name, f'-ojsonpath={{.status.conditions[?(@.type=="{kind}")]}}')
+        assert f'"reason":"{reason}"' in found, found
+        return found
+
+    return wait.until(has_reason, f"{name} to report {reason}", every=0.5)
+
+
+def wait_for_users(plane, name, expected):
+    """Waits until a cluster's KafkaUsers allow exactly the expected topics, by resource name without its hash."""
+
+    def match():
+        users = json.loads(plane.kubectl("get", "ku", f"--field-selector=spec.cluster={name}", "-ojson"))["items"]
+        topics = {one["metadata"]["name"].split("--")[0]: re.findall("orders|pay", str(one["spec"])) for one in users}
+        assert topics == expected
+        return True
+
+    wait.until(match, "the KafkaUsers", every=0.5)
+
+
+def test_following_the_conditions_restores_a_cluster_and_its_users(plane, start_broker, tmp_path):
+    old, new, port = f"file://{tmp_path}/old", f"file://{tmp_path}/new", wait.free_ports(2)
+    users = [resource("KafkaUser", name, cluster="demo", authorization=may_read("orders", "pay")) for name in "ab"]
+    (tmp_path / "old.yaml").write_text("\n---\n".join([cluster("demo", authorization=AUTHORIZATION), *users]))
+    lost = start_broker(config=TIERED, arguments=[f"--object-storage={old}", f"--apply={tmp_path}/old.yaml"])
+    next_restore_point(old)
+    lost.kill()
+
+    spec = {"listeners": [{"name": "apps", "port": port}], "objectStorage": RESTORED["objectStorage"]}
+    plane.apply(cluster("demo", **spec))
+    restart_broker(plane, "demo", port, OBJECT_STORAGE=old)
+    assert f"spec.restoreFrom.url to {old}." in wait_for_reason(plane, "kc/demo", "BackupsFound")
+    restart_broker(plane, "demo", port, OBJECT_STORAGE=new, RESTORE_FROM=old)
+    assert "Set spec.authorization" in wait_for_reason(plane, "kc/demo", "CannotBegin")
+    plane.apply(cluster("demo", authorization=AUTHORIZATION, **spec))
+    wait_for_reason(plane, "kc/demo", "Ready")
+    wait_for_users(plane, "demo", {"restored-a": ["orders", "pay"], "restored-b": ["orders", "pay"]})
+
+    plane.apply(resource("KafkaUser", "a", cluster="demo", authorization=may_read("orders")))
+    plane.apply(resource("KafkaUser", "b-2", cluster="demo", userName="b"))
+    wait_for_users(plane, "demo", {"a": ["orders"], "b-2": ["orders", "pay"]})
+
+
+@pytest.mark.parametrize(("name", "spec"), [("restored", RESTORED), ("ordinary", {})])
+def test_users_that_an_earlier_release_restored_are_taken_over(plane, name, spec):
+    plane.apply(cluster(name, **spec))
+    plane.apply(resource("KafkaUser", name, BY_BROKER, cluster=name, authorization=may_read("pay")))
+    plane.apply(resource("KafkaUser", f"{name}-2", cluster=name, userName=name, authorization=may_read("orders")))
+    wait_for_reason(plane, f"ku/{name}-2", "Ready", "Ready")
+    wait_for_users(plane, name, {f"{name}-2": ["orders"]} | ({} if spec else {name: ["pay"]}))
+
+
+def test_secrets_are_exported_without_their_owners(plane):
+    for name in ("bucket", "given", "unrelated"):
+        plane.kubectl("create", "secret", "generic", name, "--from-literal=password=secret")
+    plane.apply(cluster("shop", objectStorage={"url": "s3://records/shop", "credentialsSecret": "bucket"}))
+    password = {"valueFrom": {"secretKeyRef": {"name": "given", "key": "password"}}}
+    for name, authentication in (("alice", {"type": "scram-sha-512", "password": password}), ("bob", {"type": "tls"})):
+        plane.apply(resource("KafkaUser", name, cluster="shop", authentication=authentication))
+        wait_for_reason(plane, f"ku/{name}", "Ready", "Ready")
+    exported = milena("backup", "secrets", "--cluster", "shop", "--kubeconfig", plane.admin)
+    assert "ownerReferences" not in exported
+    created = plane.run("kubectl", "create", "-n", "kube-public", "-oname", "-f-", text=exported)
+    assert created.replace("secret/", "").split() == ["alice", "bob", "bucket", "given", "shop-ca", "shop-credentials"]
+
+
+@pytest.mark.long
+def test_a_broker_that_starts_without_the_api_server_does_not_blame_its_prefix(plane, tmp_path):
+    url, port, log = f"file://{tmp_path}/bucket", wait.free_ports(2), plane.root / "alone.log"
+    plane.apply(cluster("alone", listeners=[{"name": "apps", "port": port}], objectStorage=RESTORED["objectStorage"]))
+    plane.apply(resource("KafkaTopic", "events", cluster="alone"))
+    restart_broker(plane, "alone", port, OBJECT_STORAGE=url)
+    wait_for_reason(plane, "kc/alone", "Ready")
+    wait_for_reason(plane, "kt/events", "Ready", "Ready")
+    command = plane.processes["kube-apiserver"].args
+    plane.kill("kube-apiserver")
+    restart_broker(plane, "alone", port, OBJECT_STORAGE=url)
+    wait.until(lambda: "ApiServerUnavailable" in log.read_text(), "the condition")
+    plane.spawn("kube-apiserver", *command)
+    wait.until(lambda: "object storage is healthy again" in log.read_text(), "the uploads to resume")
+    assert "PrefixRefused" not in log.read_text()

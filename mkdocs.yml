@@ -95,7 +95,10 @@ nav:
           - Bucket setup: guides/object-storage.md
           - Tiered storage: guides/tiered-storage.md
           - Replication through object storage: guides/object-storage-replication.md
-          - Backup and disaster recovery: guides/backup.md
+      - Backup and recovery:
+          - Backups: guides/backup.md
+          - Recovery: guides/recovery.md
+          - Restoring etcd: guides/etcd-restore.md
       - Operations:
           - Monitoring: guides/monitoring.md
           - Scaling: guides/scaling.md

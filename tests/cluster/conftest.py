@@ -56,6 +56,7 @@ ORDER = [
     "test_etcd_restore.py",
     "test_recreated_cluster.py",
     "test_bucket_copy.py",
+    "test_bucket_restore.py",
     "test_crd_deletion.py",
     "test_moved_volumes.py",
     "test_velero.py",

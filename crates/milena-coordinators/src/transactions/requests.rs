@@ -270,6 +270,9 @@ impl<R> Coordinator<R> {
                     Outcome::Change(next, answer)
                 }))
             }
+            // The transaction timed out before the commit arrived. Clients treat INVALID_TXN_STATE as fatal
+            // (KAFKA-20785).
+            (State::CompleteAbort, true) if is_repeated => Err(Error::ProducerFenced),
             _ if is_repeated => Err(Error::InvalidTxnState),
             (State::Ongoing, _) | (_, false) => Ok(self.decide(slot, request, now_ms)),
             _ => Err(Error::InvalidTxnState),

@@ -117,12 +117,12 @@ fn producer_recovers_after_transaction_timeout() {
 }
 
 #[test]
-fn abort_after_timeout_returns_next_epoch() {
+fn after_timeout_commit_is_fenced_and_abort_returns_next_epoch() {
     for (epoch, given) in [(3, Producer { id: 7, epoch: 4 }), (LAST_EPOCH, RENEWED)] {
         let (mut server, producer) = Server::with(epoch);
         server.add(producer).unwrap().unwrap();
         server.time_out();
-        assert_eq!(server.end(producer, true), Err(Error::InvalidTxnState));
+        assert_eq!(server.end(producer, true), Err(Error::ProducerFenced));
         assert_eq!(server.end(producer, false), Ok(given));
         assert_eq!(server.end(producer, false), Ok(given), "repeated");
         assert_eq!(server.add(given), Some(Ok(given)));

@@ -7,11 +7,14 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use kafka_protocol::messages::ListTransactionsRequest;
+use milena_records::{BatchBuilder, Batches};
 use milena_test_support::wire::{Process, produce, until};
 
 use crate::{
     alter_configs::{SET, done},
     retention::{create, now_ms, record, span, until_span},
+    transactions::client::{Producer, fetch},
 };
 
 const TOPIC: i8 = 2;
@@ -61,4 +64,60 @@ fn clock_jump_delays_retention_for_a_day() {
         fs::write(data.join(NOTE), format!("{jump} {DAY}\n")).unwrap();
     });
     until_span(&mut broker.connect(), "week", (1, 1));
+}
+
+fn start_after_jump(args: &[&str]) -> Process {
+    let mut broker = Process::start(args);
+    until("the time is noted", || broker.data.path().join(NOTE).exists());
+    broker.kill_change_restart(|data| make_older(data, &[]));
+    broker
+}
+
+#[test]
+fn records_written_after_a_jump_are_compacted() {
+    let broker = start_after_jump(&["--config", "log.cleaner.backoff.ms=100"]);
+    let mut client = broker.connect();
+    let config = [
+        ("cleanup.policy", "compact"),
+        ("min.compaction.lag.ms", "100"),
+        ("max.compaction.lag.ms", "200"),
+        ("delete.retention.ms", "100"),
+    ];
+    let topic = create(&mut client, "t", &config);
+    let mut tombstone = BatchBuilder::new(0);
+    tombstone.append(now_ms(), Some(b"gone"), None, &[]).unwrap();
+    produce(&mut client, topic, 0, tombstone.build().unwrap());
+    until("the tombstone and the superseded record are removed", || {
+        produce(&mut client, topic, 0, record(now_ms(), 10));
+        let records = fetch("t", 0, 0, &|| broker.connect()).records.unwrap_or_default();
+        let mut headers = Batches::new(&records).map(|batch| batch.unwrap().header);
+        headers.find(|header| header.record_count > 0).is_some_and(|first| first.base_offset > 1)
+    });
+}
+
+#[test]
+fn records_written_after_a_jump_are_tiered() {
+    let bucket = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", bucket.path().display());
+    let broker =
+        start_after_jump(&["--object-storage", &url, "--config", "log.retention.check.interval.ms=100"]);
+    let mut client = broker.connect();
+    let topic = create(&mut client, "t", &[("remote.storage.enable", "true"), ("local.retention.ms", "100")]);
+    until_span(&mut client, "t", (0, 0));
+    produce(&mut client, topic, 0, record(now_ms(), 10));
+    until("the local segment is deleted", || {
+        !broker.data.path().join("t-0/00000000000000000000.log").exists()
+    });
+    done(&mut client, TOPIC, "t", &[("retention.ms", SET, "100")]);
+    until_span(&mut client, "t", (1, 1));
+}
+
+#[test]
+fn transactional_id_used_after_a_jump_expires() {
+    let configs = ["transaction.state.log.num.partitions=1", "transactional.id.expiration.ms=100"];
+    let broker = start_after_jump(configs.map(|config| ["--config", config]).as_flattened());
+    Producer::begin(&broker, "one");
+    until("the ID expires", || {
+        broker.connect().ask(0, &ListTransactionsRequest::default()).transaction_states.is_empty()
+    });
 }

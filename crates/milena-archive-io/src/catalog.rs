@@ -18,7 +18,7 @@ use milena_crds::{
 };
 use milena_internal::restore_points::{Request, Response};
 use milena_node::coordinators::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
-use milena_storage::clock::trusted_now_ms;
+use milena_storage::clock::expiry_now_ms;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
 
@@ -120,7 +120,8 @@ async fn expire(storage: &Storage, broker: &Services) -> Result<(), String> {
     } else {
         Vec::new()
     };
-    let (now_ms, retention_ms) = (trusted_now_ms(now_ms()), node.config().backup_retention_ms);
+    let retention_ms = node.config().backup_retention_ms;
+    let now_ms = expiry_now_ms(now_ms(), retention_ms);
     points
         .expire(&Brokers(broker), &brokers, now_ms, retention_ms)
         .await

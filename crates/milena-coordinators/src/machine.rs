@@ -44,6 +44,11 @@ pub trait Machine: Sized {
     /// time, so that the jump does not expire state early.
     fn set_doubted(&mut self, doubted_ms: i64);
 
+    /// Returns how long unused state is kept, in milliseconds.
+    fn retention_ms(&self) -> i64 {
+        i64::MAX
+    }
+
     /// Returns when to call [`Machine::tick`] next, in milliseconds since the Unix epoch.
     fn next_deadline(&self) -> i64;
 

@@ -90,6 +90,32 @@ pub fn trusted_now_ms(now_ms: i64) -> i64 {
     JUMPS.lock().trusted_now_ms(now_ms)
 }
 
+/// Returns the milliseconds by which [`trusted_now_ms`] is behind the wall clock.
+pub fn doubted_ms() -> i64 {
+    JUMPS.lock().doubted_ms()
+}
+
+/// Converts a record's timestamp, so that it can be compared with [`trusted_now_ms`]. `stored_ms` is the
+/// trusted time at which the record was stored.
+///
+/// If a jump corrected the clock, new records are ahead of the trusted time and would not age. They age from
+/// the time at which they were stored instead.
+pub fn trusted_timestamp_ms(timestamp_ms: i64, stored_ms: i64) -> i64 {
+    JUMPS.lock().trusted_timestamp_ms(timestamp_ms, stored_ms)
+}
+
+/// Like [`trusted_timestamp_ms`], for a record in a local file with this modification time.
+pub(crate) fn trusted_local_timestamp_ms(timestamp_ms: i64, modified_ms: i64) -> i64 {
+    let jumps = JUMPS.lock();
+    jumps.trusted_timestamp_ms(timestamp_ms, jumps.trusted_reading_ms(modified_ms))
+}
+
+/// Returns the time by which to expire state that a broker stamped with its wall clock and keeps for
+/// `lifetime_ms`. A jump that is older than the lifetime cannot shorten it, and is not subtracted.
+pub fn expiry_now_ms(now_ms: i64, lifetime_ms: i64) -> i64 {
+    JUMPS.lock().expiry_now_ms(now_ms, lifetime_ms)
+}
+
 /// Returns the milliseconds by which the clock is ahead of the API server's, or 0 if that is small or
 /// unknown.
 pub fn lead_ms() -> i64 {

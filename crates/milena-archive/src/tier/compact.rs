@@ -55,7 +55,9 @@ impl Keeper {
         };
         let Some(_turn) = acquire_rewrite_permit(&log).await else { return Ok(true) };
         let dirty = manifest.cleaned_to.max(manifest.start)..sources.last().map_or(0, |last| last.end);
-        let compaction = Compaction::new(limits, dirty, policy.log.delete_retention_ms, policy.now_ms);
+        // Delete horizons are in wall-clock time. In trusted time, they would pass early once a jump is trusted.
+        let now_ms = policy.now_ms.saturating_add(milena_storage::clock::doubted_ms());
+        let compaction = Compaction::new(limits, dirty, policy.log.delete_retention_ms, now_ms);
         self.clean(compaction, &manifest, sources, policy).await?;
         let (bytes_before, bytes_after) = (manifest.bytes(), self.manifest()?.bytes());
         info!(partition = %log.folder, bytes_before, bytes_after, "segments compacted in the bucket");

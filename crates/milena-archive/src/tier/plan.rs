@@ -4,7 +4,9 @@
 use std::ops::Range;
 
 use milena_records::deletion;
-use milena_storage::{CleanerLimits, EpochEntry, LogConfig, SealedSegment, TierConfig};
+use milena_storage::{
+    CleanerLimits, EpochEntry, LogConfig, SealedSegment, TierConfig, clock::trusted_timestamp_ms,
+};
 
 use crate::manifest::{Manifest, Segment};
 
@@ -113,8 +115,10 @@ pub(super) fn start_by_retention(manifest: &Manifest, uncopied_bytes: u64, polic
     if !policy.log.cleanup_delete {
         return manifest.start;
     }
-    let segments =
-        manifest.segments.iter().map(|segment| (manifest.retention_start_ms(segment), segment.bytes));
+    let segments = manifest.segments.iter().map(|segment| {
+        let stored_ms = manifest.restored_ms(segment).unwrap_or(segment.copied_ms);
+        (trusted_timestamp_ms(manifest.retention_start_ms(segment), stored_ms), segment.bytes)
+    });
     let limits = (policy.log.retention_ms, size_limit(manifest, policy));
     let gone = count_beyond_retention(
         segments,
@@ -177,7 +181,9 @@ pub(super) fn segments_to_clean<'a>(manifest: &'a Manifest, policy: &Policy) -> 
     }
     let is_dirty = |segment: &Segment| segment.end > manifest.cleaned_to;
     let is_young = |segment: &Segment| {
-        log.min_compaction_lag_ms > 0 && segment.newest_ms > now_ms.saturating_sub(log.min_compaction_lag_ms)
+        log.min_compaction_lag_ms > 0
+            && trusted_timestamp_ms(segment.newest_ms, segment.copied_ms)
+                > now_ms.saturating_sub(log.min_compaction_lag_ms)
     };
     let count =
         manifest.segments.iter().take_while(|segment| !(is_dirty(segment) && is_young(segment))).count();
@@ -186,7 +192,8 @@ pub(super) fn segments_to_clean<'a>(manifest: &'a Manifest, policy: &Policy) -> 
     let bytes = |segment: &Segment| u128::from(segment.bytes);
     let dirty: u128 = sources.iter().filter(|segment| is_dirty(segment)).map(bytes).sum();
     let all: u128 = sources.iter().map(bytes).sum();
-    let is_overdue = now_ms.saturating_sub(oldest.retained_from_ms()) > log.max_compaction_lag_ms;
+    let oldest_ms = trusted_timestamp_ms(oldest.retained_from_ms(), oldest.copied_ms);
+    let is_overdue = now_ms.saturating_sub(oldest_ms) > log.max_compaction_lag_ms;
     (is_overdue || dirty * 1_000_000 > all * u128::from(log.min_cleanable_dirty_millionths))
         .then_some(sources)
 }

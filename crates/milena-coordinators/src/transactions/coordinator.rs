@@ -342,6 +342,10 @@ impl<R> Machine for Coordinator<R> {
         self.ahead_ms = ahead_ms;
     }
 
+    fn retention_ms(&self) -> i64 {
+        self.config.id_expiration_ms
+    }
+
     fn set_doubted(&mut self, doubted_ms: i64) {
         self.doubted_ms = doubted_ms;
     }

@@ -23,10 +23,10 @@ pub fn ahead_ms() -> i64 {
 
 /// Returns by how many milliseconds the wall clock may be wrong after a recent forward jump. Coordinators
 /// ignore that much time, so that the jump does not expire their state early. `ahead_ms` is how far the wall
-/// clock is ahead of [`now_ms`].
-pub fn doubted_ms(ahead_ms: i64) -> i64 {
+/// clock is ahead of [`now_ms`], and `retention_ms` is how long the state is kept.
+pub fn doubted_ms(ahead_ms: i64, retention_ms: i64) -> i64 {
     let day_ms = now_ms().saturating_add(ahead_ms);
-    day_ms.saturating_sub(milena_storage::clock::trusted_now_ms(day_ms))
+    day_ms.saturating_sub(milena_storage::clock::expiry_now_ms(day_ms, retention_ms))
 }
 
 /// Returns the time left until `deadline_ms`.

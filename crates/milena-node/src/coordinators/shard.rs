@@ -212,7 +212,7 @@ impl<M: HostedMachine> Shard<M> {
             };
             let ahead_ms = clock::ahead_ms();
             active.machine.set_ahead(ahead_ms);
-            active.machine.set_doubted(clock::doubted_ms(ahead_ms));
+            active.machine.set_doubted(clock::doubted_ms(ahead_ms, active.machine.retention_ms()));
             let result = action(active, clock::now_ms(), &mut effects);
             active.memory.set(active.machine.state_bytes());
             active.outbox.extend(effects.writes.drain(..));

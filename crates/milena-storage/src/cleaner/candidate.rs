@@ -149,7 +149,7 @@ impl Log {
             Sources { segments: Vec::new(), end: first_dirty, clean_bytes: 0, dirty_bytes: 0, first_dirty };
         for (segment, next) in segments.iter().zip(segments.iter().skip(1)) {
             let dirty = next.base_offset > first_dirty;
-            let young = dirty && lag_ms > 0 && segment.max_timestamp()?.timestamp > youngest;
+            let young = dirty && lag_ms > 0 && is_newer(segment, youngest)?;
             if next.base_offset > bound || young {
                 break;
             }
@@ -183,6 +183,13 @@ impl Log {
         }
         Ok(now_ms.saturating_sub(lag_ms).saturating_sub(oldest).max(0))
     }
+}
+
+/// Returns whether a segment has a record that is newer than the trusted time `time_ms`.
+fn is_newer(segment: &Segment, time_ms: i64) -> Result<bool, StorageError> {
+    let newest_ms = segment.max_timestamp()?.timestamp;
+    Ok(newest_ms > time_ms
+        && crate::clock::trusted_local_timestamp_ms(newest_ms, segment.modified_ms()?) > time_ms)
 }
 
 /// Returns the size in bytes of the larger of a segment's two index files.

@@ -98,7 +98,7 @@ impl Compaction {
             end: self.end,
             upper_bound,
             now_ms: self.now_ms,
-            trusted_now_ms: crate::clock::trusted_now_ms(self.now_ms),
+            trusted_now_ms: crate::clock::expiry_now_ms(self.now_ms, self.delete_retention_ms),
             delete_retention_ms: Some(self.delete_retention_ms),
             aborted: Some(AbortedRanges::of(aborted)),
             last_records: &last_records,

@@ -113,7 +113,7 @@ impl CleanTask {
             end,
             upper_bound: self.sources_end,
             now_ms: self.now_ms,
-            trusted_now_ms: crate::clock::trusted_now_ms(self.now_ms),
+            trusted_now_ms: crate::clock::expiry_now_ms(self.now_ms, self.config.delete_retention_ms),
             delete_retention_ms: self.delete_retention_ms,
             aborted,
             last_records: &self.last_records,

@@ -106,12 +106,15 @@ impl Jumps {
         self.seen_ms.filter(|seen_ms| now_ms.saturating_sub(*seen_ms) > TOLERANCE_MS).unwrap_or(now_ms)
     }
 
-    /// Returns a lower bound of the real time. It is the clock reading minus the larger of two amounts: the
-    /// sum of the forward jumps that are not trusted yet, and how far the clock is ahead of another machine's
-    /// clock.
+    /// Returns the larger of two amounts: the sum of the forward jumps that are not trusted yet, and how far
+    /// the clock is ahead of another machine's clock.
+    pub(super) fn doubted_ms(&self) -> i64 {
+        self.untrusted.iter().fold(0, |sum: i64, jump| sum.saturating_add(jump.size_ms)).max(self.lead_ms)
+    }
+
+    /// Returns a lower bound of the real time.
     pub(super) fn trusted_now_ms(&self, now_ms: i64) -> i64 {
-        let jumped_ms = self.untrusted.iter().fold(0, |sum: i64, jump| sum.saturating_add(jump.size_ms));
-        self.seen(now_ms).saturating_sub(jumped_ms.max(self.lead_ms))
+        self.seen(now_ms).saturating_sub(self.doubted_ms())
     }
 
     /// Returns what the wall clock showed `age_ms` ago. Forward jumps that may be errors (untrusted jumps) do
@@ -120,6 +123,28 @@ impl Jumps {
         self.untrusted.iter().rev().fold(self.seen(now_ms).saturating_sub(age_ms), |then_ms, jump| {
             if then_ms < jump.to_ms { then_ms.saturating_sub(jump.size_ms) } else { then_ms }
         })
+    }
+
+    /// Converts an earlier reading of this clock to trusted time, by subtracting the untrusted jumps before it.
+    pub(super) fn trusted_reading_ms(&self, reading_ms: i64) -> i64 {
+        self.untrusted.iter().fold(reading_ms, |trusted_ms, jump| {
+            let from_ms = jump.to_ms.saturating_sub(jump.size_ms);
+            trusted_ms.saturating_sub(reading_ms.saturating_sub(from_ms).min(jump.size_ms).max(0))
+        })
+    }
+
+    /// See [`super::trusted_timestamp_ms`].
+    pub(super) fn trusted_timestamp_ms(&self, timestamp_ms: i64, stored_ms: i64) -> i64 {
+        timestamp_ms.saturating_sub(self.doubted_ms()).max(stored_ms).min(timestamp_ms)
+    }
+
+    /// See [`super::expiry_now_ms`].
+    pub(super) fn expiry_now_ms(&self, now_ms: i64, lifetime_ms: i64) -> i64 {
+        // If this clock is known to be ahead, readings that other brokers stored would look too old.
+        if self.lead_ms > 0 {
+            return self.trusted_now_ms(now_ms);
+        }
+        self.before(now_ms, lifetime_ms).saturating_add(lifetime_ms)
     }
 
     /// Serializes the state: the last reading, then one line per jump.
@@ -223,5 +248,30 @@ mod tests {
             jumps.observe(now);
             assert!(jumps.trusted_now_ms(now) <= now && jumps.before(now, i64::MAX) <= now);
         }
+    }
+
+    #[test]
+    fn records_have_their_true_age_whether_or_not_the_jump_was_right() {
+        let mut jumps = jumped_a_week();
+        let now = run(&mut jumps, 2 * HOUR);
+        let age = |timestamp, written| {
+            jumps.trusted_now_ms(now)
+                - jumps.trusted_timestamp_ms(timestamp, jumps.trusted_reading_ms(written))
+        };
+        assert_eq!(age(START - HOUR, START - HOUR), 3 * HOUR, "written before the jump");
+        assert_eq!(age(now - HOUR, now - HOUR), HOUR, "the producer's clock agrees");
+        assert_eq!(age(START + HOUR, now - HOUR), HOUR, "the producer's clock did not jump");
+        assert_eq!(age(now + HOUR, now - HOUR), -HOUR, "the timestamp is in the future");
+    }
+
+    #[test]
+    fn lifetimes_that_passed_since_the_jump_have_expired() {
+        let mut jumps = jumped_a_week();
+        let now = run(&mut jumps, 2 * HOUR);
+        assert_eq!(jumps.expiry_now_ms(now, HOUR), now);
+        assert_eq!(jumps.expiry_now_ms(now, 3 * HOUR), START + 2 * HOUR);
+        assert_eq!(jumps.expiry_now_ms(now, i64::MAX), START + 2 * HOUR);
+        jumps.compare(now, START + 2 * HOUR);
+        assert_eq!(jumps.expiry_now_ms(now, HOUR), START + 2 * HOUR, "the clock is known to be wrong");
     }
 }

@@ -17,7 +17,7 @@ pub struct SealedSegment {
     /// Modification time of the segment's `.log` file, in milliseconds since the Unix epoch.
     pub written_ms: i64,
     /// Largest record timestamp in milliseconds, capped at the file's modification time (`written_ms`).
-    /// Equals that time if the records have no timestamps.
+    /// Equals that time if the records have no timestamps. Compare it with [`crate::clock::trusted_now_ms`].
     pub newest_ms: i64,
 }
 
@@ -50,7 +50,7 @@ impl LogReader {
                         true => (segment.modified_ms()?, segment.newest_ms()?),
                         false => (i64::MAX, i64::MAX),
                     };
-                let newest_ms = newest_ms.min(written_ms);
+                let newest_ms = trusted_newest_ms(newest_ms, written_ms);
                 sealed.push(SealedSegment {
                     end: next.base_offset,
                     bytes: segment.size(),
@@ -77,7 +77,7 @@ impl LogReader {
     pub fn newest_active_ms(&self) -> Result<Option<i64>, StorageError> {
         let segments = self.shared.segments();
         let Some(active) = segments.last().filter(|active| active.size() > 0) else { return Ok(None) };
-        Ok(Some(active.newest_ms()?.min(active.modified_ms()?)))
+        Ok(Some(trusted_newest_ms(active.newest_ms()?, active.modified_ms()?)))
     }
 
     /// Returns whether a whole segment lies below the log start offset.
@@ -122,4 +122,9 @@ impl Log {
         self.producers.add_earlier(earlier);
         self.take_snapshot(self.log_end_offset());
     }
+}
+
+/// Computes [`SealedSegment::newest_ms`].
+fn trusted_newest_ms(newest_ms: i64, written_ms: i64) -> i64 {
+    crate::clock::trusted_local_timestamp_ms(newest_ms.min(written_ms), written_ms)
 }

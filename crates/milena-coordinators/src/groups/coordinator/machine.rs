@@ -32,6 +32,10 @@ impl<R> Machine for Coordinator<R> {
         self.set_ahead(ahead_ms);
     }
 
+    fn retention_ms(&self) -> i64 {
+        self.config.offsets_retention_ms
+    }
+
     fn set_doubted(&mut self, doubted_ms: i64) {
         self.doubted_ms = doubted_ms;
     }

@@ -1,5 +1,4 @@
-//! A follower with a full disk notifies its leader, which removes it from the ISR without waiting for
-//! `replica.lag.time.max.ms` (1 hour here).
+//! Brokers whose disk has no bytes or no inodes left.
 
 use std::{
     fs::{self, File},
@@ -11,13 +10,19 @@ use std::{
 use milena_test_support::{
     skip::report_skipped,
     wire::{
-        TEST_TIMEOUT_MS,
+        Process, TEST_TIMEOUT_MS, produce,
         three::{Three, name},
+        until,
     },
 };
 
 use kafka_protocol::messages::{produce_request::*, *};
 use milena_records::BatchBuilder;
+
+use crate::{
+    alter_configs::{SET, done},
+    retention::{create, now_ms, record},
+};
 
 /// A 64 MiB in-memory file system.
 struct Disk(PathBuf);
@@ -26,7 +31,7 @@ impl Disk {
     /// Returns `None` if this process lacks permission to mount.
     fn mount(path: &Path) -> Option<Disk> {
         let mut mount = Command::new("mount");
-        let done = mount.args(["-t", "tmpfs", "-o", "size=64m", "tmpfs"]).arg(path).status();
+        let done = mount.args(["-t", "tmpfs", "-o", "size=64m,nr_inodes=1000", "tmpfs"]).arg(path).status();
         done.is_ok_and(|status| status.success()).then(|| Disk(path.to_owned()))
     }
 
@@ -36,8 +41,13 @@ impl Disk {
 
     /// Uses up all free space.
     fn fill(&self) {
-        let mut file = File::create(self.filler()).unwrap();
+        let mut file = File::options().create(true).append(true).open(self.filler()).unwrap();
         while file.write_all(&[0; 4096]).is_ok() {}
+    }
+
+    /// Uses up all inodes.
+    fn use_up_inodes(&self) {
+        (0..).find(|number| File::create(self.0.join(format!("filler.{number}"))).is_err());
     }
 }
 
@@ -59,6 +69,7 @@ fn write(three: &Three) -> i16 {
     client.ask(9, &request).responses[0].partition_responses[0].error_code
 }
 
+/// The follower notifies its leader, which does not wait for `replica.lag.time.max.ms` (1 hour here).
 #[test]
 fn follower_with_a_full_disk_leaves_and_rejoins_the_isr() {
     let three = Three::start();
@@ -89,4 +100,56 @@ fn follower_with_a_full_disk_leaves_and_rejoins_the_isr() {
     fs::remove_file(disk.filler()).unwrap();
     three.until("all replicas are in sync", in_sync(3));
     three.done(&["stop", &id]);
+}
+
+/// Fills a standalone broker's disk in each way, and checks that `remedy` then frees a topic's only segment.
+fn frees_a_full_disk(remedy: impl Fn(&mut Process)) {
+    for fill in [Disk::fill, Disk::use_up_inodes] {
+        let configs = ["log.retention.check.interval.ms=100", "log.segment.delete.delay.ms=0"];
+        let mut broker = Process::start(configs.map(|config| ["--config", config]).as_flattened());
+        let mut disk = None;
+        broker.kill_change_restart(|data| disk = Disk::mount(data));
+        let Some(disk) = disk else { return report_skipped("a file system cannot be mounted") };
+        let topic = create(&mut broker.connect(), &name(), &[]);
+        (0..10).for_each(|_| produce(&mut broker.connect(), topic, 0, record(now_ms(), 900_000)));
+        let segment = disk.0.join(format!("{}-0/00000000000000000000.log", name().as_str()));
+        assert!(segment.exists());
+        until("the disk is full", || {
+            fill(&disk);
+            broker.metric("milena_full_log_directories") == 1
+        });
+        remedy(&mut broker);
+        until("the segment is deleted", || !segment.exists());
+    }
+}
+
+#[test]
+fn shorter_retention_frees_a_full_disk() {
+    frees_a_full_disk(|broker| done(&mut broker.connect(), 2, &name(), &[("retention.ms", SET, "1")]));
+}
+
+#[test]
+fn shorter_default_retention_frees_a_full_disk_after_a_restart() {
+    frees_a_full_disk(|broker| {
+        broker.kill_and_restart();
+        done(&mut broker.connect(), 4, "", &[("log.retention.ms", SET, "1")]);
+    });
+}
+
+#[test]
+fn deleting_records_frees_a_full_disk() {
+    use delete_records_request::*;
+    let partitions = vec![DeleteRecordsPartition::default().with_offset(-1)];
+    let topics = vec![DeleteRecordsTopic::default().with_name(name()).with_partitions(partitions)];
+    let request = DeleteRecordsRequest::default().with_topics(topics).with_timeout_ms(TEST_TIMEOUT_MS);
+    frees_a_full_disk(|broker| {
+        assert_eq!(broker.connect().ask(2, &request).topics[0].partitions[0].error_code, 0)
+    });
+}
+
+#[test]
+fn deleting_a_topic_frees_a_full_disk() {
+    let request =
+        DeleteTopicsRequest::default().with_topic_names(vec![name()]).with_timeout_ms(TEST_TIMEOUT_MS);
+    frees_a_full_disk(|broker| assert_eq!(broker.connect().ask(5, &request).responses[0].error_code, 0));
 }

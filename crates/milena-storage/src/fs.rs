@@ -121,7 +121,16 @@ pub(crate) fn write_atomic(path: &Path, bytes: &[u8], durability: Durability) ->
 /// Like [`write_atomic`], but passes the new file's inode number to `content`.
 pub(crate) fn write_atomic_with_inode<B: AsRef<[u8]>>(
     path: &Path,
-    content: impl FnOnce(u64) -> B,
+    content: impl Fn(u64) -> B,
+    durability: Durability,
+) -> Result<(), StorageError> {
+    let write = || write_and_rename(path, &content, durability);
+    if path.exists() { crate::with_ballast(path, write) } else { write() }
+}
+
+fn write_and_rename<B: AsRef<[u8]>>(
+    path: &Path,
+    content: impl Fn(u64) -> B,
     durability: Durability,
 ) -> Result<(), StorageError> {
     let mut name = path.as_os_str().to_owned();

@@ -77,7 +77,11 @@ impl Garbage {
     pub(crate) fn take_file(&mut self, path: &Path) -> Result<(), StorageError> {
         let mut deleted = path.as_os_str().to_owned();
         deleted.push(".deleted");
-        fs::rename(path, Path::new(&deleted))?;
+        match fs::rename(path, Path::new(&deleted)) {
+            // The longer name needs space in the directory. Readers keep the file that they have opened.
+            Err(StorageError::DiskFull { .. }) => return fs::remove(path),
+            renamed => renamed?,
+        }
         self.paths.push(deleted.into());
         Ok(())
     }

@@ -18,6 +18,7 @@
 //! - A failed write or sync is never retried, because the kernel may have dropped the data. The directory
 //!   goes offline instead. An append that fails because the disk is full leaves the log unchanged.
 
+mod ballast;
 mod checkpoint;
 mod cleaner;
 pub mod clock;
@@ -42,6 +43,7 @@ mod simulation;
 mod transactions;
 mod writeback;
 
+pub use ballast::with_ballast;
 pub use cleaner::{CleanStats, CleanTask, Cleanable, Cleaned, CleanerLimits, Compaction, Pace, Throttle};
 pub use config::{LogConfig, TierConfig};
 #[allow(deprecated)]

@@ -124,7 +124,9 @@ impl Copies {
                 continue;
             }
             let written = if copy.stale || copy.file.needs_compaction() {
-                copy.file.replace(all().chain([number.clone()]))
+                milena_storage::with_ballast(&copy.home.file, || {
+                    copy.file.replace(all().chain([number.clone()]))
+                })
             } else {
                 copy.file.append(&[records, std::slice::from_ref(&number)].concat(), durable)
             };

@@ -241,6 +241,15 @@ impl File {
     pub fn replace(&mut self, records: impl Iterator<Item = Record>) -> Result<(), FileError> {
         self.open = None;
         let draft = self.path.with_extension("new");
+        // A partly written draft would keep its space on a full disk.
+        self.replace_with(draft.clone(), records).inspect_err(|_| drop(fs::remove_file(draft)))
+    }
+
+    fn replace_with(
+        &mut self,
+        draft: PathBuf,
+        records: impl Iterator<Item = Record>,
+    ) -> Result<(), FileError> {
         let file = OpenOptions::new().write(true).create(true).truncate(true).open(&draft);
         let mut out = BufWriter::new(file.map_err(failed("create", &draft))?);
         let mut written = 0;

@@ -126,10 +126,34 @@ impl ObjectFiles {
             return Ok(());
         }
         let folder = self.root.join(kind);
-        fs::create_dir_all(&folder).map_err(failed("create", &folder))?;
+        let write = |objects: &[(&str, &T)]| Self::write_together(&folder, objects, mode, &text);
+        match write(objects) {
+            Err(FileError::Io { source, .. })
+                if matches!(source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {}
+            result => return result,
+        }
+        // Config changes and deletions must work on a full disk. They replace an object or create the only one
+        // of its kind. Further topics and users would use up the ballast.
+        objects.iter().try_for_each(|&(name, object)| {
+            let is_first = !fs::read_dir(&folder).is_ok_and(|mut entries| entries.next().is_some());
+            let write = || write(&[(name, object)]);
+            match is_first || folder.join(format!("{name}.yaml")).exists() {
+                true => milena_storage::with_ballast(&self.root, write),
+                false => write(),
+            }
+        })
+    }
+
+    fn write_together<T>(
+        folder: &Path,
+        objects: &[(&str, &T)],
+        mode: u32,
+        text: impl Fn(&T) -> Result<String, String>,
+    ) -> Result<(), FileError> {
+        fs::create_dir_all(folder).map_err(failed("create", folder))?;
         let mut drafts = Vec::with_capacity(objects.len());
         for (name, object) in objects {
-            drafts.push(Draft::write(&folder, name, mode, text(object))?);
+            drafts.push(Draft::write(folder, name, mode, text(object))?);
         }
         std::thread::scope(|scope| {
             let share = drafts.len().div_ceil(MAX_CONCURRENT_SYNCS).max(1);
@@ -140,13 +164,13 @@ impl ObjectFiles {
             let mut synced = first.iter().try_for_each(Draft::sync);
             for other in others {
                 let lost =
-                    || Err(FileError::Content { path: folder.clone(), reason: "not synced".to_owned() });
+                    || Err(FileError::Content { path: folder.to_owned(), reason: "not synced".to_owned() });
                 synced = synced.and(other.join().unwrap_or_else(|_| lost()));
             }
             synced
         })?;
         drafts.iter().try_for_each(Draft::put_in_place)?;
-        sync_folder(&folder)
+        sync_folder(folder)
     }
 
     /// Removes an object if it exists.
@@ -177,9 +201,9 @@ impl Draft {
         let text = text.map_err(|reason| FileError::Content { path: path.clone(), reason })?;
         let mut options = OpenOptions::new();
         let file = options.write(true).create(true).truncate(true).mode(mode).open(&draft);
-        let mut file = file.map_err(failed("write", &draft))?;
-        file.write_all(text.as_bytes()).map_err(failed("write", &draft))?;
-        Ok(Draft { file, draft, path })
+        let mut written = Draft { file: file.map_err(failed("write", &draft))?, draft, path };
+        written.file.write_all(text.as_bytes()).map_err(failed("write", &written.draft))?;
+        Ok(written)
     }
 
     fn sync(&self) -> Result<(), FileError> {
@@ -188,6 +212,13 @@ impl Draft {
 
     fn put_in_place(&self) -> Result<(), FileError> {
         fs::rename(&self.draft, &self.path).map_err(failed("write", &self.path))
+    }
+}
+
+impl Drop for Draft {
+    fn drop(&mut self) {
+        // A draft that was not renamed would keep its space on a full disk.
+        let _ = fs::remove_file(&self.draft);
     }
 }
 

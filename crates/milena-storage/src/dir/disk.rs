@@ -157,6 +157,7 @@ impl Disk {
     /// Refreshes the free space, and logs when produce requests start or stop being rejected. `reserved` is
     /// `log.dir.reserved.bytes`.
     pub(crate) fn measure_free_space(&self, reserved: i64) {
+        let out_of_inodes = self.free_space.check_inodes(&self.path);
         let space = match self.space() {
             Ok(space) => space,
             Err(error) => {
@@ -171,7 +172,7 @@ impl Disk {
         let (directory, for_kubelet) = (self.path.display(), self.free_space.for_kubelet());
         if self.free_space.is_full() {
             tracing::error!(
-                %directory, free, reserved, for_kubelet,
+                %directory, free, reserved, for_kubelet, out_of_inodes,
                 "DISK FULL: produce requests are rejected until more than log.dir.reserved.bytes are free; delete \
                  topics or records, shorten retention, or add disk space"
             );

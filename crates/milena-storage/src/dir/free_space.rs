@@ -1,12 +1,18 @@
 //! Tracks the disk space available for produce requests. The file system is queried periodically. In between,
 //! written bytes are subtracted from the last value, so appends never query it.
 
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::{
+    path::Path,
+    sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering},
+};
 
 use parking_lot::Mutex;
 
 use super::kubelet::Eviction;
-use crate::num::to_u64;
+use crate::{
+    ballast::{Ballast, is_out_of_inodes},
+    num::to_u64,
+};
 
 /// With `log.dir.reserved.bytes=-1`, the reserved space is the file system size divided by this, but at most
 /// `DEFAULT_MAX_RESERVE_BYTES`.
@@ -44,6 +50,8 @@ pub(super) struct FreeSpace {
     /// Size in bytes of the last batch that was rejected for lack of space. It is reset to 0 once there is
     /// enough free space for that batch.
     refused: AtomicI64,
+    out_of_inodes: AtomicBool,
+    ballast: Ballast,
 }
 
 impl Default for FreeSpace {
@@ -57,6 +65,8 @@ impl Default for FreeSpace {
             eviction: Mutex::default(),
             full: AtomicBool::new(false),
             refused: AtomicI64::new(0),
+            out_of_inodes: AtomicBool::new(false),
+            ballast: Ballast::default(),
         }
     }
 }
@@ -65,6 +75,15 @@ impl FreeSpace {
     /// Sets the percentage of free space below which the kubelet evicts pods.
     pub(super) fn set_eviction_threshold(&self, percent: u64) {
         *self.eviction.lock() = Eviction::below(percent);
+    }
+
+    /// Replenishes the ballast files in `dir`, and returns whether no inode is left. If so, the next
+    /// measurement finds the directory full.
+    pub(super) fn check_inodes(&self, dir: &Path) -> bool {
+        self.ballast.replenish(dir);
+        let out_of_inodes = is_out_of_inodes(dir);
+        self.out_of_inodes.store(out_of_inodes, Ordering::Relaxed);
+        out_of_inodes
     }
 
     /// Records a new measurement of the file system's free space. `setting` is the value of
@@ -76,6 +95,7 @@ impl FreeSpace {
         let left = i64::try_from(space.free)
             .unwrap_or(i64::MAX)
             .saturating_sub(i64::try_from(reserved.saturating_add(for_kubelet)).unwrap_or(i64::MAX));
+        let left = if self.out_of_inodes.load(Ordering::Relaxed) { left.min(0) } else { left };
         self.for_kubelet.store(for_kubelet, Ordering::Relaxed);
         self.free.store(space.free, Ordering::Relaxed);
         self.reserved.store(reserved, Ordering::Relaxed);

@@ -38,7 +38,12 @@ impl Log {
         }
         if count == self.shared.segments().len() {
             // The log must always have an active segment.
-            self.roll(now_ms)?;
+            let dir = self.shared.dir.clone();
+            match crate::with_ballast(&dir, || self.roll(now_ms)) {
+                // Deleting the other segments frees the space for the next attempt.
+                Err(StorageError::DiskFull { .. }) if count > 1 => {}
+                rolled => rolled?,
+            }
         }
         self.delete_first(count)
     }
@@ -64,6 +69,11 @@ impl Log {
     fn below_log_start(&self) -> usize {
         let start = self.log_start_offset();
         let segments = self.shared.segments();
+        // As in Kafka, DeleteRecords leaves the active segment in place, unless its space is needed.
+        let needs_space = self.shared.disk.get().is_some_and(|disk| disk.is_full());
+        if needs_space && start == self.log_end_offset() && self.active.size() > 0 {
+            return segments.len();
+        }
         segments.iter().skip(1).take_while(|next| next.base_offset <= start).count()
     }
 

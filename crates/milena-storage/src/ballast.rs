@@ -1,0 +1,115 @@
+//! Ballast files, which hold disk space and inodes for the writes that free a full disk.
+//!
+//! `log.dir.reserved.bytes` stops only producers. Followers and other programs can still use the last byte or
+//! inode, and shortening retention or deleting a topic begins with writing a file.
+
+use std::{
+    error::Error,
+    fs::{self, File},
+    io,
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+    sync::atomic::{AtomicBool, Ordering},
+};
+
+use parking_lot::ReentrantMutex;
+use rustix::fs::statvfs;
+
+use crate::error::{StorageError, is_full};
+
+/// Number of ballast files in a data directory. Rolling a segment creates up to 5 files.
+const FILES: usize = 8;
+/// The size of a ballast file is the size of the file system divided by this, within the bounds below.
+const SIZE_DIVISOR: u64 = 4096;
+const MIN_FILE_BYTES: u64 = 16 << 10;
+const MAX_FILE_BYTES: u64 = 1 << 20;
+
+/// Held while a write uses the ballast's space, so that no other thread takes the space back.
+static RELEASED: ReentrantMutex<()> = ReentrantMutex::new(());
+
+/// The ballast of one data directory.
+#[derive(Debug, Default)]
+pub(crate) struct Ballast {
+    /// Whether this process has allocated the files. Files that were copied from another disk hold no space.
+    is_allocated: AtomicBool,
+}
+
+impl Ballast {
+    /// Creates the missing ballast files, as far as there is space.
+    pub(crate) fn replenish(&self, dir: &Path) {
+        if self.is_allocated.load(Ordering::Relaxed) && files(dir).all(|file| file.exists()) {
+            return;
+        }
+        if let Some(_lock) = RELEASED.try_lock() {
+            self.is_allocated.store(allocate(dir).is_ok(), Ordering::Relaxed);
+        }
+    }
+}
+
+/// Runs `write`. If the disk is full, runs it again with the space and inodes that the data directory around
+/// `path` holds in ballast files.
+///
+/// Use this only to replace a file or to free space, because other writes would use up the ballast.
+///
+/// # Errors
+/// The last error of `write`.
+pub fn with_ballast<T, E: Error + 'static>(
+    path: &Path,
+    mut write: impl FnMut() -> Result<T, E>,
+) -> Result<T, E> {
+    let error = match write() {
+        Err(error) if is_disk_full(&error) => error,
+        result => return result,
+    };
+    let _lock = RELEASED.lock();
+    let Some(dir) = path.ancestors().find(|dir| files(dir).any(|file| file.exists())) else {
+        return Err(error);
+    };
+    files(dir).for_each(|file| drop(fs::remove_file(file)));
+    let result = write();
+    // Take the space back before appends use it.
+    let _ = allocate(dir);
+    result
+}
+
+/// Returns whether no file can be created in `dir` because the file system has no free inode.
+pub(crate) fn is_out_of_inodes(dir: &Path) -> bool {
+    // Some network file systems always report 0 free inodes, so confirm it by creating a file.
+    statvfs(dir).is_ok_and(|stat| stat.f_files > 0 && stat.f_favail == 0) && {
+        let probe = dir.join(".ballast-probe");
+        File::create(&probe)
+            .map(drop)
+            .and_then(|()| fs::remove_file(&probe))
+            .is_err_and(|error| is_full(&error))
+    }
+}
+
+fn is_disk_full(error: &(dyn Error + 'static)) -> bool {
+    match error.downcast_ref::<StorageError>() {
+        // This excludes a sync that ran out of space, which is a disk failure.
+        Some(error) => matches!(error, StorageError::DiskFull { .. }),
+        None => error.downcast_ref().is_some_and(is_full) || error.source().is_some_and(is_disk_full),
+    }
+}
+
+fn files(dir: &Path) -> impl Iterator<Item = PathBuf> {
+    (0..FILES).map(move |number| dir.join(format!(".ballast-{number}")))
+}
+
+fn allocate(dir: &Path) -> io::Result<()> {
+    let stat = statvfs(dir)?;
+    let bytes =
+        (stat.f_blocks.saturating_mul(stat.f_frsize) / SIZE_DIVISOR).clamp(MIN_FILE_BYTES, MAX_FILE_BYTES);
+    for path in files(dir) {
+        let file = crate::fs::open_or_create(&path)?;
+        // If the file system does not support allocation, the file still holds an inode.
+        if file.metadata()?.blocks() == 0
+            && let Err(error) = crate::fs::allocate(&file, 0, bytes)
+            && is_full(&error)
+        {
+            fs::remove_file(&path)?;
+            return Err(error);
+        }
+    }
+    Ok(())
+}

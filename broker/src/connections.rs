@@ -13,6 +13,7 @@ mod pipeline;
 mod ports;
 mod rest;
 mod schemas;
+pub mod uploads;
 
 use std::io;
 

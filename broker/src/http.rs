@@ -5,26 +5,27 @@ use std::sync::Arc;
 use http_body_util::{BodyExt as _, Full};
 use hyper::{
     Method, Request, Response, StatusCode,
-    body::{Body as _, Bytes, Incoming},
+    body::{Bytes, Incoming},
     header::CONTENT_TYPE,
 };
 use milena_http::ServerConfig;
 use milena_net::{Listener, PendingConnections};
-use milena_node::memory::HTTP_RESPONSES;
+use milena_node::memory::{self, HTTP_RESPONSES};
 use milena_page::Page;
 use tokio::sync::Semaphore;
 use tracing::debug;
 
-use crate::{page::ConsoleHost, process::BrokerProcess, traffic::Recorder};
+use crate::{connections::uploads::Uploads, page::ConsoleHost, process::BrokerProcess, traffic::Recorder};
 
 /// Maximum number of connections, sized for the kubelet, scrapers, and browsers with 6 connections each. At
 /// the limit a new connection evicts another, so that probes are always answered.
 const MAX_CONNECTIONS: usize = 256;
 /// Maximum number of concurrent console requests. Others wait, without delaying probes.
 const MAX_CONSOLE_REQUESTS: usize = 16;
-/// Maximum number of concurrent console requests that have a body. They are limited separately, so that slow
-/// uploads cannot block other console requests.
+/// Maximum number of concurrent console requests that have a body.
 const MAX_CONSOLE_UPLOADS: usize = 4;
+/// Maximum size of a request body in bytes.
+const MAX_BODY_BYTES: usize = 8 << 20;
 /// HTTP server config. It allows large headers, because they may include bearer tokens and proxy cookies.
 const HTTP: ServerConfig = ServerConfig { max_head_bytes: 64 * 1024, ..ServerConfig::DEFAULT };
 
@@ -34,7 +35,7 @@ struct Site {
     traffic: Arc<Recorder>,
     page: Page,
     page_requests: Semaphore,
-    page_changes: Semaphore,
+    uploads: Uploads,
 }
 
 /// Serves `/livez`, `/readyz`, `/metrics` and the web console for the life of the process.
@@ -46,7 +47,7 @@ pub async fn serve(listener: Listener, process: Arc<dyn BrokerProcess>) {
         traffic,
         page,
         page_requests: Semaphore::new(MAX_CONSOLE_REQUESTS),
-        page_changes: Semaphore::new(MAX_CONSOLE_UPLOADS),
+        uploads: Uploads::new(MAX_CONSOLE_UPLOADS),
     });
     let places = PendingConnections::default();
     loop {
@@ -76,8 +77,19 @@ impl Site {
         if let Some(response) = answer(self, &request) {
             return response;
         }
-        let turns = if request.body().is_end_stream() { &self.page_requests } else { &self.page_changes };
-        let _turn = turns.acquire().await;
+        let (head, body) = request.into_parts();
+        let limit = MAX_BODY_BYTES.min(memory::budgets().page_bytes());
+        let (body, mut upload) = match self.uploads.read(body, limit).await {
+            Ok(read) => read,
+            Err((status, message)) => {
+                return text(status, serde_json::json!({ "error": message }).to_string());
+            }
+        };
+        if !body.is_empty() {
+            upload.take_turn().await;
+        }
+        let _turn = self.page_requests.acquire().await;
+        let request = Request::from_parts(head, Full::new(Bytes::from(body)));
         let is_static_file = !request.uri().path().starts_with("/api/");
         let response = self.page.answer(request).await;
         if is_static_file {

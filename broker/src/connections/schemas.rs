@@ -1,11 +1,11 @@
 //! The schema registry's listener, which serves both HTTP and HTTPS.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use http_body_util::Full;
 use hyper::{
     Method, Request, Response, StatusCode,
-    body::{Body as _, Bytes, Incoming},
+    body::{Bytes, Incoming},
     header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue, ORIGIN, WWW_AUTHENTICATE},
 };
 use milena_internal::schemas::Request as SchemaRequest;
@@ -13,33 +13,33 @@ use milena_net::Listener;
 use milena_node::memory::{self, HTTP_RESPONSES, MemoryError};
 use milena_registry::{Error, Reply};
 use serde_json::json;
-use tokio::{sync::Semaphore, time::timeout};
 
-use super::http_port::{BrokerProvider, HttpClient, HttpPort, Service};
+use super::{
+    http_port::{BrokerProvider, HttpClient, HttpPort, Service},
+    uploads::Uploads,
+};
 use crate::broker::Broker;
 
 /// Maximum size of a request body in bytes. A stored schema is also limited by the `max.message.bytes` of the
 /// `_schemas` topic.
 const MAX_BODY_BYTES: usize = 8 << 20;
-/// Size in bytes above which a request body counts as long. At most [`MAX_LONG_BODIES`] long bodies are read
-/// and parsed at the same time.
-const SHORT_BODY_BYTES: u64 = 64 * 1024;
+/// Size in bytes above which a request body counts as long. At most [`MAX_LONG_BODIES`] long bodies are
+/// parsed at the same time.
+const SHORT_BODY_BYTES: usize = 64 * 1024;
 /// Number of JSON tokens above which a request body counts as long even if it is within [`SHORT_BODY_BYTES`],
 /// because its parse tree is large.
 const SHORT_BODY_TOKENS: usize = 256;
 const MAX_LONG_BODIES: usize = 2;
-/// Time limit for receiving a request body.
-const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Registry {
     port: Arc<HttpPort>,
-    long_bodies: Semaphore,
+    uploads: Uploads,
 }
 
 /// Serves the registry for as long as the process lives.
 pub async fn serve_schemas(listener: Listener, broker: BrokerProvider) {
     let port = HttpPort::new(Service::Registry, broker);
-    let registry = Arc::new(Registry { port: port.clone(), long_bodies: Semaphore::new(MAX_LONG_BODIES) });
+    let registry = Arc::new(Registry { port: port.clone(), uploads: Uploads::new(MAX_LONG_BODIES) });
     port.serve(listener, move |client, request| {
         let registry = registry.clone();
         async move { respond(registry.answer(&client, request).await) }
@@ -83,14 +83,19 @@ impl Registry {
                     format!("Unauthorized: {}", denied.told().unwrap_or("invalid credentials")),
                 )
             })?;
-        let is_long = body.size_hint().upper().is_none_or(|bytes| bytes > SHORT_BODY_BYTES);
-        let mut _turn = if is_long { self.long_bodies.acquire().await.ok() } else { None };
-        let target = head.uri.path_and_query().map_or("/", |target| target.as_str()).to_owned();
-        let question =
-            SchemaRequest { method: head.method.as_str().to_owned(), target, body: read_body(body).await? };
-        if !is_long && milena_schemas::count_json_tokens(question.body.as_bytes()) > SHORT_BODY_TOKENS {
-            _turn = self.long_bodies.acquire().await.ok();
+        // Limit the body to a fraction of the request memory budget, because it is copied several times before
+        // its schema is parsed.
+        let limit = MAX_BODY_BYTES.min(memory::process_budgets().request_bytes() / 16);
+        let read = self.uploads.read(body, limit).await;
+        let (body, mut upload) =
+            read.map_err(|(status, message)| Error::new(status.as_u16().into(), message))?;
+        if body.len() > SHORT_BODY_BYTES || milena_schemas::count_json_tokens(&body) > SHORT_BODY_TOKENS {
+            upload.take_turn().await;
         }
+        let body =
+            String::from_utf8(body).map_err(|_| Error::new(Error::BAD_REQUEST, "The body is not UTF-8"))?;
+        let target = head.uri.path_and_query().map_or("/", |target| target.as_str()).to_owned();
+        let question = SchemaRequest { method: head.method.as_str().to_owned(), target, body };
         Ok(broker.schemas.answer_client(&question, Some(&requester)).await)
     }
 }
@@ -110,21 +115,6 @@ fn describe_server(broker: &Broker, path: &str) -> Option<String> {
         _ => return None,
     };
     Some(body.to_string())
-}
-
-async fn read_body(body: Incoming) -> Result<String, Error> {
-    if body.is_end_stream() {
-        return Ok(String::new());
-    }
-    // Limit the body to a fraction of the request memory budget, because it is copied several times before
-    // its schema is parsed.
-    let limit = MAX_BODY_BYTES.min(memory::process_budgets().request_bytes() / 16);
-    let read = timeout(BODY_TIMEOUT, milena_http::read_body(body, limit)).await;
-    let read = read
-        .map_err(|_| Error::new(408, format!("The request body was not received within {BODY_TIMEOUT:?}")))?;
-    let bytes =
-        read.map_err(|_| Error::new(413, format!("The body is truncated or longer than {limit} bytes")))?;
-    String::from_utf8(bytes.into()).map_err(|_| Error::new(Error::BAD_REQUEST, "The body is not UTF-8"))
 }
 
 fn respond(Reply { status, body }: Reply) -> Response<Full<Bytes>> {

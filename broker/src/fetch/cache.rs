@@ -139,6 +139,9 @@ impl SessionCache {
     /// Caches a session after its first request. Returns its ID, or 0 if the cache is full.
     pub fn admit(&self, session: Session, view: &View, by_topic_id: bool, now_ms: i64) -> i32 {
         let size = session.len();
+        if self.partitions.load(Ordering::Relaxed).saturating_add(size) > self.limits.partitions {
+            self.evict_idle(now_ms);
+        }
         let total = self.partitions.fetch_add(size, Ordering::Relaxed).saturating_add(size);
         let room = (total <= self.limits.partitions).then(|| self.make_room(size, now_ms)).flatten();
         let Some((shard, mut sessions)) = room else {
@@ -158,6 +161,19 @@ impl SessionCache {
         };
         sessions.insert(id, Arc::new(kept));
         id
+    }
+
+    /// Evicts all idle sessions. A client that crashes does not close its session.
+    fn evict_idle(&self, now_ms: i64) {
+        for shard in &self.shards {
+            let mut sessions = shard.sessions.lock();
+            for (_, idle) in
+                sessions.extract_if(|_, kept| now_ms.saturating_sub(kept.age().used_ms) > EVICTION_MS)
+            {
+                self.forget(&idle);
+                self.evictions.inc();
+            }
+        }
     }
 
     /// Locks a cache shard that has room for another session, evicting a session if necessary.

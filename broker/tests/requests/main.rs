@@ -41,6 +41,7 @@ mod released_api;
 mod replication;
 mod retention;
 mod share_fetch;
+mod stalled_uploads;
 mod temporary;
 mod tool_compatibility;
 mod topic_ids;

@@ -38,6 +38,7 @@ use tokio::{
 };
 
 use super::{
+    handshakes::HandshakeGuard,
     listener_state::{Addresses, ListenerState},
     send, socket,
     tls::{MAX_BROKER_WRITE_BYTES, MAX_WRITE_BYTES, Tls},
@@ -157,7 +158,7 @@ impl Connection {
     /// # Errors
     /// Fails if the peer does not use TLS, is not trusted, or the handshake times out.
     pub async fn accept_tls(self, config: Arc<ServerConfig>, time_limit: Duration) -> io::Result<Connection> {
-        self.encrypt(Session::server(config).map_err(io::Error::other)?, time_limit).await
+        self.encrypt(Session::server(config).map_err(io::Error::other)?, time_limit, None).await
     }
 
     /// Performs the client side of a TLS handshake, verifying the name `server`, and encrypts all further
@@ -171,12 +172,17 @@ impl Connection {
         server: ServerName<'static>,
         time_limit: Duration,
     ) -> io::Result<Connection> {
-        self.encrypt(Session::client(config, server).map_err(io::Error::other)?, time_limit).await
+        self.encrypt(Session::client(config, server).map_err(io::Error::other)?, time_limit, None).await
     }
 
-    async fn encrypt(mut self, session: Session, time_limit: Duration) -> io::Result<Connection> {
+    pub(crate) async fn encrypt(
+        mut self,
+        session: Session,
+        time_limit: Duration,
+        guard: Option<HandshakeGuard<'_>>,
+    ) -> io::Result<Connection> {
         let tls = Tls::new(session);
-        timeout(time_limit, tls.handshake(&self.tcp)).await.map_err(|_| {
+        timeout(time_limit, tls.handshake(&self.tcp, guard)).await.map_err(|_| {
             io::Error::new(
                 io::ErrorKind::TimedOut,
                 format!("TLS handshake timed out after {} ms", time_limit.as_millis()),

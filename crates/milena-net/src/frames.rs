@@ -29,6 +29,9 @@ const MAX_PREALLOCATION: usize = 2 * 1024 * 1024;
 /// Number of bytes of a partial request that must arrive within `milena.request.progress.ms`, unless fewer
 /// remain. A partial request holds memory that other requests may be waiting for.
 const MIN_PROGRESS_BYTES: usize = 64 * 1024;
+/// While requests wait for memory, a partial request that holds memory may be silent only for
+/// `milena.request.progress.ms` divided by this number. That is 2 seconds by default.
+const SILENCE_DIVISOR: u32 = 15;
 
 /// A request's bytes, and its reservation in the request memory budget.
 pub struct Frame {
@@ -83,7 +86,7 @@ impl FrameReader {
                 // Release the buffer that the previous request still shares, so that an idle connection holds
                 // no memory.
                 (self.buffer, self.memory, self.counted) = (BytesMut::new(), None, 0);
-                self.readable(connection, 0).await?;
+                self.readable(connection, 0, limits, frame_limits).await?;
             }
             let wanted = self.wanted(limits);
             self.reserve_memory(wanted, limits).await;
@@ -92,7 +95,7 @@ impl FrameReader {
                 Some(Ok(0)) => return Ok(None),
                 Some(read) => drop(read?),
                 None if self.buffer.is_empty() => {}
-                None => self.readable(connection, wanted).await?,
+                None => self.readable(connection, wanted, limits, frame_limits).await?,
             }
         }
     }
@@ -125,7 +128,9 @@ impl FrameReader {
         match self.buffer.first_chunk::<4>() {
             Some(length) => {
                 let length = usize::try_from(i32::from_be_bytes(*length)).unwrap_or(0);
-                (length + 4).saturating_sub(self.buffer.len()).max(1)
+                // A declared length reserves no memory until the first read's worth of bytes has arrived.
+                let end = if self.buffer.len() < FIRST_READ { FIRST_READ } else { usize::MAX };
+                (length + 4).min(end).saturating_sub(self.buffer.len()).max(1)
             }
             // The request's length is not known yet, and memory is short. Read only a little, because these
             // bytes are not counted in the memory budget while the request waits for its reservation.
@@ -147,13 +152,27 @@ impl FrameReader {
 
     /// Waits until the connection is readable. If `missing` is large, waits until a large part of those bytes
     /// has arrived.
-    async fn readable(&mut self, connection: &Connection, missing: usize) -> io::Result<()> {
+    async fn readable(
+        &mut self,
+        connection: &Connection,
+        missing: usize,
+        limits: &Limits,
+        frame_limits: FrameLimits,
+    ) -> io::Result<()> {
         connection.wake_reader_for(missing);
         let Some((part, due)) = self.due else { return connection.readable().await };
-        if let Ok(readable) = timeout_at(due, connection.readable()).await {
-            return readable;
+        let mut unread = 0;
+        loop {
+            let check = due.min(Instant::now() + frame_limits.progress / SILENCE_DIVISOR);
+            if let Ok(readable) = timeout_at(check, connection.readable()).await {
+                return readable;
+            }
+            let is_silent = std::mem::replace(&mut unread, connection.unread()?) == unread;
+            if check == due || (is_silent && self.memory.is_some() && limits.has_waiting_requests()) {
+                break;
+            }
         }
-        if self.buffer.len().saturating_add(connection.unread()?) >= part {
+        if self.buffer.len().saturating_add(unread) >= part {
             connection.wake_reader_for(0);
             return connection.readable().await;
         }
@@ -186,9 +205,34 @@ impl FrameReader {
 
 #[cfg(test)]
 mod tests {
-    use tokio::time::advance;
+    use std::io::IoSlice;
+
+    use futures::FutureExt as _;
+    use tokio::time::{advance, pause};
 
     use super::*;
+    use crate::testing::pair;
+
+    #[tokio::test]
+    async fn stalled_request_does_not_keep_memory_from_others() {
+        let (client, mut server) = pair().await;
+        let (limits, mut reader) = (Limits::new(1 << 20, 1), FrameReader::default());
+        let frame_limits = FrameLimits { bytes: 1 << 20, progress: Duration::from_secs(30_000) };
+        for (bytes, reserves) in [(&1_000_000_u32.to_be_bytes()[..], false), (&[0; FIRST_READ - 4], true)] {
+            let total = reader.buffer.len() + bytes.len();
+            client.write_all(&mut [IoSlice::new(bytes)]).await.unwrap();
+            while reader.buffer.len() < total {
+                server.readable().await.unwrap();
+                assert!(reader.next(&mut server, &limits, frame_limits).now_or_never().is_none());
+            }
+            assert_eq!(reader.memory.is_some(), reserves);
+        }
+        pause();
+        let (began, mut waiting) = (Instant::now(), pin!(limits.request(1 << 20)));
+        assert!(poll!(&mut waiting).is_pending());
+        assert!(reader.next(&mut server, &limits, frame_limits).await.is_err());
+        assert!(began.elapsed() < frame_limits.progress / 2);
+    }
 
     /// Adds `arrived` bytes of a 1 MB request to `reader`, and returns the time until the next deadline.
     fn time_left(reader: &mut FrameReader, arrived: usize, progress: Duration) -> Duration {

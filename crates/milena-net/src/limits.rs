@@ -30,6 +30,8 @@ pub struct Limits {
     pub misunderstood: LogLimiter,
     request_memory: Arc<Semaphore>,
     request_units: usize,
+    /// Has one more reference for each request that waits for memory.
+    request_waiters: Arc<()>,
     /// The memory budget for responses that clients have not read yet.
     pub responses: Responses,
 }
@@ -54,6 +56,7 @@ impl Limits {
             misunderstood: LogLimiter::default(),
             request_memory: Arc::new(Semaphore::new(request_units)),
             request_units,
+            request_waiters: Arc::default(),
             responses: Responses::new(response_bytes),
         }
     }
@@ -63,10 +66,19 @@ impl Limits {
         self.request_memory.available_permits() < self.request_units / 2
     }
 
+    /// Returns whether a request is waiting for memory.
+    pub(crate) fn has_waiting_requests(&self) -> bool {
+        Arc::strong_count(&self.request_waiters) > 1
+    }
+
     /// Waits until `bytes` can be reserved in the request budget. A request larger than the budget reserves
     /// all of it.
     pub async fn request(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         let units = u32::try_from(bytes.div_ceil(UNIT).min(self.request_units)).unwrap_or(u32::MAX);
+        if let Ok(permit) = self.request_memory.clone().try_acquire_many_owned(units) {
+            return Some(permit);
+        }
+        let _waiting = self.request_waiters.clone();
         self.request_memory.clone().acquire_many_owned(units).await.ok()
     }
 }

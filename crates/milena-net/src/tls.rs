@@ -14,7 +14,7 @@ use milena_tls::{
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
 
-use super::send;
+use super::{handshakes::HandshakeGuard, send};
 
 /// Maximum number of bytes per read system call.
 const MAX_READ_BYTES: usize = 256 * 1024;
@@ -78,8 +78,12 @@ impl Tls {
         }))
     }
 
-    /// Runs the handshake to completion.
-    pub async fn handshake(&self, tcp: &TcpStream) -> io::Result<()> {
+    /// Runs the handshake to completion, within the limits of `guard`.
+    pub(crate) async fn handshake(
+        &self,
+        tcp: &TcpStream,
+        mut guard: Option<HandshakeGuard<'_>>,
+    ) -> io::Result<()> {
         // Generate the ClientHello, if this is the client side.
         self.0.lock().process(&mut Buffer::default(), &mut Buffer::default(), 0, &mut |_| {});
         loop {
@@ -89,6 +93,9 @@ impl Tls {
             }
             if self.0.lock().state == State::Open {
                 return Ok(());
+            }
+            if let Some(guard) = &mut guard {
+                guard.next_turn(tcp, self.partial()).await?;
             }
             self.receive(tcp, MAX_READ_BYTES).await?;
         }

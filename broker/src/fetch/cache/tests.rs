@@ -82,3 +82,11 @@ fn evictions_are_counted() {
     assert!(cache.get(consumer).is_none());
     assert_eq!((evictions.get(), cache.size()), (1, (1, 6)));
 }
+
+#[test]
+fn idle_sessions_give_up_their_partitions() {
+    let cache = cache(10, 100);
+    admit(&cache, 100, 0);
+    assert!(admit(&cache, 60, MINUTES_3) > 0);
+    assert_eq!(cache.size(), (1, 60));
+}

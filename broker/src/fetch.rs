@@ -5,12 +5,14 @@
 //! whose [`milena_replicas::Mailbox`] was marked by an append, and those with more to read. An idle partition
 //! therefore adds no cost to a request.
 
+mod backlog;
 mod cache;
 mod convert;
 mod entry;
 mod nearby;
 mod session;
 
+pub use backlog::Backlog;
 pub use cache::{CacheLimits, CachedSession, SessionCache, next_epoch};
 pub use entry::{FetchParams, PartitionParams, TopicKey};
 pub use nearby::Nearby;

@@ -1,7 +1,7 @@
 //! AlterClientQuotas (KIP-546). A user's quotas are stored in its KafkaUser, and all others in the
 //! KafkaCluster.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use kafka_protocol::{
     ResponseError,
@@ -28,8 +28,12 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Handles AlterClientQuotas.
 pub async fn handle(call: &Call, request: AlterClientQuotasRequest) -> AlterClientQuotasResponse {
     let mut entries = Vec::with_capacity(request.entries.len());
+    let mut seen = BTreeSet::new();
     for entry in request.entries {
         let done = match asked(&entry) {
+            Ok((entity, _)) if !seen.insert(entity.clone()) => {
+                Err(Refusal::new(ResponseError::InvalidRequest, "The entity is named more than once"))
+            }
             Ok((entity, changes)) if !request.validate_only => alter(call, entity, changes).await,
             checked => checked.map(|_| ()),
         };
@@ -114,11 +118,11 @@ fn asked(entry: &alter_client_quotas_request::EntryData) -> Result<(QuotaEntity,
 }
 
 fn check(quota: Quota, value: f64) -> Result<(), Refusal> {
-    /// 2^53. Above this, an `f64` cannot represent every integer.
-    const MAX_EXACT_FLOAT: f64 = 9_007_199_254_740_992.0;
+    /// `i64::MAX` as a float.
+    const MAX_INTEGER: f64 = 9_223_372_036_854_775_808.0;
     let wrong = match value {
         value if !value.is_finite() || value <= 0.0 => "must be greater than 0",
-        value if value > MAX_EXACT_FLOAT => "is too large",
+        value if quota.is_whole() && value > MAX_INTEGER => "is too large",
         value if quota.is_whole() && value.fract() != 0.0 => "cannot be a fractional value",
         _ => return Ok(()),
     };

@@ -14,7 +14,7 @@ use milena_control::cluster::{Features, NEARBY_READS};
 use milena_mirror_io::coordinators::CoordinatorProxy;
 use milena_protocol::{messages::ApiVersionsRequest, response_frame};
 
-use super::{Call, CallResult, Row, TABLE};
+use super::{Call, CallResult, Row, TABLE, throttle};
 
 /// Two lists of the supported APIs: the first without their unstable versions, the second with them.
 static SERVED: LazyLock<[Vec<ApiVersion>; 2]> = LazyLock::new(|| {
@@ -96,6 +96,7 @@ pub async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResp
         .with_supported_features(supported.collect())
         .with_finalized_features(finalized.collect())
         .with_finalized_features_epoch(epoch)
+        .with_throttle_time_ms(throttle::milliseconds(call.request_throttle_time()))
 }
 
 /// Returns whether the client meant to reach another cluster or broker that used to have this address

@@ -62,13 +62,13 @@ async fn grow(
             assignments::check_added_partitions(&view.image, topic, asked.count, all)?
         }
     };
+    call.record_partition_mutations(asked.count.saturating_sub(topic.partition_count()))?;
     if validate_only {
         return match passage {
             Some(passage) => passage.grow(asked.count, true).await,
             None => Ok(()),
         };
     }
-    call.record_partition_mutations(asked.count.saturating_sub(topic.partition_count()))?;
     let grown = match passage {
         Some(passage) => passage.grow(asked.count, false).await,
         None => topics::grow(&call.node, topic, asked.count, assignment, wait).await,

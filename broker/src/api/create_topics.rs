@@ -119,16 +119,22 @@ pub async fn create(
         },
         Some(wanted) => check_restore(call, &asked.name, wanted).await?,
     };
+    charge_quota(call, checked.partitions, validate_only)?;
     if validate_only {
         return Ok((checked, None));
     }
-    call.record_partition_mutations(checked.partitions)?;
     let made = topics::create(&call.node, checked.clone(), wait).await;
     if is_change_stored(&made) {
         let change = format!("{} partitions", checked.partitions);
         call.audit_change(operation, format_args!("topic/{}", checked.name), Some(change));
     }
     Ok((checked, Some(made?)))
+}
+
+/// Charges the mutation quota. As in Kafka, a validation counts too if the client requested it.
+fn charge_quota(call: &Call, partitions: i32, validate_only: bool) -> Result<(), Refusal> {
+    let is_implicit = call.head.api_key != milena_protocol::ApiKey::CreateTopics as i16;
+    if validate_only && is_implicit { Ok(()) } else { call.record_partition_mutations(partitions) }
 }
 
 /// Proxies the creation to a mirror's source cluster, which validates the request by its own rules.
@@ -139,9 +145,7 @@ async fn create_at_source(
     validate_only: bool,
 ) -> Result<(NewTopic, Option<Arc<Topic>>), Refusal> {
     let mut partitions = asked.partitions.unwrap_or(call.node.config().num_partitions);
-    if !validate_only {
-        call.record_partition_mutations(partitions.max(1))?;
-    }
+    charge_quota(call, partitions.max(1), validate_only)?;
     let (made, mut config) = (passage.create(topic, validate_only).await?, asked.config);
     if let Some(made) = &made {
         (partitions, config) = (made.partition_count(), made.config.clone());

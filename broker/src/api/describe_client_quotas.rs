@@ -100,6 +100,9 @@ fn wanted(components: &[ComponentData]) -> Result<QuotaFilter, Refusal> {
             return invalid(format!("Entity type {kind} cannot appear more than once in the filter."));
         }
     }
+    if wanted.ip && components.len() > 1 {
+        return invalid(format!("Entity type {IP} cannot be combined with {USER} or {CLIENT_ID}."));
+    }
     Ok(wanted)
 }
 

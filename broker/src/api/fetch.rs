@@ -1,5 +1,5 @@
 //! Fetch: returns record batches as they are stored in the log. A request waits for appends until it has
-//! `min_bytes`.
+//! `min_bytes`, or until appends cannot add to its response.
 
 mod ingress;
 mod request;
@@ -15,12 +15,14 @@ use milena_replicas::{MOST_IN_MEMORY, PartitionError, Reach, View};
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
-use super::{Call, endpoint, request_wait};
+use super::{Call, endpoint, request_wait, throttle::FetchQuota};
 use crate::fetch::{FetchParams, Nearby, PartitionResponse, SessionCache, TopicKey};
-use request::Fetch;
+use request::{Attempt, Fetch};
 
 /// First version whose batches are sent without conversion, directly from the log files.
 pub const UNCONVERTED_VERSION: i16 = 4;
+/// First version whose clients retry KAFKA_STORAGE_ERROR (KIP-112).
+const STORAGE_ERRORS: i16 = 6;
 /// First version with fetch sessions (KIP-227).
 const SESSIONS: i16 = 7;
 /// First version with a size limit for the whole response (KIP-74).
@@ -58,8 +60,8 @@ async fn answer_in_time(
     request: &FetchRequest,
     mut fetch: Fetch,
 ) -> Result<FetchResponseData, ResponseError> {
-    let mut asking = fetch_params(call, request);
-    let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0).min(asking.max_bytes);
+    let quota = FetchQuota::of(call, || fetch.count_leaders(call));
+    let mut asking = fetch_params(call, request, quota.as_ref());
     let began = Instant::now();
     let deadline = began + request_wait(request.max_wait_ms);
     let bucket_deadline =
@@ -77,17 +79,28 @@ async fn answer_in_time(
         let now = Instant::now();
         let is_late = now >= deadline;
         asking.waits_for_bucket = now < bucket_deadline;
-        if let Some(mut answered) = fetch.try_read(&view, &asking, min_bytes, is_late)? {
-            let session_id = fetch.end(call, fetch_sessions, &view);
-            if answered.iter().any(|response| response.outcome.is_err()) {
-                Box::pin(ingress::check_errors(call, peers, &view, &mut answered)).await;
+        let mut answered = match fetch.try_read(&view, &asking, quota.as_ref(), is_late)? {
+            Attempt::Ready(answered) => {
+                if let Some(quota) = &quota {
+                    let outcomes = answered.iter().map(|response| response.outcome.as_ref());
+                    quota.record(outcomes.map(|outcome| outcome.map_or(0, |found| found.records.len())));
+                }
+                answered
             }
-            let confirmed =
-                asking.nearby.as_ref().is_some_and(Nearby::needs_read_replica_hint).then_some(call.node.id);
-            return Ok(answer(call, &view, answered, session_id, &request.rack_id, confirmed));
+            Attempt::Throttled => Vec::new(),
+            Attempt::Wait => {
+                drop(reserved);
+                let _ = timeout_at(if is_late { bucket_deadline } else { deadline }, mailbox.marked()).await;
+                continue;
+            }
+        };
+        let session_id = fetch.end(call, fetch_sessions, &view);
+        if answered.iter().any(|response| response.outcome.is_err()) {
+            Box::pin(ingress::check_errors(call, peers, &view, &mut answered)).await;
         }
-        drop(reserved);
-        let _ = timeout_at(if is_late { bucket_deadline } else { deadline }, mailbox.marked()).await;
+        let confirmed =
+            asking.nearby.as_ref().is_some_and(Nearby::needs_read_replica_hint).then_some(call.node.id);
+        return Ok(answer(call, &view, answered, session_id, &request.rack_id, confirmed));
     }
 }
 
@@ -113,9 +126,9 @@ async fn reserve_memory<'a>(limits: &'a Limits, asking: &mut FetchParams) -> Opt
     Some(reserved)
 }
 
-fn fetch_params(call: &Call, request: &FetchRequest) -> FetchParams {
+fn fetch_params(call: &Call, request: &FetchRequest, quota: Option<&FetchQuota<'_>>) -> FetchParams {
     let memory_bytes = memory::budgets().answer_bytes();
-    let mut limit = call.node.config().fetch_max_bytes;
+    let mut limit = call.node.config().fetch_max_bytes.min(quota.map_or(usize::MAX, FetchQuota::max_bytes));
     if call.head.api_version < UNCONVERTED_VERSION {
         limit = limit.min(memory_bytes);
     }
@@ -133,6 +146,7 @@ fn fetch_params(call: &Call, request: &FetchRequest) -> FetchParams {
     FetchParams {
         version: call.head.api_version,
         reach,
+        min_bytes: usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes),
         max_bytes,
         memory_bytes,
         any_replica,
@@ -179,7 +193,10 @@ fn answer(
                 aborted: found.aborted,
                 records: found.records,
             },
-            Err(error) => {
+            Err(mut error) => {
+                if error.code == ResponseError::KafkaStorageError && call.head.api_version < STORAGE_ERRORS {
+                    error.code = ResponseError::NotLeaderOrFollower;
+                }
                 let leader = error.leader.filter(|_| call.head.api_version >= REPORTS_LEADER);
                 leaders.extend(leader.map(|(id, _)| id));
                 failed(index, &error, leader)

@@ -169,6 +169,9 @@ async fn create_missing(
         {
             return Some((Some(name.clone()), ResponseError::TopicAuthorizationFailed));
         }
+        if call.record_partition_mutations(call.node.config().num_partitions).is_err() {
+            return Some((Some(name.clone()), ResponseError::UnknownTopicOrPartition));
+        }
         let made = match TopicProxy::open(mirrors, name, topics::AUTO_CREATE_TIMEOUT).await {
             Ok(Some(passage)) => passage.ensure().await,
             Ok(None) => topics::ensure(&call.node, name).await,

@@ -31,6 +31,7 @@ use super::{
         Taken, apply_acknowledgements, check_consumer, code_and_message, leader_for, prefetch_permissions,
         read_batches, written,
     },
+    throttle::FetchQuota,
 };
 
 /// Codes of `share.acquire.mode`: `batch_optimized` and `record_limit`.
@@ -147,7 +148,15 @@ async fn fetch(
     };
     let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0);
     let most = size(request.max_bytes).min(call.node.config().fetch_max_bytes);
-    let most = most.min(memory::budgets().answer_bytes()).min(MAX_RESPONSE_BYTES);
+    let mut most = most.min(memory::budgets().answer_bytes()).min(MAX_RESPONSE_BYTES);
+    let quota = FetchQuota::of(call, || 1);
+    if let Some(quota) = &quota {
+        // Decide before acquiring. Records that were withheld afterward would lose a delivery attempt.
+        if !quota.admit(0) {
+            return Vec::new();
+        }
+        most = most.min(quota.max_bytes());
+    }
     loop {
         if call.rights.uses_rbac() {
             prefetch_permissions(call, &call.node.view(), fetch.session.topic_ids()).await;
@@ -158,9 +167,7 @@ async fn fetch(
                 if call.node.limits.responses.is_full() { most.min(LOW_MEMORY_RESPONSE_BYTES) } else { most };
             let asking = FetchParams {
                 wish,
-                // Cap `min_bytes` at half of `max_bytes`. Whole batches rarely add up to exactly `max_bytes`,
-                // so a minimum close to `max_bytes` might never be reached.
-                min_bytes: size(request.min_bytes).min(max_bytes / 2),
+                min_bytes: size(request.min_bytes).min(max_bytes),
                 max_bytes,
                 is_late: Instant::now() >= deadline,
                 may_read: &|topic| rights.allow(AclOperation::Read, AclResourceType::Topic, topic),
@@ -168,7 +175,15 @@ async fn fetch(
             fetch.session.look(queues, &call.node.view(), &asking)
         };
         match look {
-            FetchAttempt::Answer(found) => return found,
+            FetchAttempt::Answer(found) => {
+                if let Some(quota) = &quota {
+                    let deliveries = found.iter().filter_map(|(_, outcome)| outcome.as_ref().ok());
+                    quota.record(
+                        deliveries.map(|delivery| delivery.batches.iter().map(|batch| batch.len()).sum()),
+                    );
+                }
+                return found;
+            }
             FetchAttempt::Again => yield_now().await,
             FetchAttempt::Wait => drop(timeout_at(deadline, fetch.session.woken()).await),
         }

@@ -6,38 +6,11 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use kafka_protocol::ResponseError;
 use milena_control::{Refusal, quotas::Quota};
-use milena_node::auth::quotas::{Timed, percent_seconds};
-use milena_protocol::{ApiKey, ResponseFrame};
+use milena_node::auth::quotas::{ClientQuota, Timed, percent_seconds};
+use milena_protocol::{ApiKey, ResponseFrame, response_header_version};
 
 use super::{Call, CallResult, table::Handler};
 use crate::broker::Broker;
-
-/// APIs whose response body starts with `throttle_time_ms`, as (API, first version with that field, first
-/// version with a flexible header). Other APIs are throttled only by delaying the response.
-const STARTS_WITH_THROTTLE_TIME: &[(ApiKey, i16, i16)] = &[
-    (ApiKey::Fetch, 1, 12),
-    (ApiKey::ShareFetch, 0, 0),
-    (ApiKey::ShareAcknowledge, 0, 0),
-    (ApiKey::ListOffsets, 2, 6),
-    (ApiKey::Metadata, 3, 9),
-    (ApiKey::OffsetCommit, 3, 8),
-    (ApiKey::OffsetFetch, 3, 6),
-    (ApiKey::FindCoordinator, 1, 3),
-    (ApiKey::JoinGroup, 2, 6),
-    (ApiKey::Heartbeat, 1, 4),
-    (ApiKey::LeaveGroup, 1, 4),
-    (ApiKey::SyncGroup, 1, 4),
-    (ApiKey::DescribeGroups, 1, 5),
-    (ApiKey::ListGroups, 1, 3),
-    (ApiKey::CreateTopics, 2, 5),
-    (ApiKey::DeleteTopics, 1, 4),
-    (ApiKey::CreatePartitions, 0, 2),
-    (ApiKey::DescribeConfigs, 0, 4),
-    (ApiKey::InitProducerId, 0, 2),
-    (ApiKey::AddPartitionsToTxn, 0, 3),
-    (ApiKey::EndTxn, 0, 3),
-    (ApiKey::ConsumerGroupHeartbeat, 0, 0),
-];
 
 /// For each API, the first version that gets THROTTLING_QUOTA_EXCEEDED if the client exceeds its controller
 /// mutation rate (KIP-599). Requests in older versions are only delayed.
@@ -46,8 +19,10 @@ const REPORTS_QUOTA_EXCEEDED: &[(ApiKey, i16)] =
 
 /// Size of a response's length prefix and correlation ID, in bytes.
 const HEAD: usize = 8;
+/// Approximate size in bytes of a fetch response's header, and of each partition without its records.
+const FETCH_ENTRY_BYTES: usize = 40;
 
-/// Runs a handler and charges the client's quotas for it.
+/// Runs a handler and charges its time to the client's request quota.
 pub fn answer(handler: Handler, broker: &Broker, call: Call, body: Bytes) -> BoxFuture<'static, CallResult> {
     if !call.has_quotas() {
         return handler(broker, call, body);
@@ -56,25 +31,95 @@ pub fn answer(handler: Handler, broker: &Broker, call: Call, body: Bytes) -> Box
     Box::pin(async move {
         let (answer, spent) = answer.await;
         let mut frame = answer?;
-        let is_fetch = [ApiKey::Fetch as i16, ApiKey::ShareFetch as i16].contains(&call.head.api_key);
-        let read = if is_fetch { bytes(frame.pieces().map(|piece| piece.len()).sum()) } else { 0.0 };
-        call.record_quota_usage(&[
-            (Quota::ConsumerByteRate, read),
-            (Quota::RequestPercentage, percent_seconds(spent)),
-        ]);
-        set_throttle_time(&call, &mut frame);
+        call.record_quota_usage(&[(Quota::RequestPercentage, percent_seconds(spent))]);
+        let wait = call.requester.spending.owed();
+        if !wait.is_zero()
+            && let Some(position) = throttle_time_position(call.head.api_key, call.head.api_version, &frame)
+        {
+            frame.set_i32(position, milliseconds(wait));
+        }
         Ok(frame)
     })
 }
 
-/// Writes the client's throttle time into an encoded response.
-fn set_throttle_time(call: &Call, frame: &mut ResponseFrame) {
-    let (key, version) = (call.head.api_key, call.head.api_version);
-    let row =
-        STARTS_WITH_THROTTLE_TIME.iter().find(|(api, first, _)| *api as i16 == key && version >= *first);
-    let wait = call.requester.spending.owed();
-    if let (Some((_, _, flexible)), false) = (row, wait.is_zero()) {
-        frame.set_i32(HEAD + usize::from(version >= *flexible), milliseconds(wait));
+/// Returns the position of `throttle_time_ms` in an encoded response, if it has that field.
+fn throttle_time_position(key: i16, version: i16, frame: &ResponseFrame) -> Option<usize> {
+    use ApiKey::*;
+    // In flexible versions, the header and the body each end with the number of tagged fields.
+    let tags = usize::from(response_header_version(key, version) > 0);
+    let first_version = match ApiKey::try_from(key) {
+        // The position varies in ApiVersions, so its handler sets the field.
+        Ok(
+            ApiVersions
+            | SaslHandshake
+            | SaslAuthenticate
+            | WriteTxnMarkers
+            | DescribeQuorum
+            | InitializeShareGroupState
+            | ReadShareGroupState
+            | WriteShareGroupState
+            | DeleteShareGroupState
+            | ReadShareGroupStateSummary,
+        ) => return None,
+        Ok(OffsetDelete) => return Some(HEAD + size_of::<i16>()),
+        Ok(
+            CreateDelegationToken | RenewDelegationToken | ExpireDelegationToken | DescribeDelegationToken,
+        ) => {
+            return frame.pieces().next()?.len().checked_sub(size_of::<i32>() + tags);
+        }
+        Ok(
+            Fetch | FindCoordinator | Heartbeat | LeaveGroup | SyncGroup | DescribeGroups | ListGroups
+            | DeleteTopics,
+        ) => 1,
+        Ok(ListOffsets | JoinGroup | CreateTopics | OffsetForLeaderEpoch) => 2,
+        Ok(Metadata | OffsetCommit | OffsetFetch) => 3,
+        _ => 0,
+    };
+    (version >= first_version).then_some(HEAD + tags)
+}
+
+/// The quotas of a Fetch or ShareFetch request.
+pub struct FetchQuota<'a> {
+    call: &'a Call,
+    byte_rate: Option<ClientQuota>,
+    /// Number of leaders whose partitions the request reads. Quotas apply per broker, so an ingress grants the
+    /// byte rate once for each leader that it stands in for.
+    leaders: usize,
+}
+
+impl<'a> FetchQuota<'a> {
+    /// Returns the client's quotas, or `None` if none applies to fetches.
+    pub fn of(call: &'a Call, count_leaders: impl FnOnce() -> usize) -> Option<Self> {
+        let byte_rate = call.quota(Quota::ConsumerByteRate);
+        (byte_rate.is_some() || call.quota(Quota::RequestPercentage).is_some()).then(|| FetchQuota {
+            call,
+            byte_rate,
+            leaders: count_leaders().max(1),
+        })
+    }
+
+    /// Returns the size of the largest response that the byte rate admits.
+    #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
+    pub fn max_bytes(&self) -> usize {
+        self.byte_rate
+            .as_ref()
+            .map_or(usize::MAX, |quota| (quota.burst() as usize).saturating_mul(self.leaders))
+    }
+
+    /// Returns whether a response with this many record bytes may be sent now. If not, throttles the client,
+    /// which must get an empty response (KIP-219).
+    pub fn admit(&self, record_bytes: usize) -> bool {
+        let delay =
+            self.byte_rate.as_ref().map(|quota| quota.delay_before(bytes(record_bytes / self.leaders)));
+        self.call.throttle(delay.unwrap_or_default().max(self.call.request_throttle_time())).is_zero()
+    }
+
+    /// Charges the client for a response, given the record bytes of each partition.
+    pub fn record(&self, record_bytes: impl Iterator<Item = usize>) {
+        if let Some(quota) = &self.byte_rate {
+            let size = record_bytes.fold(FETCH_ENTRY_BYTES, |size, bytes| size + FETCH_ENTRY_BYTES + bytes);
+            self.call.throttle(quota.record(bytes(size / self.leaders)));
+        }
     }
 }
 
@@ -99,10 +144,35 @@ impl Call {
         self.head.client_id.as_deref().unwrap_or_default()
     }
 
-    /// Records the client's usage, and returns its throttle time.
+    fn quota(&self, quota: Quota) -> Option<ClientQuota> {
+        let view = self.has_quotas().then(|| self.node.view())?;
+        self.requester.spending.quota(&self.node.rates, &view.image.users, self.peer(), self.client(), quota)
+    }
+
+    fn throttle(&self, time: Duration) -> Duration {
+        self.requester.spending.throttle(&self.node.rates, time)
+    }
+
+    /// Returns the throttle time that the client's earlier requests cause under its request quota.
+    pub(super) fn request_throttle_time(&self) -> Duration {
+        self.quota(Quota::RequestPercentage).map_or(Duration::ZERO, |quota| quota.delay_before(0.0))
+    }
+
+    /// Records the client's usage, and returns its throttle time. Every quota in `used` can throttle the
+    /// request, even with an amount of 0.
     pub fn record_quota_usage(&self, used: &[(Quota, f64)]) -> Duration {
-        let view = self.node.view();
-        self.requester.spending.spend(&self.node.rates, &view.image.users, self.peer(), self.client(), used)
+        self.record_quota_usage_for(self.node.id, used)
+    }
+
+    /// Like [`Call::record_quota_usage`], for work that this broker does in place of `leader`. Quotas apply per
+    /// broker, so an ingress measures each leader's share separately.
+    pub(super) fn record_quota_usage_for(&self, leader: i32, used: &[(Quota, f64)]) -> Duration {
+        let record = |&(quota, amount)| {
+            let own = self.quota(quota)?;
+            let quota = if leader == self.node.id { own } else { self.node.rates.of_leader(&own, leader) };
+            Some(quota.record(amount))
+        };
+        self.throttle(used.iter().filter_map(record).max().unwrap_or_default())
     }
 
     /// Charges the client for creating or deleting `count` partitions.
@@ -110,17 +180,23 @@ impl Call {
     /// # Errors
     /// THROTTLING_QUOTA_EXCEEDED if the client is already above its controller mutation rate.
     pub fn record_partition_mutations(&self, count: i32) -> Result<(), Refusal> {
-        if !self.has_quotas() {
+        let Some(quota) = self.quota(Quota::ControllerMutationRate) else { return Ok(()) };
+        let head = &self.head;
+        let is_older = |(key, from): &(ApiKey, i16)| *key as i16 == head.api_key && head.api_version < *from;
+        if REPORTS_QUOTA_EXCEEDED.iter().any(is_older) {
+            self.throttle(quota.record(f64::from(count)));
             return Ok(());
         }
-        let head = &self.head;
-        let refuses = |(key, from): &(ApiKey, i16)| *key as i16 == head.api_key && head.api_version >= *from;
-        let quota = Quota::ControllerMutationRate;
-        if REPORTS_QUOTA_EXCEEDED.iter().any(refuses) && !self.record_quota_usage(&[(quota, 0.0)]).is_zero() {
-            let message = "The throttling quota has been exceeded.";
-            return Err(Refusal::new(ResponseError::ThrottlingQuotaExceeded, message));
+        let delay = quota.delay_before(0.0);
+        if delay.is_zero() {
+            // The request that exceeds the quota is not throttled. The next one is rejected.
+            quota.record(f64::from(count));
+            return Ok(());
         }
-        self.record_quota_usage(&[(quota, f64::from(count))]);
-        Ok(())
+        // Automatic topic creation must not delay the records and heartbeats that share the connection.
+        if REPORTS_QUOTA_EXCEEDED.iter().any(|(key, _)| *key as i16 == head.api_key) {
+            self.throttle(delay);
+        }
+        Err(Refusal::new(ResponseError::ThrottlingQuotaExceeded, "The throttling quota has been exceeded."))
     }
 }

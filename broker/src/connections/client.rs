@@ -57,7 +57,7 @@ enum Event {
     Idle,
     /// The broker is stopping.
     Stop,
-    /// A pending request is slow; check that the client is still connected.
+    /// A pending request is slow or the client is throttled; check that the client is still connected.
     SlowRequest,
     /// The quota throttle has ended.
     Unmuted,
@@ -119,10 +119,10 @@ pub async fn serve(
             biased;
             () = client.pipeline.ready() => Event::ResponseReady,
             frame = next, if reads && client.pipeline.has_room() => Event::Frame(frame),
-            () = idle_timer.sleep(config.max_idle), if reads && client.pipeline.is_empty() => Event::Idle,
+            () = idle_timer.sleep(config.max_idle), if !ends && client.pipeline.is_empty() => Event::Idle,
             () = unmuted, if muted_until.is_some() => Event::Unmuted,
             _ = stopped.next(), if !ends => Event::Stop,
-            () = client.disconnect_check.sleep(DISCONNECT_CHECK_INTERVAL), if !client.pipeline.is_empty() => Event::SlowRequest,
+            () = client.disconnect_check.sleep(DISCONNECT_CHECK_INTERVAL), if !client.pipeline.is_empty() || muted_until.is_some() => Event::SlowRequest,
         };
         match event {
             Event::ResponseReady => client.answer_oldest().await?,
@@ -160,7 +160,13 @@ pub async fn serve(
             },
             Event::Idle => return Err(idle(config.max_idle)),
             Event::Stop => return client.answer_waiting().await,
-            Event::SlowRequest if client.connection.is_closed() => return Ok(()),
+            Event::SlowRequest if client.connection.is_closed() => {
+                // A throttled producer with `acks=0` may have sent more records before it disconnected.
+                let has_requests = reader.is_mid_frame() || client.connection.unread()? > 0;
+                if !(client.pipeline.is_empty() && has_requests) {
+                    return Ok(());
+                }
+            }
             Event::SlowRequest => {}
             Event::Unmuted => client.muted_until = None,
         }
@@ -288,7 +294,6 @@ impl Client {
 
     /// Answers one request.
     async fn answer_request(&mut self, frame: Frame, mut timer: RequestTimer) -> io::Result<()> {
-        let _memory = frame.memory;
         if api::may_be_large(&frame.bytes) {
             // Do not build another large response while queued responses exhaust their memory budget.
             self.broker.node.limits.responses.room().await;
@@ -303,6 +308,8 @@ impl Client {
                 () = self.disconnect_check.sleep(DISCONNECT_CHECK_INTERVAL) => self.connection.check_open()?,
             }
         };
+        // A client that does not read its response must not hold memory that other requests wait for.
+        drop(frame.memory);
         metrics.add_stage(&mut timer, RequestStage::Log, worked);
         metrics.end_stage(&mut timer, RequestStage::Wait);
         write_frame(&self.connection, answer.map_err(invalid)?, &self.broker.node, &mut self.share).await?;

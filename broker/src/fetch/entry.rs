@@ -8,7 +8,7 @@ use milena_node::auth::authorization::Permissions;
 use milena_replicas::{FetchFrom, Fetched, Mailbox, Partition, PartitionError, Reach, ReadLimits, View};
 use uuid::Uuid;
 
-use super::{Nearby, convert};
+use super::{Nearby, backlog::Available, convert};
 
 /// How a request identifies a topic. From Fetch version 13 on, it uses the ID.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -39,6 +39,8 @@ pub struct FetchParams {
     pub version: i16,
     /// How far the client may read: to the high watermark, the last stable offset or the log end.
     pub reach: Reach,
+    /// Number of bytes that the request waits for. It is at most `max_bytes`.
+    pub min_bytes: usize,
     /// Maximum number of bytes for all partitions together.
     pub max_bytes: usize,
     /// Maximum number of record bytes that the response holds in memory.
@@ -84,8 +86,6 @@ pub(super) struct Entry {
     pub(super) topic: TopicKey,
     pub(super) index: i32,
     pub(super) wanted: PartitionParams,
-    /// Number of record bytes that the current fetch request found in this partition when it last checked.
-    pub(super) found: usize,
     told: SentOffsets,
     watched: Option<Weak<Partition>>,
     /// Cached result of authorizing the read.
@@ -94,7 +94,7 @@ pub(super) struct Entry {
 
 impl Entry {
     pub(super) fn new(topic: TopicKey, index: i32, wanted: PartitionParams) -> Entry {
-        Entry { topic, index, wanted, found: 0, told: SentOffsets::NOTHING, watched: None, may_read: None }
+        Entry { topic, index, wanted, told: SentOffsets::NOTHING, watched: None, may_read: None }
     }
 
     fn from(&self, asking: &FetchParams) -> FetchFrom {
@@ -196,29 +196,41 @@ impl Entry {
         Ok(Fetched { aborted, ..found })
     }
 
-    /// Returns the number of bytes that a read would return. If `exact` is false, the result may be 1
-    /// whenever any data is available.
+    /// Returns what a read would find. Unless `exact` is set, any record is urgent and is not measured.
     pub(super) fn available(
         &mut self,
         view: &View,
         asking: &FetchParams,
         exact: bool,
         watch: Option<Watch<'_>>,
-    ) -> Result<usize, PartitionError> {
+    ) -> Result<Available, PartitionError> {
+        self.check_rights(view, &asking.rights)?;
         let replica = self.watched_replica(view, watch)?;
         let from = self.from(asking);
         if let Some(nearby) = &asking.nearby {
             nearby.check_in_sync(&replica)?;
         }
-        if exact {
-            return replica.available(from, self.wanted.max_bytes);
-        }
         let found = replica.check_fetch(from)?;
-        Ok(usize::from(found.diverging.is_some() || from.offset < found.end))
+        if found.diverging.is_none() && from.offset >= found.end {
+            return Ok(Available::NOTHING);
+        }
+        if found.diverging.is_some() || !exact {
+            return Ok(Available::Urgent(0));
+        }
+        let max_bytes = self.wanted.max_bytes;
+        Ok(match replica.measure(from, max_bytes)? {
+            (bytes, false) => Available::Growing(bytes),
+            // As in Kafka, a consumer that is behind the active segment never waits.
+            (bytes, true) if from.offset < replica.reader().active_segment().base_offset => {
+                Available::Urgent(bytes.min(max_bytes))
+            }
+            // Whole batches rarely add up to the limit. Kafka fills the rest with part of the next batch.
+            (bytes, true) => Available::Complete(bytes.max(max_bytes)),
+        })
     }
 
     /// Looks up this broker's replica of the partition.
-    fn replica(&self, view: &View) -> Result<Arc<Partition>, PartitionError> {
+    pub(super) fn replica(&self, view: &View) -> Result<Arc<Partition>, PartitionError> {
         let unknown = |code| PartitionError::new(self.index, code, "the topic does not exist");
         let topic = match &self.topic {
             // Usually this broker has a replica of the partition, and then no lookup in the metadata image is

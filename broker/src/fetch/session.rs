@@ -5,11 +5,15 @@ use std::{
     sync::Arc,
 };
 
+use kafka_protocol::ResponseError::{TopicAuthorizationFailed, UnknownTopicId, UnknownTopicOrPartition};
 use milena_node::auth::authorization::{Permissions, PermissionsVersion};
 use milena_protocol::Records;
-use milena_replicas::{Fetched, MOST_IN_MEMORY, Mailbox, ReadLimits, View};
+use milena_replicas::{MOST_IN_MEMORY, Mailbox, Partition, ReadLimits, View};
 
-use super::entry::{Entry, FetchParams, Outcome, PartitionParams, TopicKey, Watch};
+use super::{
+    backlog::{Available, Backlog},
+    entry::{Entry, FetchParams, Outcome, PartitionParams, TopicKey, Watch},
+};
 
 /// First version whose response has at least one whole batch, even if it exceeds the limits (KIP-74).
 const FIRST_BATCH_WHOLE: i16 = 3;
@@ -51,6 +55,8 @@ pub struct Round {
     pub bytes: usize,
     /// Whether the response must be sent without waiting, for example because of an error.
     pub is_urgent: bool,
+    /// Number of partitions that do not exist or that the client may not read.
+    pub rejected: usize,
     /// Whether any partition is being read from the bucket.
     pub reads_bucket: bool,
 }
@@ -192,12 +198,22 @@ impl Session {
         }
     }
 
+    /// Brings the queue up to date. Call this before reading or measuring the queued partitions.
+    pub fn refresh(&mut self, rights: &Permissions) {
+        self.reauthorize_if_changed(rights);
+        self.collect();
+        self.sweep();
+    }
+
+    /// Returns this broker's replicas of the queued partitions.
+    pub fn queued_replicas(&self, view: &View) -> impl Iterator<Item = Arc<Partition>> {
+        let slots = self.queue.iter().filter_map(|number| self.slots.get(usize::try_from(*number).ok()?));
+        slots.filter_map(|slot| slot.entry.as_ref()?.replica(view).ok())
+    }
+
     /// Reads the partitions that are queued as possibly changed. If `all` is true, visits every partition
     /// even after the byte limit is reached.
     pub fn read(&mut self, view: &View, asking: &FetchParams, all: bool) -> Round {
-        self.reauthorize_if_changed(&asking.rights);
-        self.collect();
-        self.sweep();
         let mut round = Round::default();
         let mut left = asking.max_bytes;
         let mut in_memory = 0;
@@ -218,41 +234,58 @@ impl Session {
             };
             let watch = Watch { mailbox: &self.mailbox, slot: number };
             let outcome = entry.read(view, asking, limits, self.watching.then_some(watch));
-            entry.found = outcome.as_ref().map_or(0, |found| found.records.len());
+            let bytes = outcome.as_ref().map_or(0, |found| found.records.len());
             if outcome.as_ref().is_ok_and(|found| !matches!(found.records, Records::File(_))) {
-                in_memory += entry.found;
+                in_memory += bytes;
             }
-            round.bytes += entry.found;
-            left = if in_memory < asking.memory_bytes { left.saturating_sub(entry.found) } else { 0 };
+            round.bytes += bytes;
+            left = if in_memory < asking.memory_bytes { left.saturating_sub(bytes) } else { 0 };
             // If the records read so far fill the memory that one response may use, respond without waiting
             // for more.
             round.is_urgent |= in_memory >= asking.memory_bytes;
-            round.is_urgent |= outcome.as_ref().map_or(true, Fetched::is_urgent);
+            match outcome.as_ref().map_err(|error| error.code) {
+                Ok(found) => round.is_urgent |= found.is_urgent(),
+                Err(UnknownTopicId | UnknownTopicOrPartition | TopicAuthorizationFailed) => {
+                    round.rejected += 1
+                }
+                Err(_) => round.is_urgent = true,
+            }
             round.reads_bucket |= outcome.as_ref().is_ok_and(|found| found.is_from_bucket);
             round.outcomes.push(outcome);
         }
         round
     }
 
-    /// Returns how many record bytes have become available in the session's partitions since they were last
-    /// checked, without reading the records. Returns `None` if the fetch must respond now.
-    ///
-    /// If `exact` is false, the result only tells whether there are new bytes: any positive number may be
-    /// reported as 1.
-    pub fn count_new_bytes(&mut self, view: &View, asking: &FetchParams, exact: bool) -> Option<usize> {
+    /// Measures the queued partitions without reading their records. Stops once it has found `max_bytes`.
+    pub fn measure_queued(&mut self, view: &View, asking: &FetchParams, max_bytes: usize) -> Backlog {
+        let mut backlog = Backlog::default();
+        for number in self.queue.iter().copied() {
+            let Some(entry) = entry_of(&mut self.slots, number) else { continue };
+            let watch = self.watching.then_some(Watch { mailbox: &self.mailbox, slot: number });
+            // The read that follows reports errors.
+            backlog.set(number, entry.available(view, asking, true, watch).unwrap_or(Available::Complete(0)));
+            if backlog.bytes() >= max_bytes.max(1) {
+                break;
+            }
+        }
+        backlog
+    }
+
+    /// Updates `backlog` for the partitions that have changed, and returns whether the fetch should read.
+    pub fn measure_changed(&mut self, view: &View, asking: &FetchParams, backlog: &mut Backlog) -> bool {
         if self.decided != asking.rights.stamp() {
-            return None;
+            return true;
         }
         self.collect();
-        let mut more = 0;
         for number in std::mem::take(&mut self.marked) {
             let Some(entry) = entry_of(&mut self.slots, number) else { continue };
-            let watch = Watch { mailbox: &self.mailbox, slot: number };
-            let found = entry.available(view, asking, exact, self.watching.then_some(watch)).ok()?;
-            more += found.saturating_sub(entry.found);
-            entry.found = found.max(entry.found);
+            let watch = self.watching.then_some(Watch { mailbox: &self.mailbox, slot: number });
+            let Ok(available) = entry.available(view, asking, asking.min_bytes > 1, watch) else {
+                return true;
+            };
+            backlog.set(number, available);
         }
-        Some(more)
+        backlog.is_enough(asking.min_bytes, self.live)
     }
 
     /// Records the read results in `round` as sent, and returns the partitions for the response. If `all` is

@@ -24,6 +24,7 @@ mod elections;
 mod fetch_data;
 mod fetch_from_follower;
 mod fetch_sessions;
+mod fetch_waits;
 mod full_disk;
 mod group_configs;
 mod histograms;

@@ -37,6 +37,11 @@ fn start() -> (Process, Uuid) {
 /// Joins the share group, and fetches from the start of the log until at least `count` offsets are acquired.
 /// Returns those offsets.
 fn acquire(process: &Process, topic_id: Uuid, max_records: i32, count: usize) -> Vec<i64> {
+    let limits = ShareFetchRequest { max_wait_ms: 100, max_records, ..Default::default() };
+    acquire_with(process, topic_id, limits, count)
+}
+
+fn acquire_with(process: &Process, topic_id: Uuid, limits: ShareFetchRequest, count: usize) -> Vec<i64> {
     let (group_id, member_id) = (StrBytes::from_static_str(NAME), StrBytes::from_static_str("member"));
     let mut client = Cluster(process).coordinator(GROUP_COORDINATOR, NAME);
     done(&mut client, GROUP_RESOURCE, NAME, &[("share.auto.offset.reset", SET, "earliest")]);
@@ -54,11 +59,9 @@ fn acquire(process: &Process, topic_id: Uuid, max_records: i32, count: usize) ->
     let mut request = ShareFetchRequest {
         group_id: Some(group_id),
         member_id: Some(member_id),
-        max_wait_ms: 100,
-        max_records,
-        batch_size: max_records,
+        batch_size: limits.max_records,
         topics: vec![FetchTopic { topic_id, partitions: vec![FetchPartition::default()] }],
-        ..Default::default()
+        ..limits
     };
     let mut offsets = Vec::new();
     until("the records are acquired", || {
@@ -117,4 +120,20 @@ fn share_fetch_skips_transaction_markers() {
     }
     until_committed(&Cluster(&process), NAME, 0, &["a", "b", "c"]);
     assert_eq!(acquire(&process, topic_id, 1, 3), [0, 2, 4]);
+}
+
+#[test]
+fn share_fetch_that_is_limited_does_not_wait_for_min_bytes() {
+    for (max_records, max_bytes, quota) in [(1, i32::MAX, 1e9), (100, 50_000, 1e9), (100, i32::MAX, 5_000.0)]
+    {
+        let (process, topic_id) = start();
+        crate::quotas::limit(&mut process.connect(), &[("consumer_byte_rate", quota)]);
+        for value_bytes in [10, 100_000] {
+            write(&mut process.connect(), topic_id, BatchBuilder::new(0), b"k", value_bytes);
+        }
+        let (max_wait_ms, min_bytes) = (i32::MAX, 1 << 20);
+        let limits =
+            ShareFetchRequest { max_wait_ms, min_bytes, max_records, max_bytes, ..Default::default() };
+        assert_eq!(acquire_with(&process, topic_id, limits, 1), [0]);
+    }
 }

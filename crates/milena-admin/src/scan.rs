@@ -1,6 +1,9 @@
 //! Streams offset ranges of several partitions to a callback, with bounded memory.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use futures::future::join_all;
 use kafka_protocol::{
@@ -159,7 +162,16 @@ impl Cluster {
             .with_isolation_level(i8::from(committed))
             .with_session_epoch(-1)
             .with_topics(vec![topic]);
-        self.ask(leader, &request, SCAN_FETCH_VERSION).await
+        loop {
+            let response = self.ask(leader, &request, SCAN_FETCH_VERSION).await?;
+            // A client that is over its quota gets an empty response, which is not the end of the log.
+            match u64::try_from(response.throttle_time_ms) {
+                Ok(ms @ 1..) if response.responses.is_empty() => {
+                    tokio::time::sleep(Duration::from_millis(ms)).await
+                }
+                _ => return Ok(response),
+            }
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! A token bucket that computes quota throttle times the way Kafka does.
+//! A token bucket that computes throttle times as Kafka does for partition mutations (KIP-599).
 
 use std::time::Duration;
 
@@ -21,6 +21,11 @@ impl TokenBucket {
     pub fn new(rate: f64, over: Duration, now: Duration) -> Self {
         let reserve = rate * over.as_secs_f64();
         Self { rate, reserve, left: reserve, at: now }
+    }
+
+    /// Changes the refill rate and the capacity, as in [`TokenBucket::new`], and keeps the balance.
+    pub fn set_rate(&mut self, rate: f64, over: Duration) {
+        (self.rate, self.reserve) = (rate, rate * over.as_secs_f64());
     }
 
     /// Consumes `amount` tokens and returns the throttle time.

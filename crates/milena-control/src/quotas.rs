@@ -85,7 +85,8 @@ impl Quota {
     }
 
     fn set(self, quotas: &mut Quotas, value: Option<f64>) {
-        let whole = || value.and_then(|value| format!("{value:.0}").parse().ok());
+        // `i64::MAX`, which tools use for "unlimited", is rounded up when it is sent as a float.
+        let whole = || value.map(|value| format!("{value:.0}").parse().unwrap_or(i64::MAX));
         match self {
             Quota::ProducerByteRate => quotas.producer_byte_rate = whole(),
             Quota::ConsumerByteRate => quotas.consumer_byte_rate = whole(),

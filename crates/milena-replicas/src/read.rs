@@ -213,19 +213,31 @@ impl Partition {
     /// # Errors
     /// As [`Partition::fetch`].
     pub fn available(&self, from: FetchFrom, max_bytes: usize) -> Result<usize, PartitionError> {
+        self.measure(from, max_bytes).map(|(bytes, _)| bytes)
+    }
+
+    /// Like [`Partition::available`], and also returns whether appends can no longer add to the fetch, because
+    /// it stops at `max_bytes` or at the end of a segment.
+    ///
+    /// # Errors
+    /// As [`Partition::fetch`].
+    pub fn measure(&self, from: FetchFrom, max_bytes: usize) -> Result<(usize, bool), PartitionError> {
         let found = self.check_fetch(from)?;
         if from.offset >= found.end {
-            return Ok(0);
+            return Ok((0, false));
         }
         if from.offset < self.reader().log_start_offset() {
             // The records are in the bucket, and only a read can tell how many of them are already
             // downloaded. Return the largest possible size, so that the caller goes on to read instead of
             // waiting.
-            return Ok(milena_records::MAX_LENGTH);
+            return Ok((milena_records::MAX_LENGTH, true));
         }
         let place = watched(|| self.reader().locate(from.offset, max_bytes, found.end, true))
             .map_err(|error| self.storage_error(&error))?;
-        Ok(place.map_or(0, |place| place.len))
+        let is_sealed = from.offset < self.reader().active_segment().base_offset;
+        Ok(place.map_or((0, false), |place| {
+            (place.len, is_sealed || place.len >= max_bytes || place.next_offset < found.end)
+        }))
     }
 
     /// Validates a fetch and returns the partition's offsets, without reading records.

@@ -226,7 +226,7 @@ impl Queue {
     }
 
     /// Returns the offset up to which the group may read.
-    fn readable_end(&self, settings: &Settings) -> i64 {
+    pub(super) fn readable_end(&self, settings: &Settings) -> i64 {
         let high_watermark = self.replica.high_watermark();
         match settings.reach {
             Reach::LastStableOffset => self.replica.reader().last_stable_offset(high_watermark),

@@ -291,7 +291,13 @@ impl Session {
             let bytes = |(_, handle, offsets): &(_, &QueueHandle, Range<i64>)| {
                 waiting_bytes(&handle.queue, offsets, params, &settings)
             };
-            if handles.iter().map(bytes).fold(0, usize::saturating_add) < params.min_bytes {
+            let records = handles
+                .iter()
+                .map(|(_, _, offsets)| offsets.end - offsets.start)
+                .fold(0, i64::saturating_add);
+            if records < params.wish.max_records
+                && handles.iter().map(bytes).fold(0, usize::saturating_add) < params.min_bytes
+            {
                 return FetchAttempt::Wait;
             }
         }
@@ -370,8 +376,8 @@ impl State {
     }
 }
 
-/// Returns the bytes available to a fetch. Returns `usize::MAX` on an error, so that the fetch reads and
-/// reports it.
+/// Returns the bytes available to a fetch. Returns `usize::MAX` if the fetch should not wait, because there
+/// are more records than it can take or it has an error to report.
 fn waiting_bytes(
     queue: &Queue,
     offsets: &Range<i64>,
@@ -379,5 +385,8 @@ fn waiting_bytes(
     settings: &Settings,
 ) -> usize {
     let from = fetch_from(offsets.start, settings.reach);
-    queue.replica.available(from, params.max_bytes).unwrap_or(usize::MAX)
+    match queue.replica.measure(from, params.max_bytes) {
+        Ok((bytes, false)) if offsets.end >= queue.readable_end(settings) => bytes,
+        _ => usize::MAX,
+    }
 }

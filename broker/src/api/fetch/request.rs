@@ -1,16 +1,16 @@
 //! The state of one fetch request, which either continues a cached session or has a temporary one.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use kafka_protocol::{ResponseError, messages::FetchRequest};
 use milena_node::auth::authorization::Permissions;
 use milena_replicas::{Mailbox, View, clock};
 
 use crate::{
-    api::Call,
+    api::{Call, throttle::FetchQuota},
     fetch::{
-        CachedSession, FetchParams, PartitionParams, PartitionResponse, Session, SessionCache, TopicKey,
-        next_epoch,
+        Backlog, CachedSession, FetchParams, PartitionParams, PartitionResponse, Session, SessionCache,
+        TopicKey, next_epoch,
     },
 };
 
@@ -24,8 +24,18 @@ const FINAL_EPOCH: i32 = -1;
 /// A fetch request in progress.
 pub struct Fetch {
     of: Kind,
-    /// Bytes available so far. `None` before the first read.
-    found: Option<usize>,
+    /// The records available so far. `None` until the request waits.
+    backlog: Option<Backlog>,
+}
+
+/// The result of trying to read a request's partitions.
+pub enum Attempt {
+    /// The partitions of the response.
+    Ready(Vec<PartitionResponse>),
+    /// The response would exceed a quota. Nothing was read, so the next request finds the same changes.
+    Throttled,
+    /// Too little data is available, and the request should wait on its mailbox.
+    Wait,
 }
 
 enum Kind {
@@ -63,7 +73,7 @@ impl Fetch {
         } else {
             continue_session(fetch_sessions, request, by_id)?
         };
-        Ok(Fetch { of, found: None })
+        Ok(Fetch { of, backlog: None })
     }
 
     /// Returns the mailbox that wakes this request when one of its partitions changes.
@@ -85,8 +95,20 @@ impl Fetch {
         }
     }
 
-    /// Reads the partitions. Returns `None` if too little data is available and the request should wait on
-    /// its mailbox.
+    /// Returns the number of leaders whose partitions the request reads. Only an ingress has several.
+    pub fn count_leaders(&self, call: &Call) -> usize {
+        let view = call.node.view();
+        let count = |session: &Session| {
+            let leaders = session.queued_replicas(&view).map(|replica| call.leader_behind(&replica));
+            leaders.collect::<BTreeSet<_>>().len()
+        };
+        match &self.of {
+            Kind::Full { session, .. } => count(session),
+            Kind::Incremental { session, .. } => count(&session.state().session),
+        }
+    }
+
+    /// Reads the partitions if the request is ready for its response.
     ///
     /// # Errors
     /// INVALID_FETCH_SESSION_EPOCH if a newer request of the same session has arrived.
@@ -94,20 +116,17 @@ impl Fetch {
         &mut self,
         view: &View,
         asking: &FetchParams,
-        min_bytes: usize,
+        quota: Option<&FetchQuota<'_>>,
         is_late: bool,
-    ) -> Result<Option<Vec<PartitionResponse>>, ResponseError> {
-        let found = &mut self.found;
+    ) -> Result<Attempt, ResponseError> {
+        let backlog = &mut self.backlog;
         match &mut self.of {
-            Kind::Full { session, .. } => {
-                let is_late = is_late || session.len() == 0;
-                Ok(read_if_ready(
-                    session,
-                    found,
-                    view,
-                    asking,
-                    ResponseCondition { min_bytes, is_late, all: true },
-                ))
+            Kind::Full { session, keep } => {
+                let condition = ResponseCondition { quota, is_late, all: true };
+                let attempt = read_if_ready(session, backlog, view, asking, condition);
+                // A session must begin with a response that lists all its partitions.
+                *keep &= !matches!(attempt, Attempt::Throttled);
+                Ok(attempt)
             }
             Kind::Incremental { session, epoch } => {
                 let mut state = session.state();
@@ -118,8 +137,8 @@ impl Fetch {
                     state.session.mailbox().pass_on();
                     return Err(ResponseError::InvalidFetchSessionEpoch);
                 }
-                let answer_when = ResponseCondition { min_bytes, is_late, all: false };
-                Ok(read_if_ready(&mut state.session, found, view, asking, answer_when))
+                let condition = ResponseCondition { quota, is_late, all: false };
+                Ok(read_if_ready(&mut state.session, backlog, view, asking, condition))
             }
         }
     }
@@ -172,8 +191,8 @@ fn continue_session(
 }
 
 /// The conditions under which a fetch stops waiting for records and responds.
-struct ResponseCondition {
-    min_bytes: usize,
+struct ResponseCondition<'a> {
+    quota: Option<&'a FetchQuota<'a>>,
     is_late: bool,
     /// Whether the response includes partitions that have not changed.
     all: bool,
@@ -181,28 +200,41 @@ struct ResponseCondition {
 
 fn read_if_ready(
     session: &mut Session,
-    found: &mut Option<usize>,
+    waiting: &mut Option<Backlog>,
     view: &View,
     asking: &FetchParams,
-    ResponseCondition { min_bytes, is_late, all }: ResponseCondition,
-) -> Option<Vec<PartitionResponse>> {
-    if let Some(before) = *found
+    ResponseCondition { quota, is_late, all }: ResponseCondition<'_>,
+) -> Attempt {
+    if let Some(backlog) = waiting
         && !is_late
-        && let Some(more) = session.count_new_bytes(view, asking, min_bytes > 1)
-        && before + more < min_bytes
+        && !session.measure_changed(view, asking, backlog)
     {
-        *found = Some(before + more);
-        return None;
+        return Attempt::Wait;
     }
+    let FetchParams { min_bytes, max_bytes, .. } = *asking;
     loop {
-        let round = session.read(view, asking, all);
-        let awaits_bucket = asking.waits_for_bucket && round.reads_bucket && round.bytes == 0;
-        if round.is_urgent || ((round.bytes >= min_bytes || is_late) && !awaits_bucket) {
-            return Some(session.commit(round, all));
+        session.refresh(&asking.rights);
+        let backlog = match quota {
+            Some(_) => session.measure_queued(view, asking, max_bytes),
+            None if min_bytes > 1 => session.measure_queued(view, asking, min_bytes),
+            None => Backlog::default(),
+        };
+        let is_enough = backlog.is_enough(min_bytes, session.len());
+        if (is_enough || is_late) && quota.is_some_and(|quota| !quota.admit(backlog.bytes().min(max_bytes))) {
+            return Attempt::Throttled;
         }
-        *found = Some(round.bytes);
+        let round = session.read(view, asking, all);
+        // As in Kafka, a partition that is rejected from the start does not end the wait for the others.
+        // Otherwise one deleted topic would make its consumer fetch in a busy loop.
+        let is_rejected = round.rejected == session.len() || (round.rejected > 0 && waiting.is_some());
+        let is_due = is_late || round.bytes >= min_bytes || (is_enough && round.bytes > 0);
+        let awaits_bucket = asking.waits_for_bucket && round.reads_bucket && round.bytes == 0;
+        if round.is_urgent || is_rejected || (is_due && !awaits_bucket) {
+            return Attempt::Ready(session.commit(round, all));
+        }
         if session.is_watching() {
-            return None;
+            *waiting = Some(backlog);
+            return Attempt::Wait;
         }
         // Register for change notifications and then read again, so that an append in between is not missed.
         session.watch_all(view);

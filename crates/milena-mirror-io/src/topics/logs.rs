@@ -152,7 +152,16 @@ impl<'a> Log<'a> {
         let topic =
             FetchTopic::default().with_topic(topic_name(place.topic)).with_partitions(vec![partition]);
         let request = FetchRequest::default().with_max_bytes(READ_BYTES).with_topics(vec![topic]);
-        let answer = only(only(self.ask(&request, FETCH_VERSION).await?.responses)?.partitions)?;
+        let mut response = self.ask(&request, FETCH_VERSION).await?;
+        // The source withholds records while the mirror is over its quota.
+        while response.responses.is_empty() && response.throttle_time_ms > 0 {
+            tokio::time::sleep(std::time::Duration::from_millis(
+                response.throttle_time_ms.unsigned_abs().into(),
+            ))
+            .await;
+            response = self.ask(&request, FETCH_VERSION).await?;
+        }
+        let answer = only(only(response.responses)?.partitions)?;
         check(answer.error_code, None, place.topic).map(|()| answer.records.unwrap_or_default())
     }
 

@@ -20,6 +20,7 @@ use milena_storage::LogDirs;
 use crate::{
     disks::Moves,
     fetch::{CacheLimits, SessionCache},
+    health::HealthMetrics,
     login::Logins,
     schemas::{SchemaMetrics, Schemas},
 };
@@ -45,6 +46,7 @@ pub struct Broker {
     /// The schema registry.
     pub schemas: Arc<Schemas>,
     lags: Arc<Lags>,
+    health: HealthMetrics,
 }
 
 impl Broker {
@@ -62,6 +64,7 @@ impl Broker {
         lags.register(metrics.registry());
         let queue_metrics = QueueMetrics::register(metrics.registry());
         let schema_metrics = SchemaMetrics::register(metrics.registry());
+        let health = HealthMetrics::register(metrics.registry());
         let node = Arc::new(Node::new(id, advertised, config, control, dirs, metrics));
         let config = node.config();
         let limits =
@@ -79,6 +82,7 @@ impl Broker {
             moves: Arc::new(Moves::new(node.throttles.directories.clone())),
             fetch_sessions,
             lags,
+            health,
             peers,
             node,
         }
@@ -117,6 +121,7 @@ impl Broker {
         metrics.show_replicas(self.node.id, &view.hosted);
         metrics.show_replication(&view.hosted);
         metrics.update_damage(&view.hosted);
+        self.health.refresh(&self.peers);
         milena_archive_io::metrics_text(&self.node) + &metrics.text().unwrap_or_default()
     }
 }

@@ -24,6 +24,7 @@ pub mod disks;
 mod fetch;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
+mod health;
 pub mod http;
 mod local_client;
 pub mod logging;

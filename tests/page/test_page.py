@@ -210,6 +210,19 @@ def test_overview_lists_unhealthy_partitions(page: Page, three: Site) -> None:
     expect(heading).to_have_text("Cluster is healthy")
 
 
+def test_overview_shows_blocked_writes(page: Page, three: Site) -> None:
+    three.create(["blocked"], partitions=3)
+    page.goto(three.url())
+    heading = page.get_by_role("heading", level=1)
+    three.milena("configs", "set", "broker/0", f"log.dir.reserved.bytes={1 << 60}")
+    try:
+        expect(heading).to_contain_text("Writes blocked")
+        expect(page.locator("section", has_text="Broker problems")).to_contain_text("the disk is full")
+    finally:
+        three.milena("configs", "unset", "broker/0", "log.dir.reserved.bytes")
+    expect(heading).to_have_text("Cluster is healthy")
+
+
 def test_changes_are_allowed_by_default_in_standalone_mode(page: Page, three: Site) -> None:
     page.goto(three.url("#/topics"))
     page.get_by_role("button", name="New topic").click()

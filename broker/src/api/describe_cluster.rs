@@ -10,9 +10,10 @@ use kafka_protocol::{
 };
 use milena_admin::{BrokerCondition, CONDITIONS_TAG};
 use milena_auth::acl::AclOperation;
-use milena_node::coordinators::Coordinators;
+use milena_node::{coordinators::Coordinators, peers::Peers};
 
 use super::{Call, endpoint, metadata::controller, operations};
+use crate::health;
 
 /// The endpoint type that selects brokers (KIP-919). Milena has no controller endpoints.
 const BROKERS: i8 = 1;
@@ -21,6 +22,7 @@ const BROKERS: i8 = 1;
 pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
+    peers: &Peers,
     request: DescribeClusterRequest,
 ) -> DescribeClusterResponse {
     if request.endpoint_type != BROKERS {
@@ -49,12 +51,17 @@ pub async fn handle(
         .collect();
     let may = operations::on_cluster(call, request.include_cluster_authorized_operations).await;
     let mut response = DescribeClusterResponse::default();
-    if request.unknown_tagged_fields.contains_key(&CONDITIONS_TAG)
-        && call.is_allowed_on_cluster(AclOperation::Describe).await
-    {
-        let storage = call.node.object_storage.get().and_then(|storage| storage.condition());
-        let conditions: Vec<BrokerCondition> =
-            storage.into_iter().chain(coordinators.missing_mirror_condition()).collect();
+    if request.unknown_tagged_fields.contains_key(&CONDITIONS_TAG) {
+        let mut conditions = health::conditions(peers);
+        if call.is_allowed_on_cluster(AclOperation::Describe).await {
+            conditions.extend(call.node.object_storage.get().and_then(|storage| storage.condition()));
+            conditions.extend(coordinators.missing_mirror_condition());
+        } else {
+            // Every client may learn that writes are blocked, but the messages name topics.
+            for condition in &mut conditions {
+                "the details require Describe on the cluster".clone_into(&mut condition.message);
+            }
+        }
         response.unknown_tagged_fields.insert(CONDITIONS_TAG, BrokerCondition::encode(&conditions));
     }
     response

@@ -184,7 +184,7 @@ apis! {
         needs [Delete Group, Read Topic];
     UpdateFeatures 0..=2 UpdateFeaturesRequest => update_features::handle(), only for Alter;
     DescribeQuorum 0..=2 DescribeQuorumRequest => describe_quorum::handle(), only for Describe;
-    DescribeCluster 0..=2 DescribeClusterRequest => describe_cluster::handle(coordinators), needs [Describe Cluster];
+    DescribeCluster 0..=2 DescribeClusterRequest => describe_cluster::handle(coordinators, peers), needs [Describe Cluster];
     DescribeProducers 0..=0 DescribeProducersRequest => describe_producers::handle(), needs [Read Topic];
     DescribeTransactions 0..=0 DescribeTransactionsRequest => describe_transactions::describe(coordinators, mirrors),
         needs [Describe TransactionalId, Describe Topic];

@@ -8,13 +8,13 @@ use kafka_protocol::messages::DescribeClusterRequest;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use crate::Cluster;
+use crate::{Cluster, Error};
 
 /// Tagged field of DescribeCluster. If a request has this field, a Milena broker responds with its problems
 /// ([`BrokerCondition`]) as a JSON array in the same field. Apache Kafka ignores the field.
 pub const CONDITIONS_TAG: i32 = 0x4d01;
 /// Time to wait for each broker, so that an unreachable broker does not hold up the report.
-const TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A problem that one broker reports about itself, in the form of a Kubernetes status condition whose status
 /// is `False`.
@@ -32,6 +32,11 @@ pub struct BrokerCondition {
 }
 
 impl BrokerCondition {
+    /// Type of the condition of a broker that cannot use the Kubernetes API server.
+    pub const CONTROL_PLANE: &str = "ControlPlane";
+    /// Type of the conditions of a leader that cannot acknowledge writes.
+    pub const WRITES: &str = "Writes";
+
     /// Encodes conditions as the value of [`CONDITIONS_TAG`].
     #[must_use]
     pub fn encode(conditions: &[BrokerCondition]) -> Bytes {
@@ -46,18 +51,35 @@ impl fmt::Display for BrokerCondition {
 }
 
 impl Cluster {
-    /// Returns the conditions that these brokers report. A broker reports none if it does not respond, does not support
-    /// conditions, or does not allow the user to describe the cluster.
+    /// Returns the conditions that these brokers report. A broker reports none if it does not respond or does
+    /// not support conditions. A user who may not describe the cluster gets only those that affect writes.
     pub async fn broker_conditions(&self, brokers: &[i32]) -> Vec<BrokerCondition> {
+        join_all(brokers.iter().map(|broker| self.probe(*broker)))
+            .await
+            .into_iter()
+            .flatten()
+            .flatten()
+            .collect()
+    }
+
+    /// Returns a broker's conditions, or the reason why it does not respond.
+    pub(crate) async fn probe(&self, broker: i32) -> Result<Vec<BrokerCondition>, String> {
         let request =
-            &DescribeClusterRequest::default().with_unknown_tagged_field(CONDITIONS_TAG, Bytes::new());
-        let ask = |broker: i32| async move {
-            let response = timeout(TIMEOUT, self.ask(broker, request, i16::MAX)).await.ok()?.ok()?;
-            serde_json::from_slice::<Vec<BrokerCondition>>(
-                response.unknown_tagged_fields.get(&CONDITIONS_TAG)?,
-            )
-            .ok()
-        };
-        join_all(brokers.iter().copied().map(ask)).await.into_iter().flatten().flatten().collect()
+            DescribeClusterRequest::default().with_unknown_tagged_field(CONDITIONS_TAG, Bytes::new());
+        let mut result = timeout(TIMEOUT, self.ask(broker, &request, i16::MAX)).await;
+        if matches!(result, Err(_) | Ok(Err(Error::Lost { .. }))) {
+            // The shared connection may be stale, or busy with a slow request.
+            let retry = async { self.dedicated_connection(broker).await?.ask(&request, i16::MAX).await };
+            result = timeout(TIMEOUT, retry).await;
+        }
+        match result {
+            Ok(Ok(response)) => {
+                let json = response.unknown_tagged_fields.get(&CONDITIONS_TAG);
+                Ok(json.and_then(|json| serde_json::from_slice(json).ok()).unwrap_or_default())
+            }
+            Ok(Err(Error::Unsupported { .. })) => Ok(Vec::new()),
+            Ok(Err(error)) => Err(error.to_string()),
+            Err(_) => Err("the request timed out".to_owned()),
+        }
     }
 }

@@ -12,8 +12,9 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use serde::Serialize;
+use tokio::time::timeout;
 
-use crate::{Cluster, Error, Partition, Resource, Result, Topic};
+use crate::{BrokerCondition, Cluster, Error, Partition, Resource, Result, Topic, conditions::TIMEOUT};
 
 /// Tagged field of ListOffsets. If a request has this field, Milena sets it in the response for each
 /// partition whose tiered records are unavailable. Its value is the cause as UTF-8 text. Other brokers ignore
@@ -34,6 +35,30 @@ pub struct Health {
     pub partitions: usize,
     /// The unhealthy partitions, most severe first.
     pub ailing: Vec<UnhealthyPartition>,
+}
+
+/// The health of a cluster's partitions, with what the brokers themselves report.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Diagnosis {
+    /// The partitions. Unresponsive brokers count as down.
+    pub health: Health,
+    /// The problems of each broker.
+    pub conditions: Vec<BrokerCondition>,
+    /// The brokers that the cluster lists as live, but that do not respond. Further requests to them may hang.
+    pub unresponsive: Vec<i32>,
+}
+
+impl Diagnosis {
+    /// Returns short phrases for the problems that partition metadata does not show, root cause first.
+    pub fn headlines(&self) -> Vec<&'static str> {
+        let all = [
+            (BrokerCondition::CONTROL_PLANE, "Kubernetes API server unreachable"),
+            (BrokerCondition::WRITES, "writes blocked"),
+        ];
+        let is_reported = |kind| self.conditions.iter().any(|condition| condition.kind == kind);
+        all.into_iter().filter(|(kind, _)| is_reported(*kind)).map(|(_, headline)| headline).collect()
+    }
 }
 
 /// An unhealthy partition.
@@ -57,7 +82,7 @@ pub struct UnhealthyPartition {
 pub enum Condition {
     /// The partition has no leader, so it cannot be read or written.
     Offline,
-    /// The ISR is smaller than `min.insync.replicas`, so writes with `acks=all` are rejected.
+    /// The ISR is smaller than `min.insync.replicas` or has an offline member, so writes with `acks=all` fail.
     ReadOnly,
     /// The leader cannot read the tiered records in the bucket, so consumers of old records are blocked.
     RemoteUnavailable,
@@ -72,10 +97,52 @@ impl Cluster {
     /// # Errors
     /// Fails if no broker responds.
     pub async fn health(&self) -> Result<Health> {
-        let (topics, brokers) = (self.topics().await?, self.brokers().await?);
-        let missing = self.down_brokers(&topics, &brokers).await;
-        let brokers: BTreeSet<i32> = brokers.into_iter().map(|broker| broker.id).collect();
-        let remote = join_all(brokers.iter().map(|broker| self.remote_failures(*broker, &topics))).await;
+        Ok(self.diagnose().await?.health)
+    }
+
+    /// Like [`Cluster::health`], and also returns the brokers' conditions.
+    ///
+    /// Every broker is asked, because metadata keeps listing a dead broker while the controller is down.
+    ///
+    /// # Errors
+    /// Fails if no broker responds.
+    pub async fn diagnose(&self) -> Result<Diagnosis> {
+        let (mut topics, listed) = (self.topics().await?, self.brokers().await?);
+        let mut missing = self.down_brokers(&topics, &listed).await;
+        let probes = join_all(listed.iter().map(|broker| self.probe(broker.id))).await;
+        let (mut running, mut unresponsive, mut conditions) = (BTreeSet::new(), Vec::new(), Vec::new());
+        for (broker, probe) in listed.iter().map(|broker| broker.id).zip(probes) {
+            match probe {
+                Ok(reported) => {
+                    running.insert(broker);
+                    conditions.extend(reported);
+                }
+                Err(cause) => {
+                    unresponsive.push(broker);
+                    conditions.push(unresponsive_condition(broker, &cause));
+                }
+            }
+        }
+        for partition in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+            mark_unresponsive(partition, &unresponsive, &conditions);
+        }
+        missing.extend(&unresponsive);
+        missing.sort_unstable();
+        let health = Health {
+            ailing: self.unhealthy_partitions(&topics, &running).await?,
+            brokers: running.into_iter().collect(),
+            missing,
+            partitions: topics.iter().map(|topic| topic.partitions.len()).sum(),
+        };
+        Ok(Diagnosis { health, conditions, unresponsive })
+    }
+
+    async fn unhealthy_partitions(
+        &self,
+        topics: &[Topic],
+        brokers: &BTreeSet<i32>,
+    ) -> Result<Vec<UnhealthyPartition>> {
+        let remote = join_all(brokers.iter().map(|broker| self.remote_failures(*broker, topics))).await;
         let remote: HashMap<(String, i32), String> = remote.into_iter().flatten().collect();
         let remote_failure =
             |topic: &Topic, partition: &Partition| remote.get(&(topic.name.clone(), partition.partition));
@@ -83,6 +150,7 @@ impl Cluster {
             topic.partitions.iter().any(|partition| {
                 partition.leader.is_none()
                     || partition.is_under_replicated()
+                    || partition.has_offline_isr_member()
                     || remote_failure(topic, partition).is_some()
             })
         };
@@ -96,13 +164,16 @@ impl Cluster {
                 let remote_failure = remote_failure(topic, partition);
                 let condition = match partition.leader {
                     None => Condition::Offline,
-                    Some(_) if partition.isr.len() < minimum => Condition::ReadOnly,
+                    Some(_) if partition.isr.len() < minimum.min(partition.replicas.len()) => {
+                        Condition::ReadOnly
+                    }
+                    Some(_) if partition.has_offline_isr_member() => Condition::ReadOnly,
                     Some(_) if remote_failure.is_some() => Condition::RemoteUnavailable,
                     Some(_) if partition.is_under_replicated() => Condition::UnderReplicated,
                     Some(_) => continue,
                 };
                 let adding = moving.get(&(topic.name.clone(), partition.partition));
-                let mut reasons = reasons(partition, &brokers, adding.map_or(&[], Vec::as_slice));
+                let mut reasons = reasons(partition, brokers, adding.map_or(&[], Vec::as_slice));
                 reasons.extend(remote_failure.cloned());
                 ailing.push(UnhealthyPartition {
                     topic: topic.name.clone(),
@@ -113,12 +184,7 @@ impl Cluster {
             }
         }
         ailing.sort_by_key(|ailing| ailing.condition);
-        Ok(Health {
-            brokers: brokers.into_iter().collect(),
-            missing,
-            partitions: topics.iter().map(|topic| topic.partitions.len()).sum(),
-            ailing,
-        })
+        Ok(ailing)
     }
 
     /// Returns the partitions led by `broker` whose tiered records are unavailable, each with the cause.
@@ -177,7 +243,9 @@ impl Cluster {
     /// the user may not list reassignments.
     async fn moving(&self) -> HashMap<(String, i32), Vec<i32>> {
         let request = ListPartitionReassignmentsRequest::default().with_timeout_ms(10_000).with_topics(None);
-        let Ok(response) = self.ask_controller(&request, i16::MAX).await else { return HashMap::new() };
+        let Ok(Ok(response)) = timeout(TIMEOUT, self.ask_controller(&request, i16::MAX)).await else {
+            return HashMap::new();
+        };
         let moves = response.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|partition| {
                 let adding = partition.adding_replicas.iter().map(|id| id.0).collect();
@@ -185,6 +253,30 @@ impl Cluster {
             })
         });
         moves.collect()
+    }
+}
+
+fn unresponsive_condition(broker: i32, cause: &str) -> BrokerCondition {
+    let message = format!(
+        "{cause}. The cluster still lists this broker as live: either it is unreachable only from here, or it is \
+         down and has not been failed over, which in Kubernetes needs the operator and the API server"
+    );
+    BrokerCondition { broker, kind: "Connection".to_owned(), reason: "NotResponding".to_owned(), message }
+}
+
+/// Corrects a partition's metadata for brokers that do not respond. A follower counts as offline only if its
+/// leader reports blocked writes, because the leader may reach a broker that this client cannot.
+fn mark_unresponsive(partition: &mut Partition, unresponsive: &[i32], conditions: &[BrokerCondition]) {
+    partition.leader.take_if(|leader| unresponsive.contains(leader));
+    let is_blocked =
+        |leader| conditions.iter().any(|it| it.broker == leader && it.kind == BrokerCondition::WRITES);
+    for id in unresponsive {
+        if partition.replicas.contains(id)
+            && !partition.offline.contains(id)
+            && partition.leader.is_none_or(is_blocked)
+        {
+            partition.offline.push(*id);
+        }
     }
 }
 

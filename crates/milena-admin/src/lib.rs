@@ -77,7 +77,7 @@ pub use groups::{
     GroupWatch, InFlight, LagSummary, Member, PendingRecord, Progress, RecordPreview, StreamsDetails,
     StreamsTask,
 };
-pub use health::{Condition, Health, REMOTE_FAILURE_TAG, UnhealthyPartition};
+pub use health::{Condition, Diagnosis, Health, REMOTE_FAILURE_TAG, UnhealthyPartition};
 pub use log_dirs::{LogDir, Replica};
 pub use mirrors::{Mirror, MirrorCondition, MirrorSwitch, MirroredTopic, PossiblyMissingRecords};
 pub use offsets::{OffsetSpec, Offsets};

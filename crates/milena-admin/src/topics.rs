@@ -50,6 +50,11 @@ impl Partition {
     pub fn is_under_replicated(&self) -> bool {
         self.isr.len() < self.replicas.len()
     }
+
+    /// Returns true if the ISR still contains an offline replica, which `acks=all` writes wait for.
+    pub fn has_offline_isr_member(&self) -> bool {
+        self.offline.iter().any(|id| self.isr.contains(id))
+    }
 }
 
 impl Topic {

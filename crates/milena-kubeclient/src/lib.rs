@@ -14,6 +14,7 @@ mod access;
 mod annotation;
 mod backoff;
 mod client;
+mod explain;
 mod guarded;
 mod kubeconfig;
 mod proxy;
@@ -26,6 +27,7 @@ pub use access::{Access, Identity, Plugin, Secret, Token, Trust};
 pub use annotation::Annotation;
 pub use backoff::WatchBackoff;
 pub use client::{builder, client, never_connected};
+pub use explain::{explain_error, explain_unready_pod};
 pub use guarded::Guarded;
 pub use write_timeout::{LONGEST_WRITE, WriteTimeout};
 

@@ -87,6 +87,8 @@ pub struct Metrics {
     pub replication_lag: Gauge,
     /// ISR shrinks.
     pub isr_shrinks: Counter,
+    /// ISR shrinks that removed a follower that was still connected.
+    pub(crate) isr_lag_shrinks: Counter,
     /// ISR expansions. Also counts when an existing member's ISR entry is renewed after that broker may have
     /// lost records.
     pub isr_expands: Counter,
@@ -213,6 +215,7 @@ impl Metrics {
         let bytes_out = counter("fetched_bytes", "Bytes of record batches sent to consumers");
         let batches_in = counter("produced_batches", "Record batches received from producers");
         let isr_shrinks = counter("isr_shrinks", "ISR shrinks of partitions that this broker leads");
+        let isr_lag_shrinks = counter("isr_lag_shrinks", "ISR shrinks that removed a connected follower");
         let isr_expands = counter("isr_expands", "ISR expansions of partitions that this broker leads");
         let refused_connections = counter(
             "refused_connections",
@@ -296,6 +299,8 @@ impl Metrics {
         let queued_response_bytes = gauge("queued_response_bytes", help);
         let coordination_reachable =
             gauge("coordination_reachable", "1 while the control plane can be reached");
+        // In standalone mode, the control plane is in this process.
+        coordination_reachable.set(1);
         let cleaner = Arc::<CleanerMetrics>::default();
         cleaner.register(&mut registry);
         let trail = Arc::<AuditLog>::default();
@@ -338,6 +343,7 @@ impl Metrics {
             at_min_isr,
             replication_lag,
             isr_shrinks,
+            isr_lag_shrinks,
             isr_expands,
             fetch_sessions,
             fetch_session_partitions,

@@ -38,6 +38,7 @@ use std::{
 
 use milena_control::cluster::ClusterImage;
 use milena_replicas::{Partition, View};
+use milena_replication::PeerHealth;
 use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, mpsc, watch},
@@ -208,6 +209,11 @@ impl Replication {
     /// Returns whether a broker that is down is still listed in metadata responses.
     pub fn is_listed(&self, broker: i32) -> bool {
         self.health.lock().is_listed(broker, Instant::now())
+    }
+
+    /// Returns the health of a broker as a follower of `partition`.
+    pub fn follower_health(&self, broker: i32, partition: &Partition) -> PeerHealth {
+        self.health.lock().peer_health(broker, &partition.key())
     }
 
     /// Returns a snapshot of the other brokers' health, after ending any expired grace periods.

@@ -20,6 +20,7 @@ export const overview = {
   render(told) {
     return [
       verdict(told),
+      brokerProblems(told),
       troubles(told),
       notAdvancingGroups(told.lagging),
       moving(told),
@@ -34,22 +35,31 @@ export const overview = {
   },
 };
 
-function verdict({ brokers: running, away, topics, internalTopics, partitions, offline, behind, full, lagging, topicsHidden }) {
+function verdict({ brokers: running, away, topics, internalTopics, partitions, offline, behind, readOnly, headlines, conditions, full, lagging, topicsHidden }) {
   const wrong = [
+    ...headlines,
     topicsHidden && "Not authorized to see any topics",
     away.length && `${many(away.length, "broker")} down`,
     offline && `${many(offline, "partition")} offline`,
-    behind && `${many(behind, "partition")} under-replicated`,
+    readOnly && `${many(readOnly, "partition")} failing acks=all writes`,
+    behind > readOnly && `${many(behind - readOnly, "partition")} under-replicated`,
+    !headlines.length && conditions.length && many(conditions.length, "broker problem"),
     full && `${many(full, "disk")} full or offline`,
     lagging.stuck && many(lagging.stuck, "consumer group is stalled", "consumer groups are stalled"),
   ].filter(Boolean);
-  const state = offline || full ? "bad" : wrong.length ? "warn" : "good";
+  const state = offline || readOnly || full || headlines.length ? "bad" : wrong.length ? "warn" : "good";
   return h(
     "div",
     { class: `verdict ${state}` },
-    h("h1", null, wrong.length ? wrong.join(", ") : "Cluster is healthy"),
+    h("h1", null, wrong.length ? wrong.join(", ").replace(/^./, (first) => first.toUpperCase()) : "Cluster is healthy"),
     h("p", { class: "dim" }, topicsHidden ? NO_TOPICS_ALLOWED : [many(running.length, "broker"), many(topics, "topic"), internalTopics && `${count(internalTopics)} internal`, many(partitions, "partition")].filter(Boolean).join(" · ")),
   );
+}
+
+function brokerProblems({ conditions }) {
+  if (!conditions.length) return null;
+  const item = ({ broker, type, reason, message }) => h("li", null, h("b", null, `Broker ${broker}: ${type} (${reason})`), ` ${message}`);
+  return h("section", { key: "problems" }, h("h2", null, "Broker problems"), h("ul", { class: "causes" }, conditions.map(item)));
 }
 
 function notAdvancingGroups({ groups, all, still, error }) {

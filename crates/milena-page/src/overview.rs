@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use milena_admin::{Broker, Condition, LogDir, Reassignment, Topic, UnhealthyPartition};
+use hyper::StatusCode;
+use milena_admin::{Broker, BrokerCondition, Condition, LogDir, Reassignment, Topic, UnhealthyPartition};
 use serde::Serialize;
 
 use crate::{
-    answer::{self, ApiResult},
+    answer::{self, ApiError, ApiResult},
     sessions::Session,
 };
 
@@ -28,6 +29,10 @@ struct Overview<'a> {
     partitions: usize,
     offline: usize,
     behind: usize,
+    /// Number of partitions in `behind` that fail `acks=all` writes.
+    read_only: usize,
+    headlines: Vec<&'static str>,
+    conditions: &'a [BrokerCondition],
     /// Number of log directories that are offline or full.
     full: usize,
     causes: Vec<Cause>,
@@ -78,24 +83,25 @@ struct Cause {
 /// Handles `/api/overview`: cluster health and broker load.
 pub async fn answer(session: &Session) -> ApiResult {
     let cluster = session.cluster().await?;
-    let (seen, topics, health, disks, moves) = futures::join!(
-        cluster.overview(),
-        session.topics(),
-        session.health(),
-        session.disks(),
-        cluster.reassignments()
-    );
-    let (seen, topics, health) = (seen?, topics?, health?);
+    let (seen, topics, diagnosis) =
+        futures::try_join!(cluster.overview(), session.topics(), session.health())?;
+    let health = &diagnosis.health;
     let topics_hidden = topics.is_empty() && session.hides_topics().await?;
-    // The user may be authorized to describe topics, but not log directories and reassignments.
-    let (disks, moves) = (disks.unwrap_or_default(), moves.unwrap_or_default());
+    let (disks, moves) = if diagnosis.unresponsive.is_empty() {
+        // The user may be authorized to describe topics, but not log directories and reassignments.
+        let (disks, moves) = futures::join!(session.disks(), cluster.reassignments());
+        (disks.unwrap_or_default(), moves.unwrap_or_default())
+    } else {
+        Default::default()
+    };
     let loads = loads(&topics, &disks);
     let load = |id| loads.get(&id).copied().unwrap_or_default();
     let troubles = without_reassigning(&health.ailing, &moves);
     let offline = troubles.iter().filter(|ailing| ailing.condition == Condition::Offline).count();
     let row =
         |broker: Broker| BrokerRow { load: load(broker.id), disks: disks_of(&disks, broker.id), broker };
-    let brokers: Vec<BrokerRow<'_>> = seen.brokers.into_iter().map(row).collect();
+    let brokers: Vec<BrokerRow<'_>> =
+        seen.brokers.into_iter().filter(|broker| !health.missing.contains(&broker.id)).map(row).collect();
     let unusable = |disk: &&Disk<'_>| disk.error.is_some() || disk.free == Some(0);
     let internal_topics = topics.iter().filter(|topic| topic.internal).count();
     answer::json(&Overview {
@@ -108,12 +114,26 @@ pub async fn answer(session: &Session) -> ApiResult {
         partitions: health.partitions,
         offline,
         behind: troubles.len() - offline,
+        read_only: troubles.iter().filter(|ailing| ailing.condition == Condition::ReadOnly).count(),
+        headlines: diagnosis.headlines(),
+        conditions: &diagnosis.conditions,
         causes: causes(&troubles),
         troubles: troubles.into_iter().take(OVERVIEW_PARTITIONS).collect(),
         moving: moves.len(),
         moves: moves.get(..OVERVIEW_PARTITIONS).unwrap_or(&moves),
         brokers,
     })
+}
+
+/// Loads a section of the overview that needs every broker. Fails at once if one is unresponsive, so that the
+/// section does not hold up the diagnosis.
+pub async fn section(session: &Session, load: impl Future<Output = ApiResult>) -> ApiResult {
+    match session.health().await?.unresponsive.first() {
+        Some(id) => {
+            Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, format!("broker {id} does not respond")))
+        }
+        None => load.await,
+    }
 }
 
 /// Returns the unhealthy partitions, except those whose only problem is that the replicas added by a

@@ -58,8 +58,8 @@ async fn find(page: &Page, route: &str, call: ApiRequest) -> ApiResult {
             answer::json(&page.host.traffic().await)
         }
         "topics" => topics::answer(session, &call).await,
-        "busiest" => topics::busiest(session).await.or_else(section_error),
-        "lagging" => groups::lagging(session).await.or_else(section_error),
+        "busiest" => overview::section(session, topics::busiest(session)).await.or_else(section_error),
+        "lagging" => overview::section(session, groups::lagging(session)).await.or_else(section_error),
         "clients" => clients::connected(session, &call).await,
         "applications" => traffic::by_application(session, &call).await,
         "costs" => traffic::costs(session, &call).await,

@@ -7,7 +7,7 @@ use std::{
 };
 
 use hyper::StatusCode;
-use milena_admin::{Cluster, Config, DeletedTopic, GroupWatch, Health, LogDir, Result, Topic};
+use milena_admin::{Cluster, Config, DeletedTopic, Diagnosis, GroupWatch, LogDir, Result, Topic};
 use tokio::sync::OnceCell;
 
 use crate::{Credentials, Host, answer::ApiError, cache::Cached, groups::Lags, rates::Rates};
@@ -31,7 +31,7 @@ pub struct Session {
     config: Config,
     cluster: OnceCell<Cluster>,
     topics: Cached<Vec<Topic>>,
-    health: Cached<Health>,
+    health: Cached<Diagnosis>,
     disks: Cached<Vec<LogDir>>,
     deleted: Cached<Vec<DeletedTopic>>,
     /// Lag of all groups.
@@ -118,10 +118,10 @@ impl Session {
         Ok(*self.hides_topics.get_or_init(|| cluster.hides_topics()).await)
     }
 
-    /// Returns the health of all partitions.
-    pub async fn health(&self) -> Result<Arc<Health>> {
+    /// Returns the health of all partitions and brokers.
+    pub async fn health(&self) -> Result<Arc<Diagnosis>> {
         let cluster = self.cluster().await?;
-        self.health.get(|| cluster.health()).await
+        self.health.get(|| cluster.diagnose()).await
     }
 
     /// Returns log sizes and free disk space.

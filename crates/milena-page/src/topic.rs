@@ -36,13 +36,13 @@ pub async fn partitions(session: &Session, call: &ApiRequest) -> ApiResult {
         session.health(),
         session.disks()
     );
-    let (earliest, latest, health, disks) = (earliest?, latest?, health?, disks.unwrap_or_default());
+    let (earliest, latest, diagnosis, disks) = (earliest?, latest?, health?, disks.unwrap_or_default());
     let mut sizes: HashMap<i32, i64> = HashMap::new();
     for replica in disks.iter().flat_map(|dir| &dir.replicas).filter(|replica| replica.topic == topic.name) {
         let size = sizes.entry(replica.partition).or_default();
         *size = replica.size.max(*size);
     }
-    let ailing = health.ailing.iter().filter(|ailing| ailing.topic == topic.name);
+    let ailing = diagnosis.health.ailing.iter().filter(|ailing| ailing.topic == topic.name);
     let reasons: HashMap<i32, &[String]> =
         ailing.map(|ailing| (ailing.partition.partition, ailing.reasons.as_slice())).collect();
     let rows = topic.partitions.iter().map(|partition| {

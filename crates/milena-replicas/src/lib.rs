@@ -24,6 +24,7 @@ mod error;
 mod follow;
 mod follower_slots;
 mod guard;
+mod health;
 mod hosted;
 mod leadership;
 mod log_start;

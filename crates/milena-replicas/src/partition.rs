@@ -36,7 +36,7 @@ use super::{
 use crate::clock;
 
 /// Minimum interval between log lines about a partition's storage errors.
-const ERROR_LOG_INTERVAL_MS: i64 = 10_000;
+pub(super) const ERROR_LOG_INTERVAL_MS: i64 = 10_000;
 
 /// A replica on this broker. An append holds the log's lock during its I/O. Replication messages take only
 /// the replication lock. Reads and waits for an acknowledgement take neither.
@@ -73,7 +73,7 @@ pub struct Partition {
     pub(super) durable_end: AtomicI64,
     /// Time at which a storage error was last logged. Logging is rate-limited, because clients retry a failed
     /// request many times per second.
-    error_logged_at_ms: AtomicI64,
+    pub(super) error_logged_at_ms: AtomicI64,
     /// Whether corrupt records were found on disk.
     damaged: AtomicBool,
     pub(super) waiters: Waiters,

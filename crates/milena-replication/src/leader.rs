@@ -42,6 +42,8 @@ pub struct Leader {
     /// Offset up to which the leader's own log counts toward the high watermark. Below `log_end` while
     /// `flush.messages` requires a sync.
     durable_end: i64,
+    /// Time at which a sync last made progress, or at which none was outstanding, in milliseconds.
+    synced_ms: i64,
     high_watermark: i64,
 }
 
@@ -102,6 +104,7 @@ impl Leader {
             // This can be below `log_end`, because records that this broker appended as a follower may not be
             // synced to disk yet.
             durable_end: durable_end.min(log_end),
+            synced_ms: now_ms,
             high_watermark: high_watermark.min(log_end),
         };
         leader.advance();
@@ -167,6 +170,9 @@ impl Leader {
             if position.log_end >= self.log_end {
                 position.caught_up_ms = position.caught_up_ms.max(now_ms);
             }
+        }
+        if durable_end > self.durable_end || self.durable_end >= self.log_end {
+            self.synced_ms = now_ms;
         }
         self.log_end = log_end;
         self.durable_end = durable_end;

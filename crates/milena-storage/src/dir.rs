@@ -320,6 +320,11 @@ impl LogDir {
         self.disk.is_low_on_space()
     }
 
+    /// Returns the bytes that produce requests may still use, as of the last measurement.
+    pub fn available_bytes(&self) -> u64 {
+        self.disk.available_bytes()
+    }
+
     /// Returns the reason if the directory is offline after an I/O failure. It stays offline until the broker
     /// restarts.
     pub fn failure(&self) -> Option<&str> {

@@ -26,7 +26,9 @@ pub fn for_error(error: &Error) -> Option<String> {
             "Pass -X schema.registry.url=http://HOST:8081. To enable the built-in registry, set `schemaRegistry: {}` in the KafkaCluster. A standalone broker serves it if port 8081 (or the port in --schemas-listen) is free."
         }
         Error::Unreachable { address, reason } => unreachable(address, reason),
-        Error::Lost { reason, .. } if reason.contains("peer closed the connection") => CLOSED_PORT_ADVICE,
+        Error::Lost { reason, .. } if reason.contains("peer closed the connection") => {
+            "The broker has stopped or restarted, or it requires authentication. In that case, set -X security.protocol to SASL_SSL or SASL_PLAINTEXT."
+        }
         Error::Login { reason, .. } if reason.contains("UNSUPPORTED_SASL_MECHANISM") => {
             "Select a mechanism that the broker supports with -X sasl.mechanism=…."
         }
@@ -66,7 +68,7 @@ pub fn for_error(error: &Error) -> Option<String> {
     Some(text.to_owned())
 }
 
-const CLOSED_PORT_ADVICE: &str = "The port may require TLS or authentication. Set -X security.protocol to SASL_SSL, SASL_PLAINTEXT or SSL.";
+const CLOSED_PORT_ADVICE: &str = "Check that the broker is running. If it is, the port may require TLS or authentication: set -X security.protocol to SASL_SSL, SASL_PLAINTEXT or SSL.";
 
 fn unreachable(address: &str, reason: &str) -> &'static str {
     /// Fragments of operating system and TLS errors, each with its hint.

@@ -73,7 +73,7 @@ pub async fn run(mut args: Args, out: &mut Out) -> CommandResult {
         Command::Produce(args) => produce::run(args, &cluster, names_registry, out).await,
         Command::Groups(args) => groups::run(args, &cluster, out).await,
         Command::Brokers => brokers::run(&cluster, out).await,
-        Command::Health(args) => health::run(args, &cluster, out).await,
+        Command::Health(health) => health::run(health, &args.connect, &cluster, out).await,
         Command::LogLevels(args) => log_levels::run(args, &cluster, out).await,
         Command::LogDirs(args) => log_dirs::run(args, &cluster, out).await,
         Command::Configs(args) => configs::run(args, &cluster, out).await,

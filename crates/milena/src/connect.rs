@@ -92,7 +92,20 @@ pub async fn connect_with(args: &Connect, properties: Properties) -> Result<Clus
     if io::stderr().is_terminal() {
         eprintln!("KafkaCluster {}", escape::line(&found));
     }
-    Ok(Cluster::connect(config).await?)
+    match Cluster::connect(config).await {
+        // A port-forward to a stopped container closes just like a port that expects TLS.
+        Err(error @ Error::Unreachable { .. }) => match kubernetes::pod_problems(args).await.as_slice() {
+            [] => Err(error.into()),
+            problems => Err(CommandError::new_with_advice(error, problems.join("\n"))),
+        },
+        result => Ok(result?),
+    }
+}
+
+/// Returns whether `cluster` was selected by Kubernetes flags, or is reached through port-forwards.
+pub fn uses_kubernetes(args: &Connect, cluster: &Cluster) -> bool {
+    args.selects_kafka_cluster()
+        || cluster.config().bootstrap.iter().any(|endpoint| endpoint.broker.is_some())
 }
 
 /// Returns the pod's hostname as the bootstrap address when running in a pod. If the client connected to

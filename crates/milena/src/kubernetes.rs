@@ -7,7 +7,7 @@ mod pods;
 pub mod secrets;
 pub mod support;
 
-use std::{env, sync::Arc, time::Duration};
+use std::{env, io, sync::Arc, time::Duration};
 
 use kube::{Client, api::ListParams, core::Request};
 use milena_admin::{Config, Endpoint, Properties};
@@ -27,6 +27,8 @@ const POD_CLIENT_PORT: u16 = 9092;
 /// Maximum number of pods to use as bootstrap servers, because some may be down.
 const BOOTSTRAP_PODS: usize = 5;
 
+const OUTAGE_ADVICE: &str = "Brokers keep serving without it, but if one of them is also down, acks=all writes stall. \
+    To ask the brokers directly, run `milena health --bootstrap-server HOST:PORT` with the address that your applications use.";
 const UNAUTHORIZED_MESSAGE: &str = "the API server does not accept the kubeconfig's credentials (401 Unauthorized): log in again, as you do for kubectl";
 
 #[derive(Deserialize)]
@@ -169,16 +171,37 @@ async fn list(client: &Client, place: &str, name: Option<&str>) -> Result<Vec<Ka
         Ok(list) => Ok(list.items),
         // The CRDs are not installed.
         Err(kube::Error::Api(status)) if status.code == 404 => Ok(Vec::new()),
+        Err(error) if is_outage(&error) => Err(CommandError::new_with_advice(
+            format!("the Kubernetes API server is unavailable: {}", cause(&error)),
+            OUTAGE_ADVICE,
+        )),
         Err(error) => Err(CommandError::new(format!("KafkaClusters cannot be listed: {}", cause(&error)))),
     }
+}
+
+fn is_outage(error: &kube::Error) -> bool {
+    match error {
+        kube::Error::Api(status) => status.code >= 500,
+        kube::Error::Service(cause) if cause.is::<io::Error>() => true,
+        other => milena_kubeclient::never_connected(other),
+    }
+}
+
+/// Returns a line for each broker pod that is missing or unready. The list is empty if pods cannot be read.
+pub async fn pod_problems(args: &Connect) -> Vec<String> {
+    let Ok(access) = access(args) else { return Vec::new() };
+    let Ok((client, KafkaCluster { metadata, spec, .. })) = select(&access, args).await else {
+        return Vec::new();
+    };
+    let pods = Pods { cluster: metadata.name, brokers: spec.brokers, pools: spec.pools };
+    pods.problems(client, &metadata.namespace).await
 }
 
 /// Returns the cause of an API server error, without kube's wrapper text.
 fn cause(error: &kube::Error) -> String {
     match error {
-        kube::Error::Service(cause) => cause.to_string(),
         kube::Error::Api(status) if status.code == 401 => UNAUTHORIZED_MESSAGE.to_owned(),
-        other => other.to_string(),
+        other => milena_kubeclient::explain_error(other),
     }
 }
 

@@ -16,6 +16,10 @@ pub async fn find(_: Properties, _: &Connect) -> Result<(Config, String), Comman
     Err(unsupported_error())
 }
 
+pub async fn pod_problems(_: &Connect) -> Vec<String> {
+    Vec::new()
+}
+
 fn unsupported_error() -> CommandError {
     CommandError::new_with_advice(
         "this build has no Kubernetes support",

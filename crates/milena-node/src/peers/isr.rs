@@ -200,6 +200,13 @@ async fn propose_changes(
         debug!(partition = %partition.name(), outcome = result, "ISR change completed");
         made.fetch_add(usize::from(outcome == Outcome::Succeeded), Ordering::Relaxed);
         peers.node.metrics.count_isr_change(change, outcome);
+        // A broker that restarts closes its sessions, whereas a slow one keeps them.
+        let is_running = |id| {
+            peers.replication.has_session(id) && health.peer_health(id, &partition.key()) != PeerHealth::Dead
+        };
+        if outcome == Outcome::Succeeded && removed_followers(change).any(is_running) {
+            peers.node.metrics.isr_lag_shrinks.inc();
+        }
         partition.answered(change, outcome);
     };
     peers.node.control.change_isr(changes, Box::new(answered)).await;
@@ -218,6 +225,11 @@ async fn propose_changes(
     let moved =
         |(partition, change): (Arc<Partition>, Change)| change.new.is_reassigning().then_some(partition);
     proposed.into_iter().filter_map(moved).collect()
+}
+
+/// Returns the brokers that leave the ISR but remain replicas.
+fn removed_followers(Change { old, new }: &Change) -> impl Iterator<Item = i32> {
+    new.replicas.iter().copied().filter(|id| old.in_isr(*id).is_some() && new.in_isr(*id).is_none())
 }
 
 /// Returns the brokers that the `proposed` changes remove from an ISR because they are considered dead. Such

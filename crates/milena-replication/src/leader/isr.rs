@@ -182,6 +182,30 @@ impl Leader {
         self.advance()
     }
 
+    /// Returns a broker that `acks=all` writes must wait for, and that is down or has kept them waiting for
+    /// more than `max_wait_ms`. It is this broker if its own sync is overdue. No decision depends on the result.
+    pub fn stalled_replica(
+        &self,
+        now_ms: i64,
+        max_wait_ms: i64,
+        is_down: impl Fn(i32) -> bool,
+    ) -> Option<i32> {
+        if self.durable_end < self.log_end && now_ms.saturating_sub(self.synced_ms) > max_wait_ms {
+            return Some(self.me);
+        }
+        let proposed = self.pending.iter().flat_map(|pending| &pending.change.new.isr);
+        let all_replicas = self.state.replicas.iter().filter(|_| self.leadership == Leadership::Resumed);
+        let all_replicas = all_replicas.map(|id| Member {
+            broker: *id,
+            generation: self.follower(*id).map(|position| position.generation).unwrap_or_default(),
+        });
+        let awaited = self.state.isr.iter().chain(proposed).copied().chain(all_replicas);
+        awaited
+            .filter(|member| member.broker != self.me)
+            .find(|member| is_down(member.broker) || self.is_behind(*member, now_ms, max_wait_ms))
+            .map(|member| member.broker)
+    }
+
     /// Returns whether an ISR change is pending.
     pub fn has_pending_change(&self) -> bool {
         self.pending.is_some()

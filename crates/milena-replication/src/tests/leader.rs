@@ -195,3 +195,29 @@ fn the_leaders_own_copy_counts_as_far_as_it_is_durable() {
     assert!(leader.appended(12, 12, 0), "the follower need not fetch again");
     assert_eq!(leader.high_watermark(), 12);
 }
+
+#[test]
+fn lagging_follower_stalls_writes_until_its_removal_is_stored() {
+    let mut leader = lead(&three(5, &[ME, B, C]), 2);
+    fetched(&mut leader, B, 10);
+    fetched(&mut leader, C, 10);
+    let stalled = |leader: &Leader, now_ms| leader.stalled_replica(now_ms, 5, |_| false);
+    assert_eq!(stalled(&leader, 100), None, "the partition is idle");
+    leader.appended(11, 11, 100);
+    fetched_at(&mut leader, B, 11, 100);
+    let change = leader.propose(106, 5, all_healthy).unwrap();
+    assert_eq!([105, 106].map(|now_ms| stalled(&leader, now_ms)), [None, Some(member(C).broker)]);
+    leader.committed(&change.new);
+    assert_eq!(stalled(&leader, 106), None);
+}
+
+#[test]
+fn sync_without_progress_stalls_writes() {
+    let mut leader = lead(&state(ALONE), 1);
+    for (log_end, durable_end, now_ms, expected) in
+        [(11, 10, 100, None), (12, 10, 106, Some(0)), (13, 11, 107, None)]
+    {
+        leader.appended(log_end, durable_end, now_ms);
+        assert_eq!(leader.stalled_replica(now_ms, 5, |_| false), expected);
+    }
+}

@@ -247,6 +247,12 @@ impl Disk {
         self.free_space.is_low()
     }
 
+    /// Returns the free bytes above the reserve.
+    pub(crate) fn available_bytes(&self) -> u64 {
+        let (free, reserved) = self.free_space.free_and_reserved();
+        free.saturating_sub(reserved)
+    }
+
     /// Makes everything in the directory durable, with a single system call if the file system supports it.
     /// An error can stem from a write to any file on the file system since the last call.
     pub(crate) fn sync_all(&self) -> Result<(), StorageError> {

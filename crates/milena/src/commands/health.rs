@@ -1,6 +1,6 @@
 //! `milena health`
 
-use milena_admin::{BrokerCondition, Cluster, Condition, Health, UnhealthyPartition};
+use milena_admin::{BrokerCondition, Cluster, Condition, Diagnosis, Health, UnhealthyPartition};
 use serde::Serialize;
 
 use super::{
@@ -11,7 +11,9 @@ use super::{
 };
 use crate::{
     CommandError, CommandResult,
-    args::{Output, StallThreshold},
+    args::{Connect, Output, StallThreshold},
+    connect::uses_kubernetes,
+    kubernetes::pod_problems,
     output::{Cell, Out, Style, Table, count},
 };
 
@@ -33,20 +35,27 @@ struct HealthReport {
     mirrors: Vec<MirrorProblem>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     conditions: Vec<BrokerCondition>,
+    /// Why the pods of brokers that are down are not ready.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pods: Vec<String>,
 }
 
-pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
-    let health = cluster.health().await?;
+pub async fn run(args: Args, connect: &Connect, cluster: &Cluster, out: &mut Out) -> CommandResult {
+    let diagnosis = cluster.diagnose().await?;
+    let headlines = diagnosis.headlines();
+    let Diagnosis { health, conditions, unresponsive, .. } = diagnosis;
     let topics_hidden = health.partitions == 0 && cluster.hides_topics().await;
-    // Skip the consumer groups if any partition is offline. Their coordinators may then be offline too, and
+    // Skip the consumer groups during an outage. Their coordinators may then be offline too, and
     // the health report must not hang waiting for them.
     let is_offline = health.ailing.iter().any(|ailing| ailing.condition == Condition::Offline);
-    let groups = if is_offline { Vec::new() } else { cluster.groups().await.unwrap_or_default() };
+    let is_outage = is_offline || !unresponsive.is_empty() || !headlines.is_empty();
+    let groups = if is_outage { Vec::new() } else { cluster.groups().await.unwrap_or_default() };
     let mut standing_still = with_lag_summary(groups, args.still_after, cluster).await;
     standing_still.retain(|group| group.standing.stands_still);
-    let conditions = cluster.broker_conditions(&health.brokers).await;
+    let has_down_pods = !health.missing.is_empty() && uses_kubernetes(connect, cluster);
+    let pods = if has_down_pods { pod_problems(connect).await } else { Vec::new() };
     let mirrors = find_problems(cluster).await;
-    let report = HealthReport { health, topics_hidden, standing_still, mirrors, conditions };
+    let report = HealthReport { health, topics_hidden, standing_still, mirrors, conditions, pods };
     let (ailing, still) = (&report.health.ailing, &report.standing_still);
     match out.format() {
         Output::Json | Output::Yaml => out.value(&report)?,
@@ -55,8 +64,9 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult 
             let mut tables = Vec::new();
             tables.extend((!ailing.is_empty()).then(|| table(ailing)));
             tables.extend((!still.is_empty()).then(|| groups_table(still, false)));
-            let mut lines = vec![report.verdict()];
+            let mut lines = vec![report.verdict(&headlines)];
             lines.extend(report.conditions.iter().map(ToString::to_string));
+            lines.extend(report.pods.iter().cloned());
             out.message(&(lines.join("\n") + if tables.is_empty() { "" } else { "\n" }))?;
             out.tables(&tables, usize::MAX)?;
             report.mirrors.iter().try_for_each(|problem| out.message(&problem.to_string()))?;
@@ -72,7 +82,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult 
 }
 
 impl HealthReport {
-    fn verdict(&self) -> String {
+    fn verdict(&self, headlines: &[&str]) -> String {
         let health = &self.health;
         let (brokers, partitions) =
             (count(health.brokers.len(), "broker"), count(health.partitions, "partition"));
@@ -83,6 +93,7 @@ impl HealthReport {
         };
         let running = format!("{brokers} running{away}");
         match (health.ailing.len(), self.standing_still.len()) {
+            _ if !headlines.is_empty() => format!("Unhealthy: {}; {running}.", headlines.join(", ")),
             (0, _) if !self.conditions.is_empty() => {
                 format!("Unhealthy: brokers report {}; {running}.", count(self.conditions.len(), "problem"))
             }
@@ -111,6 +122,9 @@ fn table(ailing: &[UnhealthyPartition]) -> Table {
     for ailing in ailing {
         let state = match ailing.condition {
             Condition::Offline => Cell::styled("offline", Style::Bad),
+            Condition::ReadOnly if ailing.partition.has_offline_isr_member() => {
+                Cell::styled("writes blocked", Style::Bad)
+            }
             Condition::ReadOnly => Cell::styled("under min ISR", Style::Bad),
             Condition::RemoteUnavailable => Cell::styled("tiered records unavailable", Style::Bad),
             Condition::UnderReplicated => Cell::styled("under-replicated", Style::Warn),

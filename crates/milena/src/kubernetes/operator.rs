@@ -71,7 +71,9 @@ async fn find_operator(client: &Client, namespace: Option<&str>) -> Result<(Stri
         .list(&ListParams::default().labels(OPERATOR_LABEL));
     let found: Objects =
         client.request(request.map_err(CommandError::new)?).await.map_err(|error| match &error {
-            kube::Error::Api(status) if status.code != 401 => CommandError::new_with_advice(error, advice),
+            kube::Error::Api(status) if status.code != 401 => {
+                CommandError::new_with_advice(super::cause(&error), advice)
+            }
             _ => CommandError::new(super::cause(&error)),
         })?;
     match <[Object; 1]>::try_from(found.items) {

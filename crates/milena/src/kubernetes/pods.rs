@@ -1,6 +1,12 @@
-//! Maps the broker ids of a KafkaCluster to pod names.
+//! Maps the broker ids of a KafkaCluster to pods, and explains why they are not ready.
 
+use k8s_openapi::api::core::v1::Pod;
+use kube::{Api, Client, ResourceExt as _, api::ListParams};
+use milena_kubeclient::explain_unready_pod;
 use serde::Deserialize;
+
+/// Maximum number of pods whose problems are listed.
+const MAX_PROBLEMS: usize = 10;
 
 /// The fields of a `spec.pools` entry that the CLI needs.
 #[derive(Clone, Deserialize)]
@@ -27,6 +33,28 @@ impl Pods {
         let pooled =
             self.pools.iter().flat_map(|pool| pool.first_id..pool.first_id.saturating_add(pool.brokers));
         (0..self.brokers).chain(pooled)
+    }
+
+    /// Returns a line for each pod that is missing or unready.
+    pub async fn problems(&self, client: Client, namespace: &str) -> Vec<String> {
+        let selector = ListParams::default().labels(&format!("milena.dev/cluster={}", self.cluster));
+        let Ok(pods) = Api::<Pod>::namespaced(client, namespace).list(&selector).await else {
+            return Vec::new();
+        };
+        let describe = |kind, name: &str| format!("see `kubectl -n {namespace} describe {kind} {name}`");
+        let problem = |name: String| {
+            let Some(pod) = pods.iter().find(|pod| pod.name_any() == name) else {
+                return Some(format!("there is no pod {name}; {}", describe("kafkacluster", &self.cluster)));
+            };
+            let status = pod.status.as_ref()?;
+            if status.conditions.iter().flatten().any(|it| it.type_ == "Ready" && it.status == "True") {
+                return None;
+            }
+            let state = status.phase.as_deref().filter(|phase| *phase != "Running").unwrap_or("not ready");
+            let cause = explain_unready_pod(pod).unwrap_or_else(|| describe("pod", &name));
+            Some(format!("pod {name} is {state}: {cause}"))
+        };
+        self.ids().map(|id| self.name_of(id)).filter_map(problem).take(MAX_PROBLEMS).collect()
     }
 
     /// Returns the pod name of a broker, including a broker that its pool is about to remove.

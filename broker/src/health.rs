@@ -1,0 +1,196 @@
+//! Finds what keeps this broker from acknowledging writes, for `milena health`, the web console and alerts.
+//!
+//! Only local state is used. Partition metadata is not enough, because it stops changing when the API server
+//! is down.
+
+mod metrics;
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+use milena_admin::BrokerCondition;
+use milena_crds::mirror::Phase;
+use milena_node::{memory::ClientState, node::Node, peers::Peers};
+use milena_replicas::{Partition, View, stalls::aside};
+use milena_replication::PeerHealth;
+
+pub use metrics::HealthMetrics;
+
+/// Time for which writes must have waited for a replica before they count as blocked, in milliseconds.
+const MAX_REPLICA_WAIT_MS: i64 = 5_000;
+/// Time that one check waits for logs that are busy with I/O.
+const MAX_LOG_WAIT: Duration = Duration::from_secs(2);
+
+/// Why a leader cannot acknowledge writes. An ISR below `min.insync.replicas` is not listed, because partition
+/// metadata shows it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Blocker {
+    Follower(i32),
+    IsrChange,
+    DiskFull,
+    DiskStalled,
+    LogFailing,
+    Manifest,
+    NotLeading,
+    MirrorMissing,
+    MirrorSwitching,
+}
+
+impl Blocker {
+    /// Returns the condition's reason, and the cause with its remedy.
+    fn describe(self, has_api_server: bool) -> (&'static str, String) {
+        let (reason, cause) = match self {
+            Blocker::Follower(id) => {
+                let remedy = match has_api_server {
+                    true => {
+                        "If this persists, check that broker, and this broker's log for rejected ISR changes"
+                    }
+                    false => {
+                        "The ISR cannot shrink without the API server. Bring back the API server or that broker"
+                    }
+                };
+                return (
+                    "WaitingForReplica",
+                    format!("acks=all writes wait for broker {id}, which is down or stalled. {remedy}"),
+                );
+            }
+            Blocker::IsrChange => ("IsrChangePending", "the API server has not stored an ISR change yet"),
+            Blocker::DiskFull => {
+                ("DiskFull", "the disk is full. Expand the volume, or lower the topics' retention")
+            }
+            Blocker::DiskStalled => ("DiskStalled", "the disk does not complete writes. Check the volume"),
+            Blocker::LogFailing => ("LogFailing", "the log has I/O errors. The broker's log gives the cause"),
+            Blocker::Manifest => {
+                ("WaitingForBucket", "the log is empty, and needs its start offset from the bucket")
+            }
+            Blocker::NotLeading => (
+                "WaitingForElection",
+                "the leader has stepped down. Electing another needs the operator and the API server",
+            ),
+            Blocker::MirrorMissing => {
+                ("MirrorMissing", "their KafkaMirror was deleted before the cutover. Create it again")
+            }
+            Blocker::MirrorSwitching => (
+                "MirrorSwitching",
+                "a mirror is switching between clusters, which needs the operator and the API server",
+            ),
+        };
+        (reason, cause.to_owned())
+    }
+}
+
+/// The partitions that have the same [`Blocker`].
+struct Blocked {
+    count: usize,
+    example: String,
+}
+
+/// Returns the conditions that affect writes and failover, root causes first.
+pub fn conditions(peers: &Peers) -> Vec<BrokerCondition> {
+    let (node, mut conditions) = (&peers.node, Vec::new());
+    let mut add = |kind: &str, reason: &str, message: String| {
+        conditions.push(BrokerCondition {
+            broker: node.id,
+            kind: kind.to_owned(),
+            reason: reason.to_owned(),
+            message,
+        });
+    };
+    if !has_api_server(node) {
+        let message = "the Kubernetes API server is unreachable or rejects this broker's Lease, so leaders and ISRs \
+                       cannot change. Do not restart brokers until that is fixed";
+        add(BrokerCondition::CONTROL_PLANE, "ApiServerUnreachable", message.to_owned());
+    }
+    if let held @ 1.. = node.view().image.held.len() {
+        let message = format!(
+            "{held} partitions have no leader until their latest state is recovered; see the KafkaCluster's Restored condition"
+        );
+        add("Restored", "Restoring", message);
+    }
+    for (blocker, Blocked { count, example }) in blocked_partitions(peers) {
+        let (reason, cause) = blocker.describe(has_api_server(node));
+        let partitions = if count == 1 { example } else { format!("{count} partitions, such as {example}") };
+        add(BrokerCondition::WRITES, reason, format!("{partitions}: {cause}"));
+    }
+    for state in ClientState::ALL.into_iter().filter(|state| state.is_full()) {
+        add("Memory", "MemoryBudgetFull", state.explain_refusal());
+    }
+    conditions
+}
+
+fn has_api_server(node: &Node) -> bool {
+    node.metrics.coordination_reachable.get() == 1
+}
+
+/// Checks every partition of which clients are told that this broker leads it.
+fn blocked_partitions(peers: &Peers) -> BTreeMap<Blocker, Blocked> {
+    let (node, view, deadline) = (&peers.node, peers.node.view(), Instant::now() + MAX_LOG_WAIT);
+    let mut blocked = BTreeMap::new();
+    aside(true, || {
+        for topic in view.image.topics.values() {
+            for (index, state) in (0..).zip(&topic.partitions) {
+                if state
+                    .as_ref()
+                    .is_none_or(|state| node.leader_of(topic.id, index, state).0 != Some(node.id))
+                {
+                    continue;
+                }
+                let blocker = match view.hosted.partition(topic.id, index) {
+                    Some(replica) => log_blocker(node, replica, deadline)
+                        .or_else(|| replication_blocker(peers, replica))
+                        .or_else(|| mirror_blocker(&view, replica)),
+                    None => Some(Blocker::LogFailing),
+                };
+                if let Some(blocker) = blocker {
+                    let first = || Blocked { count: 0, example: format!("{}-{index}", topic.name) };
+                    blocked.entry(blocker).or_insert_with(first).count += 1;
+                }
+            }
+        }
+    });
+    blocked
+}
+
+fn log_blocker(node: &Node, replica: &Partition, deadline: Instant) -> Option<Blocker> {
+    if node.dirs.in_service().any(|dir| dir.is_full() && replica.lies_in(dir)) {
+        Some(Blocker::DiskFull)
+    } else if replica.is_log_failing() {
+        Some(Blocker::LogFailing)
+    } else if replica.is_log_busy_until(deadline) {
+        Some(Blocker::DiskStalled)
+    } else {
+        replica.is_held().then_some(Blocker::Manifest)
+    }
+}
+
+fn replication_blocker(peers: &Peers, replica: &Partition) -> Option<Blocker> {
+    if !replica.is_leader() {
+        return Some(Blocker::NotLeading);
+    }
+    if !replica.has_enough_in_sync() {
+        return None;
+    }
+    let is_down = |id| match peers.replication.follower_health(id, replica) {
+        PeerHealth::Dead => true,
+        // With the API server, the next write removes a silent follower from the ISR and then succeeds.
+        PeerHealth::Silent { .. } => !has_api_server(&peers.node),
+        PeerHealth::Well => false,
+    };
+    match replica.stalled_replica(MAX_REPLICA_WAIT_MS, is_down) {
+        Some(id) if id == peers.node.id => Some(Blocker::DiskStalled),
+        Some(id) => Some(Blocker::Follower(id)),
+        // The high watermark waits until the ELR is cleared (safety rule 4).
+        None => (!replica.state().elr.is_empty()).then_some(Blocker::IsrChange),
+    }
+}
+
+fn mirror_blocker(view: &View, replica: &Partition) -> Option<Blocker> {
+    let is_switching = match replica.state().mirror.as_deref().map(|name| view.image.mirrors.get(name)) {
+        Some(None) => return Some(Blocker::MirrorMissing),
+        Some(Some(plan)) => plan.phase != Phase::Following,
+        None => replica.diverts_writes(),
+    };
+    is_switching.then_some(Blocker::MirrorSwitching)
+}

@@ -1,0 +1,45 @@
+//! The gauges behind the alerts for blocked writes and for disks that are filling up.
+
+use milena_node::{metrics::escape_label, peers::Peers};
+use prometheus_client::{
+    metrics::{family::Family, gauge::Gauge},
+    registry::Registry,
+};
+
+type ByDirectory = Family<[(&'static str, String); 1], Gauge>;
+
+/// Gauges that are computed for each scrape.
+#[derive(Default)]
+pub struct HealthMetrics {
+    blocked_partitions: Gauge,
+    size_bytes: ByDirectory,
+    available_bytes: ByDirectory,
+}
+
+impl HealthMetrics {
+    /// Creates the gauges and adds them to `registry`.
+    pub fn register(registry: &mut Registry) -> HealthMetrics {
+        let metrics = HealthMetrics::default();
+        let help =
+            "Partitions led here that cannot acknowledge writes, for a cause other than min.insync.replicas";
+        registry.register("blocked_partitions", help, metrics.blocked_partitions.clone());
+        let help = "Size of a log directory's file system";
+        registry.register("log_directory_size_bytes", help, metrics.size_bytes.clone());
+        let help = "Free space of a log directory, without the reserved space";
+        registry.register("log_directory_available_bytes", help, metrics.available_bytes.clone());
+        metrics
+    }
+
+    /// Updates the gauges.
+    pub fn refresh(&self, peers: &Peers) {
+        let blocked: usize = super::blocked_partitions(peers).values().map(|blocked| blocked.count).sum();
+        self.blocked_partitions.set(i64::try_from(blocked).unwrap_or(i64::MAX));
+        let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
+        for dir in peers.node.dirs.in_service() {
+            let Ok(space) = dir.space() else { continue };
+            let label = [("directory", escape_label(&dir.path().to_string_lossy()))];
+            self.size_bytes.get_or_create(&label).set(signed(space.total));
+            self.available_bytes.get_or_create(&label).set(signed(dir.available_bytes().min(space.free)));
+        }
+    }
+}

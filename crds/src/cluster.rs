@@ -90,6 +90,12 @@ pub const MAX_VOLUMES: i32 = 16;
         description = "Partitions with an out-of-sync replica"
     ),
     printcolumn(
+        name = "Reason",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.status==\"False\")].reason",
+        description = "Reason of the most important condition that is false"
+    ),
+    printcolumn(
         name = "Image",
         type_ = "string",
         json_path = ".status.image",

@@ -5,6 +5,7 @@ mod apply;
 mod build;
 pub mod diff;
 mod drain;
+mod events;
 mod listeners;
 mod lost_nodes;
 mod node_ranges;

@@ -24,7 +24,7 @@ pub enum Error {
     #[error("the API server did not respond")]
     Timeout,
     /// The API server is down or failing. The request can be retried.
-    #[error("{0}")]
+    #[error("{}", milena_kubeclient::explain_error(.0))]
     Api(kube::Error),
     /// An object cannot be converted to or from JSON.
     #[error("{0}")]
@@ -92,5 +92,9 @@ mod tests {
         ));
         assert!(matches!(error(serde_json::json!({"code": 404, "reason": "NotFound"})), Error::NotFound));
         assert!(matches!(error(serde_json::json!({"code": 500})), Error::Api(_)));
+        assert_eq!(
+            error(serde_json::json!({"code": 500, "message": "no etcd"})).to_string(),
+            "no etcd (HTTP 500)"
+        );
     }
 }

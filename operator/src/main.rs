@@ -16,6 +16,7 @@ mod cache;
 mod clock;
 mod cluster;
 mod cluster_identity;
+mod conditions;
 mod connect;
 mod context;
 mod crds;

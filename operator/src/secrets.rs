@@ -181,8 +181,7 @@ impl<'a> Secrets<'a> {
         let Some(found) = found else { return with_timeout(self.api.create(&parameters, &secret)).await };
         let name = found.name_any();
         if owner.claim(found, component) == Claim::Foreign {
-            let message =
-                format!("the Secret {name} exists and is not managed by the operator: delete or rename it");
+            let message = format!("the Secret {name} exists and is not managed by the operator: delete it");
             return Err(Error::Refused(message));
         }
         secret.metadata.resource_version = found.resource_version();

@@ -146,7 +146,7 @@ impl Handle {
             had_connects: false,
             secrets: BTreeMap::new(),
             deletions: Deletions::default(),
-            controller: Controller::new(&name.1),
+            controller: Controller::new(&name.1).in_namespace(&name.0),
             objects: ChunkIndex::default(),
             brokers: Brokers::default(),
             backup: Ledger::default(),
@@ -243,7 +243,7 @@ impl Clusters {
             let wake = change(&mut state);
             let is_over = wake != Wake::Neither && state.is_empty();
             if is_over {
-                state.controller = Controller::new(&name.1);
+                state.controller = Controller::new(&name.1).in_namespace(&name.0);
             }
             // Keep a deleted cluster's cached state while any of its Secrets exist. If the cluster is
             // re-created, it needs to know about these Secrets, and the watch will not deliver them again.

@@ -189,6 +189,21 @@ impl Chunks {
         self.totals
     }
 
+    /// Returns the number of held partitions whose stored state still names a leader, in one topic or in all.
+    /// They are offline, because no replica acts on a held state (safety rule 13).
+    pub(crate) fn held_with_leader(&self, topic: Option<Uuid>) -> usize {
+        let count = |object: &KafkaPartitionsSpec| {
+            let held = object.held.keys().filter(|key| topic.is_none() || topic_of(key) == topic);
+            held.filter_map(|key| object.partitions.get(key))
+                .filter(|text| !text.contains(" leader=none"))
+                .count()
+        };
+        match topic {
+            Some(id) => self.chunks_of(id).filter_map(|chunk| self.objects.get(&chunk)).map(count).sum(),
+            None => self.objects.values().map(count).sum(),
+        }
+    }
+
     /// Returns the under-replicated partitions.
     pub(crate) fn under_replicated(&self) -> &BTreeMap<PartitionKey, PartitionState> {
         &self.under_replicated

@@ -46,6 +46,8 @@ const MAX_OBSERVED_DELETIONS: usize = 16_384;
 #[derive(Debug)]
 pub struct Controller {
     pub(crate) name: String,
+    /// The KafkaCluster's namespace, or `None` in standalone mode.
+    pub(crate) namespace: Option<String>,
     pub(crate) cluster: Option<Cluster>,
     pub(crate) topics: BTreeMap<String, CachedTopic>,
     /// The names of the KafkaTopics that ask for each Kafka topic name.
@@ -134,6 +136,7 @@ impl Controller {
     pub fn new(name: &str) -> Self {
         Self {
             name: name.to_owned(),
+            namespace: None,
             cluster: None,
             topics: BTreeMap::new(),
             claims: HashMap::new(),

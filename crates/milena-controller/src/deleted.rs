@@ -225,9 +225,10 @@ impl Controller {
         let away = chunks.deleted().last_named(name)?;
         let until = self.cluster.as_ref()?.kept_until(&away.topic.deleted);
         Some(format!(
-            "an earlier topic {name} was deleted at {} and can be restored until {until}. `milena topics restore {name}` \
+            "an earlier topic {name} was deleted at {} and can be restored until {until}. `milena topics restore {name}{}` \
              replaces this topic while it is empty; add `--as OTHER` to restore under another name",
-            away.topic.deleted.0
+            away.topic.deleted.0,
+            self.cli_flags()
         ))
     }
 }
@@ -244,13 +245,19 @@ pub(crate) enum Undelete {
 }
 
 /// Adds an Event that lists the topics that were soft-deleted.
-pub(crate) fn note_deleted(mut topics: Vec<String>, cluster: &Cluster, now: Timestamp, plan: &mut Plan) {
+pub(crate) fn note_deleted(
+    mut topics: Vec<String>,
+    cli_flags: &str,
+    cluster: &Cluster,
+    now: Timestamp,
+    plan: &mut Plan,
+) {
     let Some(first) = topics.first().cloned() else { return };
     let more = topics.len().saturating_sub(MAX_LISTED);
     topics.truncate(MAX_LISTED);
     let more = if more > 0 { format!(" and {more} more") } else { String::new() };
     let message = format!(
-        "deleted topics: {}{more}. They can be restored until {} with: milena topics restore {first}",
+        "deleted topics: {}{more}. They can be restored until {} with: milena topics restore {first}{cli_flags}",
         topics.join(", "),
         cluster.kept_until(&Time(now))
     );

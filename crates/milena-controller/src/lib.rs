@@ -26,6 +26,7 @@ pub mod broker;
 pub mod chunks;
 mod claims;
 mod cluster;
+mod commands;
 mod controller;
 mod deleted;
 mod deprecated;

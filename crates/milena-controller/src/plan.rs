@@ -233,7 +233,7 @@ impl Controller {
             self.record_deletion(id, &mut writes, now, &mut kept);
         }
         if let Some(cluster) = &self.cluster {
-            note_deleted(kept, cluster, now, &mut plan);
+            note_deleted(kept, &self.cli_flags(), cluster, now, &mut plan);
         }
         for topic in std::mem::take(&mut self.dirty) {
             self.reconcile_topic(&topic, &chunks, &mut writes, &mut plan, now);
@@ -305,7 +305,7 @@ impl Controller {
         Summary {
             topics: self.topics.len(),
             partitions: totals.partitions,
-            offline: totals.offline,
+            offline: totals.offline + self.chunks.held_with_leader(None),
             under_replicated: totals.under_replicated,
             moving: totals.moving,
             to_move: self.to_move(),

@@ -52,17 +52,19 @@ impl Pods {
     }
 
     /// Returns the reason why this broker's pod blocks the restart of other brokers, if it does.
-    fn blocking_reason(&self, broker: i32) -> Option<String> {
+    fn blocking_reason(&self, broker: i32, kubectl: &str) -> Option<String> {
         let name = self.name_of(broker);
         match self.by_broker.get(&broker) {
             None => {
                 let (set, _) = name.rsplit_once('-').unwrap_or_default();
-                Some(format!("waiting for pod {name} to be created; see kubectl describe statefulset {set}"))
+                Some(format!(
+                    "waiting for pod {name} to be created; see `{kubectl} describe statefulset {set}`"
+                ))
             }
             Some(Pod { stage: Stage::Ending, .. }) => Some(format!("{name} is restarting")),
             Some(Pod { stage: Stage::Unready, is_current: true }) => Some(format!(
-                "{name} has restarted but is not serving or not in sync yet; see kubectl describe pod {name} and kubectl logs \
-                 {name}"
+                "{name} has restarted but is not serving or not in sync yet; see `{kubectl} describe pod {name}` and \
+                 `{kubectl} logs {name}`"
             )),
             Some(_) => None,
         }
@@ -102,7 +104,7 @@ impl Controller {
             let why = "partition states are still being recovered after an etcd restore; see the Restored condition";
             return Next::Wait(why.to_owned());
         }
-        if let Some(why) = pods.wanted.keys().find_map(|id| pods.blocking_reason(*id)) {
+        if let Some(why) = pods.wanted.keys().find_map(|id| pods.blocking_reason(*id, &self.kubectl())) {
             return Next::Wait(why);
         }
         // Restart unready brokers before ready brokers.
@@ -110,7 +112,7 @@ impl Controller {
         if next.is_empty() {
             let lost: Vec<&str> = old(Stage::Lost).iter().map(|id| pods.name_of(*id)).collect();
             return Next::Wait(format!(
-                "the node of {} is unreachable; start it, or delete it if it is permanently gone (kubectl delete node)",
+                "the node of {} is unreachable; start it, or delete the Node if it is permanently gone",
                 lost.join(", ")
             ));
         }
@@ -169,7 +171,8 @@ impl Controller {
         if !down.is_empty() {
             let ids = list(&down);
             wait.push(format!(
-                "broker {ids} is down: start it, or move its partitions to other brokers (annotation {}={ids})",
+                "broker {ids} is down: start it, or, if the other brokers are enough for every topic's replicas, \
+                 annotate the KafkaCluster with {}={ids}",
                 names::EMPTY_BROKERS
             ));
         }
@@ -181,10 +184,11 @@ impl Controller {
         }
         format!(
             "cannot restart broker {broker}, because partition {partition} of KafkaTopic {topic} has {} other in-sync replicas \
-             and needs {}; {}. To restart it anyway: kubectl delete pod {pod}",
+             and needs {}; {}. To restart it anyway: {} delete pod {pod}",
             need.others,
             need.least,
-            wait.join("; ")
+            wait.join("; "),
+            self.kubectl()
         )
     }
 }

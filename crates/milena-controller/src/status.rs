@@ -33,11 +33,13 @@ pub(crate) struct TopicReadiness {
     pub(crate) new_id: Option<Uuid>,
     /// A message that lists the changes that are deferred while the topic is paused.
     held_back: Option<String>,
+    /// Number of partitions that wait for a restore although their stored state names a leader.
+    pub(crate) held_with_leader: usize,
 }
 
 impl TopicReadiness {
     pub(crate) fn not_ready(reason: &'static str, message: String) -> Self {
-        Self { ready: false, reason, message, new_id: None, held_back: None }
+        Self { ready: false, reason, message, new_id: None, held_back: None, held_with_leader: 0 }
     }
 
     /// If the topic is ready, adds a remark to its status message: the topic has adopted records that existed
@@ -77,8 +79,11 @@ fn earlier_records(object: &KafkaTopic) -> String {
 /// Returns the Event which reports that a new KafkaTopic has adopted records that already existed under its
 /// topic id.
 pub(crate) fn note_earlier_records(name: &str, object: &KafkaTopic) -> Note {
-    let message =
-        format!("{}; to start with an empty topic, delete and re-create it", earlier_records(object));
+    let message = format!(
+        "{}; to start with an empty topic, delete it and re-create it without the annotation {}",
+        earlier_records(object),
+        names::TOPIC_ID
+    );
     Note { topic: Some(name.to_owned()), warning: false, reason: "EarlierRecords", message }
 }
 
@@ -91,7 +96,14 @@ pub(crate) fn of_partitions(topic_id: Uuid, found: &[StoredPartition], brokers: 
             1 => "1 partition has a leader".to_owned(),
             all => format!("all {all} partitions have a leader"),
         };
-        return TopicReadiness { ready: true, reason: "Ready", message, new_id: None, held_back: None };
+        return TopicReadiness {
+            ready: true,
+            reason: "Ready",
+            message,
+            new_id: None,
+            held_back: None,
+            held_with_leader: 0,
+        };
     };
     let key = PartitionKey { topic_id, partition: first.partition };
     let why = first.state.as_ref().map(|state| explain(key, state, brokers)).unwrap_or_default();
@@ -166,7 +178,8 @@ pub(crate) fn of_topic(
         topic_name: Some(object.topic_name().to_owned()),
         partitions: size(found.len()).max(known),
         replicas: size(states().map(|state| state.target().len()).min().unwrap_or_default()),
-        offline_partitions: count(|state| state.leader.is_none()),
+        offline_partitions: count(|state| state.leader.is_none())
+            .saturating_add(size(standing.held_with_leader)),
         under_replicated_partitions: count(PartitionState::is_under_replicated),
         reassigning_partitions: count(PartitionState::is_reassigning),
         carried_out: there.map(|there| there.carried_out.clone()).unwrap_or_default(),

@@ -77,7 +77,8 @@ impl Controller {
                 }
             },
         };
-        let standing = standing.with_held_back(self.deferred_by_pause(&object, &found));
+        let mut standing = standing.with_held_back(self.deferred_by_pause(&object, &found));
+        standing.held_with_leader = live_id.map_or(0, |id| chunks.held_with_leader(Some(id)));
         let names_ids = self.cluster.as_ref().is_some_and(|cluster| cluster.names_ids);
         let earlier = self.earlier_topic(&object, chunks);
         let Some(entry) = self.topics.get_mut(name) else { return };
@@ -123,8 +124,9 @@ impl Controller {
             return not_ready("InvalidName", error.to_string());
         }
         if let Some(holder) = self.first(self.claims.get(topic), chunks).filter(|first| *first != name) {
-            let message =
-                format!("the topic {topic} belongs to the older KafkaTopic {holder}; delete one of the two");
+            let message = format!(
+                "the topic {topic} belongs to the older KafkaTopic {holder}; edit that one, and delete this one"
+            );
             return not_ready("NameTaken", message);
         }
         if let Some(holder) = self.first(self.ids.get(&id), chunks).filter(|first| *first != name) {

@@ -228,9 +228,9 @@ pub fn check_source(plan: &MirrorPlan, image: &ClusterImage, listing: &Listing) 
         Some(origin) => {
             let message = format!(
                 "the source is now cluster {}, but the mirrored topics came from cluster {}. Mirroring has stopped, and \
-                 nothing is deleted. Correct spec.source, run `milena mirror cutover --without-source` to keep the topics, or \
+                 nothing is deleted. Correct spec.source, run `milena mirror cutover {} --without-source` to keep the topics, or \
                  delete their KafkaTopics to mirror the new cluster",
-                listing.cluster, origin.cluster
+                listing.cluster, origin.cluster, plan.name
             );
             Err(blocking_trouble("SourceMadeAnew", message))
         }

@@ -2,14 +2,9 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt as _;
-use kube::runtime::events::EventType;
-use milena_crds::cluster::KafkaClusterStatus;
 use milena_crds::topic::requests::plain;
 use milena_crds::{KafkaCluster, names};
 
-use super::listeners::LISTENERS;
-use super::replace::REPLACED;
-use super::upgrade::UPGRADED;
 use super::{is_paused, status};
 use crate::state::Summary;
 
@@ -22,27 +17,6 @@ pub fn condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition>
     let text = cluster.annotations().get(names::EMPTY_BROKERS)?;
     let (value, reason, message) = drain_state(cluster, text, summary);
     Some(status::condition(cluster, EMPTY, value, reason, message))
-}
-
-/// Returns the conditions for which to publish an Event because their reason changed, each with the Event's
-/// type. Only the conditions about draining, disk replacement, listeners and upgrades are considered.
-pub fn changed_conditions<'a>(
-    cluster: &KafkaCluster,
-    status: &'a KafkaClusterStatus,
-) -> impl Iterator<Item = (EventType, &'a Condition)> {
-    let ours = status
-        .conditions
-        .iter()
-        .filter(|now| [EMPTY, REPLACED, LISTENERS, UPGRADED].contains(&now.type_.as_str()));
-    ours.filter(|now| {
-        status::previous_condition(cluster, &now.type_).is_none_or(|before| before.reason != now.reason)
-    })
-    .filter_map(|now| match now.reason.as_str() {
-        "BrokersEmpty" | "FirstBroker" => Some((EventType::Normal, now)),
-        "EmptyingBlocked" | "ReplaceBlocked" | "UnknownBrokers" | "CertificateRefused"
-        | "CertificateEnds" | "RolledBack" | "NodeLost" => Some((EventType::Warning, now)),
-        _ => None,
-    })
 }
 
 fn drain_state(
@@ -193,16 +167,5 @@ mod tests {
         for text in ["7", "one", "1;2", ""] {
             assert_eq!(reported(text, &Summary::default()).1, "UnknownBrokers", "{text}");
         }
-    }
-
-    #[test]
-    fn event_is_published_once() {
-        let mut cluster = cluster(Some("1"));
-        let summary = Summary { emptying: [(1, 0)].into(), ..Summary::default() };
-        let conditions = condition(&cluster, &summary).into_iter().collect();
-        let status = KafkaClusterStatus { conditions, ..KafkaClusterStatus::default() };
-        assert_eq!(changed_conditions(&cluster, &status).next().unwrap().0, EventType::Normal);
-        cluster.status = Some(status.clone());
-        assert_eq!(changed_conditions(&cluster, &status).next(), None);
     }
 }

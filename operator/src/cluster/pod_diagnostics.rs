@@ -4,8 +4,8 @@
 use k8s_openapi::api::core::v1::{Event, Pod};
 use kube::ResourceExt as _;
 use kube::api::{Api, ListParams};
+use milena_kubeclient::explain_unready_pod;
 
-use super::stateful_sets;
 use super::validate::ResolvedCluster;
 use crate::api::with_timeout;
 use crate::context::Context;
@@ -41,11 +41,11 @@ pub async fn find(
         }
     }
     let mut waiting = cluster.pools.pods.values().filter_map(|name| pod_of(name));
-    let Some(pod) = waiting.find(|pod| is_pending(pod) || why_not_running(pod).is_some()) else {
+    let Some(pod) = waiting.find(|pod| is_pending(pod) || explain_unready_pod(pod).is_some()) else {
         return Ok(None);
     };
     let name = pod.name_any();
-    let mut why = why_not_running(pod);
+    let mut why = explain_unready_pod(pod);
     if why.as_ref().is_none_or(|why| why.contains("unbound")) {
         let about = match is_scheduled(pod) {
             true => format!("involvedObject.uid={}", pod.uid().unwrap_or_default()),
@@ -62,23 +62,6 @@ fn is_pending(pod: &Pod) -> bool {
 
 fn is_scheduled(pod: &Pod) -> bool {
     pod.spec.as_ref().is_some_and(|spec| spec.node_name.is_some())
-}
-
-/// Returns why a pod is not running, according to its status.
-fn why_not_running(pod: &Pod) -> Option<String> {
-    let status = pod.status.as_ref().filter(|_| !stateful_sets::is_ready(pod))?;
-    let unscheduled =
-        status.conditions.iter().flatten().find(|one| one.type_ == "PodScheduled" && one.status == "False");
-    let mut containers = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
-    unscheduled.and_then(|one| one.message.clone()).or_else(|| {
-        containers.find_map(|container| {
-            let waiting = container.state.as_ref()?.waiting.as_ref()?;
-            let ended =
-                container.last_state.as_ref().and_then(|last| last.terminated.as_ref()?.reason.as_deref());
-            let ended = ended.map(|reason| format!(", after {reason}")).unwrap_or_default();
-            Some(format!("{}{ended}: {}", waiting.reason.as_deref()?, waiting.message.as_deref()?))
-        })
-    })
 }
 
 /// Returns the message of the newest Warning Event that matches `fields`, or None if the operator may not

@@ -21,14 +21,14 @@ use super::stateful_sets::StatefulSets;
 use super::upgrade::UPGRADED;
 use super::validate::{Invalid, ResolvedCluster};
 use super::volumes::{SPEC_APPLIED, VOLUMES_RESIZED};
-use super::{build, drain, is_paused, object_storage};
+use super::{build, drain, events, is_paused, object_storage};
 use crate::api::{MANAGER, status_patch, with_timeout};
 use crate::context::Context;
 use crate::error::Error;
 use crate::state::{Handle, Summary, summarize};
 
 /// Condition type: whether the cluster is available.
-const READY: &str = "Ready";
+pub(super) const READY: &str = "Ready";
 /// Condition type: whether brokers can use all their log directories.
 const LOG_DIRECTORIES: &str = "LogDirectories";
 /// Condition type: whether every partition has recovered its latest state after an etcd restore.
@@ -36,9 +36,9 @@ const RESTORED: &str = "Restored";
 /// Condition type: whether reconciliation is paused. Only present while it is.
 const PAUSED: &str = "Paused";
 /// Condition type: whether each broker has its own node. Only present while brokers share a node.
-const BROKERS_APART: &str = "BrokersApart";
+pub(super) const BROKERS_APART: &str = "BrokersApart";
 /// Condition type: whether disk usage and traffic are balanced. Only present with several brokers.
-const BALANCED: &str = "Balanced";
+pub(super) const BALANCED: &str = "Balanced";
 
 /// A status condition that is listed only while its status is `False`, and omitted otherwise.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,8 +80,8 @@ struct Readiness {
     message: String,
 }
 
-/// Writes the KafkaCluster's status if it changed, and publishes an Event if the reason of the `Ready`
-/// condition changed.
+/// Writes the KafkaCluster's status if it changed, and publishes Events for the conditions whose reason
+/// changed.
 ///
 /// `acted_on` is the KafkaCluster as this reconcile saw it. If its spec has changed since, nothing is
 /// written, because the status would wrongly claim that the new spec is applied. The next reconcile writes
@@ -115,6 +115,7 @@ pub async fn report(
     if findings.built.is_none() {
         keep_previous_fields(&cluster, &mut wanted);
     }
+    events::sort_by_importance(&mut wanted.conditions);
     if cluster.status.as_ref() == Some(&wanted) {
         return Ok(());
     }
@@ -125,9 +126,15 @@ pub async fn report(
     let mut got = with_timeout(api.patch_status(&handle.name.1, &parameters, &patch)).await?;
     got.managed_fields_mut().clear();
     handle.state().apply_status_response(got.with_open_requests());
-    for (type_, news) in drain::changed_conditions(&cluster, &wanted) {
+    for (type_, news) in events::changed_conditions(&cluster, &wanted) {
         let message = news.message.clone();
         context.publish_event(&cluster.object_ref(&()), type_, &news.reason, "Reconcile", message).await;
+    }
+    if let Some(failure) = findings.pod_failure.as_ref().filter(|failure| !failure.is_refusal)
+        && previous_condition(&cluster, READY).is_none_or(|before| !before.message.contains(&failure.message))
+    {
+        let (about, message) = (cluster.object_ref(&()), failure.message.clone());
+        context.publish_event(&about, EventType::Warning, "PodNotRunning", "Reconcile", message).await;
     }
     if last_reason.as_deref() != Some(verdict.reason) {
         *last_reason = Some(verdict.reason.to_owned());
@@ -192,8 +199,13 @@ fn readiness(
         return soon("RollingUpdate", progress.clone());
     }
     if ready < wanted {
-        let pods = format!("kubectl get pods -l {}={}", names::CLUSTER, cluster.name_any());
-        let message = format!("{ready} of {wanted} brokers are ready; check the pods: {pods}");
+        let pods = format!("{} get pods -l {}={}", kubectl(cluster), names::CLUSTER, cluster.name_any());
+        // Brokers stay unready while a restore from the bucket runs or cannot begin.
+        let bucket =
+            object_storage::condition(cluster, &summary.object_storage).filter(|it| it.status == "False");
+        let bucket =
+            bucket.map(|it| format!("the {} condition ({}) and ", it.type_, it.reason)).unwrap_or_default();
+        let message = format!("{ready} of {wanted} brokers are ready; check {bucket}the pods: `{pods}`");
         return match previous_reason(cluster) {
             None | Some("Scaling" | "Starting" | "PodsRefused") => soon("Starting", message),
             Some("RollingUpdate") => soon("RollingUpdate", message),
@@ -210,8 +222,9 @@ fn readiness(
     }
     if summary.offline > 0 {
         let message = format!(
-            "{} partitions have no leader; to find the affected topics, run: kubectl get kafkatopics",
-            summary.offline
+            "{} partitions have no leader; to find the affected topics, run `{} get kafkatopics.milena.dev`",
+            summary.offline,
+            kubectl(cluster)
         );
         return no("OfflinePartitions", message);
     }
@@ -221,6 +234,11 @@ fn readiness(
         reason: "Ready",
         message: format!("all {wanted} brokers are ready"),
     }
+}
+
+/// Returns the start of a `kubectl` command that works in any current namespace.
+fn kubectl(cluster: &KafkaCluster) -> String {
+    format!("kubectl -n {}", cluster.namespace().unwrap_or_default())
 }
 
 /// Returns the reason of the current `Ready` condition.
@@ -328,9 +346,10 @@ fn log_directories_condition(
     let pod = cluster.spec.pod_name(&cluster.name_any(), *first);
     let message = format!(
         "{}: a log directory failed, or logs in it cannot be opened. Other replicas take over where \
-         possible. Find the cause in the broker's log (kubectl logs {pod}), fix the disk, then delete the \
+         possible. Find the cause in the broker's log (`{} logs {pod}`), fix the disk, then delete the \
          pod",
-        last_reason.collect::<Vec<_>>().join("; ")
+        last_reason.collect::<Vec<_>>().join("; "),
+        kubectl(cluster)
     );
     Some(condition(cluster, LOG_DIRECTORIES, "False", "PartitionsNotServed", message))
 }

@@ -173,8 +173,9 @@ fn describe(
             "RolledBack",
             format!(
                 "rolled back to {former}, because the first broker with {image} was not in sync within \
-                 {seconds} s. Set a different image, or retry: kubectl annotate --overwrite kafkacluster {} \
+                 {seconds} s. Set a different image, or retry: kubectl -n {} annotate --overwrite kafkacluster {} \
                  {}=\"$(date)\"",
+                cluster.namespace,
                 cluster.name,
                 names::RETRY_UPGRADE
             ),

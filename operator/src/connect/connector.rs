@@ -20,6 +20,7 @@ use super::{
     BUSY_INTERVAL, IDLE_INTERVAL, NOT_READY_BACKOFF, NotReady, Shared, Workers, connect_of,
     is_paused_or_deleting,
 };
+use crate::conditions::publish_new_failures;
 use crate::context::Context;
 use crate::error::Error;
 use crate::reconciler::{Reconciler, Requeue};
@@ -171,6 +172,7 @@ impl ConnectorReconciler {
         status.carried_out = newest.map(|status| status.carried_out.clone()).unwrap_or_default();
         if let Some(updated) = self.context.update_status(&*self.object, &status).await? {
             self.shared.connectors.record_write(updated);
+            publish_new_failures(&self.context, &*self.object, &before.conditions, &status.conditions).await;
         }
         Ok(progress)
     }

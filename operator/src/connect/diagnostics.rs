@@ -92,6 +92,6 @@ fn explain_container(container: &ContainerStatus) -> Option<String> {
     let mut lines = log.lines().filter(is_told);
     let last = lines.clone().rfind(|line| line.contains("Exception")).or_else(|| lines.next_back());
     let last = last.map(|line| shorten(&without_package(line.trim_start_matches(CAUSE))));
-    let last = last.unwrap_or_else(|| "see `kubectl logs --previous`".to_owned());
+    let last = last.unwrap_or_else(|| "see its log".to_owned());
     Some(format!("exited with code {}: {last}", ended.exit_code))
 }

@@ -29,6 +29,7 @@ use super::{
 };
 use crate::api::with_timeout;
 use crate::cluster::OPENSHIFT;
+use crate::conditions::publish_new_failures;
 use crate::context::Context;
 use crate::error::Error;
 use crate::hash::fnv1a;
@@ -163,6 +164,7 @@ impl ConnectReconciler {
         };
         if let Some(updated) = context.update_status(&*connect, &status).await? {
             self.shared.connects.record_write(updated);
+            publish_new_failures(&context, &*connect, &before.conditions, &status.conditions).await;
         }
         Ok(())
     }
@@ -404,7 +406,10 @@ pub fn readiness(connect: &KafkaConnect, set: &DynamicObject, pods: &[Pod], has_
     if serving != wanted || pods.len() != wanted {
         let name = objects::base_name(connect);
         let hint = if pods.len() < wanted {
-            format!("; if pods stay missing, see `kubectl describe statefulset {name}`")
+            format!(
+                "; if pods stay missing, see `kubectl -n {} describe statefulset {name}`",
+                connect.namespace().unwrap_or_default()
+            )
         } else {
             String::new()
         };

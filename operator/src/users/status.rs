@@ -9,6 +9,7 @@ use milena_crds::KafkaUser;
 use milena_crds::user::KafkaUserStatus;
 
 use super::decide::{UserProblem, has_certificate, has_password};
+use crate::conditions::publish_new_failures;
 use crate::context::Context;
 use crate::error::Error;
 
@@ -25,6 +26,8 @@ pub async fn write(
 ) -> Result<Option<KafkaUser>, Error> {
     let wanted = status(&user, verdict);
     let Some(mut got) = context.update_status(&*user, &wanted).await? else { return Ok(None) };
+    let before = user.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
+    publish_new_failures(context, &*user, before, &wanted.conditions).await;
     // If an older CRD is installed, the API server drops the status fields that it does not know. Return the
     // desired status instead of the stored one, so that the operator does not keep rewriting it.
     got.status = Some(wanted);

@@ -67,6 +67,10 @@ fn latest_known_state_is_recovered_once_all_brokers_respond() {
     declare(&mut world, []);
     assert_eq!((asked(&world), &world.states("a")[0]), (vec![0, 1, 2], &stored));
     assert_eq!((world.reason("a").as_str(), &world.restored), ("Restoring", &None));
+    assert_eq!(
+        (world.controller.summary().offline, world.topics["a"].status.as_ref().unwrap().offline_partitions),
+        (1, 1)
+    );
     // The stored state may be outdated after the etcd restore, so the leader's death must not trigger an
     // election.
     world.kill(0);

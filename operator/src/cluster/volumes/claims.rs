@@ -137,7 +137,10 @@ fn describe_growth(pool: &Pool, first: &PersistentVolumeClaim, count: usize) -> 
                 "{name} is waiting for its file system to be resized; its broker will restart if necessary"
             )
         }
-        None => format!("{name} is waiting for the storage provider (kubectl describe pvc {name})"),
+        None => format!(
+            "{name} is waiting for the storage provider (kubectl -n {} describe pvc {name})",
+            first.namespace().unwrap_or_default()
+        ),
     };
     format!("{count} volumes are smaller than {}: {why}", pool.storage.size.0)
 }

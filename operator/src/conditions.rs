@@ -1,0 +1,49 @@
+//! Tells failures from work in progress, so that every failing condition gets a Warning Event.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use kube::Resource;
+use kube::runtime::events::EventType;
+
+use crate::context::Context;
+
+/// The reasons of false conditions that occur in normal operation. Any other reason is a failure.
+const ROUTINE_REASONS: &[&str] = &[
+    "Balancing",
+    "CatchingUp",
+    "Changing",
+    "Emptying",
+    "FirstBroker",
+    "Paused",
+    "PuttingBack",
+    "Replacing",
+    "Restoring",
+    "Starting",
+    "Uneven",
+    "Upgrading",
+    "VolumesGrow",
+    "WaitingForOtherClusters",
+    "WaitingForWindow",
+    "WorkersNotReady",
+];
+
+/// Returns whether a condition needs a user's attention.
+pub fn is_failure(condition: &Condition) -> bool {
+    condition.status == "False" && !ROUTINE_REASONS.contains(&condition.reason.as_str())
+}
+
+/// Publishes a Warning Event for each failure in `now` that `before` does not have.
+pub async fn publish_new_failures(
+    context: &Context,
+    object: &impl Resource<DynamicType = ()>,
+    before: &[Condition],
+    now: &[Condition],
+) {
+    for condition in now {
+        let is_known =
+            before.iter().any(|old| old.type_ == condition.type_ && old.reason == condition.reason);
+        if is_failure(condition) && !is_known {
+            let (about, message) = (object.object_ref(&()), condition.message.clone());
+            context.publish_event(&about, EventType::Warning, &condition.reason, "Reconcile", message).await;
+        }
+    }
+}

@@ -1,0 +1,165 @@
+"""An operator and brokers that run as local processes against a real API server. No pod runs."""
+
+import contextlib
+import json
+import os
+import re
+import shlex
+import subprocess
+import urllib.request
+
+import pytest
+
+from . import control_plane, wait
+from .broker import BINARY, REPOSITORY
+from .cli import milena
+
+OPERATOR = os.environ.get("MILENA_OPERATOR") or BINARY.with_name("milena-operator")
+# Not the kubeconfig's namespace, so that a command without `-n` fails.
+NAMESPACE = "kafka"
+HOSTS = ("127.0.0.2", "127.0.0.3", "127.0.0.4")
+MARKS = [
+    pytest.mark.long,
+    pytest.mark.own_broker,
+    pytest.mark.skipif(not control_plane.is_installed(), reason="KUBEBUILDER_ASSETS has no Kubernetes binaries"),
+]
+
+
+class Cluster:
+    """The KafkaCluster `demo` with 3 brokers, and the topic `orders` with 3 partitions."""
+
+    def __init__(self, plane):
+        self.plane = plane
+        self.port, self.internal_port, self.http_port = (wait.free_ports() for _ in range(3))
+
+    def start(self):
+        self.plane.start()
+        for definition in (REPOSITORY / "charts/milena/files/crds").glob("*.yaml"):
+            self.plane.apply(definition.read_text())
+        self.plane.kubectl("create", "namespace", NAMESPACE)
+        self.plane.kubectl("wait", "--for=condition=Established", "crd", "--all")
+        addresses = [{"broker": number, "advertisedHost": host} for number, host in enumerate(HOSTS)]
+        listener = {"name": "apps", "port": self.port, "configuration": {"brokers": addresses}}
+        self.apply("KafkaCluster", "demo", brokers=3, storage={"size": "1Gi"}, listeners=[listener])
+        self.run_operator()
+        self.report_pods("demo", 3, ready=3)
+        for number in range(3):
+            self.run_broker(number)
+        self.apply("KafkaTopic", "orders", cluster="demo", partitions=3, replicas=3)
+        self.wait_for_health("Healthy: 3 brokers, 3 partitions")
+
+    def run_operator(self):
+        self.plane.spawn("operator", OPERATOR, KUBECONFIG=self.plane.admin, MILENA_HTTP_LISTEN="127.0.0.1:0")
+
+    def run_broker(self, number, **variables):
+        """Starts a broker, or restarts it cleanly."""
+        host, name = HOSTS[number], f"demo-{number}"
+        if process := self.plane.processes.pop(name, None):
+            process.terminate()
+            process.wait(wait.PATIENCE)
+        self.plane.spawn(
+            name,
+            BINARY,
+            KUBECONFIG=self.plane.admin,
+            MILENA_CLUSTER="demo",
+            MILENA_NAMESPACE=NAMESPACE,
+            MILENA_POD_NAME=name,
+            MILENA_POD_IP=host,
+            MILENA_PORT_FORWARDS="false",
+            MILENA_LISTEN=f"{host}:{self.port}",
+            MILENA_INTERNAL_LISTEN=f"{host}:{self.internal_port}",
+            MILENA_HTTP_LISTEN=f"{host}:{self.http_port}",
+            MILENA_DATA_DIR=self.plane.root / f"data-{number}",
+            **variables,
+        )
+        wait.until(lambda: wait.answers(f"{host}:{self.port}"), f"broker {number}")
+
+    def kubectl(self, *arguments):
+        return self.plane.kubectl("-n", NAMESPACE, *arguments)
+
+    def get(self, *arguments):
+        return json.loads(self.kubectl("get", *arguments, "-ojson"))
+
+    def apply(self, kind, name, annotations=None, **spec):
+        metadata = {"name": name, "namespace": NAMESPACE, "annotations": annotations or {}}
+        self.plane.apply(
+            json.dumps({"apiVersion": "milena.dev/v1alpha1", "kind": kind, "metadata": metadata, "spec": spec})
+        )
+
+    def change(self, resource, **spec):
+        self.kubectl("patch", resource, "--type=merge", "-p", json.dumps({"spec": spec}))
+
+    def set_status(self, resource, **status):
+        self.kubectl("patch", resource, "--subresource=status", "--type=merge", "-p", json.dumps({"status": status}))
+
+    def create_pod(self, name, number):
+        """Creates a pod of a StatefulSet in place of its controller."""
+        labels = self.get(f"sts/{name}")["spec"]["template"]["metadata"]["labels"]
+        metadata = {"name": f"{name}-{number}", "namespace": NAMESPACE, "labels": labels}
+        spec = {"containers": [{"name": "broker", "image": "broker"}]}
+        self.plane.apply(json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}))
+
+    def report_pods(self, name, count, ready):
+        """Writes a StatefulSet's status in place of its controller."""
+        generation = wait.until(lambda: self.get(f"sts/{name}"), "the StatefulSet", every=0.5)["metadata"]["generation"]
+        self.set_status(
+            f"sts/{name}", observedGeneration=generation, replicas=count, updatedReplicas=count, readyReplicas=ready
+        )
+
+    def wait_for_reason(self, resource, reason, present=True):
+        """Waits until a condition has this reason, and returns its message, or until none has it."""
+
+        def check():
+            conditions = self.get(resource).get("status", {}).get("conditions", [])
+            messages = [condition["message"] for condition in conditions if condition["reason"] == reason]
+            assert bool(messages) == present, conditions
+            return messages[0] if present else True
+
+        return wait.until(check, f"{reason} of {resource}", every=0.5)
+
+    def wait_for_event(self, name, reason, kind="Warning"):
+        selector = f"--field-selector=involvedObject.name={name},reason={reason},type={kind}"
+        return wait.until(lambda: self.get("events", selector)["items"], f"the Event {reason}", every=0.5)[-1][
+            "message"
+        ]
+
+    def milena(self, *words, **options):
+        return milena("-b", f"{HOSTS[0]}:{self.port}", *words, **options)
+
+    def wait_for_health(self, *texts):
+        def check():
+            report = self.milena("health", check=None)
+            assert all(text in report.stdout for text in texts), report
+            assert (report.returncode == 0) == report.stdout.startswith("Healthy")
+            return report.stdout
+
+        return wait.until(check, "milena health", every=0.5)
+
+    def http_get(self, path, broker=0):
+        with urllib.request.urlopen(
+            f"http://{HOSTS[broker]}:{self.http_port}/{path}", timeout=wait.PATIENCE
+        ) as response:
+            return response.read().decode()
+
+    def metric(self, name, brokers=(0, 1)):
+        """Returns the sum of a metric over these brokers."""
+        return sum(float(re.search(rf"(?m)^milena_{name} (.+)", self.http_get("metrics", one))[1]) for one in brokers)
+
+    def run_advice(self, message):
+        """Runs the first `kubectl` command in a message in a shell, and returns its output."""
+        command = re.search(r"kubectl [^`]+", message)[0]
+        variables = {"KUBECONFIG": self.plane.admin, "KUBECACHEDIR": self.plane.root / "cache"}
+        path = os.pathsep.join([str(control_plane.ASSETS), os.environ["PATH"]])
+        return subprocess.check_output(command, shell=True, text=True, env={"PATH": path, **variables})
+
+    def run_cli_advice(self, message):
+        """Runs the first `milena` command in a message. An address replaces its flags, because no pod runs."""
+        return self.milena(*shlex.split(re.search(rf"milena ([^`]+) --cluster demo -n {NAMESPACE}\b", message)[1]))
+
+
+@contextlib.contextmanager
+def running(root):
+    with contextlib.closing(control_plane.ControlPlane(root)) as plane:
+        cluster = Cluster(plane)
+        cluster.start()
+        yield cluster

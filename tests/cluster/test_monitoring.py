@@ -2,6 +2,7 @@
 import json
 import re
 
+import pytest
 import yaml
 from harness import client, operators, prometheus
 from harness.kube import helm, topic
@@ -27,6 +28,18 @@ def test_cluster_label_can_be_dropped():
     assert not re.search(r"\bcluster(=|\)|}})", monitoring()["ConfigMap"]["data"]["milena.json"])
 
 
+@pytest.mark.parametrize("samples, expected", [
+    ({"coordination_reachable": 0, "blocked_partitions": 2}, {"MilenaApiServerUnreachable", "MilenaWritesBlocked"}),
+    ({"log_directory_size_bytes": 100, "log_directory_available_bytes": 10}, {"MilenaDiskFillingUp"}),
+    ({"log_directory_size_bytes": 100, "log_directory_available_bytes": 30}, set()),
+])
+def test_broker_alerts_need_no_operator(samples, expected):
+    group, = monitoring()["PrometheusRule"]["spec"]["groups"]
+    text = "".join(f"milena_{name} {value}\n" for name, value in samples.items()) + "# EOF\n"
+    found = prometheus.ask([{"labels": {}, "text": text}], [rule["expr"] for rule in group["rules"]])
+    assert {rule["alert"] for rule in group["rules"] if found[rule["expr"]]} == expected | {"MilenaOperatorGone"}
+
+
 def test_every_query_matches_series(demo, operator):
     demo.apply(topic("watched", partitions=1))
     demo.wait_ready("kafkatopic", "watched")
@@ -49,7 +62,8 @@ def test_every_query_matches_series(demo, operator):
         if empty := [query for query in shown + figures if not found[query] and not re.search("elections_total|_mirror_", query)]:
             raise Refused(f"no series: {empty}")
         # Retry, as an alert's `for` clause would: a replica of a new topic lags briefly.
-        if alerts := [rule for rule in rules if found[rule]]:
+        # The free space of the host's disk is not under test.
+        if alerts := [rule for rule in rules if found[rule] and "available_bytes" not in rule]:
             raise Refused(f"alerts: {alerts}")
         return True
 

@@ -4,13 +4,29 @@
 groups:
   - name: milena
     rules:
+      - alert: MilenaApiServerUnreachable
+        expr: count by (cluster, namespace, kafka_cluster) (milena_coordination_reachable == 0)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} brokers of {{ $labels.kafka_cluster }} cannot use the Kubernetes API server"
+          description: "Leaders and ISRs cannot change, so one broker failure stalls acks=all writes. Fix the API server, and do not restart brokers."
+          runbook_url: docs/production/troubleshooting.md#milenaapiserverunreachable
+      - alert: MilenaWritesBlocked
+        expr: sum by (cluster, namespace, kafka_cluster) (milena_blocked_partitions) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.kafka_cluster }} have a leader but cannot acknowledge writes"
+          description: "If MilenaApiServerUnreachable also fires, a broker is down and the ISR cannot shrink without the API server. milena health names the cause."
+          runbook_url: docs/production/troubleshooting.md#milenawritesblocked
       - alert: MilenaPartitionsOffline
         expr: sum by (cluster, namespace, kafka_cluster) (milena_operator_offline_partitions) > 0
         for: 30s
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} partitions of {{ $labels.kafka_cluster }} have no leader"
-          description: "Clients cannot produce to or consume from them. kubectl get kafkatopics shows the topics, and their conditions give the reason."
+          description: "Clients cannot produce to or consume from them. kubectl -n {{ $labels.namespace }} get kafkatopics.milena.dev shows the topics, and their conditions give the reason."
           runbook_url: docs/production/troubleshooting.md#milenapartitionsoffline
       - alert: MilenaPossibleLoss
         expr: increase(milena_operator_leader_elections_total{reason=~"PossibleLoss|UncleanElection|RestoredWithout"}[10m]) > 0
@@ -25,7 +41,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No Milena operator replica is the leader"
-          description: "Brokers keep serving, but there is no failover if one fails. Check kubectl -n milena-system get pods."
+          description: "Brokers keep serving, but there is no failover if one fails. Check the API server, then the operator's pods."
           runbook_url: docs/production/troubleshooting.md#milenaoperatorgone
       - alert: MilenaUnderMinIsr
         expr: sum by (cluster, namespace, kafka_cluster) (milena_under_min_isr_partitions) > 0
@@ -33,7 +49,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} partitions are below min.insync.replicas and reject acks=all writes"
-          description: "Find and recover the brokers that are down: kubectl get pods -l milena.dev/cluster."
+          description: "Find and recover the brokers that are down: kubectl -n {{ $labels.namespace }} get pods -l milena.dev/cluster."
           runbook_url: docs/production/troubleshooting.md#milenaunderminisr
       - alert: MilenaUnderReplicated
         expr: sum by (cluster, namespace, kafka_cluster) (milena_operator_under_replicated_partitions) > 0
@@ -51,15 +67,27 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} partitions are offline while their state is recovered after an etcd restore"
-          description: "The Restored condition shows which broker the operator is waiting for: kubectl get kafkacluster -o yaml."
+          description: "The Restored condition shows which broker the operator is waiting for: kubectl -n {{ $labels.namespace }} get kafkacluster -o yaml."
           runbook_url: docs/production/troubleshooting.md#milenarestoring
       - alert: MilenaIsrFlaps
-        expr: increase(milena_isr_shrinks_total[15m]) > 100 and increase(milena_isr_expands_total[15m]) > 100
+        # Counts occasions instead of partitions, because one stall can shrink thousands of ISRs.
+        expr: changes(milena_isr_lag_shrinks_total[15m]) >= 4
         labels: {severity: warning}
         annotations:
           summary: "Replicas repeatedly leave and rejoin the ISR"
           description: "A disk or the network is intermittently too slow."
           runbook_url: docs/production/troubleshooting.md#milenaisrflaps
+      - alert: MilenaDiskFillingUp
+        expr: >-
+          milena_log_directory_available_bytes / milena_log_directory_size_bytes < 0.15
+          or milena_log_directory_available_bytes / milena_log_directory_size_bytes < 0.4
+          and predict_linear(milena_log_directory_available_bytes[1h], 4 * 3600) < 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.pod }} has {{ $value | humanizePercentage }} of its disk left before it rejects writes"
+          description: "Expand the volume or reduce retention."
+          runbook_url: docs/production/troubleshooting.md#milenadiskfillingup
       - alert: MilenaDiskFull
         expr: milena_full_log_directories > 0
         labels: {severity: critical}
@@ -73,7 +101,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Uploads to object storage are failing or far behind; records accumulate on disk"
-          description: "The ObjectStorage condition shows the cause, the backlog and when disks will be full: kubectl describe kafkacluster."
+          description: "The ObjectStorage condition shows the cause, the backlog and when disks will be full: kubectl -n {{ $labels.namespace }} describe kafkacluster."
           runbook_url: docs/production/troubleshooting.md#milenabucketfails
       - alert: MilenaBucketFillsDisk
         expr: milena_bucket_disk_full_seconds < 12 * 3600
@@ -90,7 +118,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Records of object-storage topics are replicated directly across zones"
-          description: "No data is at risk, but the traffic costs money. The ObjectStorage condition shows the cause: kubectl describe kafkacluster."
+          description: "No data is at risk, but the traffic costs money. The ObjectStorage condition shows the cause: kubectl -n {{ $labels.namespace }} describe kafkacluster."
           runbook_url: docs/production/troubleshooting.md#milenatransportfallback
       - alert: MilenaDiskFailed
         expr: milena_offline_log_directories > 0 or milena_failed_replicas > 0 or milena_damaged_replicas > 0

@@ -15,7 +15,7 @@ class WithGroups(Secured):
     def listener(self, way):
         listener = super().listener(way)
         if way == "oauth":
-            listener["authentication"]["groupsClaim"] = "realm.roles"
+            listener["authentication"]["groupsClaim"] = "resource_access.kafka.example.com.roles"
         return listener
 
     def objects(self, open_port):
@@ -27,8 +27,8 @@ class WithGroups(Secured):
         spec = {"cluster": "test", "userName": "Group:/Billing Team", "authorization": {"acls": acls}}
         yield {"apiVersion": GROUP, "kind": "KafkaUser", "metadata": {"name": "billing"}, "spec": spec}
 
-    def topics(self, roles, user="bob", check=True):
-        token = self.tokens.token(user, realm={"roles": roles})
+    def topics(self, roles, user="bob", check=True, **claims):
+        token = self.tokens.token(user, resource_access={"kafka.example.com": {"roles": roles}}, **claims)
         options = ["security.protocol=SASL_SSL", "sasl.mechanism=OAUTHBEARER", f"sasl.oauthbearer.token={token}"]
         options = [f"-X{option}" for option in [*options, f"ssl.ca.location={self.ca[0]}"]]
         done = milena("-b", self.address("oauth"), *options, "topics", "-o", "name", check=check)
@@ -54,6 +54,10 @@ def test_users_and_groups_are_not_confused(cluster):
     for user in ("Group:admins", "admins", "Group:/Billing Team"):
         assert cluster.topics(["ANONYMOUS"], user) == []
     assert "authentication failed" in cluster.topics([{"name": "admins"}], check=False)
+
+
+def test_token_with_group_overage_is_rejected(cluster):
+    assert "authentication failed" in cluster.topics(None, check=False, hasgroups=True)
 
 
 def test_kafka_tools_manage_group_acls(cluster):

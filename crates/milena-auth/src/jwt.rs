@@ -2,6 +2,7 @@
 //! and keys. `ring`, which TLS already depends on, verifies signatures.
 
 mod claims;
+mod groups;
 mod keys;
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};

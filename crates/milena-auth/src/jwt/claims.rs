@@ -76,33 +76,6 @@ impl Jwt<'_> {
         self.claims.get(claim)?.as_str()
     }
 
-    /// Returns the groups in `claim`, which is a claim's name or a path such as `realm_access.roles`. A token
-    /// without the claim has no groups. A string is split at `delimiter`.
-    ///
-    /// # Errors
-    /// Fails if the groups cannot be determined, because ignoring them would bypass deny rules.
-    pub fn groups(&self, claim: &str, delimiter: &str) -> Result<Vec<&str>, TokenError> {
-        let claim = claim.strip_prefix("$.").unwrap_or(claim);
-        let nested = || {
-            let mut path = claim.split('.');
-            let first = self.claims.get(path.next()?)?;
-            path.try_fold(first, |value, name| value.get(name))
-        };
-        let groups: Option<Vec<&str>> = match self.claims.get(claim).or_else(nested) {
-            // A distributed claim (OpenID Connect Core, 5.6.2). Entra ID uses one for users with many groups.
-            None if self.claims.get("_claim_names").is_some_and(|names| names.get(claim).is_some()) => None,
-            None | Some(Value::Null) => Some(Vec::new()),
-            Some(Value::String(list)) => Some(list.split(delimiter).map(str::trim).collect()),
-            Some(Value::Array(list)) => list.iter().map(Value::as_str).collect(),
-            Some(_) => None,
-        };
-        let mut groups = groups.ok_or_else(|| TokenError::Missing(claim.to_owned()))?;
-        groups.retain(|group| !group.is_empty());
-        groups.sort_unstable();
-        groups.dedup();
-        Ok(groups)
-    }
-
     /// Returns a time claim in whole seconds since the Unix epoch. Some issuers include a fraction.
     fn time(&self, claim: &str) -> Option<u64> {
         let number = self.claims.get(claim)?;

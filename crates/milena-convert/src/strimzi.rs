@@ -3,6 +3,7 @@
 mod brokers;
 mod connect;
 mod exposure;
+mod groups_claim;
 mod kafka;
 mod listeners;
 mod mirror_maker;

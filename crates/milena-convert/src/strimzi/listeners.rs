@@ -3,7 +3,7 @@
 use milena_admin::jaas_options;
 use serde_json::{Value, json};
 
-use super::{Object, exposure::Exposure, routes};
+use super::{Object, exposure::Exposure, groups_claim, routes};
 use crate::{
     listeners::{ANY_AUDIENCE, Listener, oauth},
     objects::{Target, compact, set},
@@ -137,7 +137,10 @@ impl<'a> Context<'a, '_> {
             Some(true) => set(Some(&mut way), "audience", json!(field.get("clientId").text_up_to(1024))),
             _ => field.remark(ANY_AUDIENCE),
         }
-        set(Some(&mut way), "groupsClaim", json!(field.get("groupsClaim").text_up_to(256)));
+        match text("groupsClaim").map(groups_claim::convert) {
+            Some(None) => field.get("groupsClaim").leave_out(groups_claim::UNSUPPORTED),
+            path => set(Some(&mut way), "groupsClaim", json!(path)),
+        }
         set(Some(&mut way), "groupsClaimDelimiter", json!(field.get("groupsClaimDelimiter").text_up_to(8)));
         let seconds = field.get("maxSecondsWithoutReauthentication").number(1..=i32::MAX.into());
         set(Some(&mut way), "maxSecondsWithoutReauthentication", json!(seconds));
@@ -179,6 +182,10 @@ impl<'a> Context<'a, '_> {
         let only = |name: &str, kinds: &[&str]| {
             if kinds.contains(&kind) { field.get(name) } else { Field::default() }
         };
+        if kind != "loadbalancer" && !exposure.source_ranges.is_empty() {
+            listener
+                .remark("loadBalancerSourceRanges is omitted, because only type loadbalancer can enforce it");
+        }
         let families =
             field.get("ipFamilies").items().into_iter().filter_map(|family| family.one_of(&["IPv4", "IPv6"]));
         compact(json!({
@@ -209,9 +216,17 @@ fn custom_oauth(field: Field<'_>, tls: bool) -> Result<Value, &'static str> {
         Some(audience) => set(Some(&mut way), "audience", audience.into()),
         None => module.remark(ANY_AUDIENCE),
     }
+    match option("groups.claim").map(groups_claim::convert) {
+        Some(None) => module.leave_out_part("oauth.groups.claim", groups_claim::UNSUPPORTED),
+        path => set(Some(&mut way), "groupsClaim", json!(path)),
+    }
+    let delimiter = option("groups.claim.delimiter").filter(|text| (1..=8).contains(&text.len()));
+    set(Some(&mut way), "groupsClaimDelimiter", json!(delimiter));
     for name in options.keys().filter_map(|name| name.strip_prefix("oauth.")) {
         match name {
-            "valid.issuer.uri" | "jwks.endpoint.uri" | "username.claim" | "client.id" | "check.audience" => {}
+            "valid.issuer.uri" | "jwks.endpoint.uri" | "username.claim" | "client.id" | "check.audience"
+            | "groups.claim" => {}
+            "groups.claim.delimiter" if delimiter.is_some() => {}
             _ if name.starts_with("ssl.") => {
                 module.leave_out_part("oauth.ssl.*", "set the issuer's CA in tlsTrustedCertificates")
             }

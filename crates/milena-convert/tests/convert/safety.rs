@@ -147,3 +147,39 @@ fn edited_broker_config_wins_over_kafkas_samples() {
         );
     }
 }
+
+#[test]
+fn source_ranges_that_cannot_be_enforced_are_reported() {
+    let given = json!({ "type": "route", "tls": true, "configuration": { "loadBalancerSourceRanges": ["10.0.0.0/8"] } });
+    let (_, notes) = listener(&given, &json!({}));
+    assert!(notes.contains("loadBalancerSourceRanges"), "{notes}");
+}
+
+#[test]
+fn groups_claim_is_translated_or_reported() {
+    for (query, path) in [
+        ("$.groups", Some("groups")),
+        ("realm_access.roles[*]", Some("realm_access.roles")),
+        ("$.resource_access['kafka.example.com'].roles", Some("resource_access.kafka.example.com.roles")),
+        ("$.['a']['b']", Some("a.b")),
+        ("$..roles", None),
+        ("$.groups[*].name", None),
+        ("$['a','b']", None),
+        ("$.groups[?(@ != 'a')]", None),
+        ("$", None),
+    ] {
+        let uri = "https://login.example";
+        let module = format!(
+            r#"Module required oauth.valid.issuer.uri="{uri}" oauth.jwks.endpoint.uri="{uri}" oauth.groups.claim="{query}";"#
+        );
+        for authentication in [
+            json!({ "type": "oauth", "validIssuerUri": uri, "jwksEndpointUri": uri, "groupsClaim": query }),
+            json!({ "type": "custom", "listenerConfig": { "oauthbearer.sasl.jaas.config": module } }),
+        ] {
+            let (listener, notes) =
+                listener(&json!({ "tls": true, "authentication": authentication }), &json!({}));
+            assert_eq!(listener["authentication"]["groupsClaim"].as_str(), path, "{authentication}");
+            assert_eq!(notes.contains("JsonPath"), path.is_none(), "{notes}");
+        }
+    }
+}

@@ -1,8 +1,12 @@
-//! Validates a listener's authentication config.
+//! Validates a listener's authentication config, and finds fields that have no effect.
+
+mod ignored_fields;
 
 use milena_crds::listeners::{AuthenticationType, ListenerAuthentication};
 
 use crate::certificate::MappingRules;
+
+pub use ignored_fields::ignored_fields;
 
 /// Validates a listener's authentication config. `is_encrypted` is whether the listener uses TLS.
 ///

@@ -70,6 +70,9 @@ impl Listeners {
                 [plain].into_iter().chain(wants_tls.then(|| listener("ssl", next, true))).collect()
             }
         };
+        for message in milena_auth::listener::ignored_fields(&listeners) {
+            warn!("{message}");
+        }
         // With several brokers, all listeners must share one IP address, because `milena-broker start` binds
         // all ports of a restarted broker on the first listener's address.
         if brokers.len() > 1 && kafka.addresses.values().any(|address| *address != cli.listen.ip()) {
@@ -88,6 +91,9 @@ impl Listeners {
         names.extend(kafka.advertised.values().flatten().map(|address| address.host.clone()));
         let given = listeners.iter().filter_map(|listener| listener.configuration.as_ref());
         for options in given {
+            if !options.load_balancer_source_ranges.is_empty() {
+                warn!("loadBalancerSourceRanges is not enforced in standalone mode; use a firewall");
+            }
             names.extend(options.bootstrap.iter().flat_map(|options| options.alternative_names.clone()));
             names.extend(options.brokers.iter().filter_map(|broker| broker.advertised_host.clone()));
         }

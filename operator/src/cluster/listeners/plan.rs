@@ -139,6 +139,9 @@ pub fn plan(cluster: &ResolvedCluster, inputs: &PlanInputs<'_>) -> Plan {
             addresses,
         });
     }
+    for message in milena_auth::listener::ignored_fields(listeners) {
+        plan.problems.push(ListenerProblem { reason: "FieldIgnored", message, is_unserved: false });
+    }
     plan
 }
 

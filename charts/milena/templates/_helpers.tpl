@@ -194,16 +194,28 @@ own
   resources: [endpointslices/restricted]
   verbs: [create]
 {{- if or .Values.rbac.routes (include "milena.isClusterWide" .) }}
-# Listeners of type tlsroute and route. OpenShift requires custom-host to set a Route's host name.
+{{- /* A namespace's admin can only grant permissions that they hold, and holds none on an API that is not installed. */}}
+{{- $openShift := .Capabilities.APIVersions.Has "route.openshift.io/v1" }}
+{{- $gateway := false }}
+{{- range list "v1" "v1alpha3" "v1alpha2" }}
+{{- $gateway = or $gateway ($.Capabilities.APIVersions.Has (printf "gateway.networking.k8s.io/%s/TLSRoute" .)) }}
+{{- end }}
+{{- $both := or (include "milena.isClusterWide" .) (not (or $openShift $gateway)) }}
+{{- if or $both $gateway }}
+# Listeners of type tlsroute.
 - apiGroups: [gateway.networking.k8s.io]
   resources: [tlsroutes]
   verbs: [get, list, create, patch, delete]
+{{- end }}
+{{- if or $both $openShift }}
+# Listeners of type route. OpenShift requires custom-host to set a Route's host name.
 - apiGroups: [route.openshift.io]
   resources: [routes]
   verbs: [get, list, create, patch, delete]
 - apiGroups: [route.openshift.io]
   resources: [routes/custom-host]
-  verbs: [create, update]
+  verbs: [create]
+{{- end }}
 {{- end }}
 - apiGroups: [policy]
   resources: [poddisruptionbudgets]

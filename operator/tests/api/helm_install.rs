@@ -1,6 +1,8 @@
 //! Installs the chart with Helm into a real API server. No pods run, so the test starts the operator itself,
 //! with the environment of its Deployment and the permissions of its ServiceAccount.
 
+mod openshift;
+
 use std::path::PathBuf;
 use std::process::Command;
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kube::{
     Api, ResourceExt as _,
-    api::{DeleteParams, Patch, PatchParams},
+    api::{DeleteParams, Patch, PatchParams, PostParams},
     core::{ApiResource, DynamicObject, GroupVersionKind},
 };
 use milena_crds::{
@@ -84,9 +84,10 @@ impl RouteSync {
             for route in routes {
                 let name = route.name(&cluster.name);
                 let live = match &applied {
-                    Ok(objects) => objects
-                        .get(&name)
-                        .ok_or_else(|| "it exists and does not belong to this KafkaCluster".to_owned()),
+                    Ok(objects) => match objects.get(&name) {
+                        Some(result) => result.as_ref().map_err(ToString::to_string),
+                        None => Err("it exists and does not belong to this KafkaCluster".to_owned()),
+                    },
                     Err(Error::NotFound) => {
                         Err(format!("this kind is not installed; it needs the API {}", kind.group))
                     }
@@ -122,7 +123,7 @@ impl RouteSync {
 }
 
 impl RouteKind {
-    /// Applies `routes`, deletes the cluster's other routes of this kind, and returns the objects by name. Skips a
+    /// Applies `routes`, deletes the cluster's other routes of this kind, and returns each result by name. Skips a
     /// route whose name is taken by someone else's object.
     async fn apply(
         &self,
@@ -130,7 +131,7 @@ impl RouteKind {
         observed: &Observed,
         cluster: &ResolvedCluster,
         routes: &[Route<'_>],
-    ) -> Result<BTreeMap<String, DynamicObject>, Error> {
+    ) -> Result<BTreeMap<String, Result<DynamicObject, Error>>, Error> {
         let (resource, mut existing) = self.list(context, cluster).await?;
         let api =
             Api::<DynamicObject>::namespaced_with(context.client.clone(), &cluster.namespace, &resource);
@@ -146,24 +147,28 @@ impl RouteKind {
             desired.owner_references_mut().extend(backup.cloned());
             let (name, hash) = (desired.name_any(), diff::hash(&desired));
             let object = match existing.remove(&name) {
-                Some(live) if diff::decide(&desired, hash, Some(&live), None).is_none() => live,
+                Some(live) if diff::decide(&desired, hash, Some(&live), None).is_none() => Ok(live),
                 None if with_timeout(api.get_opt(&name)).await?.is_some() => continue,
-                _ => {
+                live => {
                     context.may_write()?;
                     desired.annotations_mut().insert(names::APPLIED.to_owned(), diff::format_hash(hash));
-                    with_timeout(api.patch(
-                        &name,
-                        &PatchParams::apply(MANAGER).force(),
-                        &Patch::Apply(&desired),
-                    ))
-                    .await?
+                    match write_route(context, &api, &desired, live.as_ref()).await {
+                        // Waiting for each of the other routes too would stall the reconcile.
+                        Err(Error::Timeout) => return Err(Error::Timeout),
+                        result => result,
+                    }
                 }
             };
             applied.insert(name, object);
         }
         for name in existing.keys() {
             context.may_write()?;
-            with_timeout(api.delete(name, &DeleteParams::default())).await?;
+            match with_timeout(api.delete(name, &DeleteParams::default())).await {
+                Ok(_) | Err(Error::NotFound) => {}
+                // Without other routes, only an error makes the next reconcile try again.
+                Err(error) if routes.is_empty() => return Err(error),
+                Err(error) => tracing::warn!(route = name, %error, "failed to delete an unused route"),
+            }
         }
         Ok(applied)
     }
@@ -190,4 +195,30 @@ impl RouteKind {
         }
         Err(Error::NotFound)
     }
+}
+
+/// Applies a route. OpenShift lets only cluster administrators change a Route's host, so the Route is re-created
+/// if such a change is refused.
+async fn write_route(
+    context: &Context,
+    api: &Api<DynamicObject>,
+    desired: &DynamicObject,
+    live: Option<&DynamicObject>,
+) -> Result<DynamicObject, Error> {
+    let (name, params, patch) =
+        (desired.name_any(), PatchParams::apply(MANAGER).force(), Patch::Apply(desired));
+    let result = with_timeout(api.patch(&name, &params, &patch)).await;
+    let host = desired.data.pointer("/spec/host");
+    let changes_host = host.is_some() && live.is_some_and(|live| live.data.pointer("/spec/host") != host);
+    if !changes_host || !matches!(result, Err(Error::Refused(_))) {
+        return result;
+    }
+    // Keep the working Route if its replacement would be refused. The name conflict is detected after admission.
+    let dry_run = PostParams { dry_run: true, ..PostParams::default() };
+    match with_timeout(api.create(&dry_run, desired)).await {
+        Ok(_) | Err(Error::Conflict) => context.may_write()?,
+        Err(error) => return Err(error),
+    }
+    with_timeout(api.delete(&name, &DeleteParams::default())).await?;
+    with_timeout(api.patch(&name, &params, &patch)).await
 }

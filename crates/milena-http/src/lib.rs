@@ -9,6 +9,8 @@
 //! - [`read_body`] and [`Connection::send`] read a body only up to the size that the caller allows.
 //! - A server limits the size of a request's headers and the time to receive them. Its handler must limit the body.
 
+#[cfg(feature = "clouds")]
+pub mod aws;
 mod client;
 #[cfg(feature = "clouds")]
 mod cloud;

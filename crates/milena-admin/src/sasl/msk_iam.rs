@@ -1,17 +1,14 @@
 //! IAM authentication to Amazon MSK. The OAUTHBEARER token is a URL that is presigned with Signature Version 4.
 //!
-//! `object_store` finds and refreshes the credentials. It presigns only S3 requests, and AWS's signer crate would
-//! add a second cryptography library, so this module computes the signature.
+//! `object_store` presigns only S3 requests, and AWS's signer crate would add a second cryptography library, so
+//! this module computes the signature.
 
 use std::{env, fs, sync::Arc, time::Duration};
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use jiff::Timestamp;
-use milena_http::{BoxError, ClientConfig, CloudClient};
-use object_store::{
-    RetryConfig,
-    aws::{AmazonS3Builder, AwsCredential, AwsCredentialProvider},
-};
+use milena_http::{BoxError, ClientConfig, CloudClient, aws::CredentialChain};
+use object_store::aws::AwsCredential;
 use ring::{digest, hmac};
 use tokio::sync::OnceCell;
 
@@ -21,19 +18,12 @@ const SERVICE: &str = "kafka-cluster";
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 /// Lifetime of a token in seconds, as in AWS's signer libraries.
 const TOKEN_SECONDS: &str = "900";
-/// The environment variables that select a source of credentials other than the instance metadata service.
-const CREDENTIAL_VARIABLES: [&str; 4] = [
-    "AWS_ACCESS_KEY_ID",
-    "AWS_WEB_IDENTITY_TOKEN_FILE",
-    "AWS_CONTAINER_CREDENTIALS_FULL_URI",
-    "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
-];
 
 /// Signs a new token for each connection to Amazon MSK.
 #[derive(Clone)]
 pub struct MskIam {
     region: String,
-    credentials: Arc<OnceCell<AwsCredentialProvider>>,
+    credentials: Arc<OnceCell<CredentialChain>>,
 }
 
 impl MskIam {
@@ -52,14 +42,9 @@ impl MskIam {
     }
 
     pub(super) async fn token(&self) -> Result<String, String> {
-        let credential = async {
-            let provider =
-                self.credentials.get_or_try_init(|| async { find_credentials(&self.region) }).await?;
-            Ok::<_, BoxError>(provider.get_credential().await?)
-        };
-        let credential = credential.await.map_err(|error| {
-            format!("cannot get AWS credentials: {}", without_queries(&error.to_string()))
-        })?;
+        let chain = self.credentials.get_or_try_init(|| async { credential_chain(&self.region) }).await;
+        let chain = chain.map_err(|error| format!("AWS_CA_BUNDLE: {error}"))?;
+        let credential = chain.get().await.map_err(|error| error.to_string())?;
         Ok(BASE64_URL_SAFE_NO_PAD.encode(presign(&credential, &self.region, Timestamp::now())))
     }
 }
@@ -75,40 +60,21 @@ fn region_of(servers: &str) -> Option<&str> {
     labels.next()?.starts_with("kafka").then_some(region)
 }
 
-fn find_credentials(region: &str) -> Result<AwsCredentialProvider, BoxError> {
-    let is_metadata_disabled =
-        variable("AWS_EC2_METADATA_DISABLED").is_some_and(|value| value.eq_ignore_ascii_case("true"));
-    // A user who names a profile does not expect to authenticate as the EC2 instance.
-    if CREDENTIAL_VARIABLES.into_iter().all(|name| variable(name).is_none())
-        && (is_metadata_disabled || variable("AWS_PROFILE").is_some())
-    {
-        return Err("none are in the environment; give the pod an IAM role, or use `aws configure export-credentials`".into());
-    }
-    let read = |path| fs::read_to_string(path).map_err(|error| format!("AWS_CA_BUNDLE: {error}"));
-    let ca = variable("AWS_CA_BUNDLE").map(read).transpose()?;
+fn credential_chain(region: &str) -> Result<CredentialChain, BoxError> {
+    let ca = variable("AWS_CA_BUNDLE").map(fs::read_to_string).transpose()?;
     let http = ClientConfig {
         ca_pem: ca.as_deref(),
         https_only: false,
         connect_timeout: Some(Duration::from_secs(2)),
         idle_timeout: Duration::from_secs(10),
     };
-    // The credential providers are available only through an S3 client, which never sends a request here.
-    let client = AmazonS3Builder::from_env()
-        .with_bucket_name("unused")
-        .with_region(variable("AWS_REGION").as_deref().unwrap_or(region))
-        .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
-        .with_http_connector(CloudClient(http.build()?))
-        .build()?;
-    Ok(client.credentials().clone())
-}
-
-/// Removes the queries of URLs from an error, because a request to STS has the pod's token in its query.
-fn without_queries(error: &str) -> String {
-    error
-        .split(' ')
-        .map(|word| word.split_once('?').map_or(word, |(url, _)| url))
-        .collect::<Vec<_>>()
-        .join(" ")
+    let variables =
+        env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+    Ok(CredentialChain::new(
+        variables,
+        variable("AWS_REGION").as_deref().unwrap_or(region),
+        CloudClient(http.build()?),
+    ))
 }
 
 fn presign(credential: &AwsCredential, region: &str, now: Timestamp) -> String {

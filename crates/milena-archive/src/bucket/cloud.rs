@@ -13,9 +13,10 @@ use std::{
 
 use bytes::Bytes;
 use futures::TryStreamExt as _;
+use milena_http::aws::{CredentialChain, CredentialError};
 use object_store::{
     Error, GetOptions, ObjectStore, ObjectStoreExt as _, PutMode, PutPayload, RetryConfig, UpdateVersion,
-    aws::AmazonS3Builder,
+    aws::{AmazonS3Builder, AmazonS3ConfigKey},
     azure::{AzureConfigKey, MicrosoftAzureBuilder},
     gcp::GoogleCloudStorageBuilder,
     list::{PaginatedListOptions, PaginatedListStore},
@@ -285,12 +286,19 @@ fn build(location: &Location, options: &Options, variables: &Variables) -> Resul
                 builder = builder.with_config(key, value);
             }
             if let Some(endpoint) = endpoint {
-                builder = builder.with_config(object_store::aws::AmazonS3ConfigKey::S3Endpoint, endpoint);
+                builder = builder.with_config(AmazonS3ConfigKey::S3Endpoint, endpoint);
             }
             if let Some(region) = &options.region {
                 builder = builder.with_region(region);
             }
+            let region = builder.get_config_value(&AmazonS3ConfigKey::Region);
+            let chain = CredentialChain::new(
+                variables.clone(),
+                region.as_deref().unwrap_or("us-east-1"),
+                http.clone(),
+            );
             builder
+                .with_credentials(Arc::new(chain))
                 .with_bucket_name(name)
                 .with_retry(once)
                 .with_http_connector(http)
@@ -335,6 +343,12 @@ fn asks_for_checksum(error: &Error) -> bool {
 }
 
 fn classify_error(error: &Error) -> BucketError {
+    if let Error::Generic { source, .. } = error
+        && let Some(error) = source.downcast_ref::<CredentialError>()
+    {
+        let classify = if error.is_transient() { BucketError::Unavailable } else { BucketError::Denied };
+        return classify(error.to_string());
+    }
     let whole = error.to_string();
     // Keep only the server's response, which follows " - " in the error. The text before it has the request
     // and its duration, which would make every message unique.
@@ -360,10 +374,7 @@ fn classify_error(error: &Error) -> BucketError {
         Error::Precondition { .. } | Error::AlreadyExists { .. } => BucketError::LostRace,
         Error::PermissionDenied { .. } | Error::Unauthenticated { .. } => BucketError::Denied(shown),
         _ if answer.starts_with("403") || answer.starts_with("401") => BucketError::Denied(shown),
-        _ if whole.contains("/latest/api/token")
-            || whole.contains("/computeMetadata/")
-            || whole.contains("/metadata/identity/") =>
-        {
+        _ if whole.contains("/computeMetadata/") || whole.contains("/metadata/identity/") => {
             BucketError::Unavailable(format!(
                 "no credentials are configured, and the instance metadata service provided none: {shown}"
             ))

@@ -6,8 +6,9 @@ use k8s_openapi::api::{
     core::v1::Secret,
     rbac::v1::{Role, RoleBinding},
 };
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kafka_protocol::ResponseError;
-use kube::api::{ObjectMeta, PostParams};
+use kube::api::{Api, ObjectMeta, Patch, PatchParams, PostParams};
 use milena_auth::{
     Principal,
     acl::{AclOperation, AclPatternType, AclPermission, AclResourceType, Binding, Verdict},
@@ -23,6 +24,7 @@ use milena_control::{
 use milena_control_kubernetes::Kubernetes;
 use milena_crds::{KafkaCluster, KafkaUser, credentials::ScramCredential, names, user::Authorization};
 use milena_net::Peer;
+use milena_test_support::control_plane;
 use serde_json::json;
 
 use crate::scene::{Scene, sees, wait_for};
@@ -152,4 +154,32 @@ impl Scene {
         })
         .await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn starting_broker_enforces_deny_rules_of_an_unparsable_user() {
+    let Some(assets) = control_plane::assets() else { return };
+    let scene = Scene::new(&assets).await;
+    let deny = json!({ "type": "deny", "resource": { "type": "topic", "name": "salaries" }, "operations": ["Read"] });
+    let user = json!({
+        "apiVersion": "milena.dev/v1alpha1", "kind": "KafkaUser", "metadata": { "name": "bob" },
+        "spec": { "cluster": "demo", "authentication": { "type": "future" }, "authorization": { "acls": [deny] } },
+    });
+    let (users, params) = (scene.api::<KafkaUser>(), PatchParams::apply("test"));
+    let schema =
+        json!({ "openAPIV3Schema": { "type": "object", "x-kubernetes-preserve-unknown-fields": true } });
+    let newer = json!({ "spec": { "versions": [{ "name": "v1alpha1", "served": true, "storage": true, "schema": schema }] } });
+    let crds = Api::<CustomResourceDefinition>::all(users.clone().into_client());
+    crds.patch("kafkausers.milena.dev", &params, &Patch::Merge(newer)).await.unwrap();
+    wait_for("the CRD accepts the user", async || {
+        users.patch_metadata("bob", &params, &Patch::Apply(&user)).await
+    })
+    .await;
+
+    let broker = scene.start_broker().await;
+    sees(&broker, |image| {
+        let rights = image.users.acls.of_user("bob").rights([127, 0, 0, 1].into(), TOPIC, "salaries");
+        rights.verdict(READ) == Verdict::Denied
+    })
+    .await;
 }

@@ -33,6 +33,7 @@ mod mirrors;
 mod outage;
 mod publisher;
 mod topics;
+mod unparsed_user;
 mod user_cache;
 mod users;
 mod watches;

@@ -9,17 +9,20 @@ use std::{
 };
 
 use milena_control::{
-    cluster::{ClusterImage, Users},
+    cluster::{ClusterImage, User, Users},
     private_file,
 };
 use milena_crds::{KafkaUser, KafkaUserSpec, credentials::UserCredentials, user::SharedQuotas};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use tokio::{
     sync::watch,
     task::block_in_place,
     time::{Instant, sleep_until},
 };
 use tracing::warn;
+
+use crate::unparsed_user::parse_spec;
 
 const FILE: &str = "last-known-users";
 /// Maximum size of the user cache file that the broker reads, in bytes.
@@ -32,9 +35,9 @@ const MIN_USERS_FILE_INTERVAL: Duration = Duration::from_secs(1);
 pub struct UserCache(PathBuf);
 
 #[derive(Default, Serialize, Deserialize)]
-struct Content {
+struct Content<Spec> {
     quotas: SharedQuotas,
-    objects: Vec<(String, KafkaUserSpec)>,
+    objects: Vec<(String, Spec)>,
     credentials: Vec<UserCredentials>,
 }
 
@@ -52,13 +55,13 @@ impl UserCache {
         });
         let mut users = Users { quotas: Arc::new(content.quotas), ..image.users.as_ref().clone() };
         for (object, spec) in content.objects {
-            users.apply(&KafkaUser::new(&object, spec));
+            users.apply(&KafkaUser::new(&object, parse_spec(&object, &spec)));
         }
         users.set_credentials(content.credentials.into_iter());
         ClusterImage { users: Arc::new(users), ..image.clone() }
     }
 
-    fn read(&self) -> io::Result<Content> {
+    fn read(&self) -> io::Result<Content<Value>> {
         let found = private_file::read(&self.0, MAX_BYTES)?;
         Ok(found.map(|found| serde_json::from_slice(&found)).transpose()?.unwrap_or_default())
     }
@@ -85,11 +88,24 @@ impl UserCache {
     fn write(&self, users: &Users) -> io::Result<()> {
         let content = Content {
             quotas: users.quotas.as_ref().clone(),
-            objects: users.objects.iter().map(|(name, user)| (name.to_string(), user.spec.clone())).collect(),
+            objects: users
+                .objects
+                .iter()
+                .map(|(name, user)| (name.to_string(), spec_to_cache(name, user)))
+                .collect(),
             credentials: users.credentials.values().map(|one| one.as_ref().clone()).collect(),
         };
         private_file::replace(&self.0, &serde_json::to_vec(&content)?)
     }
+}
+
+/// Returns a spec that names the user's principal without the status, which overrides a changed `spec.userName`.
+fn spec_to_cache(object: &str, user: &User) -> KafkaUserSpec {
+    let mut cached = KafkaUser::new(object, user.spec.clone());
+    if cached.user_name() != *user.name {
+        cached.spec.user_name = Some(user.name.to_string());
+    }
+    cached.spec
 }
 
 #[cfg(test)]
@@ -99,6 +115,13 @@ mod tests {
     use milena_crds::user::Authorization;
 
     use super::*;
+
+    #[test]
+    fn cached_acls_stay_with_their_principal() {
+        let user =
+            User { name: "alice".into(), spec: milena_control::users::new_spec("demo", "a", "renamed") };
+        assert_eq!(spec_to_cache("a", &user).user_name.as_deref(), Some("alice"));
+    }
 
     #[test]
     fn users_are_cached_in_a_private_file() {

@@ -36,6 +36,7 @@ use super::{
     forbidden::Forbidden,
     lease::Registered,
     outage::{Outage, causes},
+    unparsed_user::UnparsedUser,
 };
 
 pub use leases::operator_detects_failures;
@@ -86,6 +87,19 @@ pub enum ObjectChange<K> {
     Refused,
 }
 
+impl<K> ObjectChange<K> {
+    fn map<T>(self, convert: impl FnOnce(K) -> T) -> ObjectChange<T> {
+        match self {
+            Self::Applied(object) => ObjectChange::Applied(Box::new(convert(*object))),
+            Self::Gone(name) => ObjectChange::Gone(name),
+            Self::Listed => ObjectChange::Listed,
+            Self::Reached(version) => ObjectChange::Reached(version),
+            Self::Broken => ObjectChange::Broken,
+            Self::Refused => ObjectChange::Refused,
+        }
+    }
+}
+
 /// Returns an endless stream of changes to the cluster's objects.
 ///
 /// `registered` signals when etcd was restored from a backup, and the watches then restart. They cannot
@@ -123,7 +137,7 @@ pub fn changes(
         // belonging to the cluster named in its status, even if its spec is changed to name another cluster.
         watch_objects(client, namespace, Config::default(), &registered, None).map(Change::Topic).boxed(),
         watch_objects(client, namespace, Config::default(), &registered, optional.clone())
-            .map(Change::User)
+            .map(|change: ObjectChange<UnparsedUser>| Change::User(change.map(UnparsedUser::parse)))
             .boxed(),
         watch_objects(client, namespace, credentials, &registered, optional).map(Change::Credentials).boxed(),
     ];

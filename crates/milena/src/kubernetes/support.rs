@@ -1,6 +1,8 @@
 //! Collects the Kubernetes part of a support bundle. It never requests Secrets or ConfigMaps.
 
-use k8s_openapi::api::core::v1::Pod;
+use std::collections::BTreeSet;
+
+use k8s_openapi::api::core::v1::{Event, ObjectReference, Pod};
 use kube::{
     Api, Client, ResourceExt as _,
     api::{ListParams, LogParams},
@@ -48,17 +50,20 @@ pub async fn collect(flags: &Connect, log_lines: u32, bundle: &mut Bundle) -> Co
     let (all, labeled) =
         (ListParams::default(), ListParams::default().labels(&format!("milena.dev/cluster={name}")));
     let custom = CUSTOM_RESOURCES.map(|plural| ("apis/milena.dev/v1alpha1", plural, &all));
-    for (api, plural, selector) in custom
-        .into_iter()
-        .chain(LABELED_RESOURCES.map(|(api, plural)| (api, plural, &labeled)))
-        .chain([("api/v1", "events", &all)])
+    let mut collected = Collected::default();
+    for (api, plural, selector) in
+        custom.into_iter().chain(LABELED_RESOURCES.map(|(api, plural)| (api, plural, &labeled)))
     {
         let request = Request::new(format!("/{api}/namespaces/{namespace}/{plural}"))
             .list(selector)
             .map_err(CommandError::new)?;
         bundle
             .add_json(&format!("kubernetes/{plural}"), async {
-                client.request::<Value>(request).await.map_err(failed)
+                client
+                    .request::<Value>(request)
+                    .await
+                    .inspect(|list| collected.add_list(list))
+                    .map_err(failed)
             })
             .await?;
     }
@@ -71,13 +76,52 @@ pub async fn collect(flags: &Connect, log_lines: u32, bundle: &mut Bundle) -> Co
         match pods.list(&ListParams::default().labels(labels)).await {
             Ok(pods) => {
                 for pod in pods {
+                    if pod.metadata.namespace.as_ref() == Some(namespace) {
+                        collected.0.insert(("Pod".to_owned(), pod.name_any()));
+                    }
                     collect_pod(&client, &pod, container, log_lines, bundle).await?;
                 }
             }
             Err(error) => bundle.report(&format!("{container} pods"), failed(error)),
         }
     }
-    Ok(())
+    let events = async {
+        let mut events =
+            Api::<Event>::namespaced(client.clone(), namespace).list(&all).await.map_err(failed)?;
+        events.items.retain(|event| collected.includes(&event.involved_object));
+        Ok::<_, CommandError>(events)
+    };
+    Ok(bundle.add_json("kubernetes/events", events).await?)
+}
+
+/// The kinds and names of the objects in the bundle. Events have no labels, so these select them.
+#[derive(Default)]
+struct Collected(BTreeSet<(String, String)>);
+
+impl Collected {
+    fn add_list(&mut self, list: &Value) {
+        let kind = list.get("kind").and_then(Value::as_str).unwrap_or_default().trim_end_matches("List");
+        let items = list.get("items").and_then(Value::as_array).into_iter().flatten();
+        let names = items.filter_map(|item| item.pointer("/metadata/name")?.as_str());
+        self.0.extend(names.map(|name| (kind.to_owned(), name.to_owned())));
+    }
+
+    /// Also accepts deleted custom resources and deleted broker pods.
+    fn includes(&self, object: &ObjectReference) -> bool {
+        let [api, kind, name] =
+            [&object.api_version, &object.kind, &object.name].map(|text| text.as_deref().unwrap_or_default());
+        let has = |kind: &str, name: &str| self.0.contains(&(kind.to_owned(), name.to_owned()));
+        let is_replica =
+            |(set, ordinal): (&str, &str)| has("StatefulSet", set) && ordinal.parse::<u32>().is_ok();
+        match api.split_once('/') {
+            Some(("milena.dev", _)) => true,
+            None | Some(("apps" | "coordination.k8s.io" | "policy", _)) => {
+                has(kind, name) || kind == "Pod" && name.rsplit_once('-').is_some_and(is_replica)
+            }
+            // Other projects have kinds of the same name, such as Strimzi's KafkaTopic.
+            Some(_) => false,
+        }
+    }
 }
 
 async fn collect_pod(
@@ -121,4 +165,31 @@ async fn collect_pod(
 
 fn failed(error: kube::Error) -> CommandError {
     CommandError::new(cause(&error))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn events_of_other_applications_are_omitted() {
+        let mut collected = Collected::default();
+        for kind in ["StatefulSetList", "KafkaTopicList"] {
+            collected.add_list(&json!({ "kind": kind, "items": [{ "metadata": { "name": "demo" } }] }));
+        }
+        for (api, kind, name, is_included) in [
+            ("apps/v1", "StatefulSet", "demo", true),
+            ("v1", "Pod", "demo-7", true),
+            ("milena.dev/v1alpha1", "KafkaTopic", "deleted", true),
+            ("apps/v1", "Deployment", "demo", false),
+            ("v1", "Pod", "demo-shop-0", false),
+            ("kafka.strimzi.io/v1", "KafkaTopic", "demo", false),
+        ] {
+            let object =
+                serde_json::from_value(json!({ "apiVersion": api, "kind": kind, "name": name })).unwrap();
+            assert_eq!(collected.includes(&object), is_included, "{kind} {name}");
+        }
+    }
 }

@@ -40,6 +40,24 @@ def test_profiles(three, tmp_path, monkeypatch):
     assert "needs a cluster" in milena("profiles", "set", "empty", check=False).stderr
 
 
+def test_lowering_durability_needs_confirmation(three):
+    three.run("topics", "create", "t", "--replicas", 3, "--set", "min.insync.replicas=3", "--set", "flush.messages=1")
+    three.run("configs", "set", "brokers", "min.insync.replicas=2")
+    for command, warning in [
+        ("configs unset topic/t min.insync.replicas", "from 3 to 2"),
+        ("topics alter t --unset flush.messages", "power failure"),
+        ("topics alter t --set unclean.leader.election.enable=TRUE", "an election can lose"),
+        ("configs set brokers unclean.leader.election.enable=true", "an election can lose"),
+        ("reassignments start t --replicas 2", "from 3 to 1, below min.insync.replicas=2"),
+        ("configs set brokers min.insync.replicas=1", "from 2 to 1"),
+    ]:
+        refused = three.run(*command.split(), check=False).stderr
+        assert warning in refused and "--yes" in refused
+        assert warning in three.run(*command.split(), "--yes").stderr, "the refused command changed nothing"
+    for command in ("topics alter t --set flush.ms=1s", "configs unset brokers unclean.leader.election.enable"):
+        assert three.run(*command.split()).stderr == ""
+
+
 def test_reassignment_reports_progress_and_can_be_canceled(three, tmp_path):
     start = ["reassignments", "start", "--yes"]
     assert "reassigned" in three.run(*start, "orders", "--brokers", 0).stdout

@@ -103,8 +103,15 @@ export function alterSetting(topic, { name, value, meaning, documentation }) {
     field("Value", text("value", { value: value ?? "" }), units && `${units}${meaning ? `; currently ${meaning}` : ""}`),
     field("Action", choice("own", [["1", "Set to this value"], ["", "Revert to the cluster default"]], "1")),
   ];
+  let shownWarning;
   ask(name, "Update config", fields, async (given) => {
-    await post("settings", { topic, name, value: given.own ? given.value : null });
+    const change = { topic, name, value: given.own ? given.value : null };
+    const [warning] = (await post("settings", { ...change, preview: true })).warnings ?? [];
+    if (warning && warning !== shownWarning) {
+      shownWarning = warning;
+      return h("span", { class: "warn" }, `This lowers durability: ${warning}. Select Update config again to confirm.`);
+    }
+    await post("settings", change);
   });
 }
 

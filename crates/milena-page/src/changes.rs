@@ -51,6 +51,9 @@ struct ChangeSetting {
     name: String,
     /// The new config value, or `None` to revert to the cluster default.
     value: Option<String>,
+    /// Whether to only return the warnings about durability.
+    #[serde(default)]
+    preview: bool,
 }
 
 #[derive(Deserialize)]
@@ -189,7 +192,11 @@ async fn change_setting(session: &Session, asked: ChangeSetting) -> ApiResult {
         .transpose()
         .map_err(ApiError::bad_request)?;
     let changes = BTreeMap::from([(asked.name, value)]);
-    session.cluster().await?.change_settings(&Resource::Topic(asked.topic), &changes).await?;
+    let (cluster, topic) = (session.cluster().await?, Resource::Topic(asked.topic));
+    if asked.preview {
+        return answer::json(&json!({ "warnings": cluster.durability_warnings(&topic, &changes).await? }));
+    }
+    cluster.change_settings(&topic, &changes).await?;
     answer::json(&json!({}))
 }
 

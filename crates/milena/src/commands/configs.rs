@@ -7,7 +7,8 @@ use milena_admin::{Cluster, Resource, Setting, Source, units::meaning};
 
 use crate::{
     CommandError, CommandResult,
-    args::{Output, setting},
+    args::{ConfirmArgs, Output, setting},
+    input::confirm_lower_durability,
     output::{Cell, Out, Style, Table, markup},
 };
 
@@ -47,6 +48,8 @@ enum Action {
         /// Configs and their new values. Durations and sizes can have units, such as 7d or 1GiB
         #[arg(required = true, value_name = "NAME=VALUE", value_parser = setting)]
         values: Vec<(String, String)>,
+        #[command(flatten)]
+        confirmation: ConfirmArgs,
     },
     /// Reset configs to their defaults
     Unset {
@@ -56,6 +59,8 @@ enum Action {
         /// Configs to reset
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
+        #[command(flatten)]
+        confirmation: ConfirmArgs,
     },
 }
 
@@ -72,16 +77,19 @@ fn resource(text: &str) -> Result<Resource, String> {
 }
 
 pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
-    let (of, changes): (_, BTreeMap<String, Option<String>>) = match args.action {
-        Some(Action::Set { of, values }) => {
-            (of, values.into_iter().map(|(name, value)| (name, Some(value))).collect())
+    let (of, confirmation, changes): (_, _, BTreeMap<String, Option<String>>) = match args.action {
+        Some(Action::Set { of, values, confirmation }) => {
+            (of, confirmation, values.into_iter().map(|(name, value)| (name, Some(value))).collect())
         }
-        Some(Action::Unset { of, names }) => (of, names.into_iter().map(|name| (name, None)).collect()),
+        Some(Action::Unset { of, names, confirmation }) => {
+            (of, confirmation, names.into_iter().map(|name| (name, None)).collect())
+        }
         None => {
             let Some(of) = args.of else { return Ok(()) };
             return show(of, &args.names, args.changed, cluster, out).await;
         }
     };
+    confirm_lower_durability(confirmation.yes, &cluster.durability_warnings(&of, &changes).await?)?;
     cluster.change_settings(&of, &changes).await?;
     Ok(out.message(&format!("configs of {of} changed"))?)
 }

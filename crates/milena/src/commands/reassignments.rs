@@ -1,5 +1,6 @@
 //! `milena reassignments`
 
+mod durability;
 mod plan;
 mod progress;
 
@@ -12,7 +13,7 @@ use super::{ids, report_outcomes};
 use crate::{
     CommandError, CommandResult,
     args::ConfirmArgs,
-    input::confirm,
+    input::{confirm, confirm_lower_durability},
     output::{Out, Table, count},
 };
 
@@ -60,7 +61,7 @@ struct StartArgs {
     #[arg(long, group = "target", value_delimiter = ',', value_name = "IDS")]
     brokers: Vec<i32>,
 
-    /// Give each partition exactly these replicas. The first is the preferred leader
+    /// The broker IDs, not the number, of each partition's replicas. The first is the preferred leader
     #[arg(long, group = "target", value_delimiter = ',', value_name = "IDS")]
     replicas: Vec<i32>,
 
@@ -121,10 +122,14 @@ async fn start(args: StartArgs, cluster: &Cluster, out: &mut Out) -> CommandResu
     }
     out.show(&moves, |one| format!("{}-{}", one.topic, one.partition), table)?;
     out.flush()?;
+    let warnings = durability::warnings(&moves, !args.replicas.is_empty(), cluster).await?;
+    confirm_lower_durability(args.confirmation.yes || args.dry_run, &warnings)?;
     if args.dry_run || moves.is_empty() {
         return Ok(());
     }
-    confirm(args.confirmation.yes, &format!("Reassign {}?", count(moves.len(), "partition")))?;
+    if warnings.is_empty() {
+        confirm(args.confirmation.yes, &format!("Reassign {}?", count(moves.len(), "partition")))?;
+    }
     let assignments: Vec<_> = moves
         .iter()
         .map(|one| Assignment {

@@ -11,7 +11,7 @@ use milena_admin::{Cluster, NewTopic, OffsetSpec, Resource, Topic};
 use crate::{
     CommandError, CommandResult,
     args::{ConfirmArgs, setting},
-    input::{confirm, glob},
+    input::{confirm, confirm_lower_durability, glob},
     output::{Cell, Out, Progress, Style, Table, bytes, count, escape},
 };
 
@@ -81,6 +81,8 @@ enum Action {
         /// Topic config to reset to its default
         #[arg(long, alias = "delete-config", value_name = "NAME")]
         unset: Vec<String>,
+        #[command(flatten)]
+        confirmation: ConfirmArgs,
     },
     /// Delete topics and all their records
     Delete {
@@ -134,8 +136,8 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult 
                 told => told,
             }
         }
-        Some(Action::Alter { topic, partitions, set, unset }) => {
-            alter(&topic, partitions, set, unset, cluster, out).await
+        Some(Action::Alter { topic, partitions, set, unset, confirmation }) => {
+            alter(&topic, partitions, set, unset, confirmation, cluster, out).await
         }
         Some(Action::Delete { topics, confirmation }) => delete(&topics, confirmation, cluster, out).await,
         Some(Action::Deleted) => deleted::list(cluster, out).await,
@@ -233,6 +235,7 @@ async fn alter(
     partitions: Option<i32>,
     set: Vec<(String, String)>,
     unset: Vec<String>,
+    confirmation: ConfirmArgs,
     cluster: &Cluster,
     out: &mut Out,
 ) -> CommandResult {
@@ -247,7 +250,9 @@ async fn alter(
     // Change the configs before adding partitions. The cluster validates the configs as a whole, so nothing
     // has changed if it rejects them.
     if !changes.is_empty() {
-        cluster.change_settings(&Resource::Topic(topic.to_owned()), &changes).await?;
+        let resource = Resource::Topic(topic.to_owned());
+        confirm_lower_durability(confirmation.yes, &cluster.durability_warnings(&resource, &changes).await?)?;
+        cluster.change_settings(&resource, &changes).await?;
     }
     if let Some(partitions) = partitions {
         cluster.grow_topic(topic, partitions).await?;

@@ -24,3 +24,11 @@ pub fn confirm(yes: bool, question: &str) -> CommandResult {
     eprintln!("Nothing was changed.");
     Err(CommandError::QuietExit)
 }
+
+/// Prints the warnings, even with `--yes`, and asks for confirmation if there are any.
+pub fn confirm_lower_durability(yes: bool, warnings: &[String]) -> CommandResult {
+    for warning in warnings {
+        eprintln!("warning: {}", escape::line(warning));
+    }
+    confirm(yes || warnings.is_empty(), "This lowers durability. Continue?")
+}

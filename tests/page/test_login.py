@@ -1,6 +1,7 @@
 """Token and password authentication, and ACL enforcement."""
 
 import json
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -135,13 +136,14 @@ def test_administrator_manages_users_and_acls(page: Page, passwords: Site) -> No
     person, rows = Person(page, by_keyboard=False), page.locator("main tbody tr")
     person.open(passwords.url("#/access"))
     log_in(person, "admin")
+    expect(page.get_by_role("list", name="Super users")).to_contain_text("User:admin")
     person.use("button", "Set password")
     person.type("User name", "carol")
     person.type("New password", PASSWORD)
     person.use("button", "Save password")
     expect(rows.filter(has_text="User:carol")).to_contain_text("SCRAM-SHA-512")
     person.use("link", "ACLs")
-    for principal, permission, name in [("User:carol", "allow", "sal*"), ("Group:<b>", "deny", "salaries")]:
+    for principal, permission, name in [("User:carol", "allow", "sal*"), ("Group:<b>,ou=x", "deny", "salaries")]:
         person.use("button", "New ACL")
         person.type("Principal", "carol")
         person.use("button", "Create ACL")
@@ -154,10 +156,11 @@ def test_administrator_manages_users_and_acls(page: Page, passwords: Site) -> No
     assert "salaries" in passwords.milena(*as_user("carol"), "topics")
 
     person.use("link", "User:carol")
-    expect(rows).to_have_text(["topic/sal**Read, Describe–"])
-    person.type("OAuth groups", "<b>")
+    expect(rows).to_have_text(["topic/sal**Read, Describe–Read, Describe: allow User:carol Read topic/sal*"])
+    person.type("OAuth groups", "other\n<b>,ou=x")
     person.use("button", "Show permissions")
-    expect(rows).to_have_text(["topic/sal**Read, Describe–", "topic/salaries*DescribeRead"])
+    rules = "Describe: allow User:carol Read topic/sal*Read: deny Group:<b>,ou=x Read topic/salaries"
+    expect(rows.last.locator("td")).to_have_text(["topic/salaries", "*", "Describe", "Read", rules])
     person.type("Principal", "admin")
     person.use("button", "Show permissions")
     person.sees("is a super user")
@@ -172,10 +175,56 @@ def test_administrator_manages_users_and_acls(page: Page, passwords: Site) -> No
 def test_guest_cannot_administer(page: Page, passwords: Site) -> None:
     page.goto(passwords.url("#/access"))
     log_in(Person(page, by_keyboard=False), "guest")
-    expect(page.get_by_role("alert")).to_contain_text("CLUSTER_AUTHORIZATION_FAILED")
+    expect(page.get_by_role("alert")).to_contain_text("You need the Describe permission on the cluster")
     status = """async ([method, route, data]) =>
         (await import("./api.js"))[method](route, data).then(() => 200, (error) => error.status)"""
     for route in ("acls", "permissions", "connectors", "backups"):
         assert page.evaluate(status, ["get", route, {"principal": "User:admin"}]) == 403
     assert page.evaluate(status, ["post", "restart", {"connector": "a"}]) == 403
     assert page.evaluate(status, ["post", "users", {"action": "remove", "name": "admin"}]) == 403
+
+
+def test_presets_let_an_application_produce_and_consume(page: Page, passwords: Site) -> None:
+    passwords.milena(*as_user("admin"), "users", "set", "app,ou=x", stdin=PASSWORD)
+    passwords.milena(*as_user("admin"), "topics", "create", "app-events")
+    person = Person(page, by_keyboard=False)
+    person.open(passwords.url("#/access/acls?search=app"))
+    log_in(person, "admin")
+    for role, fields, count in [("producer", {}, 1), ("consumer", {"Consumer group": "a,b"}, 3)]:
+        person.use("button", f"Allow {role}")
+        for label, value in {"Principal": "User:app,ou=x", "Topic": "app-*", **fields}.items():
+            person.type(label, value)
+        person.use("button", "Create ACLs")
+        expect(page.locator("main tbody tr")).to_have_count(count)
+    person.sees("group/a,b")
+    passwords.milena(*as_user("app,ou=x"), "produce", "app-events", stdin="hello")
+    assert "hello" in passwords.milena(*as_user("app,ou=x"), "consume", "app-events")
+
+
+def test_granting_the_named_permission_allows_the_request(page: Page, passwords: Site) -> None:
+    admin = as_user("admin")
+    passwords.milena(*admin, "topics", "create", "t", "-p", "1")
+    passwords.milena(*admin, "produce", "t", stdin="1")
+    passwords.milena(*admin, "groups", "reset", "g", "--topic", "t", "--to", "0", "--yes")
+    page.goto(passwords.url())
+    request = """async ([user, password, method, route, data]) => {
+        const api = await import("./api.js");
+        api.logInWithPassword(user, password);
+        return api[method](route, data).then(() => "", (error) => error.message);
+    }"""
+    views = ["users", "clients", "quotas", "applications", "mirrors", "backups", "topic", "settings", "records"]
+    for method, route, data in [
+        *(("get", view, {"topic": "t", "name": "t"}) for view in views),
+        ("get", "group", {"group": "g", "name": "g"}),
+        ("post", "settings", {"topic": "t", "name": "retention.ms", "value": "1d"}),
+        ("post", "records", {"topic": "t", "value": "2", "headers": []}),
+        ("post", "partitions", {"topic": "t", "partitions": 2}),
+    ]:
+        user = f"{method}-{route}"
+        passwords.milena(*admin, "users", "set", user, stdin=PASSWORD)
+        error = page.evaluate(request, [user, PASSWORD, method, route, data])
+        named = re.fullmatch(r"You need the (\w+) permission on (?:the )?(.*)\.", error)
+        assert named, (user, error)
+        operation = named[1].replace("Configs", "-configs").lower()
+        passwords.milena(*admin, "acls", "allow", f"User:{user}", operation, named[2].replace(" ", "/"))
+        assert page.evaluate(request, [user, PASSWORD, method, route, data]) == "", user

@@ -4,7 +4,11 @@ use std::{net::Ipv4Addr, sync::Arc};
 
 use futures::{StreamExt as _, future::BoxFuture, stream};
 use milena_archive::catalog::{list_restore_points, read_summary, show_time};
-use milena_auth::{Principal, acl::AclOperation, jwt::Jwt};
+use milena_auth::{
+    Principal,
+    acl::{AclOperation, principal_of_user},
+    jwt::Jwt,
+};
 use milena_crds::{KafkaConnector, listeners::AuthenticationType};
 use milena_node::node::Node;
 use milena_page::{Credentials, Operations};
@@ -33,6 +37,10 @@ impl Operations for BrokerOperations {
             principal,
             groups,
         )
+    }
+
+    fn super_users(&self) -> Vec<String> {
+        super::permissions::super_users(&self.0.view().image.users).map(principal_of_user).collect()
     }
 
     fn connectors(&self) -> BoxFuture<'_, Result<Vec<Value>, String>> {

@@ -8,6 +8,12 @@ import { go, link } from "./place.js";
 
 const ROWS_PER_PAGE = 50;
 const OPERATIONS = ["read", "write", "create", "delete", "alter", "describe", "describe-configs", "alter-configs", "idempotent-write", "cluster-action", "two-phase-commit", "all"];
+const NAME_HINT = "A name, a prefix such as orders-*, or * for all";
+// The operation that each kind of application needs, and the resources that it needs it on.
+const PRESETS = [
+  { role: "producer", operation: "write", resources: [{ kind: "topic", label: "Topic", required: true }, { kind: "transactional-id", label: "Transactional ID (optional)" }] },
+  { role: "consumer", operation: "read", resources: [{ kind: "topic", label: "Topic", required: true }, { kind: "group", label: "Consumer group", required: true }] },
+];
 const TABS = [
   { name: "Users", route: "users", render: renderUsers },
   { name: "ACLs", route: "acls", render: renderAcls },
@@ -17,6 +23,9 @@ const TABS = [
 const tabAt = (path) => TABS.find((tab) => tab.route === path[1]) ?? TABS[0];
 const principalLink = ({ principal }) => h("a", { href: link(["access", "permissions"], { principal }), "data-row": true }, line(principal));
 const resourceText = ({ kind, name, pattern }) => (kind === "cluster" ? kind : `${kind}/${name}${pattern === "literal" ? "" : "*"}`);
+const ruleText = (rule) => `${rule.decides.join(", ")}: ${rule.permission} ${rule.principal} ${rule.operation} ${resourceText(rule)}${rule.host === "*" ? "" : ` from ${rule.host}`}`;
+const resourcePattern = (name) => (/.\*$/.test(name) ? { pattern: "prefixed", name: name.slice(0, -1) } : { pattern: "literal", name });
+const principalField = () => dialogField("Principal", text("principal", { required: true }), "User:alice, Group:billing, or User:* for everyone");
 const userName = (principal) => principal.trim().replace(/^User:/, "");
 const actionColumn = (cell) => ({ name: h("span", { class: "unseen" }, "Actions"), cell });
 const smallButton = (name, onclick) => h("button", { type: "button", class: "small", onclick }, name);
@@ -27,7 +36,8 @@ export const access = {
   async load({ path, query }, signal) {
     const { route } = tabAt(path);
     if (route === "permissions") return query.principal ? get(route, query, signal) : {};
-    return get(route, { search: query.search, from: (query.page ?? 0) * ROWS_PER_PAGE, count: ROWS_PER_PAGE }, signal);
+    const list = await get(route, { search: query.search, from: (query.page ?? 0) * ROWS_PER_PAGE, count: ROWS_PER_PAGE }, signal);
+    return route === "users" ? { ...list, ...(await get("permissions", {}, signal)) } : list;
   },
   render(data, { path, query }, session) {
     return [
@@ -39,7 +49,7 @@ export const access = {
   },
 };
 
-function renderUsers({ rows, found }, session) {
+function renderUsers({ rows, found, superUsers = [] }, session) {
   const columns = [
     { name: "Principal", grow: true, cell: principalLink },
     { name: "Password", cell: ({ mechanisms }) => mechanisms.join(", ") || "–" },
@@ -50,6 +60,11 @@ function renderUsers({ rows, found }, session) {
     h("div", { class: "tools", key: "tools" }, search("Search users"), changeButton(session, "Set password", setPassword)),
     rows.length ? table("Users", columns, rows, ({ principal }) => principal, { stacked: true }) : h("p", { class: "empty" }, "No users found."),
     pages(found, ROWS_PER_PAGE),
+    superUsers.length > 0 && [
+      h("h2", null, "Super users"),
+      h("p", { class: "dim" }, "These principals may do everything, even if an ACL denies it (spec.authorization.superUsers)."),
+      h("ul", { "aria-label": "Super users" }, superUsers.map((principal) => h("li", null, line(principal)))),
+    ],
   ];
 }
 
@@ -62,14 +77,15 @@ function renderAcls({ rows, found, isEnforced }, session) {
     { name: "Host", cell: ({ host }) => line(host) },
     session.changes && actionColumn((acl) => smallButton("Remove", () => removeAcl(acl))),
   ].filter(Boolean);
+  const presets = session.changes && PRESETS.map((preset) => changeButton(session, `Allow ${preset.role}`, () => applyPreset(preset)));
   return [
-    h("div", { class: "tools", key: "tools" }, search("Search ACLs"), isEnforced && changeButton(session, "New ACL", createAcl)),
+    h("div", { class: "tools", key: "tools" }, search("Search ACLs"), isEnforced && [changeButton(session, "New ACL", createAcl), presets]),
     rows.length ? table("ACLs", columns, rows, (acl) => JSON.stringify(acl), { stacked: true }) : h("p", { class: "empty" }, "No ACLs found."),
     pages(found, ROWS_PER_PAGE),
   ];
 }
 
-function renderPermissions({ resources, isSuperUser, allowEveryone, usesRbac }, session, { principal = "", groups = "" }) {
+function renderPermissions({ resources, superUser, allowEveryone, usesRbac }, session, { principal = "", groups = "", memberOf = groups.replaceAll(",", "\n") }) {
   const onsubmit = (event) => {
     event.preventDefault();
     go(link(["access", "permissions"], Object.fromEntries(new FormData(event.currentTarget))));
@@ -78,16 +94,17 @@ function renderPermissions({ resources, isSuperUser, allowEveryone, usesRbac }, 
     "form",
     { class: "tools", key: "tools", onsubmit },
     field("Principal", text("principal", { value: principal, required: true, placeholder: "User:alice" })),
-    field("OAuth groups", text("groups", { value: groups, placeholder: "billing, support" })),
+    field("OAuth groups", h("textarea", { name: "memberOf", rows: 2, spellcheck: "false", placeholder: "One per line" }, memberOf)),
     h("button", null, "Show permissions"),
   );
   if (!resources) return form;
-  if (isSuperUser) return [form, h("p", { class: "warn" }, "This principal is a super user and may do everything.")];
+  if (superUser) return [form, h("p", { class: "warn" }, line(superUser), " is a super user, so this principal may do everything.")];
   const columns = [
     { name: "Resource", cell: (row) => line(resourceText(row)) },
     { name: "Host", cell: ({ host }) => line(host) },
-    { name: "May", grow: true, cell: ({ allowed }) => allowed.join(", ") || "–" },
+    { name: "May", cell: ({ allowed }) => allowed.join(", ") || "–" },
     { name: "May not", cell: ({ denied }) => denied.join(", ") || "–" },
+    { name: "Decided by", grow: true, cell: ({ rules }) => rules.map((rule) => h("div", { style: { whiteSpace: "normal" } }, line(ruleText(rule)))) },
   ];
   return [
     form,
@@ -100,17 +117,29 @@ function renderPermissions({ resources, isSuperUser, allowEveryone, usesRbac }, 
 function createAcl() {
   const select = (name, values) => choice(name, values.map((value) => [value, value]));
   const fields = [
-    dialogField("Principal", text("principal", { required: true }), "User:alice, Group:billing, or User:* for everyone"),
+    principalField(),
     dialogField("Permission", select("permission", ["allow", "deny"])),
     dialogField("Operation", select("operation", OPERATIONS)),
     dialogField("Resource type", select("kind", ["topic", "group", "transactional-id", "cluster"])),
-    dialogField("Resource name", text("resource"), "A name, a prefix such as orders-*, or * for all"),
+    dialogField("Resource name", text("resource"), NAME_HINT),
     dialogField("Host", text("host", { value: "*", required: true })),
   ];
   ask("New ACL", "Create ACL", fields, async ({ principal, permission, operation, kind, resource, host }) => {
-    const name = kind === "cluster" ? "kafka-cluster" : resource.trim();
-    const target = /.\*$/.test(name) ? { pattern: "prefixed", name: name.slice(0, -1) } : { pattern: "literal", name };
+    const target = resourcePattern(kind === "cluster" ? "kafka-cluster" : resource.trim());
     await post("acls", { acl: { principal: principal.trim(), allowed: permission === "allow", operation, kind, host: host.trim(), ...target } });
+  });
+}
+
+function applyPreset({ role, operation, resources }) {
+  const fields = [
+    principalField(),
+    resources.map(({ kind, label, required }) => dialogField(label, text(kind, { required }), NAME_HINT)),
+    h("p", { class: "dim" }, `Allows ${operation}, which implies describe, on these resources from any host.`),
+  ];
+  ask(`Allow a ${role}`, "Create ACLs", fields, async (given) => {
+    for (const { kind } of resources.filter(({ kind }) => given[kind])) {
+      await post("acls", { acl: { principal: given.principal.trim(), allowed: true, operation, kind, host: "*", ...resourcePattern(given[kind].trim()) } });
+    }
   });
 }
 

@@ -6,7 +6,7 @@ use hyper::{
     Response, StatusCode,
     header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue},
 };
-use milena_admin::Error;
+use milena_admin::{Error, KafkaError, ResourceKind};
 use serde::Serialize;
 
 /// Result of a route handler.
@@ -33,12 +33,14 @@ pub struct ApiError {
     pub status: StatusCode,
     /// Message shown to the user.
     pub text: String,
+    /// The type of resource on which the brokers denied an operation, and what was requested.
+    pub denied: Option<(ResourceKind, String)>,
 }
 
 impl ApiError {
     /// Creates an error with the given status and message.
     pub fn new(status: StatusCode, text: impl Into<String>) -> ApiError {
-        ApiError { status, text: text.into() }
+        ApiError { status, text: text.into(), denied: None }
     }
 
     /// Creates a 400 Bad Request error.
@@ -49,10 +51,19 @@ impl ApiError {
 
 impl From<Error> for ApiError {
     fn from(error: Error) -> ApiError {
-        let is_forbidden = error.kafka().is_some_and(|kafka| kafka.name().ends_with("AUTHORIZATION_FAILED"));
+        let denied = match error.kafka().map(KafkaError::name).as_deref() {
+            Some("TOPIC_AUTHORIZATION_FAILED") => Some(ResourceKind::Topic),
+            Some("GROUP_AUTHORIZATION_FAILED") => Some(ResourceKind::Group),
+            Some("CLUSTER_AUTHORIZATION_FAILED") => Some(ResourceKind::Cluster),
+            Some("TRANSACTIONAL_ID_AUTHORIZATION_FAILED") => Some(ResourceKind::TransactionalId),
+            _ => None,
+        };
         let status = match &error {
             Error::Login { .. } => StatusCode::UNAUTHORIZED,
-            Error::Refused { .. } if is_forbidden => StatusCode::FORBIDDEN,
+            Error::Refused { what, .. } if denied.is_some() => {
+                let denied = denied.map(|kind| (kind, what.clone()));
+                return ApiError { status: StatusCode::FORBIDDEN, text: error.to_string(), denied };
+            }
             Error::Refused { .. } | Error::Setting(_) => StatusCode::BAD_REQUEST,
             // Report an authentication or authorization error from the schema registry as 403. A 401 would
             // log the user out of the console, although the brokers accepted their credentials.

@@ -52,6 +52,11 @@ pub trait Operations: Send + Sync {
     /// Fails if the principal is invalid.
     fn permissions(&self, principal: &str, groups: &[&str]) -> Result<Value, String>;
 
+    /// Returns the principals of the super users.
+    fn super_users(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Lists the connectors with their status.
     fn connectors(&self) -> BoxFuture<'_, Result<Vec<Value>, String>>;
 

@@ -11,6 +11,7 @@ mod call;
 mod changes;
 mod clients;
 mod files;
+mod forbidden;
 mod groups;
 mod guard;
 mod host;
@@ -66,6 +67,9 @@ impl Page {
             Ok(call) => call,
             Err(refusal) => return refusal.into(),
         };
-        routes::answer(self, route, call).await.unwrap_or_else(Into::into)
+        let method = call.method.clone();
+        routes::answer(self, route, call)
+            .await
+            .unwrap_or_else(|error| forbidden::explain(error, &method, route).into())
     }
 }

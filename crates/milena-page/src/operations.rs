@@ -18,18 +18,24 @@ struct Restart {
     connector: String,
 }
 
-/// Explains what a principal may do. Requires Describe on the cluster.
+/// Explains what a principal may do, or lists the super users if none is named. Requires Describe on the cluster.
 pub async fn permissions(host: &dyn Host, session: &Session, call: &ApiRequest) -> ApiResult {
-    let principal = call.need("principal")?.trim();
-    let filter = AclFilter { principal: Some(principal.to_owned()), ..AclFilter::default() };
+    let principal = call.get("principal").map(str::trim);
+    let filter =
+        AclFilter { principal: Some(principal.unwrap_or("User:*").to_owned()), ..AclFilter::default() };
     match session.cluster().await?.acls(&filter).await {
         Err(error) if error.is_security_disabled() => return answer::json(&json!({ "isEnforced": false })),
         acls => acls?,
     };
+    let Some(principal) = principal else {
+        return answer::json(&json!({ "superUsers": operations(host)?.super_users() }));
+    };
+    // `memberOf` has one group per line, because names from LDAP contain commas.
     let groups: Vec<&str> = call
-        .get("groups")
+        .get("memberOf")
         .unwrap_or_default()
-        .split(',')
+        .lines()
+        .chain(call.get("groups").unwrap_or_default().split(','))
         .map(str::trim)
         .filter(|group| !group.is_empty())
         .collect();

@@ -1,0 +1,47 @@
+//! Names the permission that a denied request lacks. Kafka's error codes name only the type of resource.
+
+use hyper::Method;
+use milena_admin::ResourceKind::{self, Cluster, Group, Topic};
+
+use crate::answer::ApiError;
+
+/// Puts the missing permission into the message of an authorization error. Other errors are returned unchanged.
+pub fn explain(error: ApiError, method: &Method, route: &str) -> ApiError {
+    let Some((kind, requested)) = error.denied else { return error };
+    let operation =
+        if method == Method::POST { required_to_change(route, kind) } else { required_to_view(route, kind) };
+    let resource = match kind {
+        Cluster => "the cluster".to_owned(),
+        Topic => resource_name("topic", &requested),
+        Group => resource_name("group", &requested),
+        _ => resource_name("transactional ID", &requested),
+    };
+    ApiError::new(error.status, format!("You need the {operation} permission on {resource}."))
+}
+
+fn resource_name(kind: &str, requested: &str) -> String {
+    if requested.starts_with(kind) { requested.to_owned() } else { format!("the {kind} of {requested}") }
+}
+
+fn required_to_view(route: &str, kind: ResourceKind) -> &'static str {
+    match (route, kind) {
+        ("records" | "record" | "bytes" | "export", Topic) => "Read",
+        ("settings", _)
+        | ("applications" | "backups" | "clients" | "connectors" | "costs" | "mirrors" | "quotas", Cluster) => {
+            "DescribeConfigs"
+        }
+        _ => "Describe",
+    }
+}
+
+fn required_to_change(route: &str, kind: ResourceKind) -> &'static str {
+    match (route, kind) {
+        ("topics" | "deleted", _) => "Create",
+        ("settings" | "quotas" | "restart", _) => "AlterConfigs",
+        ("records" | "copies", Cluster) => "IdempotentWrite",
+        ("records", _) => "Write",
+        ("copies", _) => "Read (to copy from it) or Write (to copy to it)",
+        ("offsets" | "skip", _) => "Read",
+        _ => "Alter",
+    }
+}

@@ -122,6 +122,10 @@ impl Type {
         name == self.label() || (!name.is_empty() && name == split_name(&self.name).1)
     }
 
+    fn is_decimal(&self) -> bool {
+        matches!(self.logical, Some(Logical::Decimal { .. }))
+    }
+
     /// Returns whether values of this type are JSON objects.
     fn is_object(&self) -> bool {
         matches!(self.kind, Kind::Record { .. } | Kind::Map(_))

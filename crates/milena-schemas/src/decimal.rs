@@ -22,6 +22,22 @@ pub fn format(unscaled: &[u8], scale: i64) -> Option<String> {
     Some(format!("{sign}{whole}.{fraction}"))
 }
 
+/// Counts the digits of a two's complement integer. Returns `None` if it is empty or has too many digits.
+pub fn count_digits(unscaled: &[u8]) -> Option<usize> {
+    format(unscaled, 0).filter(|_| !unscaled.is_empty()).map(|text| text.trim_start_matches('-').len())
+}
+
+/// Counts the leading bytes of a two's complement integer that only repeat its sign.
+pub fn count_padding(unscaled: &[u8]) -> usize {
+    unscaled.windows(2).take_while(|pair| matches!(pair, [0, 0..=0x7f] | [0xff, 0x80..=0xff])).count()
+}
+
+/// Counts the zeros that can be removed from the start of a number.
+pub fn count_leading_zeros(text: &str) -> usize {
+    let digits = text.trim_start_matches('-').as_bytes();
+    digits.windows(2).take_while(|pair| matches!(pair, [b'0', b'0'..=b'9'])).count()
+}
+
 /// `unscaled` × 10 to the power of −`scale`.
 pub struct Decimal {
     pub unscaled: BigInt,

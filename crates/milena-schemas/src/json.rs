@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 use std::fmt::{self, Write};
+use std::str::FromStr;
 
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::{Map, RawValue, Value};
@@ -146,6 +147,18 @@ impl Json {
         self.sorted().reformat_numbers(&format_canonically).to_line()
     }
 
+    /// Returns the text that Jackson's `writeValueAsBytes` prints, which escapes surrogate pairs.
+    pub fn into_normalized(self) -> String {
+        let mut out = String::new();
+        for character in self.reformat_numbers(&normalize_number).to_line().chars() {
+            match character.encode_utf16(&mut [0; 2]) {
+                [high, low] => put(&mut out, format_args!("\\u{high:04X}\\u{low:04X}")),
+                _ => out.push(character),
+            }
+        }
+        out
+    }
+
     pub fn reformat_numbers(mut self, reformat: &dyn Fn(&str) -> Option<String>) -> Self {
         let visit =
             |value: &mut Self| *value = std::mem::replace(value, Self::Null).reformat_numbers(reformat);
@@ -164,8 +177,13 @@ impl Json {
         Ok(match self {
             Self::Null => Value::Null,
             Self::Bool(flag) => (*flag).into(),
-            Self::Number(digits) => read(digits)
-                .map_err(|_| Error(format!("the number {} is out of range", shorten(digits, 60))))?,
+            Self::Number(digits) => match read::<Value>(digits) {
+                Ok(integer) if !integer.is_f64() => integer,
+                // `serde_json` does not always choose the nearest `f64`.
+                _ => parse_float::<f64>(digits)
+                    .ok_or_else(|| Error(format!("the number {} is out of range", shorten(digits, 60))))?
+                    .into(),
+            },
             Self::String(text) => text.as_str().into(),
             Self::Array(items) => items.iter().map(Self::to_value).collect::<Result<_, _>>()?,
             Self::Object(members) => {
@@ -223,6 +241,31 @@ impl Json {
             }
         }
     }
+}
+
+/// Formats a number that has a fraction or an exponent like Java's `Double.toString`.
+pub fn format_like_java(digits: &str) -> Option<String> {
+    let value =
+        digits.parse::<f64>().ok().filter(|value| value.is_finite() && digits.contains(['.', 'e', 'E']))?;
+    if value == 0.0 || (1e-3..1e7).contains(&value.abs()) {
+        return Some(format!("{value:?}"));
+    }
+    let text = format!("{value:E}");
+    Some(if text.contains('.') { text } else { text.replace('E', ".0E") })
+}
+
+fn normalize_number(digits: &str) -> Option<String> {
+    if digits == "-0" {
+        return Some("0".to_owned());
+    }
+    let (text, exact) = (format_like_java(digits)?, Decimal::parse(digits)?);
+    (Decimal::parse(&text)?.rescale(exact.scale)?.unscaled == exact.unscaled).then_some(text)
+}
+
+/// Parses an `f32` or `f64`. Returns `None` for a number that would overflow to infinity.
+pub fn parse_float<F: FromStr + Into<f64> + Copy>(text: &str) -> Option<F> {
+    let number: F = text.parse().ok()?;
+    (number.into().is_finite() || !text.bytes().any(|byte| byte.is_ascii_digit())).then_some(number)
 }
 
 fn format_canonically(digits: &str) -> Option<String> {

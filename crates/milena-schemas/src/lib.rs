@@ -55,6 +55,18 @@ impl Format {
     }
 }
 
+/// The JSON dialect of Avro data. The data does not reveal its dialect: the decimal `"2"` is 2.00 as text, but
+/// 0.50 in Avro's JSON encoding.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Dialect {
+    /// For people. A decimal string has digits, and a plain union value selects the first branch that matches.
+    Readable,
+    /// A superset of Avro's JSON encoding. A decimal string has the unscaled bytes, and a plain union value
+    /// must match only one branch.
+    Standard,
+}
+
 /// A human-readable reason why a schema or a record was rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Error(pub String);
@@ -206,27 +218,53 @@ impl Schema {
     /// branch only if it would otherwise be ambiguous. Protobuf follows its JSON mapping, with the schema's field
     /// names.
     pub fn decode(&self, payload: &[u8]) -> Result<String, Error> {
+        self.decode_as(Dialect::Readable, payload)
+    }
+
+    /// Like [`Self::decode`], but writes the given dialect.
+    pub fn decode_as(&self, dialect: Dialect, payload: &[u8]) -> Result<String, Error> {
         match &self.parsed {
-            Parsed::Avro(schema) => schema.decode(payload),
+            Parsed::Avro(schema) => schema.decode(dialect, payload),
             Parsed::Json(_) => json_schema::decode(payload),
             Parsed::Protobuf(schema) => schema.decode(payload),
         }
     }
 
     /// Encodes JSON as a complete record key or value: magic byte, schema `id` and payload. Accepts the
-    /// output of [`Self::decode`] and Avro's JSON encoding. For Protobuf, `message` names the message type to
+    /// output of [`Self::decode`]. For Protobuf, `message` names the message type to
     /// encode, and defaults to the first in the file.
     pub fn encode(&self, id: i32, json: &str, message: Option<&str>) -> Result<Vec<u8>, Error> {
-        check_memory(memory::estimate_json(json))?;
-        let value = json::Json::parse(json).map_err(|error| Error(format!("not JSON: {error}")))?;
+        self.encode_as(Dialect::Readable, id, json, message)
+    }
+
+    /// Like [`Self::encode`], but reads the given dialect.
+    pub fn encode_as(
+        &self,
+        dialect: Dialect,
+        id: i32,
+        json: &str,
+        message: Option<&str>,
+    ) -> Result<Vec<u8>, Error> {
+        let value = parse_json(json)?;
         let mut record = wire::prefix(id).to_vec();
         match &self.parsed {
-            Parsed::Avro(schema) => schema.encode(&value, &mut record)?,
+            Parsed::Avro(schema) => schema.encode(dialect, &value, &mut record)?,
             Parsed::Json(schema) => schema.encode(&value, &mut record)?,
             Parsed::Protobuf(schema) => schema.encode(&value, message, &mut record)?,
         }
         Ok(record)
     }
+}
+
+fn parse_json(text: &str) -> Result<json::Json, Error> {
+    check_memory(memory::estimate_json(text))?;
+    json::Json::parse(text).map_err(|error| Error(format!("not JSON: {error}")))
+}
+
+/// Prints JSON as Confluent's JSON serializer does, so that whitespace, escapes and number notation do not
+/// change the bytes of a record key. A number that the serializer would round keeps its digits.
+pub fn normalize_json(text: &str) -> Result<String, Error> {
+    parse_json(text).map(json::Json::into_normalized)
 }
 
 /// Formats a stored schema text on multiple lines, for display and for line-by-line diffs. Text that is invalid or too

@@ -8,12 +8,12 @@ use std::{
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use milena_schemas::{Schema, wire};
+use milena_schemas::{Dialect, Schema, wire};
 use serde::{Serialize, Serializer, ser::SerializeMap as _};
 use serde_json::value::RawValue;
 use uuid::Uuid;
 
-use super::{Registry, SchemaText, client::if_found};
+use super::{Registry, SchemaText, client::if_found, encoder::needs_quotes};
 use crate::{Cluster, Error, Header, Record, Result, record::put_bytes};
 
 /// Maximum total size of the cached schema texts, in bytes. Parsed schemas take about 20 times as much.
@@ -66,12 +66,15 @@ pub struct DecodedRecord<'a> {
     record: &'a Record,
     key: Outcome,
     value: Outcome,
+    /// The parts that are strings and must be shown with their quotes.
+    quoted: Vec<Part>,
 }
 
 /// Decodes the records of one topic, and caches their schemas.
 pub struct Decoder {
     cluster: Cluster,
     topic: String,
+    dialect: Dialect,
     schemas: BTreeMap<(Part, SchemaId), Schema>,
     kept_bytes: usize,
     wanted: Vec<(Part, SchemaId)>,
@@ -141,7 +144,7 @@ impl<'a> DecodedRecord<'a> {
     /// Wraps a record without decoding it.
     #[must_use]
     pub fn raw(record: &'a Record) -> DecodedRecord<'a> {
-        DecodedRecord { record, key: None, value: None }
+        DecodedRecord { record, key: None, value: None, quoted: Vec::new() }
     }
 
     fn outcome(&self, part: Part) -> Option<&std::result::Result<Decoded, String>> {
@@ -163,7 +166,10 @@ impl<'a> DecodedRecord<'a> {
     /// Returns the record with each decoded part replaced by its text, or `None` if no part was decoded.
     #[must_use]
     pub fn readable(&self) -> Option<Record> {
-        let text = |part| self.decoded(part).map(|decoded| Bytes::from(decoded.text()));
+        let text = |part| {
+            let decoded = self.decoded(part)?;
+            Some(Bytes::from(if self.quoted.contains(&part) { decoded.json.clone() } else { decoded.text() }))
+        };
         let (key, value) = (text(Part::Key), text(Part::Value));
         (key.is_some() || value.is_some()).then(|| {
             let record = self.record.clone();
@@ -206,11 +212,18 @@ impl Decoder {
         Decoder {
             cluster,
             topic,
+            dialect: Dialect::Readable,
             schemas: BTreeMap::new(),
             kept_bytes: 0,
             wanted: Vec::new(),
             failures: None,
         }
+    }
+
+    /// Sets the JSON dialect of Avro data. The default is [`Dialect::Readable`].
+    #[must_use]
+    pub fn with_dialect(self, dialect: Dialect) -> Decoder {
+        Decoder { dialect, ..self }
     }
 
     /// Decodes a record, and fetches its schemas if needed.
@@ -230,7 +243,21 @@ impl Decoder {
     /// Decodes a record with the cached schemas, and queues missing schemas for [`Decoder::fetch_wanted`].
     pub fn decode_known<'a>(&mut self, record: &'a Record) -> DecodedRecord<'a> {
         let mut outcome = |part: Part| self.decode_part(part, part.of(record)?, &record.headers);
-        DecodedRecord { record, key: outcome(Part::Key), value: outcome(Part::Value) }
+        let mut decoded = DecodedRecord {
+            record,
+            key: outcome(Part::Key),
+            value: outcome(Part::Value),
+            quoted: Vec::new(),
+        };
+        for part in [Part::Key, Part::Value] {
+            if let Some(Decoded { json, schema, .. }) = decoded.decoded(part)
+                && json.starts_with('"')
+                && self.schemas.get(&(part, *schema)).is_some_and(|schema| needs_quotes(schema, json))
+            {
+                decoded.quoted.push(part);
+            }
+        }
+        decoded
     }
 
     /// Returns true if a record had a schema id, but no schema registry was found. Milena's built-in registry
@@ -245,9 +272,9 @@ impl Decoder {
         let decoded = match self.schemas.get(&(part, id)) {
             Some(schema) => {
                 let json = if indexes.is_empty() {
-                    schema.decode(payload)
+                    schema.decode_as(self.dialect, payload)
                 } else {
-                    schema.decode(&[indexes, payload].concat())
+                    schema.decode_as(self.dialect, &[indexes, payload].concat())
                 };
                 json.map(|json| Decoded { json, schema: id, format: schema.format().name() })
                     .map_err(|error| format!("the data does not match its schema: {error}"))

@@ -62,6 +62,12 @@ impl Encoder {
         self.schema.format() == Format::Protobuf
     }
 
+    /// Returns true if a whole key or value can be a string.
+    #[must_use]
+    pub fn accepts_strings(&self) -> bool {
+        self.schema.accepts_unquoted("text")
+    }
+
     /// Encodes JSON as a complete key or value. If the schema describes strings, the quotes may be omitted.
     /// For a Protobuf schema, `message` names the message type. The default is the first type in the file.
     ///
@@ -78,5 +84,17 @@ impl Encoder {
                 quoted.map(Bytes::from).map_err(|_| refused(&error))
             }
         }
+    }
+}
+
+/// Returns whether `json` is a string that [`Encoder::encode`] would misread on a line without its quotes.
+pub(super) fn needs_quotes(schema: &Schema, json: &str) -> bool {
+    let Ok(text) = serde_json::from_str::<String>(json) else { return false };
+    if text.contains(['\0', '\n', '\r']) {
+        return true;
+    }
+    match schema.encode(0, &text, None) {
+        Ok(bytes) => Ok(bytes) != schema.encode(0, json, None),
+        Err(_) => !schema.accepts_unquoted(&text),
     }
 }

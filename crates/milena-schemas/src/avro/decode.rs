@@ -1,16 +1,17 @@
 //! Decodes Avro's binary encoding to JSON.
 
 use super::{Id, Kind, Schema, Type};
-use crate::Error;
 use crate::binary::Reader;
 use crate::json::{Json, put, put_comma, put_float, put_name, put_string};
 use crate::limits::{Budget, check_depth, check_growth};
 use crate::mismatch::Mismatch;
+use crate::{Dialect, Error};
 
 impl Schema {
-    pub fn decode(&self, payload: &[u8]) -> Result<String, Error> {
+    pub fn decode(&self, dialect: Dialect, payload: &[u8]) -> Result<String, Error> {
         let mut decoder = Decoder {
             schema: self,
+            dialect,
             input: Reader(payload),
             size: payload.len(),
             budget: Budget::new(),
@@ -34,6 +35,7 @@ impl Schema {
 
 struct Decoder<'a> {
     schema: &'a Schema,
+    dialect: Dialect,
     input: Reader<'a>,
     size: usize,
     /// Limits the work spent on deciding whether a union value needs its type in the JSON (`{"string": "a"}`)
@@ -107,11 +109,12 @@ impl<'a> Decoder<'a> {
             return this.has_label(first_name)
                 || others.any(|other| other.is_object() || other.has_label(first_name));
         }
-        if others.all(|other| matches!(other.kind, Kind::Null)) {
+        if !this.is_decimal() && others.all(|other| matches!(other.kind, Kind::Null)) {
             return false;
         }
-        let chosen =
-            Json::parse(json).ok().and_then(|value| schema.choose_branch(union, &value, &mut self.budget));
+        let chosen = Json::parse(json)
+            .ok()
+            .and_then(|value| schema.choose_branch(self.dialect, union, &value, &mut self.budget));
         chosen.and_then(|index| branches.get(usize::try_from(index).ok()?)) != Some(&branch)
     }
 
@@ -128,8 +131,8 @@ impl<'a> Decoder<'a> {
             Kind::Float => put_float(&mut self.out, &f32::from_le_bytes(self.input.array()?)),
             Kind::Double => put_float(&mut self.out, &f64::from_le_bytes(self.input.array()?)),
             Kind::String => {
-                let bytes = self.read_bytes()?;
-                put_string(&mut self.out, &String::from_utf8_lossy(bytes));
+                let text = self.read_string()?;
+                put_string(&mut self.out, text);
             }
             Kind::Bytes => {
                 let bytes = self.read_bytes()?;
@@ -161,8 +164,8 @@ impl<'a> Decoder<'a> {
             }
             for _ in 0..count.unsigned_abs() {
                 if has_keys {
-                    let key = self.read_bytes()?;
-                    put_name(&mut self.out, &String::from_utf8_lossy(key));
+                    let key = self.read_string()?;
+                    put_name(&mut self.out, key);
                 } else {
                     put_comma(&mut self.out);
                 }
@@ -188,9 +191,15 @@ impl<'a> Decoder<'a> {
         self.input.take(length.cast_unsigned())
     }
 
+    fn read_string(&mut self) -> Result<&'a str, Error> {
+        str::from_utf8(self.read_bytes()?).map_err(|_| Error("a string is not valid UTF-8".to_owned()))
+    }
+
     /// Writes bytes as one character each, as Avro's JSON encoding does.
     fn put_bytes(&mut self, this: &Type, bytes: &[u8]) {
-        let text = this.logical.and_then(|logical| logical.format_bytes(bytes));
+        let logical = this.logical.filter(|_| self.dialect == Dialect::Readable || !this.is_decimal());
+        let text =
+            logical.and_then(|logical| logical.format_bytes(bytes, matches!(this.kind, Kind::Fixed(_))));
         put_string(&mut self.out, &text.unwrap_or_else(|| bytes.iter().copied().map(char::from).collect()));
     }
 }

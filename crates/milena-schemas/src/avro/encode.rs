@@ -3,31 +3,38 @@
 use std::collections::HashMap;
 
 use super::{Field, Id, Kind, Schema, Type};
-use crate::Error;
 use crate::binary::{Reader, put_count, put_zigzag};
-use crate::json::Json;
+use crate::json::{Json, parse_float};
 use crate::limits::{Budget, check_growth};
 use crate::mismatch::{Mismatch, list};
+use crate::{Dialect, Error};
 
 impl Schema {
-    pub fn encode(&self, value: &Json, out: &mut Vec<u8>) -> Result<(), Error> {
+    pub fn encode(&self, dialect: Dialect, value: &Json, out: &mut Vec<u8>) -> Result<(), Error> {
         let size = value.to_line().len();
-        let mut encoder = Encoder { schema: self, out, size, budget: &mut Budget::new(), in_default: false };
+        let mut encoder =
+            Encoder { schema: self, dialect, out, size, budget: &mut Budget::new(), in_default: false };
         let root = self.get(self.root);
         // If the whole schema is `bytes`, Confluent's serializers write the bytes without Avro's length
         // prefix.
         if matches!(root.kind, Kind::Bytes) {
-            let bytes = encoder.read_bytes(root, value, None);
-            encoder.out.extend(bytes.ok_or_else(|| Mismatch::expected(&self.describe(self.root), value))?);
+            let bytes = encoder.read_bytes(self.root, value, None)?;
+            encoder.out.extend(bytes);
             return Ok(());
         }
         Ok(encoder.encode(self.root, value, 0)?)
     }
 
     /// Returns the index of the branch that the encoder chooses for `value` in the union `id`.
-    pub(super) fn choose_branch(&self, id: Id, value: &Json, budget: &mut Budget) -> Option<i64> {
+    pub(super) fn choose_branch(
+        &self,
+        dialect: Dialect,
+        id: Id,
+        value: &Json,
+        budget: &mut Budget,
+    ) -> Option<i64> {
         let mut out = Vec::new();
-        Encoder { schema: self, out: &mut out, size: usize::MAX, budget, in_default: false }
+        Encoder { schema: self, dialect, out: &mut out, size: usize::MAX, budget, in_default: false }
             .encode(id, value, 0)
             .ok()?;
         Reader(&out).zigzag().ok()
@@ -59,6 +66,7 @@ impl Schema {
 
 struct Encoder<'a> {
     schema: &'a Schema,
+    dialect: Dialect,
     out: &'a mut Vec<u8>,
     size: usize,
     budget: &'a mut Budget,
@@ -92,6 +100,10 @@ impl Encoder<'_> {
                 }
                 self.out.extend(members.first().map(|_| 0));
             }
+            (Kind::Bytes, _) => self.put_bytes(&self.read_bytes(id, value, None)?),
+            (Kind::Fixed(size), _) => {
+                self.out.extend(self.read_bytes(id, value, usize::try_from(*size).ok())?)
+            }
             _ => self
                 .encode_simple(this, value)
                 .ok_or_else(|| Mismatch::expected(&self.schema.describe(id), value))?,
@@ -110,14 +122,9 @@ impl Encoder<'_> {
                 }
                 put_zigzag(self.out, number);
             }
-            (Kind::Float, _) => self.out.extend(self.read_float(value)?.parse::<f32>().ok()?.to_le_bytes()),
-            (Kind::Double, _) => self.out.extend(self.read_float(value)?.parse::<f64>().ok()?.to_le_bytes()),
+            (Kind::Float, _) => self.out.extend(parse_float::<f32>(self.read_float(value)?)?.to_le_bytes()),
+            (Kind::Double, _) => self.out.extend(parse_float::<f64>(self.read_float(value)?)?.to_le_bytes()),
             (Kind::String, Json::String(text)) => self.put_bytes(text.as_bytes()),
-            (Kind::Bytes, _) => self.put_bytes(&self.read_bytes(this, value, None)?),
-            (Kind::Fixed(size), _) => {
-                let bytes = self.read_bytes(this, value, usize::try_from(*size).ok())?;
-                self.out.extend(bytes);
-            }
             (Kind::Enum { symbols, .. }, Json::String(text)) => {
                 put_count(self.out, symbols.iter().position(|symbol| symbol == text)?);
             }
@@ -135,19 +142,35 @@ impl Encoder<'_> {
         }
     }
 
-    fn read_bytes(&self, this: &Type, value: &Json, size: Option<usize>) -> Option<Vec<u8>> {
-        if let Some(logical) = this.logical.filter(|_| !self.in_default) {
-            let text = value.as_digits()?;
-            // A decimal or UUID may be given as readable text, or as raw bytes as in Avro's JSON encoding.
-            // Always parse printable text as the readable form, so that a mistyped number is rejected instead
-            // of being stored as raw bytes.
-            if text.chars().all(|character| matches!(character, ' '..='~')) {
-                return logical.parse_bytes(text, size);
-            }
+    /// Reads a value of the type `bytes`, or of a `fixed` type with this `size`.
+    fn read_bytes(&self, id: Id, value: &Json, size: Option<usize>) -> Result<Vec<u8>, Mismatch> {
+        let this = self.schema.get(id);
+        let expected = |form: &str| Mismatch::expected(&(self.schema.describe(id) + form), value);
+        let raw: Option<Vec<u8>> =
+            value.as_str().and_then(|text| text.chars().map(|character| character.try_into().ok()).collect());
+        let raw = raw.filter(|bytes| size.is_none_or(|size| size == bytes.len()));
+        let Some(logical) = this.logical.filter(|_| !self.in_default) else {
+            return raw.ok_or_else(|| expected(""));
+        };
+        let raw = raw.filter(|bytes| logical.allows(bytes));
+        let parsed = value.as_digits().and_then(|text| logical.parse_bytes(text, size));
+        let Some(text) = value.as_str().filter(|_| this.is_decimal()) else {
+            // Neither a JSON number nor the 36 characters of a UUID can be mistaken for raw bytes.
+            return parsed.or(raw).ok_or_else(|| expected(""));
+        };
+        if self.dialect == Dialect::Standard {
+            return raw.ok_or_else(|| expected(", as a JSON number or as a string of its unscaled bytes"));
         }
-        let bytes: Vec<u8> =
-            value.as_str()?.chars().map(|character| character.try_into().ok()).collect::<Option<_>>()?;
-        size.is_none_or(|size| size == bytes.len()).then_some(bytes)
+        let parsed = parsed.ok_or_else(|| expected(""))?;
+        let format = |bytes: &[u8]| logical.format_bytes(bytes, size.is_some()).unwrap_or_default();
+        // A string that differs from the decoder's notation may have been meant as Avro's JSON encoding.
+        match (format(&parsed), raw) {
+            (amount, Some(raw)) if amount != text => Err(Mismatch::new(format!(
+                "{text:?} is ambiguous: it is {amount} as text, but {} in Avro's JSON encoding; write the amount without quotes",
+                format(&raw)
+            ))),
+            _ => Ok(parsed),
+        }
     }
 
     fn put_bytes(&mut self, bytes: &[u8]) {
@@ -183,58 +206,43 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    /// Encodes a union value. `{"string": "a"}` uses the branch that it names, and any other value uses the
-    /// first branch that it matches. An object that matches several branches is rejected, because a guess
-    /// could store it as the wrong record type.
+    /// Encodes a union value, which is either plain or wrapped in the name of its branch, as in
+    /// `{"string": "a"}`. A value with several meanings is rejected, unless the dialect defines which applies.
     fn encode_union(&mut self, id: Id, branches: &[Id], value: &Json, depth: usize) -> Result<(), Mismatch> {
         let schema = self.schema;
-        let mut attempts: Vec<_> =
-            branches.iter().enumerate().map(|(index, of)| (index, *of, value)).collect();
         self.budget.spend(branches.len() / 16)?;
-        // Try the union's lossy branches last. A `float` or `double` branch would round a number, and a
-        // `bytes` or `fixed` branch would encode text as Latin-1.
-        attempts.sort_by_key(|(_, of, _)| match (&schema.get(*of).kind, schema.get(*of).logical) {
-            (Kind::Double, _) => 1,
-            (Kind::Float | Kind::Bytes | Kind::Fixed(_), None) => 2,
-            _ => 0,
-        });
-        let mut is_named = false;
-        if let [(name, inner)] = value.members() {
-            let exact = attempts.iter().find(|(_, of, _)| schema.get(*of).label() == name);
-            let short = || attempts.iter().find(|(_, of, _)| schema.get(*of).has_label(name));
-            if let Some((index, of, _)) = exact.or_else(short).copied() {
-                // The value has the form `{"RecordName": …}`, so do not try the union's map branches. If the
-                // content is invalid for that record, a map would otherwise accept the value as a map with
-                // one entry.
-                if matches!(schema.get(of).kind, Kind::Record { .. }) {
-                    attempts.retain(|(_, of, _)| !matches!(schema.get(*of).kind, Kind::Map(_)));
-                }
-                attempts.insert(0, (index, of, inner));
-                is_named = true;
-            }
-        }
-        let (mut matched, mut closest) = (None, None::<Mismatch>);
-        for (attempt, (index, of, value)) in attempts.into_iter().enumerate() {
-            let (branch, start) = (schema.get(of), self.out.len());
-            if matched.is_some() && !branch.is_object() {
-                continue;
-            }
-            put_count(self.out, index);
-            match (self.encode(of, value, depth + 1), matched) {
-                (Ok(()), _) if !branch.is_object() || self.in_default || (is_named && attempt == 0) => {
+        let is_readable = self.dialect == Dialect::Readable;
+        let first_match_wins = self.in_default || (is_readable && !matches!(value, Json::Object(_)));
+        let (mut matched, mut closest) = (None::<Candidate<'_>>, None::<Mismatch>);
+        for candidate in self.list_candidates(branches, value) {
+            let (branch, start) = (schema.get(candidate.of), self.out.len());
+            put_count(self.out, candidate.index);
+            match (self.encode(candidate.of, candidate.value, depth + 1), matched) {
+                (Ok(()), _) if first_match_wins || (candidate.has_full_name && branch.is_object()) => {
                     return Ok(());
                 }
-                (Ok(()), None) => matched = Some(branch.label()),
+                // Without a wrapper, this is not Avro's JSON encoding, so the string may have been meant as text.
+                (Ok(()), _) if branch.is_decimal() && value.as_str().is_some() => {
+                    return Err(ask_for_wrapper("a decimal string is ambiguous in a union", branch));
+                }
+                (Ok(()), None) => matched = Some(candidate),
                 (Ok(()), Some(first)) => {
-                    let second = branch.label();
-                    return Err(Mismatch::new(format!(
-                        "the value matches both {first} and {second}; name the type, as in {{\"{second}\": {{...}}}}"
-                    )));
+                    self.out.truncate(start);
+                    if first.has_full_name && self.requires_wrapper(id, first) {
+                        return Ok(());
+                    }
+                    let (first, second) = (schema.get(first.of).label(), branch.label());
+                    return Err(ask_for_wrapper(
+                        &format!("the value matches both {first} and {second}"),
+                        branch,
+                    ));
                 }
                 (Err(mismatch), _) if self.budget.is_spent() => return Err(mismatch),
                 (Err(mismatch), _) => {
                     self.out.truncate(start);
-                    if mismatch.depth() > closest.as_ref().map_or(0, Mismatch::depth) {
+                    if mismatch.depth() > closest.as_ref().map_or(0, Mismatch::depth)
+                        || (closest.is_none() && branch.is_decimal() && candidate.value.as_str().is_some())
+                    {
                         closest = Some(mismatch);
                     }
                 }
@@ -244,4 +252,59 @@ impl Encoder<'_> {
             .map(drop)
             .ok_or_else(|| closest.unwrap_or_else(|| Mismatch::expected(&schema.describe(id), value)))
     }
+
+    /// Returns whether a wrapper is the only way to write this value of the union `id`.
+    fn requires_wrapper(&mut self, id: Id, Candidate { index, value, .. }: Candidate<'_>) -> bool {
+        // A union has at most one array branch.
+        !matches!(value, Json::Array(_))
+            && self.schema.choose_branch(self.dialect, id, value, self.budget) != i64::try_from(index).ok()
+    }
+
+    /// Lists the possible meanings of a union value, in the order in which to try them.
+    fn list_candidates<'v>(&self, branches: &[Id], value: &'v Json) -> Vec<Candidate<'v>> {
+        let branch = |candidate: &Candidate<'_>| self.schema.get(candidate.of);
+        let candidate = |(index, &of)| Candidate { index, of, value, has_full_name: false };
+        let mut plain: Vec<_> = branches.iter().enumerate().map(candidate).collect();
+        let mut wrapped = Vec::new();
+        if let [(name, inner)] = value.members() {
+            let has_full_name = plain.iter().any(|it| branch(it).label() == name);
+            let is_named = |of: &Type| if has_full_name { of.label() == name } else { of.has_label(name) };
+            let named = plain.iter().filter(|it| is_named(branch(it)));
+            wrapped.extend(named.map(|it| Candidate { value: inner, has_full_name, ..*it }));
+        }
+        // Avro specifies that a default belongs to the first branch that it matches.
+        if self.in_default {
+            return [plain, wrapped].concat();
+        }
+        if self.dialect == Dialect::Standard && wrapped.iter().any(|it| it.has_full_name) {
+            return wrapped;
+        }
+        // A map must not accept an invalid `{"RecordName": …}` as a map with one entry.
+        if wrapped.iter().any(|it| matches!(branch(it).kind, Kind::Record { .. })) {
+            plain.retain(|it| !matches!(branch(it).kind, Kind::Map(_)));
+        }
+        // Try the union's lossy branches last. A `float` or `double` branch would round a number, and a
+        // `bytes` or `fixed` branch would encode text as Latin-1.
+        plain.sort_by_key(|it| match (&branch(it).kind, branch(it).logical) {
+            (Kind::Double, _) => 1,
+            (Kind::Float | Kind::Bytes | Kind::Fixed(_), None) => 2,
+            _ => 0,
+        });
+        [wrapped, plain].concat()
+    }
+}
+
+/// A union branch that a JSON value may belong to.
+#[derive(Clone, Copy)]
+struct Candidate<'v> {
+    index: usize,
+    of: Id,
+    /// The value without its wrapper.
+    value: &'v Json,
+    /// Whether the value is wrapped in the branch's full name, as in Avro's JSON encoding.
+    has_full_name: bool,
+}
+
+fn ask_for_wrapper(problem: &str, branch: &Type) -> Mismatch {
+    Mismatch::new(format!("{problem}; name the type, as in {{\"{}\": ...}}", branch.label()))
 }

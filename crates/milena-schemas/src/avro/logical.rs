@@ -100,9 +100,23 @@ impl Logical {
         time.duration_since(EPOCH).as_nanos().div_euclid(unit).try_into().ok()
     }
 
-    pub fn format_bytes(self, bytes: &[u8]) -> Option<String> {
+    /// Returns whether `bytes` are a value of this type.
+    pub fn allows(self, bytes: &[u8]) -> bool {
+        let Self::Decimal { precision, .. } = self else { return true };
+        decimal::count_digits(bytes)
+            .is_some_and(|digits| i64::try_from(digits).is_ok_and(|digits| digits <= precision))
+    }
+
+    /// Formats a decimal or a UUID. Some serializers pad a decimal that has no fixed size. Each byte of such
+    /// padding becomes a leading zero, so that [`Self::parse_bytes`] restores it.
+    pub fn format_bytes(self, bytes: &[u8], is_fixed: bool) -> Option<String> {
         match self {
-            Self::Decimal { scale, .. } => decimal::format(bytes, scale),
+            Self::Decimal { scale, .. } if !bytes.is_empty() => {
+                let mut text = decimal::format(bytes, scale)?;
+                let padding = if is_fixed { 0 } else { decimal::count_padding(bytes) };
+                text.insert_str(text.starts_with('-').into(), &"0".repeat(padding));
+                Some(text)
+            }
             Self::Uuid => {
                 let mut text = format!("{:032x}", u128::from_be_bytes(bytes.try_into().ok()?));
                 [20, 16, 12, 8].into_iter().for_each(|place| text.insert(place, '-'));
@@ -123,12 +137,13 @@ impl Logical {
                 }
                 let bytes = number.unscaled.to_signed_bytes_be();
                 let sign = if bytes.first().is_some_and(|first| *first >= 0x80) { 0xff } else { 0 };
-                let padding =
-                    size.unwrap_or(bytes.len()).checked_sub(bytes.len()).filter(|bytes| *bytes < 1000)?;
+                let size = size.unwrap_or(bytes.len() + decimal::count_leading_zeros(text));
+                let padding = size.checked_sub(bytes.len()).filter(|bytes| *bytes < 1000)?;
                 Some([vec![sign; padding], bytes].concat())
             }
-            Self::Uuid if text.len() == 36 => {
-                Some(u128::from_str_radix(&text.replace('-', ""), 16).ok()?.to_be_bytes().to_vec())
+            Self::Uuid => {
+                let bytes = u128::from_str_radix(&text.replace('-', ""), 16).ok()?.to_be_bytes();
+                self.format_bytes(&bytes, true)?.eq_ignore_ascii_case(text).then(|| bytes.to_vec())
             }
             _ => None,
         }

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use super::{Field, Id, Kind, Logical, Schema, Type, split_name};
-use crate::json::{Json, Members, blank_comments};
+use crate::json::{Json, Members, blank_comments, format_like_java};
 use crate::limits::{Budget, check_name_length, shorten};
 use crate::mismatch::Mismatch;
 use crate::{Error, Reference};
@@ -373,15 +373,4 @@ fn qualify(name: &str, namespace: &str) -> String {
         None if name.contains('.') || namespace.is_empty() => name.to_owned(),
         None => format!("{namespace}.{name}"),
     }
-}
-
-/// Formats a number that has a fraction or an exponent like Java's `Double.toString`.
-fn format_like_java(digits: &str) -> Option<String> {
-    let value =
-        digits.parse::<f64>().ok().filter(|value| value.is_finite() && digits.contains(['.', 'e', 'E']))?;
-    if value == 0.0 || (1e-3..1e7).contains(&value.abs()) {
-        return Some(format!("{value:?}"));
-    }
-    let text = format!("{value:E}");
-    Some(if text.contains('.') { text } else { text.replace('E', ".0E") })
 }

@@ -7,8 +7,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use prost_reflect::{DynamicMessage, Value};
 
+use super::encode::parse_decimal;
 use super::raw::{self, Raw};
-use super::well_known::{ANY, DECIMAL, NULL_VALUE, has_special_json};
+use super::well_known::{ANY, DECIMAL, NULL_VALUE, has_special_json, is_dynamic_json, is_wrapper};
 use super::{Field, Kind, Scalar, Schema};
 use crate::binary::Reader;
 use crate::json::{put, put_comma, put_float, put_name, put_string};
@@ -115,9 +116,19 @@ impl Decoder<'_> {
 
     fn write_message(&mut self, id: usize, message: &DynamicMessage, depth: usize) -> Result<(), Mismatch> {
         self.budget.descend(depth)?;
-        let special = match self.schema.codec(id)?.0.name.as_str() {
+        let (declared, codec) = self.schema.codec(id)?;
+        if is_wrapper(&declared.name)
+            && let Some((field, value)) = codec.field_by_number(1).zip(message.get_field_by_number(1))
+        {
+            return self.write_value(field, &value, depth);
+        }
+        let special = match declared.name.as_str() {
             ANY if self.write_any(message, depth)? => return Ok(()),
             DECIMAL => format_decimal(message),
+            // These types cannot be shown by their fields, which the encoder would read as a `Struct`.
+            name if is_dynamic_json(name) => {
+                Some(serde_json::to_string(message).map_err(|error| Mismatch::new(error.to_string()))?)
+            }
             name if has_special_json(name) => serde_json::to_string(message).ok(),
             _ => None,
         };
@@ -244,7 +255,12 @@ impl Decoder<'_> {
     }
 }
 
+/// Formats a `confluent.type.Decimal`. Returns `None` if encoding the text would change one of its fields.
 fn format_decimal(message: &DynamicMessage) -> Option<String> {
     let (unscaled, scale) = (message.get_field_by_number(1)?, message.get_field_by_number(3)?);
-    Some(format!("\"{}\"", decimal::format(unscaled.as_bytes()?, scale.as_i32()?.into())?))
+    let text = decimal::format(unscaled.as_bytes()?, scale.as_i32()?.into())?;
+    let is_same = |(number, value): &(i32, Value)| {
+        message.get_field_by_number(number.cast_unsigned()).as_deref() == Some(value)
+    };
+    parse_decimal(&text)?.iter().all(is_same).then(|| format!("\"{text}\""))
 }

@@ -12,12 +12,12 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use prost::Message as _;
 use prost_reflect::{DynamicMessage, Value};
 
-use super::well_known::{ANY, DECIMAL, NULL_VALUE, VALUE, has_special_json};
+use super::well_known::{ANY, DECIMAL, NULL_VALUE, VALUE, has_special_json, is_wrapper};
 use super::{Field, Kind, Label, Scalar, Schema, Scope};
 use crate::Error;
 use crate::binary::put_count;
 use crate::decimal::Decimal;
-use crate::json::{Json, parse_integer};
+use crate::json::{Json, parse_float, parse_integer};
 use crate::limits::{Budget, shorten};
 use crate::mismatch::{Mismatch, list};
 
@@ -85,6 +85,9 @@ impl Encoder<'_> {
                 let fields = parse_decimal(text)
                     .ok_or_else(|| Mismatch::expected("a decimal such as \"12.50\"", value))?;
                 self.build(id, fields.into_iter().filter(|(_, value)| *value != Value::I32(0)))
+            }
+            (name, Json::Bool(_) | Json::Number(_) | Json::String(_)) if is_wrapper(name) => {
+                self.read_fields(id, [("value".to_owned(), value.clone())].iter(), depth)
             }
             (name, _) if has_special_json(name) => {
                 match DynamicMessage::deserialize(codec.descriptor.clone(), value.to_value()?) {
@@ -249,8 +252,8 @@ fn parse_scalar(scalar: Scalar, json: &Json) -> Option<Value> {
         Scalar::Bool => {
             Value::Bool(if let Json::Bool(flag) = json { *flag } else { json.as_str()?.parse().ok()? })
         }
-        Scalar::Double => Value::F64(json.as_digits()?.parse().ok()?),
-        Scalar::Float => Value::F32(json.as_digits()?.parse().ok()?),
+        Scalar::Double => Value::F64(parse_float(json.as_digits()?)?),
+        Scalar::Float => Value::F32(parse_float(json.as_digits()?)?),
         Scalar::Int32 | Scalar::Sint32 | Scalar::Sfixed32 => Value::I32(integer()?.try_into().ok()?),
         Scalar::Int64 | Scalar::Sint64 | Scalar::Sfixed64 => Value::I64(integer()?.try_into().ok()?),
         Scalar::Uint32 | Scalar::Fixed32 => Value::U32(integer()?.try_into().ok()?),
@@ -259,7 +262,7 @@ fn parse_scalar(scalar: Scalar, json: &Json) -> Option<Value> {
 }
 
 /// Returns the fields of a `confluent.type.Decimal`: unscaled value, precision and scale.
-fn parse_decimal(text: &str) -> Option<[(i32, Value); 3]> {
+pub(super) fn parse_decimal(text: &str) -> Option<[(i32, Value); 3]> {
     let number = Decimal::parse(text)?;
     Some([
         (1, Value::Bytes(number.unscaled.to_signed_bytes_be().into())),

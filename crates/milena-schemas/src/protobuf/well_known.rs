@@ -84,6 +84,16 @@ pub fn has_special_json(name: &str) -> bool {
     name.strip_prefix("google.protobuf.").is_some_and(|short| SPECIAL_JSON.contains(&short))
 }
 
+/// Returns whether the message `name` stands for arbitrary JSON.
+pub fn is_dynamic_json(name: &str) -> bool {
+    matches!(name, VALUE | "google.protobuf.Struct" | "google.protobuf.ListValue")
+}
+
+/// Returns whether the message `name` wraps a scalar, and has the JSON of that scalar.
+pub fn is_wrapper(name: &str) -> bool {
+    has_special_json(name) && name.ends_with("Value") && !is_dynamic_json(name)
+}
+
 /// Returns a file that defines the type `name`, as text or as a descriptor in Base64.
 pub fn find_file(name: &str) -> Option<String> {
     if name.starts_with("google.protobuf.") {

@@ -1,4 +1,4 @@
-use milena_schemas::Format::Avro;
+use milena_schemas::{Dialect, Format::Avro};
 
 use crate::*;
 
@@ -258,4 +258,41 @@ fn union_values_keep_their_branch() {
         encode(&parse(Avro, &format!("[{},{}]", record("A", id), record("B", ""))), "{'id':1}"),
         [0, 2]
     );
+}
+
+#[test]
+fn each_dialect_has_one_meaning_for_a_value_or_rejects_it() {
+    let decimal = "{'type':'bytes','logicalType':'decimal','precision':9,'scale':2}";
+    let optional = format!("['null',{decimal}]");
+    let defaulted = record("R", "{'name':'a','type':['bytes','string'],'default':'x'}");
+    // An empty payload stands for an error.
+    let rows: &[(&str, &str, &[u8], &[u8])] = &[
+        (decimal, "'2'", &[], &[50]),
+        (decimal, "'c'", &[], &[99]),
+        (decimal, "''", &[], &[]),
+        (decimal, "0.5", &[50], &[50]),
+        (decimal, "'12.50'", &[4, 226], &[]),
+        (decimal, "'-01.28'", &[255, 128], &[]),
+        (&optional, "'0.50'", &[2, 2, 50], &[]),
+        (&optional, "{'bytes':'2'}", &[], &[2, 2, 50]),
+        ("['int','long']", "1", &[0, 2], &[]),
+        ("['int',{'type':'map','values':'int'}]", "{'int':1}", &[], &[0, 2]),
+        ("['int','long',{'type':'map','values':'int'}]", "{'long':1}", &[2, 2], &[2, 2]),
+        (&format!("[{},{}]", record("a.R", ""), record("b.R", "")), "{'R':{}}", &[], &[]),
+        (&defaulted, "{}", &[0, 2, b'x'], &[0, 2, b'x']),
+        ("'float'", "1e39", &[], &[]),
+    ];
+    for (schema, json, readable, standard) in rows {
+        for (dialect, expected) in [(Dialect::Readable, readable), (Dialect::Standard, standard)] {
+            let record = parse(Avro, schema).encode_as(dialect, 1, &quoted(json), None);
+            let payload = record.as_ref().ok().map(|record| &record[5..]);
+            assert_eq!(
+                payload,
+                Some(*expected).filter(|it| !it.is_empty()),
+                "{dialect:?} {schema} {json}: {record:?}"
+            );
+        }
+    }
+    assert_mismatch(&parse(Avro, &optional), "'2'", "'2' is ambiguous: it is 2.00 as text, but 0.50");
+    assert!(parse(Avro, "'string'").decode(&[2, 0xff]).is_err());
 }

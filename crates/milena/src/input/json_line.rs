@@ -55,6 +55,8 @@ pub struct Line {
     pub record: NewRecord,
     pub key: InputForm,
     pub value: InputForm,
+    /// Whether the key and the value were JSON strings, whose quotes have been removed.
+    pub are_strings: [bool; 2],
 }
 
 /// The form in which the input provides a key or value.
@@ -71,7 +73,7 @@ pub enum InputForm {
 
 impl From<NewRecord> for Line {
     fn from(record: NewRecord) -> Line {
-        Line { record, key: InputForm::Text(None), value: InputForm::Text(None) }
+        Line { record, key: InputForm::Text(None), value: InputForm::Text(None), are_strings: [false; 2] }
     }
 }
 
@@ -121,7 +123,8 @@ pub fn parse(line: &str) -> Result<Line, String> {
         value: bytes(line.value, line.value_base64, "valueBase64")?,
         headers: line.headers.and_then(non_null).map(headers).transpose()?.unwrap_or_default(),
     };
-    Ok(Line { record, key, value })
+    let are_strings = [line.key, line.value].map(|json| json.is_some_and(|json| json.get().starts_with('"')));
+    Ok(Line { record, key, value, are_strings })
 }
 
 /// Maps JSON `null` to `None`.

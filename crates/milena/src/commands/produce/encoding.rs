@@ -83,14 +83,14 @@ impl<'a> Encoding<'a> {
 
     /// Returns the record with its key and value encoded.
     pub async fn encode(&mut self, line: Line) -> Result<NewRecord, CommandError> {
-        let Line { mut record, key, value } = line;
+        let Line { mut record, key, value, are_strings: [is_key_string, is_value_string] } = line;
         if self.args.raw {
             return Ok(record);
         }
         let args = self.args;
-        for (part, given, chosen, message) in [
-            (Part::Key, key, &args.key_schema, args.key_message.as_deref()),
-            (Part::Value, value, &args.value_schema, args.value_message.as_deref()),
+        for (part, given, is_string, chosen, message) in [
+            (Part::Key, key, is_key_string, &args.key_schema, args.key_message.as_deref()),
+            (Part::Value, value, is_value_string, &args.value_schema, args.value_message.as_deref()),
         ] {
             let mut old_payload = None;
             let schema = match given {
@@ -108,7 +108,7 @@ impl<'a> Encoding<'a> {
                     schema
                 }
             };
-            let Some(typed) = part_of(&mut record, part).clone() else { continue };
+            let Some(mut typed) = part_of(&mut record, part).clone() else { continue };
             let choice = chosen.clone().or(schema.map(SchemaChoice::Id)).unwrap_or(SchemaChoice::OfTopic);
             let Some(encoder) = self.encoder(part, choice).await? else {
                 if old_payload.is_none() {
@@ -136,6 +136,10 @@ impl<'a> Encoding<'a> {
                     error,
                     format!("Select the Protobuf message type with --{}-message NAME.", part.name()),
                 ));
+            }
+            // Restore the quotes, so that the string "42" does not become a number.
+            if is_string && encoder.accepts_strings() {
+                typed = Value::from(String::from_utf8_lossy(&typed)).to_string().into();
             }
             let encoded = encoder.encode(&typed, message);
             *part_of(&mut record, part) = Some(encoded.map_err(|why| {

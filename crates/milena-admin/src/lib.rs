@@ -96,4 +96,4 @@ pub use transactions::Transaction;
 #[doc(hidden)]
 pub use user_input as typed;
 pub use users::{Credential, ScramMechanism, User};
-pub use writer::{NewRecord, Options, Writer, Written};
+pub use writer::{Delivery, NewRecord, Options, Writer, Written};

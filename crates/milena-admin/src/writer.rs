@@ -1,8 +1,12 @@
 //! Produces records to a topic, in batches that go to all leaders concurrently.
 
+mod batch;
 mod partitioner;
 
-use std::{collections::BTreeMap, time::SystemTime};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::{Duration, Instant, SystemTime},
+};
 
 use bytes::Bytes;
 use futures::future::join_all;
@@ -14,10 +18,12 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use milena_records::{BatchBuilder, Codec, increment_sequence};
+use milena_records::{BatchBuilder, Codec, HEADER_LEN, increment_sequence};
 use serde::Serialize;
+use tokio::time::sleep_until;
 
-use crate::{Cluster, Error, Header, KafkaError, Result};
+use crate::{Cluster, Error, Header, KafkaError, Result, cluster::Backoff};
+use batch::{Batch, max_record_bytes};
 
 /// The last Produce version that identifies topics by name instead of id.
 const PRODUCE_VERSION: i16 = 12;
@@ -27,6 +33,8 @@ const FULL_BATCH_BYTES: usize = 512 << 10;
 const FULL_REQUEST_BYTES: usize = 8 << 20;
 /// Broker-side timeout for replication, in milliseconds. It is shorter than the default response timeout.
 const PRODUCE_TIMEOUT_MS: i32 = 30_000;
+/// Longest throttle time that a writer waits for, in milliseconds, so that a raised quota takes effect.
+const MAX_THROTTLE_MS: i32 = 300_000;
 
 /// A record to produce.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -41,6 +49,15 @@ pub struct NewRecord {
     pub value: Option<Bytes>,
     /// The headers.
     pub headers: Vec<Header>,
+}
+
+impl NewRecord {
+    /// Returns whether an uncompressed batch with only this record has at most `max_bytes`.
+    #[must_use]
+    pub fn fits_in_batch(&self, max_bytes: usize) -> bool {
+        HEADER_LEN + max_record_bytes(self) <= max_bytes
+            || batch::encode(BatchBuilder::new(0), [self]).is_ok_and(|batch| batch.len() <= max_bytes)
+    }
 }
 
 /// Options for a [`Writer`].
@@ -64,7 +81,20 @@ pub struct Written {
     pub records: i32,
 }
 
-/// A producer for one topic. It sends records on [`Writer::flush`], or earlier if its buffer fills.
+/// The position and time with which a record was stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Delivery {
+    /// The partition number.
+    pub partition: i32,
+    /// The offset.
+    pub offset: i64,
+    /// The broker's timestamp in milliseconds since the Unix epoch, if the topic uses `LogAppendTime`.
+    pub log_append_time: Option<i64>,
+}
+
+/// A producer for one topic. It sends records on [`Writer::flush`], or earlier if its buffer fills. Do not reuse
+/// it after a call has failed or was canceled, because its sequence numbers may then be wrong.
 pub struct Writer {
     cluster: Cluster,
     topic: String,
@@ -74,8 +104,13 @@ pub struct Writer {
     /// The idempotent producer's id and epoch. With them, brokers discard duplicates, so a batch can be
     /// resent after a lost response.
     producer: Option<(i64, i16)>,
-    sequences: BTreeMap<i32, i32>,
-    batches: BTreeMap<i32, BatchBuilder>,
+    sequences: BTreeMap<i32, Sequence>,
+    /// The topic's limit for a batch, as far as it is known.
+    max_batch_bytes: usize,
+    throttled_until: Option<Instant>,
+    buffer: Vec<NewRecord>,
+    /// The size of the buffered records of each partition.
+    partition_bytes: BTreeMap<i32, usize>,
     bytes: usize,
     /// The round-robin counter that selects the partition for records without a key. It advances with each
     /// send.
@@ -83,12 +118,23 @@ pub struct Writer {
     written: Vec<Written>,
 }
 
-/// An encoded record batch that is ready to send.
-#[derive(Clone)]
-struct Batch {
-    partition: i32,
-    bytes: Bytes,
-    records: i32,
+/// The idempotent producer's state in one partition.
+#[derive(Clone, Copy, Default)]
+struct Sequence {
+    epoch_bumps: i16,
+    next: i32,
+}
+
+/// The unacknowledged batches of each partition, in order.
+type Queues<'a> = BTreeMap<i32, VecDeque<Batch<'a>>>;
+/// A batch with the delivery of its first record.
+type Outcome<'a> = (Batch<'a>, Result<Delivery>);
+
+/// What happens to the remaining records after a batch has failed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OnError {
+    Stop,
+    Continue,
 }
 
 impl Writer {
@@ -104,7 +150,10 @@ impl Writer {
             leaders: BTreeMap::new(),
             producer: None,
             sequences: BTreeMap::new(),
-            batches: BTreeMap::new(),
+            max_batch_bytes: usize::MAX,
+            throttled_until: None,
+            buffer: Vec::new(),
+            partition_bytes: BTreeMap::new(),
             bytes: 0,
             turn: 0,
             written: Vec::new(),
@@ -127,35 +176,39 @@ impl Writer {
         Ok(writer)
     }
 
+    /// Replaces the client with another client of the same cluster, for example to renew the credentials.
+    pub fn set_cluster(&mut self, cluster: &Cluster) {
+        self.cluster = cluster.clone();
+    }
+
+    /// Sets the topic's size limit for a batch. Without it, the writer splits the batches that brokers reject.
+    pub fn set_max_batch_bytes(&mut self, bytes: usize) {
+        self.max_batch_bytes = bytes;
+    }
+
+    /// Returns the end of the latest throttle time that a broker has imposed (KIP-219).
+    #[must_use]
+    pub fn throttled_until(&self) -> Option<Instant> {
+        self.throttled_until
+    }
+
     /// Buffers a record, and first sends the buffer if it is full.
     ///
     /// # Errors
     /// Fails if the partition does not exist, or earlier records are rejected.
     pub async fn add(&mut self, record: &NewRecord) -> Result<()> {
         let partition = self.partition(record)?;
-        let headers = record.headers.iter().map(|header| milena_records::Header {
-            key: header.key.as_bytes(),
-            value: header.value.as_deref(),
-        });
-        let headers: Vec<_> = headers.collect();
-        let size = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
-        let length = size(&record.key) + size(&record.value);
-        let full = |batch: &BatchBuilder| batch.uncompressed_len() + length > FULL_BATCH_BYTES;
-        if self.bytes + length > FULL_REQUEST_BYTES || self.batches.get(&partition).is_some_and(full) {
-            self.send().await?;
+        let length = max_record_bytes(record);
+        let is_full = self
+            .partition_bytes
+            .get(&partition)
+            .is_some_and(|bytes| HEADER_LEN + bytes + length > FULL_BATCH_BYTES);
+        if is_full || self.bytes + length > FULL_REQUEST_BYTES {
+            self.send_buffer().await?;
         }
-        let sequence = self.sequences.get(&partition).copied().unwrap_or_default();
-        let batch = self.batches.entry(partition).or_insert_with(|| {
-            let batch = BatchBuilder::new(0).compression(self.options.codec);
-            match self.producer {
-                Some((id, epoch)) => batch.producer(id, epoch, sequence),
-                None => batch,
-            }
-        });
-        let timestamp = record.timestamp.unwrap_or_else(now);
-        batch
-            .append(timestamp, record.key.as_deref(), record.value.as_deref(), &headers)
-            .map_err(|error| Error::Malformed { what: "a record".to_owned(), reason: error.to_string() })?;
+        let timestamp = Some(record.timestamp.unwrap_or_else(now));
+        self.buffer.push(NewRecord { partition: Some(partition), timestamp, ..record.clone() });
+        *self.partition_bytes.entry(partition).or_default() += length;
         self.bytes += length;
         Ok(())
     }
@@ -166,71 +219,179 @@ impl Writer {
     /// Fails if records are rejected or their outcome is unknown. Other partitions may have accepted their
     /// records.
     pub async fn flush(&mut self) -> Result<Vec<Written>> {
-        self.send().await?;
+        self.send_buffer().await?;
         Ok(std::mem::take(&mut self.written))
     }
 
-    async fn send(&mut self) -> Result<()> {
-        self.turn = self.turn.wrapping_add(1);
+    /// Sends `records` without buffering them, and returns their deliveries in the same order.
+    ///
+    /// # Errors
+    /// Stops at the first failure, like [`Writer::flush`].
+    pub async fn send_all(&mut self, records: &[NewRecord]) -> Result<Vec<Delivery>> {
+        batch::results_by_record(self.send(records, OnError::Stop).await?).collect()
+    }
+
+    /// Like [`Writer::send_all`], but returns a result for each record. An invalid record does not fail others.
+    ///
+    /// # Errors
+    /// Sends nothing if a record names a partition that does not exist.
+    pub async fn send_each(&mut self, records: &[NewRecord]) -> Result<Vec<Result<Delivery>>> {
+        Ok(batch::results_by_record(self.send(records, OnError::Continue).await?).collect())
+    }
+
+    async fn send_buffer(&mut self) -> Result<()> {
+        let records = std::mem::take(&mut self.buffer);
+        self.partition_bytes.clear();
         self.bytes = 0;
-        let mut left = Vec::new();
-        for (partition, batch) in std::mem::take(&mut self.batches) {
-            let records = batch.record_count();
-            let bytes = batch.build().map_err(|error| Error::Malformed {
-                what: "a batch".to_owned(),
-                reason: error.to_string(),
-            })?;
-            left.push(Batch { partition, bytes, records });
-        }
-        let cluster = self.cluster.clone();
-        let mut backoff = cluster.backoff();
-        while !left.is_empty() {
-            let mut shares: BTreeMap<Option<i32>, Vec<Batch>> = BTreeMap::new();
-            for batch in left.drain(..) {
-                let leader = self.leaders.get(&batch.partition).copied().flatten();
-                shares.entry(leader).or_default().push(batch);
-            }
-            let send = |(leader, share)| self.produce(leader, share);
-            let mut failed = None;
-            for (batch, outcome) in join_all(shares.into_iter().map(send)).await.into_iter().flatten() {
-                let Batch { partition, records, .. } = batch;
-                match outcome {
-                    Ok(offset) => {
-                        let sequence = self.sequences.entry(partition).or_default();
-                        *sequence = increment_sequence(*sequence, records);
-                        self.written.push(Written { partition, offset, records });
-                    }
-                    // After a lost response, the batch may already be written. Resending is safe if it has a
-                    // producer id, because sequence numbers prevent duplicates.
-                    Err(error)
-                        if error.is_retriable() || (error.is_transient() && self.producer.is_some()) =>
-                    {
-                        left.push(batch);
-                        failed = Some(error);
-                    }
-                    Err(error) => return Err(error),
-                }
-            }
-            if let Some(error) = failed {
-                backoff.pause(error).await?;
-                match self.find_leaders().await {
-                    Err(error) if error.is_transient() => backoff.pause(error).await?,
-                    found => found?,
-                }
-            }
+        for (batch, result) in self.send(&records, OnError::Stop).await? {
+            self.written.push(Written {
+                partition: batch.partition,
+                offset: result?.offset,
+                records: batch.count(),
+            });
         }
         Ok(())
     }
 
-    /// Sends batches to one leader, and returns the base offset or the error of each.
-    async fn produce(&self, leader: Option<i32>, batches: Vec<Batch>) -> Vec<(Batch, Result<i64>)> {
-        let data = batches.iter().map(|batch| {
-            PartitionProduceData::default()
-                .with_index(batch.partition)
-                .with_records(Some(batch.bytes.clone()))
-        });
+    /// Sends records in rounds of one batch per partition, which keeps them in order.
+    async fn send<'a>(&mut self, records: &'a [NewRecord], on_error: OnError) -> Result<Vec<Outcome<'a>>> {
+        let (mut queues, mut outcomes) = (self.queue_batches(records)?, Vec::new());
+        self.turn = self.turn.wrapping_add(1);
+        let cluster = self.cluster.clone();
+        let mut backoff = cluster.backoff();
+        while !queues.is_empty() {
+            let mut failures = Vec::new();
+            for (batch, result) in self.send_round(&mut queues).await {
+                match result {
+                    Ok(delivery) => {
+                        let sequence = self.sequences.entry(batch.partition).or_default();
+                        sequence.next = increment_sequence(sequence.next, batch.count());
+                        outcomes.push((batch, Ok(delivery)));
+                    }
+                    Err(error) => failures.push((batch, error)),
+                }
+            }
+            let retriable =
+                failures.iter().map(|(_, error)| error).find(|error| self.can_resend(error)).cloned();
+            let mut may_retry = false;
+            match retriable {
+                Some(error) => may_retry = self.prepare_retry(&mut backoff, error).await,
+                None => backoff = cluster.backoff(),
+            }
+            for (batch, error) in failures {
+                let queue = queues.entry(batch.partition).or_default();
+                if may_retry && self.can_resend(&error) {
+                    queue.push_front(Batch { is_retry: true, ..batch });
+                    continue;
+                }
+                let failed = self.split_or_fail(batch, &error, queue, on_error);
+                if on_error == OnError::Stop && !failed.is_empty() {
+                    return Err(error);
+                }
+                outcomes.extend(failed.into_iter().map(|batch| (batch, Err(error.clone()))));
+            }
+            queues.retain(|_, queue| !queue.is_empty());
+        }
+        Ok(outcomes)
+    }
+
+    fn queue_batches<'a>(&self, records: &'a [NewRecord]) -> Result<Queues<'a>> {
+        let (mut queues, limit) = (Queues::new(), self.max_batch_bytes.min(FULL_BATCH_BYTES));
+        for (index, record) in records.iter().enumerate() {
+            let partition = self.partition(record)?;
+            let queue = queues.entry(partition).or_default();
+            if !queue.back_mut().is_some_and(|batch| batch.try_push(index, record, limit)) {
+                queue.push_back(Batch::new(partition, vec![(index, record)]));
+            }
+        }
+        Ok(queues)
+    }
+
+    /// Handles a batch that cannot be resent as it is. Returns the batches that have failed for good.
+    fn split_or_fail<'a>(
+        &mut self,
+        batch: Batch<'a>,
+        error: &Error,
+        queue: &mut VecDeque<Batch<'a>>,
+        on_error: OnError,
+    ) -> Vec<Batch<'a>> {
+        let is = |code| error.kafka().is_some_and(|error| error.is(code));
+        let is_too_large = is(ResponseError::MessageTooLarge) || is(ResponseError::RecordListTooLarge);
+        let is_rejected =
+            is_too_large || is(ResponseError::InvalidRecord) || is(ResponseError::InvalidTimestamp);
+        // The leader may have stored this batch. It would then acknowledge other records with the same sequence
+        // numbers as duplicates without storing them, so start a new epoch (KIP-360).
+        if batch.is_retry || !is_rejected {
+            let sequence = self.sequences.entry(batch.partition).or_default();
+            *sequence = Sequence { epoch_bumps: sequence.epoch_bumps.wrapping_add(1), next: 0 };
+        }
+        if !is_rejected {
+            return [batch].into_iter().chain(queue.drain(..)).collect();
+        }
+        if batch.count() == 1 || (!is_too_large && on_error == OnError::Stop) {
+            return vec![batch];
+        }
+        if is_too_large {
+            self.max_batch_bytes = self.max_batch_bytes.min(batch.max_bytes / 2);
+        }
+        batch.halve().into_iter().rev().for_each(|half| queue.push_front(half));
+        Vec::new()
+    }
+
+    /// Returns whether a batch can be resent. After a lost response, it may already be written, so it needs a
+    /// producer id and sequence numbers to prevent duplicates.
+    fn can_resend(&self, error: &Error) -> bool {
+        error.is_retriable() || (error.is_transient() && self.producer.is_some())
+    }
+
+    /// Waits and refreshes the leaders. Returns false if the time is up or the topic is gone.
+    async fn prepare_retry(&mut self, backoff: &mut Backoff<'_>, error: Error) -> bool {
+        backoff.pause(error).await.is_ok()
+            && self.find_leaders().await.err().is_none_or(|error| error.is_transient())
+    }
+
+    /// Takes the first batch of each partition, and sends the batches to all leaders concurrently.
+    async fn send_round<'a>(&mut self, queues: &mut Queues<'a>) -> Vec<Outcome<'a>> {
+        if let Some(end) = self.throttled_until.take() {
+            sleep_until(end.into()).await;
+        }
+        let (mut requests, mut outcomes) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
+        for batch in queues.values_mut().filter_map(VecDeque::pop_front) {
+            let mut builder = BatchBuilder::new(0).compression(self.options.codec);
+            if let Some((id, epoch)) = self.producer {
+                let sequence = self.sequences.get(&batch.partition).copied().unwrap_or_default();
+                builder = builder.producer(id, epoch.wrapping_add(sequence.epoch_bumps), sequence.next);
+            }
+            let leader = self.leaders.get(&batch.partition).copied().flatten();
+            match batch::encode(builder, batch.records.iter().map(|(_, record)| *record)) {
+                Ok(bytes) => requests.entry(leader).or_default().push((batch, bytes)),
+                Err(error) => outcomes.push((batch, Err(error))),
+            }
+        }
+        let mut responses = Vec::new();
+        for (leader, batches) in requests {
+            responses.push(self.produce(leader, batches));
+        }
+        for (results, throttled_until) in join_all(responses).await {
+            outcomes.extend(results);
+            self.throttled_until = self.throttled_until.max(throttled_until);
+        }
+        outcomes
+    }
+
+    /// Sends encoded batches to one leader. Returns their outcomes and the end of the throttle time.
+    async fn produce<'a>(
+        &self,
+        leader: Option<i32>,
+        encoded: Vec<(Batch<'a>, Bytes)>,
+    ) -> (Vec<Outcome<'a>>, Option<Instant>) {
+        let (mut batches, mut data) = (Vec::new(), Vec::new());
+        for (batch, bytes) in encoded {
+            data.push(PartitionProduceData::default().with_index(batch.partition).with_records(Some(bytes)));
+            batches.push(batch);
+        }
         let topic = StrBytes::from_string(self.topic.clone());
-        let topic = TopicProduceData::default().with_name(topic.into()).with_partition_data(data.collect());
+        let topic = TopicProduceData::default().with_name(topic.into()).with_partition_data(data);
         let request = ProduceRequest::default()
             .with_acks(if self.options.leader_only { 1 } else { -1 })
             .with_timeout_ms(PRODUCE_TIMEOUT_MS)
@@ -241,11 +402,13 @@ impl Writer {
         };
         let response = match answered {
             Ok(response) => response,
-            Err(error) => return batches.into_iter().map(|batch| (batch, Err(error.clone()))).collect(),
+            Err(error) => {
+                return (batches.into_iter().map(|batch| (batch, Err(error.clone()))).collect(), None);
+            }
         };
         let answers = response.responses.iter().flat_map(|topic| &topic.partition_responses);
         let answers: BTreeMap<i32, _> = answers.map(|answer| (answer.index, answer)).collect();
-        let outcome = |batch: Batch| {
+        let outcome = |batch: Batch<'a>| {
             let what = format!("partition {} of topic {}", batch.partition, self.topic);
             let outcome = match answers.get(&batch.partition) {
                 None => Err(Error::Missing(format!("response for {what}"))),
@@ -253,12 +416,21 @@ impl Writer {
                     Some(error) if !error.is(ResponseError::DuplicateSequenceNumber) => {
                         Err(Error::Refused { what, error })
                     }
-                    _ => Ok(answer.base_offset),
+                    _ => Ok(Delivery {
+                        partition: batch.partition,
+                        offset: answer.base_offset,
+                        log_append_time: Some(answer.log_append_time_ms).filter(|time| *time >= 0),
+                    }),
                 },
             };
             (batch, outcome)
         };
-        batches.into_iter().map(outcome).collect()
+        let throttle_ms =
+            u64::try_from(response.throttle_time_ms.min(MAX_THROTTLE_MS)).ok().filter(|ms| *ms > 0);
+        (
+            batches.into_iter().map(outcome).collect(),
+            throttle_ms.map(|ms| Instant::now() + Duration::from_millis(ms)),
+        )
     }
 
     /// Returns the partition to which [`Writer::add`] would add the record.

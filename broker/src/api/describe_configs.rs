@@ -95,7 +95,7 @@ pub async fn handle(
         } else if mirrors::is_requested(&resource) {
             mirrors::describe(call, &resource).await
         } else if schemas::is_requested(&resource) {
-            Ok(schemas::describe(call))
+            schemas::describe(call)
         } else if share_partitions::is_requested(&resource) {
             share_partitions::describe(call, queues, &resource).await
         } else if offsets_reached::is_requested(&resource) {

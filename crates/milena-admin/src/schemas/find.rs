@@ -1,5 +1,6 @@
 //! Discovers a cluster's schema registry.
 
+use kafka_protocol::ResponseError;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -33,9 +34,10 @@ impl Cluster {
         self.find_registry(true).await
     }
 
-    /// Returns true if the connected broker serves a registry to this client.
+    /// Returns true if the connected broker serves a registry to this client, or has schemas that it serves only
+    /// to the clients of another listener.
     pub async fn serves_registry(&self) -> bool {
-        matches!(self.served_registry().await, Ok(Some(_)))
+        matches!(self.served_registry().await, Ok(Some(_)) | Err(Error::Setting(_)))
     }
 
     /// Finds the registry. Unless `even_if_unused` is true, ignores an empty built-in registry, so that
@@ -61,8 +63,12 @@ impl Cluster {
     async fn served_registry(&self) -> Result<Option<ServedRegistry>> {
         match self.json_lists(None, vec![Resource::Brokers], SCHEMAS_CONFIG).await {
             Ok(lists) => Ok(lists.into_values().flatten().next()),
-            // Milena lets every client read the `milena.schemas` config, so a rejection means that the broker
-            // is not Milena.
+            // The cluster has schemas, but does not serve them to the clients of this listener.
+            Err(Error::Refused { error, .. }) if error.is(ResponseError::PolicyViolation) => {
+                Err(Error::Setting(error.message.unwrap_or_default()))
+            }
+            // Milena requires no permission for the `milena.schemas` config, so any other rejection means that
+            // the broker is not Milena.
             Err(Error::Refused { .. } | Error::Unsupported { .. }) => Ok(None),
             Err(error) => Err(error),
         }

@@ -36,16 +36,34 @@ paths:
       operationId: produceRecords
       requestBody:
         required: true
-        description: One record, or up to 5,000 concatenated records.
+        description: One record, or up to 5,000 concatenated records. A chunked request is a stream of any length.
         content:
           application/json:
             schema: {$ref: "#/components/schemas/ProduceRequest"}
       responses:
         "200":
-          description: All records are committed. The body has one line per record, in request order.
+          description: One line per record, in request order. Only a stream can have lines with errors.
           content:
             application/json:
-              schema: {$ref: "#/components/schemas/DeliveryReport"}
+              schema: {oneOf: [{$ref: "#/components/schemas/DeliveryReport"}, {$ref: "#/components/schemas/Error"}]}
+        default: {$ref: "#/components/responses/Error"}
+  /clusters/{cluster_id}/topics/{topic_name}/records:batch:
+    parameters:
+    - $ref: "#/components/parameters/ClusterId"
+    - {name: topic_name, in: path, required: true, schema: {type: string}}
+    post:
+      operationId: produceRecordsBatch
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/BatchRequest"}
+      responses:
+        "207":
+          description: The outcome of each entry.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/BatchResponse"}
         default: {$ref: "#/components/responses/Error"}
   /clusters/{cluster_id}/topics/{topic_name}/partitions/{partition_id}/records:
     parameters:
@@ -105,9 +123,37 @@ components:
       properties:
         name: {type: string}
         value: {type: [string, "null"], contentEncoding: base64}
-    ProduceRequest:
+    EntryId:
       type: object
-      additionalProperties: false
+      required: [id]
+      properties:
+        id: {type: string, pattern: "^[0-9a-zA-Z_-]{1,80}$"}
+    BatchRequest:
+      type: object
+      required: [entries]
+      properties:
+        entries:
+          type: array
+          minItems: 1
+          maxItems: 5000
+          items:
+            allOf: [{$ref: "#/components/schemas/EntryId"}, {$ref: "#/components/schemas/NewRecord"}]
+            unevaluatedProperties: false
+    BatchResponse:
+      type: object
+      required: [successes, failures]
+      properties:
+        successes:
+          type: array
+          items: {allOf: [{$ref: "#/components/schemas/EntryId"}, {$ref: "#/components/schemas/DeliveryReport"}]}
+        failures:
+          type: array
+          items: {allOf: [{$ref: "#/components/schemas/EntryId"}, {$ref: "#/components/schemas/Error"}]}
+    ProduceRequest:
+      allOf: [{$ref: "#/components/schemas/NewRecord"}]
+      unevaluatedProperties: false
+    NewRecord:
+      type: object
       properties:
         partition_id: {type: [integer, "null"]}
         timestamp: {type: [string, integer, "null"], description: "RFC 3339, or Unix milliseconds."}
@@ -128,14 +174,14 @@ components:
         schema: {type: string, description: A schema to register. Requires a type.}
     DeliveryReport:
       type: object
-      required: [error_code, cluster_id, topic_name, partition_id, offset, timestamp]
+      required: [cluster_id, topic_name, partition_id, offset, timestamp]
       properties:
-        error_code: {const: 200}
+        error_code: {const: 200, description: Absent in a batch.}
         cluster_id: {type: string}
         topic_name: {type: string}
         partition_id: {type: integer}
         offset: {type: integer, format: int64}
-        timestamp: {type: string, format: date-time, description: The create time. A LogAppendTime topic stores its own.}
+        timestamp: {type: string, format: date-time}
         key: {$ref: "#/components/schemas/DataReport"}
         value: {$ref: "#/components/schemas/DataReport"}
     DataReport:

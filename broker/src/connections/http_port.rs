@@ -2,12 +2,11 @@
 
 mod security;
 
-use std::{io, sync::Arc, time::Duration};
+use std::{convert::Infallible, io, sync::Arc, time::Duration};
 
-use http_body_util::Full;
 use hyper::{
     Request, Response,
-    body::{Bytes, Incoming},
+    body::{Body, Bytes, Incoming},
 };
 use milena_http::ServerConfig;
 use milena_net::{Connection, Listener, PendingConnections};
@@ -40,12 +39,13 @@ impl HttpPort {
     }
 
     /// Passes requests to `handle` for as long as the process lives.
-    pub async fn serve<F>(
+    pub async fn serve<B, F>(
         self: Arc<Self>,
         listener: Listener,
         handle: impl Fn(Arc<HttpClient>, Request<Incoming>) -> F + Clone + Send + 'static,
     ) where
-        F: Future<Output = Response<Full<Bytes>>> + Send + 'static,
+        B: Body<Data = Bytes, Error = Infallible> + Send + 'static,
+        F: Future<Output = Response<B>> + Send + 'static,
     {
         let connections = PendingConnections::default();
         // Scale the limit with the memory budget, because each connection may buffer its headers and a short body.
@@ -64,7 +64,7 @@ impl HttpPort {
             tokio::spawn(async move {
                 let serve = async move {
                     let (connection, client) = port.handshake(connection).await?;
-                    HTTP.serve(connection, move |request| handle(client.clone(), request))
+                    HTTP.serve_streaming(connection, move |request| handle(client.clone(), request))
                         .await
                         .map_err(io::Error::other)
                 };

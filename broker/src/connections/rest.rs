@@ -1,8 +1,8 @@
 //! The REST API's listener. It authenticates and authorizes requests, and passes them to [`milena_rest`].
 
-use std::{net::IpAddr, sync::Arc, time::Duration};
+use std::{convert::Infallible, net::IpAddr, sync::Arc, time::Duration};
 
-use http_body_util::Full;
+use http_body_util::{BodyExt as _, Either, Full, combinators::UnsyncBoxBody};
 use hyper::{
     HeaderMap, Request, Response, StatusCode,
     body::{Bytes, Incoming},
@@ -11,13 +11,14 @@ use hyper::{
 };
 use milena_admin::Config;
 use milena_auth::acl::{AclOperation, AclResourceType};
+use milena_config::TopicConfig;
 use milena_net::{Listener, Peer};
 use milena_node::{
     auth::Requester,
     memory::{self, HTTP_RESPONSES},
     node::Node,
 };
-use milena_rest::{Caller, OPENAPI, RestApi, RestError, Route};
+use milena_rest::{Access, Caller, OPENAPI, RestApi, RestError, Route};
 
 use super::http_port::{BrokerProvider, HttpClient, HttpPort, Service};
 use crate::{
@@ -28,6 +29,8 @@ use crate::{
 /// Time for which a request is retried, for example while a new leader is elected.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(15);
 
+type Body = UnsyncBoxBody<Bytes, Infallible>;
+
 /// Serves the REST API for as long as the process lives. `only` restricts it to the clients of one Kafka listener.
 pub async fn serve_rest(listener: Listener, only: Option<String>, broker: BrokerProvider) {
     let port = HttpPort::new(Service::Rest(only), broker);
@@ -36,39 +39,69 @@ pub async fn serve_rest(listener: Listener, only: Option<String>, broker: Broker
         let (port, api) = shared.clone();
         async move {
             if request.uri().path() == "/openapi.yaml" {
-                return respond(StatusCode::OK, "application/yaml", OPENAPI.into());
+                return respond(StatusCode::OK, "application/yaml", Full::from(OPENAPI).boxed_unsync());
             }
-            match Box::pin(handle(&port, &api, &client, request)).await {
-                Ok(body) => respond(StatusCode::OK, "application/json", body),
-                Err(error) => respond(error.status, "application/json", error.body().into()),
-            }
+            let handled = Box::pin(handle(port, &api, client, request)).await;
+            let (status, body) = handled.unwrap_or_else(|error| (error.status, error.body().boxed_unsync()));
+            respond(status, "application/json", body)
         }
     })
     .await;
 }
 
 async fn handle(
-    port: &HttpPort,
+    port: Arc<HttpPort>,
     api: &RestApi,
-    client: &HttpClient,
+    client: Arc<HttpClient>,
     request: Request<Incoming>,
-) -> Result<Bytes, RestError> {
+) -> Result<(StatusCode, Body), RestError> {
     let route = Route::parse(request.method(), request.uri().path())?;
+    let head = Arc::new((port, client, route.clone(), request.headers().clone()));
+    let authorize = move || {
+        let head = head.clone();
+        async move {
+            let (port, client, route, headers) = &*head;
+            check_access(port, client, route, headers).await
+        }
+    };
+    match api.respond(&route, request, authorize).await? {
+        (status, Either::Left(json)) => {
+            let json = HTTP_RESPONSES
+                .hold(json.into())
+                .map_err(|error| RestError::new(StatusCode::SERVICE_UNAVAILABLE, error))?;
+            Ok((status, Full::new(json).boxed_unsync()))
+        }
+        (status, Either::Right(stream)) => Ok((status, stream)),
+    }
+}
+
+/// Authenticates and authorizes a request. The result does not refer to the broker, because in standalone mode
+/// the broker can be stopped while the request is waiting for another.
+async fn check_access(
+    port: &HttpPort,
+    client: &HttpClient,
+    route: &Route,
+    headers: &HeaderMap,
+) -> Result<Access, RestError> {
     let broker = (port.broker)()
         .ok_or_else(|| RestError::new(StatusCode::SERVICE_UNAVAILABLE, "no broker is running"))?;
-    let authorization = request.headers().get(AUTHORIZATION).map(HeaderValue::as_bytes);
+    let authorization = headers.get(AUTHORIZATION).map(HeaderValue::as_bytes);
     let requester = client.log_in(&broker, port.security.current(&broker.node), authorization).await;
     let requester = requester.map_err(|denied| {
         RestError::new(StatusCode::UNAUTHORIZED, denied.told().unwrap_or("invalid credentials"))
     })?;
-    reject_web_pages(&requester.peer, request.headers())?;
-    let caller = caller(&broker.node, &requester.peer, authorization.unwrap_or_default())?;
-    authorize(&broker.node, &requester, &route).await?;
-    let cluster_id = broker.node.view().image.cluster_id.clone();
-    // In standalone mode, this broker can be stopped while the request is waiting for another.
-    drop(broker);
-    let body = api.handle(&cluster_id, caller, &route, request).await?;
-    HTTP_RESPONSES.hold(body.into()).map_err(|error| RestError::new(StatusCode::SERVICE_UNAVAILABLE, error))
+    reject_web_pages(&requester.peer, headers)?;
+    let node = &broker.node;
+    let mut access = describe_caller(node, &requester.peer, authorization.unwrap_or_default())?;
+    authorize(node, &requester, route).await?;
+    if let Route::Produce { topic } = route
+        && let Some(topic) = node.view().image.topic(topic)
+    {
+        let config = TopicConfig::resolve(&node.config(), &topic.config);
+        let segment_bytes = usize::try_from(config.log.segment_bytes).unwrap_or(usize::MAX);
+        access.max_batch_bytes = config.max_message_bytes.min(segment_bytes);
+    }
+    Ok(access)
 }
 
 /// Prevents cross-site request forgery, and DNS rebinding against a broker on a developer's machine.
@@ -112,8 +145,8 @@ async fn authorize(node: &Node, requester: &Requester, route: &Route) -> Result<
     ))
 }
 
-/// Builds the config with which the API connects to the Kafka listener that accepted the caller.
-fn caller(node: &Arc<Node>, peer: &Peer, authorization: &[u8]) -> Result<Caller, RestError> {
+/// Identifies the caller, and builds the config for connecting to the Kafka listener that accepted them.
+fn describe_caller(node: &Arc<Node>, peer: &Peer, authorization: &[u8]) -> Result<Access, RestError> {
     let listener = &peer.listener;
     let sasl = read_credentials(authorization).iter().find_map(|credentials| sasl_for(listener, credentials));
     if sasl.is_none() && listener.authentication.is_some() {
@@ -126,11 +159,14 @@ fn caller(node: &Arc<Node>, peer: &Peer, authorization: &[u8]) -> Result<Caller,
     let address = own_address(node, Some(listener.port).filter(|port| *port != 0));
     let address =
         address.ok_or_else(|| RestError::new(StatusCode::SERVICE_UNAVAILABLE, "the broker is starting"))?;
-    // A session must not outlive the broker, the address or the protocol that it was created for.
-    let target = format!("{:p} {address} {} {sasl:?} ", Arc::as_ptr(node), listener.security_protocol());
-    let key = [target.as_bytes(), if sasl.is_some() { authorization } else { &[] }].concat();
+    // A connection must not outlive the broker, the address or the protocol that it was opened for. It also keeps
+    // the groups of the token that opened it, which the principal's `Debug` output includes.
+    let principal = peer.principal.load_full();
+    let identity =
+        format!("{:p} {address} {} {sasl:?} {principal:?}", Arc::as_ptr(node), listener.security_protocol());
+    let key = if sasl.is_some() { authorization.to_vec() } else { Vec::new() };
     let dial = Arc::new(SameCluster::new(node, listener));
-    Ok(Caller {
+    let caller = Caller {
         key,
         config: Config {
             sasl,
@@ -139,11 +175,14 @@ fn caller(node: &Arc<Node>, peer: &Peer, authorization: &[u8]) -> Result<Caller,
             patience: RETRY_TIMEOUT,
             ..Config::new(&address)
         },
-    })
+    };
+    let mut access = Access::new(&node.view().image.cluster_id, caller);
+    (access.user, access.identity) = (principal.name().into(), identity.into());
+    Ok(access)
 }
 
-fn respond(status: StatusCode, content_type: &'static str, body: Bytes) -> Response<Full<Bytes>> {
-    let mut response = Response::new(Full::new(body));
+fn respond(status: StatusCode, content_type: &'static str, body: Body) -> Response<Body> {
+    let mut response = Response::new(body);
     *response.status_mut() = status;
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));

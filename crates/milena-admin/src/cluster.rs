@@ -14,7 +14,9 @@ use kafka_protocol::{
 };
 use tokio::time::sleep;
 
-use crate::{Config, Endpoint, Error, Result, connection::Connection, schemas::Registry, tls::TlsClient};
+use crate::{
+    Config, Endpoint, Error, Result, Sasl, connection::Connection, schemas::Registry, tls::TlsClient,
+};
 
 /// Backoff between retries of a request.
 const REQUEST_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
@@ -31,7 +33,7 @@ pub struct Cluster(Arc<ClusterState>);
 struct ClusterState {
     config: Config,
     encryption: Option<TlsClient>,
-    known: Mutex<BrokerCache>,
+    known: Arc<Mutex<BrokerCache>>,
     registry: tokio::sync::Mutex<Option<Registry>>,
 }
 
@@ -69,6 +71,18 @@ impl Cluster {
         let cluster = Cluster(Arc::new(ClusterState { config, encryption, known, registry }));
         cluster.any_broker().await?;
         Ok(cluster)
+    }
+
+    /// Returns a client that shares the broker connections of this client, but opens new connections with
+    /// `sasl`. The credentials must belong to the same principal.
+    #[must_use]
+    pub fn with_credentials(&self, sasl: Option<Sasl>) -> Cluster {
+        Cluster(Arc::new(ClusterState {
+            config: Config { sasl, ..self.0.config.clone() },
+            encryption: self.encryption(),
+            known: self.0.known.clone(),
+            registry: Default::default(),
+        }))
     }
 
     /// Returns the client config.

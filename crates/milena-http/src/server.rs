@@ -5,7 +5,7 @@ use std::{convert::Infallible, time::Duration};
 use http_body_util::Full;
 use hyper::{
     Request, Response,
-    body::{Bytes, Incoming},
+    body::{Body, Bytes, Incoming},
     server::conn::http1,
     service::service_fn,
 };
@@ -51,6 +51,22 @@ impl ServerConfig {
         stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
         handle: impl Fn(Request<Incoming>) -> F,
     ) -> hyper::Result<()> {
+        self.serve_streaming(stream, handle).await
+    }
+
+    /// Like [`ServerConfig::serve`], but for any type of response body.
+    ///
+    /// # Errors
+    /// The connection failed, or the client exceeded a limit.
+    pub async fn serve_streaming<B, F>(
+        self,
+        stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
+        handle: impl Fn(Request<Incoming>) -> F,
+    ) -> hyper::Result<()>
+    where
+        B: Body<Data = Bytes, Error = Infallible> + 'static,
+        F: Future<Output = Response<B>>,
+    {
         let service = service_fn(move |request| {
             let response = handle(request);
             async move { Ok::<_, Infallible>(response.await) }

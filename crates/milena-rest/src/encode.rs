@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use milena_admin::{
-    Cluster, Error,
+    Cluster, Error, Header,
     schemas::{Part, Registry, SchemaText},
 };
-use milena_schemas::Schema;
+use milena_schemas::{Dialect, Format, Schema, normalize_json};
 use serde::Serialize;
 
 use crate::{
@@ -31,7 +31,7 @@ struct ResolvedSchema {
     schema: Schema,
     id: i32,
     subject: String,
-    version: Option<i32>,
+    version: i32,
 }
 
 /// Encodes either the keys or the values of one request.
@@ -40,47 +40,58 @@ pub struct DataEncoder<'a> {
     topic: &'a str,
     part: Part,
     /// The request for which `schema` was looked up. Consecutive records usually have the same schema.
-    last: Option<&'a DataRequest<'a>>,
-    schema: Option<ResolvedSchema>,
+    last: Option<DataRequest<'a>>,
+    schema: Result<Option<ResolvedSchema>, RestError>,
 }
 
 impl<'a> DataEncoder<'a> {
     pub fn new(cluster: &'a Cluster, topic: &'a str, part: Part) -> Self {
-        DataEncoder { cluster, topic, part, last: None, schema: None }
+        DataEncoder { cluster, topic, part, last: None, schema: Ok(None) }
     }
 
     /// Returns the bytes and their description, or `None` for a null key or value.
     pub async fn encode(
         &mut self,
-        request: Option<&'a DataRequest<'a>>,
+        request: Option<DataRequest<'a>>,
+        headers: &[Header],
     ) -> Result<Option<(Bytes, DataReport)>, RestError> {
-        let Some((request, data)) = request.and_then(|request| Some((request, request.data?))) else {
-            return Ok(None);
-        };
-        let selector = |it: &'a DataRequest<'a>| {
-            (it.kind, &it.subject, it.subject_name_strategy, it.schema_id, it.schema_version, &it.schema)
-        };
-        if self.last.map(selector) != Some(selector(request)) {
-            self.schema = self.find_schema(request).await?;
+        let Some(request @ DataRequest { kind, data: Some(data), .. }) = request else { return Ok(None) };
+        if self.last.as_ref().map(selector) != Some(selector(&request)) {
+            self.schema = self.find_schema(&request).await;
             self.last = Some(request);
         }
+        // Equal keys must have equal bytes, which decide the partition and what compaction removes.
+        let normalized = || normalize_json(data.get()).map_err(RestError::bad_request);
+        let is_key = self.part == Part::Key;
         let text = || {
             serde_json::from_str::<String>(data.get())
                 .map_err(|_| RestError::bad_request("data must be a string for this type"))
         };
-        let mut report = DataReport { kind: request.kind.or(Some(DataType::Json)), ..DataReport::default() };
-        let bytes = match (&self.schema, request.kind) {
+        let mut report = DataReport { kind: kind.or(Some(DataType::Json)), ..DataReport::default() };
+        let bytes = match (self.schema.as_ref().map_err(RestError::clone)?, kind) {
+            // Deserializers prefer the header, and would take the schema id prefix for data.
+            (Some(_), _) if headers.iter().any(|header| header.key == self.part.header()) => {
+                return Err(RestError::bad_request(format!(
+                    "data with the header {} must be sent as BINARY",
+                    self.part.header()
+                )));
+            }
             (Some(ResolvedSchema { schema, id, subject, version }), _) => {
                 report.kind = Some(DataType::of_schema(schema.format().name()));
                 (report.subject, report.schema_id, report.schema_version) =
-                    (Some(subject.clone()), Some(*id), *version);
+                    (Some(subject.clone()), Some(*id), Some(*version));
                 let mismatch = |error| {
                     RestError::bad_request(format!("data does not match the schema with id {id}: {error}"))
                 };
-                schema.encode(*id, data.get(), None).map_err(mismatch)?.into()
+                let key = (is_key && schema.format() == Format::Json).then(normalized).transpose()?;
+                schema
+                    .encode_as(Dialect::Standard, *id, key.as_deref().unwrap_or(data.get()), None)
+                    .map_err(mismatch)?
+                    .into()
             }
             (None, Some(DataType::Binary)) => parse_base64(&text()?)?,
             (None, Some(DataType::String)) => text()?.into(),
+            (None, _) if is_key => normalized()?.into(),
             (None, _) => compact(data),
         };
         report.size = bytes.len();
@@ -105,7 +116,11 @@ impl<'a> DataEncoder<'a> {
             };
         }
         let is_optional = !names_schema && schema_type.is_none();
-        let Some(registry) = self.cluster.registry().await? else {
+        let registry = self.cluster.registry().await.map_err(|error| match RestError::from(error) {
+            error if is_optional => error.context("data without a type needs the topic's schema"),
+            error => error,
+        });
+        let Some(registry) = registry? else {
             return if is_optional {
                 Ok(None)
             } else {
@@ -127,12 +142,7 @@ impl<'a> DataEncoder<'a> {
                     found => found?,
                 };
                 let schema = parse_schema(&registry, &subject, &found.text, schema_type).await?;
-                return Ok(Some(ResolvedSchema {
-                    schema,
-                    id: found.id,
-                    subject,
-                    version: Some(found.version),
-                }));
+                return Ok(Some(ResolvedSchema { schema, id: found.id, subject, version: found.version }));
             }
         };
         let schema = parse_schema(&registry, &subject, &text, schema_type).await?;
@@ -142,9 +152,15 @@ impl<'a> DataEncoder<'a> {
             registry.register(&subject, &text, false).await?;
             found = registry.look_up(&subject, &text, false).await?;
         }
-        let id = request.schema_id.or(found.as_ref().map(|found| found.id));
-        let id = id.ok_or_else(|| Error::Missing(format!("such schema in subject {subject}")))?;
-        Ok(Some(ResolvedSchema { schema, id, subject, version: found.map(|found| found.version) }))
+        let found = found.ok_or_else(|| {
+            RestError::unprocessable(format!("the schema is not a version of the subject {subject}"))
+        })?;
+        Ok(Some(ResolvedSchema {
+            schema,
+            id: request.schema_id.unwrap_or(found.id),
+            subject,
+            version: found.version,
+        }))
     }
 
     fn subject_for(&self, request: &DataRequest<'_>, record_name: Option<&str>) -> Result<String, RestError> {
@@ -158,6 +174,11 @@ impl<'a> DataEncoder<'a> {
             )),
         }
     }
+}
+
+/// Returns the fields that select a schema.
+fn selector<'a>(it: &'a DataRequest<'a>) -> impl PartialEq + 'a {
+    (it.kind, &it.subject, it.subject_name_strategy, it.schema_id, it.schema_version, &it.schema)
 }
 
 async fn parse_schema(

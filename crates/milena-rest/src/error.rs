@@ -7,7 +7,10 @@ use kafka_protocol::ResponseError;
 use milena_admin::Error;
 use serde_json::json;
 
-/// A response with a status other than 200.
+/// Maximum length of a message in characters. Messages quote the input, and each record can have its own.
+const MAX_MESSAGE_LENGTH: usize = 800;
+
+/// An error response, or the failure of one record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestError {
     /// The HTTP status.
@@ -19,11 +22,15 @@ pub struct RestError {
 impl RestError {
     /// Creates an error response.
     pub fn new(status: StatusCode, message: impl Display) -> RestError {
-        RestError { status, message: message.to_string() }
+        RestError { status, message: message.to_string().chars().take(MAX_MESSAGE_LENGTH).collect() }
     }
 
     pub(crate) fn bad_request(message: impl Display) -> RestError {
         RestError::new(StatusCode::BAD_REQUEST, message)
+    }
+
+    pub(crate) fn unprocessable(message: impl Display) -> RestError {
+        RestError::new(StatusCode::UNPROCESSABLE_ENTITY, message)
     }
 
     pub(crate) fn too_large(message: impl Display) -> RestError {

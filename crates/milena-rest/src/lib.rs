@@ -5,81 +5,131 @@
 //!
 //! Invariants:
 //!
-//! - A produce request gets a 2xx status only after all in-sync replicas have all of its records.
+//! - A record is reported as delivered only after all in-sync replicas have it.
 //! - Nothing is stored for a reader between requests.
 
+mod body;
 mod encode;
 mod error;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
+mod memory;
 mod produce;
 mod read;
+mod report;
 mod request;
 mod route;
 mod sessions;
+mod splitter;
+mod streaming;
 
-use std::time::Duration;
+use std::convert::Infallible;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, LengthLimitError, Limited};
-use hyper::{
-    Request, StatusCode,
-    body::{Body as _, Incoming},
-};
+use futures::FutureExt as _;
+use http_body_util::{Either, combinators::UnsyncBoxBody};
+use hyper::{Request, StatusCode, body::Incoming, header::TRANSFER_ENCODING};
 use milena_admin::Config;
 use serde_json::json;
-use tokio::{sync::Semaphore, time::timeout};
 
 pub use error::RestError;
+use produce::{Mode, produce};
 pub use route::Route;
 use sessions::Sessions;
 
 /// The OpenAPI description, in YAML.
 pub const OPENAPI: &str = include_str!("../openapi.yaml");
 
-/// Maximum size of a request body, and of a decompressed batch that is read, in bytes.
+/// Maximum size of a request body, a streamed record, and a decompressed batch that is read, in bytes.
 const MAX_BYTES: usize = 8 << 20;
-/// Memory that even the smallest request reserves, in bytes.
-const MIN_RESERVED_BYTES: usize = 16 << 10;
-/// Number of requests of the maximum size that can run concurrently.
-const CONCURRENT_LARGE_REQUESTS: usize = 6;
-/// The same limit for one caller, so that a slow or throttled caller does not block the others.
-const CONCURRENT_LARGE_REQUESTS_PER_CALLER: usize = 2;
-/// Time limit for getting memory, and for receiving a request body.
-const TIMEOUT: Duration = Duration::from_secs(30);
+/// Lower bound on that limit, in bytes.
+const MIN_BYTES: usize = 16 << 10;
+
+/// The body of a response in streaming mode.
+pub type ReportStream = UnsyncBoxBody<Bytes, Infallible>;
 
 /// An authenticated caller.
 pub struct Caller {
-    /// Identifies the credentials. Callers with equal keys share their connections to brokers.
+    /// Identifies the credentials.
     pub key: Vec<u8>,
     /// The client config with those credentials.
     pub config: Config,
 }
 
+/// What the broker knows about a request that it has authenticated and authorized.
+#[non_exhaustive]
+pub struct Access {
+    /// The cluster id.
+    pub cluster_id: String,
+    /// The credentials.
+    pub caller: Caller,
+    /// The user name. A user's requests share a memory budget, producers and the throttle time.
+    pub user: Vec<u8>,
+    /// Identifies the listener and the principal with its groups. Equal identities share their connections.
+    pub identity: Vec<u8>,
+    /// The topic's size limit for a record batch.
+    pub max_batch_bytes: usize,
+}
+
+impl Access {
+    /// Describes a caller who is known only by their credentials.
+    #[must_use]
+    pub fn new(cluster_id: &str, caller: Caller) -> Access {
+        let (user, identity) = (caller.key.clone(), caller.key.clone());
+        Access { cluster_id: cluster_id.to_owned(), caller, user, identity, max_batch_bytes: usize::MAX }
+    }
+}
+
 /// The state that all requests share.
 pub struct RestApi {
     sessions: Sessions,
-    max_bytes: usize,
-    /// One permit for each byte that requests may hold.
-    memory: Semaphore,
 }
 
 impl RestApi {
     /// Creates the API. `max_bytes` lowers the size limit of a request, for brokers with little memory.
     #[must_use]
     pub fn new(max_bytes: usize) -> RestApi {
-        let max_bytes = max_bytes.clamp(MIN_RESERVED_BYTES, MAX_BYTES);
-        RestApi {
-            sessions: Sessions::new(max_bytes * CONCURRENT_LARGE_REQUESTS_PER_CALLER),
-            max_bytes,
-            memory: Semaphore::new(max_bytes * CONCURRENT_LARGE_REQUESTS),
-        }
+        RestApi { sessions: Sessions::new(max_bytes.clamp(MIN_BYTES, MAX_BYTES)) }
     }
 
-    /// Handles a request, and returns the JSON body of a 200 response.
+    /// Handles a request, and returns the status and the JSON body. A stream calls `authorize` again before
+    /// each write.
     ///
     /// # Errors
-    /// Returns the status and message of any other response.
+    /// Returns the status and message of an error response.
+    pub async fn respond<F>(
+        &self,
+        route: &Route,
+        request: Request<Incoming>,
+        authorize: impl Fn() -> F + Send + Sync + 'static,
+    ) -> Result<(StatusCode, Either<String, ReportStream>), RestError>
+    where
+        F: Future<Output = Result<Access, RestError>> + Send + 'static,
+    {
+        let access = authorize().await?;
+        let status = match route {
+            Route::Produce { .. } if route::is_batch(request.uri().path()) => StatusCode::MULTI_STATUS,
+            Route::Produce { topic } if request.headers().contains_key(TRANSFER_ENCODING) => {
+                let session = self.sessions.get(&access.user);
+                // Report a missing topic in the status.
+                session.client(&access).await?.topic(topic).await?;
+                let reports = streaming::start(
+                    session,
+                    topic,
+                    request.into_body(),
+                    Box::new(move || authorize().boxed()),
+                );
+                return Ok((StatusCode::OK, Either::Right(reports.await?)));
+            }
+            _ => StatusCode::OK,
+        };
+        Ok((status, Either::Left(self.respond_once(&access, route, request).await?)))
+    }
+
+    /// Like [`RestApi::respond`], but has no streaming mode, and keeps its state for each [`Caller::key`].
+    ///
+    /// # Errors
+    /// Returns the status and message of an error response.
     pub async fn handle(
         &self,
         cluster_id: &str,
@@ -87,50 +137,40 @@ impl RestApi {
         route: &Route,
         request: Request<Incoming>,
     ) -> Result<String, RestError> {
-        let cluster = || json!({ "kind": "KafkaCluster", "cluster_id": cluster_id });
+        self.respond_once(&Access::new(cluster_id, caller), route, request).await
+    }
+
+    async fn respond_once(
+        &self,
+        access: &Access,
+        route: &Route,
+        request: Request<Incoming>,
+    ) -> Result<String, RestError> {
+        let cluster = || json!({ "kind": "KafkaCluster", "cluster_id": access.cluster_id });
+        let session = self.sessions.get(&access.user);
+        let memory = &mut session.reservation();
         match route {
             Route::Clusters => Ok(json!({ "kind": "KafkaClusterList", "data": [cluster()] }).to_string()),
             Route::Cluster => Ok(cluster().to_string()),
             Route::Produce { topic } => {
-                let length = request.body().size_hint().upper().map_or(Ok(self.max_bytes), usize::try_from);
-                let length =
-                    length.ok().filter(|length| *length <= self.max_bytes).ok_or_else(|| self.too_large())?;
-                let session = self.sessions.get(caller).await?;
-                let _memory = (reserve(&session.memory, length).await?, reserve(&self.memory, length).await?);
-                let body = self.read_body(request.into_body()).await?;
-                produce::produce(&session, cluster_id, topic, &body, self.max_bytes).await
+                let is_batch = route::is_batch(request.uri().path());
+                let body = body::read_all(request.into_body(), session.max_bytes, memory).await?;
+                if is_batch {
+                    let (ids, records) = request::split_batch(&body)?;
+                    let outcomes = produce(&session, access, topic, &records, Mode::Batch, memory).await?;
+                    return Ok(report::format_batch(ids, outcomes));
+                }
+                let records = request::split_records(&body)?;
+                produce(&session, access, topic, &records, Mode::Whole, memory)
+                    .await
+                    .map(report::format_lines)
             }
             Route::Read { topic, partition } => {
                 let query = request.uri().query().unwrap_or_default().parse()?;
-                let session = self.sessions.get(caller).await?;
-                let _memory = (
-                    reserve(&session.memory, self.max_bytes).await?,
-                    reserve(&self.memory, self.max_bytes).await?,
-                );
-                read::read(&session.cluster, topic, *partition, query, self.max_bytes).await
+                let client = session.client(access).await?;
+                memory.grow(session.max_bytes).await?;
+                read::read(&client, topic, *partition, query, session.max_bytes).await
             }
         }
     }
-
-    async fn read_body(&self, body: Incoming) -> Result<Bytes, RestError> {
-        match timeout(TIMEOUT, Limited::new(body, self.max_bytes).collect()).await {
-            Ok(Ok(body)) => Ok(body.to_bytes()),
-            Ok(Err(error)) if error.is::<LengthLimitError>() => Err(self.too_large()),
-            Ok(Err(error)) => Err(RestError::bad_request(error)),
-            Err(_) => Err(RestError::new(
-                StatusCode::REQUEST_TIMEOUT,
-                format!("the request body did not end within {TIMEOUT:?}; nothing was written"),
-            )),
-        }
-    }
-
-    fn too_large(&self) -> RestError {
-        RestError::too_large(format!("the request body exceeds {} bytes", self.max_bytes))
-    }
-}
-
-async fn reserve(memory: &Semaphore, bytes: usize) -> Result<tokio::sync::SemaphorePermit<'_>, RestError> {
-    let permits = u32::try_from(bytes.max(MIN_RESERVED_BYTES)).unwrap_or(u32::MAX);
-    let reserved = timeout(TIMEOUT, memory.acquire_many(permits)).await.ok().and_then(Result::ok);
-    reserved.ok_or_else(|| RestError::new(StatusCode::TOO_MANY_REQUESTS, "too many requests are in progress"))
 }

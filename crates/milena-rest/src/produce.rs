@@ -1,65 +1,139 @@
-//! Produces the records of one request.
-
-use std::collections::{HashMap, VecDeque};
+//! Encodes records, and produces them.
 
 use hyper::StatusCode;
 use jiff::Timestamp;
-use milena_admin::{Header, NewRecord, Writer, Written, schemas::Part};
-use serde::Serialize;
+use milena_admin::{Delivery, NewRecord, Writer, schemas::Part};
 
 use crate::{
-    RestError,
+    Access, RestError,
     encode::{DataEncoder, DataReport},
-    request::{self, HeaderRequest, parse_base64, parse_time},
+    memory::Reservation,
+    report::{DeliveryReport, Outcome},
+    request::{RecordRequest, estimate_headers, parse_headers, parse_json_time},
     sessions::Session,
 };
 
-#[derive(Serialize)]
-struct DeliveryReport<'a> {
-    error_code: u16,
-    cluster_id: &'a str,
-    topic_name: &'a str,
-    partition_id: i32,
-    offset: Option<i64>,
-    timestamp: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    key: Option<DataReport>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    value: Option<DataReport>,
+/// Estimated memory of an empty record and its delivery report, in bytes.
+const RECORD_BYTES: usize = 1024;
+/// Limit on the memory of keys, values and headers, as a multiple of the size limit of a request. Short headers
+/// and a schema's defaults need more memory than their JSON.
+const MAX_GROWTH: usize = 2;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Mode {
+    /// The request fails if any record does. Nothing is written if a record cannot be encoded.
+    Whole,
+    /// Each record succeeds or fails on its own.
+    Stream,
+    /// Like a stream, but each record has an `id`.
+    Batch,
 }
 
-/// Returns one line of JSON per record, once all are committed. Writes nothing if a record cannot be encoded.
+/// Produces records that are given as JSON objects, and returns their outcomes once all are known.
 pub async fn produce(
     session: &Session,
-    cluster_id: &str,
+    access: &Access,
     topic: &str,
-    body: &[u8],
-    max_bytes: usize,
-) -> Result<String, RestError> {
-    let requests = request::parse(body)?;
-    let mut writer = session.take_writer(topic).await?;
-    let [mut keys, mut values] =
-        [Part::Key, Part::Value].map(|part| DataEncoder::new(&session.cluster, topic, part));
-    let (mut records, mut reports, mut bytes) = (Vec::new(), Vec::new(), 0);
-    for (index, request) in requests.iter().enumerate() {
-        let at = |field: &'static str| {
-            move |error: RestError| error.context(format_args!("record {}, {field}", index + 1))
-        };
-        let (key, key_report) = keys.encode(request.key.as_ref()).await.map_err(at("key"))?.unzip();
-        let (value, value_report) = values.encode(request.value.as_ref()).await.map_err(at("value"))?.unzip();
-        // A schema's defaults can make a record larger than its JSON.
-        bytes += key_report.iter().chain(&value_report).map(|report| report.size).sum::<usize>();
-        if bytes > max_bytes {
-            return Err(RestError::too_large(format!("the encoded records exceed {max_bytes} bytes")));
+    texts: &[&str],
+    mode: Mode,
+    memory: &mut Reservation,
+) -> Result<Vec<Outcome>, RestError> {
+    memory.grow(texts.len() * RECORD_BYTES).await?;
+    let cluster = session.client(access).await?;
+    let mut writer = session.take_writer(&cluster, topic).await?;
+    writer.set_max_batch_bytes(access.max_batch_bytes);
+    let [keys, values] = [Part::Key, Part::Value].map(|part| DataEncoder::new(&cluster, topic, part));
+    let bytes_left = session.max_bytes * MAX_GROWTH;
+    let mut encoder = RecordEncoder { access, topic, mode, keys, values, memory, bytes_left };
+    let (mut records, mut outcomes) = (Vec::new(), Vec::new());
+    for text in texts {
+        match encoder.encode(outcomes.len() + 1, text, &writer).await {
+            Ok((record, report)) => {
+                records.push(record);
+                outcomes.push(Ok(report));
+            }
+            Err(error) if mode == Mode::Whole || error.status == StatusCode::TOO_MANY_REQUESTS => {
+                session.return_writer(topic, writer, false);
+                return Err(error);
+            }
+            Err(error) => outcomes.push(Err(error)),
         }
-        let headers = request
-            .headers
-            .iter()
-            .flatten()
-            .map(decode_header)
-            .collect::<Result<_, _>>()
-            .map_err(at("headers"))?;
-        let time = request.timestamp.map(|time| parse_time(time.get().trim_matches('"')));
+    }
+    drop(encoder);
+    let sent = match mode {
+        Mode::Whole => {
+            writer.send_all(&records).await.map(|deliveries| deliveries.into_iter().map(Ok).collect())
+        }
+        Mode::Stream | Mode::Batch => writer.send_each(&records).await,
+    };
+    session.return_writer(topic, writer, !sent.as_ref().is_ok_and(|sent| sent.iter().all(Result::is_ok)));
+    let deliveries = sent.map_err(|error| match write_error(error) {
+        error if records.len() > 1 => error.context("some of the records may have been written"),
+        error => error,
+    })?;
+    for (outcome, delivery) in outcomes.iter_mut().filter(|outcome| outcome.is_ok()).zip(deliveries) {
+        complete(outcome, delivery);
+    }
+    Ok(outcomes)
+}
+
+fn complete(outcome: &mut Outcome, delivery: milena_admin::Result<Delivery>) {
+    let Ok(report) = outcome else { return };
+    match delivery {
+        Ok(delivery) => {
+            report.offset = delivery.offset;
+            if let Some(Ok(time)) = delivery.log_append_time.map(Timestamp::from_millisecond) {
+                report.timestamp = format!("{time:.3}");
+            }
+        }
+        Err(error) => *outcome = Err(write_error(error)),
+    }
+}
+
+fn write_error(error: milena_admin::Error) -> RestError {
+    match RestError::from(error) {
+        // The topic and the partitions existed a moment ago, so this is usually a leader that has just stopped.
+        RestError { status: StatusCode::NOT_FOUND, message } => {
+            RestError::new(StatusCode::SERVICE_UNAVAILABLE, message)
+        }
+        error => error,
+    }
+}
+
+struct RecordEncoder<'a> {
+    access: &'a Access,
+    topic: &'a str,
+    mode: Mode,
+    keys: DataEncoder<'a>,
+    values: DataEncoder<'a>,
+    memory: &'a mut Reservation,
+    bytes_left: usize,
+}
+
+impl<'a> RecordEncoder<'a> {
+    /// Returns the record, and its report without the offset.
+    async fn encode(
+        &mut self,
+        number: usize,
+        text: &'a str,
+        writer: &Writer,
+    ) -> Result<(NewRecord, DeliveryReport), RestError> {
+        let mode = self.mode;
+        let at = |field: &'static str| {
+            move |error: RestError| match mode {
+                Mode::Whole => error.context(format_args!("record {number}, {field}")),
+                Mode::Stream | Mode::Batch => error.context(field),
+            }
+        };
+        let request = RecordRequest::parse(text, mode == Mode::Batch).map_err(at("JSON"))?;
+        self.reserve(estimate_headers(request.headers)).await.map_err(at("headers"))?;
+        let headers = parse_headers(request.headers).map_err(at("headers"))?;
+        let (key, key_report) = self.keys.encode(request.key, &headers).await.map_err(at("key"))?.unzip();
+        let (value, value_report) =
+            self.values.encode(request.value, &headers).await.map_err(at("value"))?.unzip();
+        let size = |report: &Option<DataReport>| report.as_ref().map_or(0, |report| report.size);
+        self.reserve(size(&key_report) + size(&value_report)).await.map_err(at("size"))?;
+        let time = request.timestamp.map(parse_json_time);
         let time = time.transpose().map_err(at("timestamp"))?.unwrap_or_else(Timestamp::now);
         let record = NewRecord {
             partition: request.partition_id,
@@ -68,53 +142,27 @@ pub async fn produce(
             value,
             headers,
         };
-        let partition_id = writer.partition(&record)?;
-        records.push(NewRecord { partition: Some(partition_id), ..record });
-        reports.push(DeliveryReport {
-            error_code: 200,
-            cluster_id,
-            topic_name: topic,
-            partition_id,
-            offset: None,
+        let limit = self.access.max_batch_bytes;
+        if !record.fits_in_batch(limit) {
+            let message =
+                format!("the topic's max.message.bytes and segment.bytes allow at most {limit} bytes");
+            return Err(at("size")(RestError::too_large(message)));
+        }
+        let report = DeliveryReport {
+            cluster_id: self.access.cluster_id.clone(),
+            topic_name: self.topic.to_owned(),
+            partition_id: writer.partition(&record)?,
+            offset: -1,
             timestamp: format!("{time:.3}"),
             key: key_report,
             value: value_report,
-        });
+        };
+        Ok((NewRecord { partition: Some(report.partition_id), ..record }, report))
     }
-    let written = write(&mut writer, records).await.map_err(|error| match RestError::from(error) {
-        // The topic and the partitions existed a moment ago, so this is usually a leader that has just stopped.
-        RestError { status: StatusCode::NOT_FOUND, message } => {
-            RestError::new(StatusCode::SERVICE_UNAVAILABLE, message)
-        }
-        error if reports.len() > 1 => error.context("some of the records may have been written"),
-        error => error,
-    })?;
-    session.return_writer(topic, writer);
-    Ok(format_reports(reports, &written))
-}
 
-fn decode_header(header: &HeaderRequest) -> Result<Header, RestError> {
-    Ok(Header { key: header.name.clone(), value: header.value.as_deref().map(parse_base64).transpose()? })
-}
-
-async fn write(writer: &mut Writer, records: Vec<NewRecord>) -> milena_admin::Result<Vec<Written>> {
-    for record in records {
-        writer.add(&record).await?;
+    async fn reserve(&mut self, bytes: usize) -> Result<(), RestError> {
+        let too_large = || RestError::too_large("the encoded records exceed the memory limit of a request");
+        self.bytes_left = self.bytes_left.checked_sub(bytes).ok_or_else(too_large)?;
+        self.memory.grow(bytes).await
     }
-    writer.flush().await
-}
-
-fn format_reports(reports: Vec<DeliveryReport<'_>>, batches: &[Written]) -> String {
-    let mut offsets = HashMap::<i32, VecDeque<i64>>::new();
-    for batch in batches {
-        offsets
-            .entry(batch.partition)
-            .or_default()
-            .extend(batch.offset..batch.offset + i64::from(batch.records));
-    }
-    let line = |report: DeliveryReport<'_>| {
-        let offset = offsets.get_mut(&report.partition_id).and_then(VecDeque::pop_front);
-        serde_json::to_string(&DeliveryReport { offset, ..report }).unwrap_or_default() + "\r\n"
-    };
-    reports.into_iter().map(line).collect()
 }

@@ -10,6 +10,7 @@ use milena_admin::{
     Cluster, Error, OffsetSpec, Record,
     schemas::{DecodedRecord, Decoder, Part, SchemaId},
 };
+use milena_schemas::Dialect;
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 
@@ -127,7 +128,7 @@ pub async fn read(
     let page = cluster.read_page(topic, partition, offset, query.limit, max_bytes).await?;
     let mut response =
         PageResponse { records: Vec::new(), next_offset: page.next_offset, end_offset: page.end_offset };
-    let (mut decoder, mut bytes) = (Decoder::new(cluster, topic), 0);
+    let (mut decoder, mut bytes) = (Decoder::new(cluster, topic).with_dialect(Dialect::Standard), 0);
     let failed = |error| RestError::new(StatusCode::INTERNAL_SERVER_ERROR, error);
     for record in page.records {
         // JSON can be many times larger than the stored record.

@@ -11,7 +11,7 @@ pub enum Route {
     Clusters,
     /// Describes the cluster.
     Cluster,
-    /// Produces records.
+    /// Produces records, through `records` or `records:batch`.
     Produce {
         /// The topic name.
         topic: String,
@@ -37,7 +37,7 @@ impl Route {
         let (allowed, route) = match *segments.as_slice() {
             ["v3", "clusters"] => (Method::GET, Route::Clusters),
             ["v3", "clusters", _] => (Method::GET, Route::Cluster),
-            ["v3", "clusters", _, "topics", topic, "records"] => {
+            ["v3", "clusters", _, "topics", topic, last] if last == "records" || is_batch(last) => {
                 (Method::POST, Route::Produce { topic: topic.to_owned() })
             }
             ["v3", "clusters", _, "topics", topic, "partitions", partition, "records"] => {
@@ -61,4 +61,12 @@ impl Route {
         }
         Ok(route)
     }
+}
+
+/// Returns whether the path of a produce request ends with `records:batch`. Some clients escape the colon.
+pub fn is_batch(path: &str) -> bool {
+    matches!(
+        path.trim_end_matches('/').rsplit('/').next(),
+        Some("records:batch" | "records%3Abatch" | "records%3abatch")
+    )
 }

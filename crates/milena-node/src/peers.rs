@@ -25,6 +25,7 @@ mod isr;
 pub mod probe;
 pub mod references;
 pub mod session;
+mod silent_ingress;
 mod slot;
 mod throttled;
 pub mod transport;

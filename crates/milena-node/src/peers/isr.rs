@@ -19,7 +19,9 @@ use tokio::{
 };
 use tracing::{debug, info};
 
-use super::{Peers, health::Health, isolation, isolation::IsolationDetector};
+use super::{
+    Peers, health::Health, isolation, isolation::IsolationDetector, silent_ingress::follower_health,
+};
 
 /// Interval between checks for lagging followers and for ISR changes that must be retried.
 const TICK: Duration = Duration::from_millis(500);
@@ -97,7 +99,11 @@ pub async fn maintain(
                 peers.replication.keep_silent_followers_in_isr(health.keeps_silent_followers_in_isr);
                 let to_send = active.replicas.iter().map(|replica| replica.bytes_to_send()).sum();
                 peers.node.control.lacks(peers.node.id, to_send);
-                active.replicas.into_iter().filter(|replica| replica.needs_isr_check()).collect()
+                if followers.has_silent_ingress(&health) {
+                    led_partitions(&view, |replica| replica.needs_isr_check() || has_dead(replica, &health))
+                } else {
+                    active.replicas.into_iter().filter(|replica| replica.needs_isr_check()).collect()
+                }
             }
         };
         // Submit all changes together. The control plane then writes each KafkaPartitions object once, whereas
@@ -122,6 +128,8 @@ struct Followers {
     expected: BTreeSet<i32>,
     /// The followers that are in an ISR, each with one of the partitions for which it is in sync.
     in_sync: BTreeMap<i32, PartitionKey>,
+    /// Whether clients may use any of the followers as an ingress.
+    has_ingresses: bool,
     /// The view in which the followers were found.
     view: Weak<View>,
 }
@@ -135,18 +143,30 @@ impl Followers {
         *self = Followers { view: Arc::downgrade(view), ..Followers::default() };
         for partition in view.hosted.replicas().filter(|replica| replica.is_leader()) {
             let state = partition.state();
+            self.has_ingresses |= partition.may_be_ingress();
             self.expected.extend(state.replicas.iter());
             self.in_sync.extend(state.isr.iter().map(|member| (member.broker, partition.key())));
         }
         self.expected.retain(|id| *id != me && view.image.live_broker(*id).is_some());
         self.in_sync.remove(&me);
     }
+
+    fn has_silent_ingress(&self, health: &Health) -> bool {
+        self.has_ingresses
+            && self
+                .in_sync
+                .iter()
+                .any(|(id, key)| matches!(health.peer_health(*id, key), PeerHealth::Silent { .. }))
+    }
 }
 
 /// Returns whether the ISR contains a broker that is considered dead.
 fn has_dead(partition: &Partition, health: &Health) -> bool {
-    let (state, key) = (partition.state(), partition.key());
-    state.isr.iter().any(|member| health.peer_health(member.broker, &key) == PeerHealth::Dead)
+    let state = partition.state();
+    state
+        .isr
+        .iter()
+        .any(|member| follower_health(partition, &state, health, member.broker) == PeerHealth::Dead)
 }
 
 fn led_partitions(view: &View, wanted: impl Fn(&Partition) -> bool) -> Vec<Arc<Partition>> {
@@ -176,8 +196,8 @@ async fn propose_changes(
 ) -> Vec<Arc<Partition>> {
     let max_lag_ms = peers.node.config().replica_lag_ms;
     let propose = |partition: &Arc<Partition>| {
-        let key = partition.key();
-        let change = partition.propose(max_lag_ms, |id| health.peer_health(id, &key))?;
+        let state = partition.state();
+        let change = partition.propose(max_lag_ms, |id| follower_health(partition, &state, health, id))?;
         Some((partition.clone(), change))
     };
     let proposed: Vec<(Arc<Partition>, Change)> = partitions.iter().filter_map(propose).collect();
@@ -237,15 +257,15 @@ fn removed_followers(Change { old, new }: &Change) -> impl Iterator<Item = i32> 
 fn brokers_removed_as_dead(proposed: &[(Arc<Partition>, Change)], health: &Health) -> BTreeSet<i32> {
     let mut dead = BTreeSet::new();
     for (partition, Change { old, new }) in proposed {
-        let key = partition.key();
         let removed = old.isr.iter().map(|member| member.broker).filter(|id| new.in_isr(*id).is_none());
-        dead.extend(removed.filter(|id| health.peer_health(*id, &key) == PeerHealth::Dead));
+        dead.extend(removed.filter(|id| follower_health(partition, old, health, *id) == PeerHealth::Dead));
     }
     dead
 }
 
 #[cfg(test)]
 mod tests {
+    use milena_config::{BrokerConfig, TopicConfig, Values};
     use milena_control::cluster::Topic;
     use milena_net::testing::pair;
     use milena_replicas::{
@@ -303,6 +323,27 @@ mod tests {
         image.brokers.insert(2, broker_info(true));
         health.on_image(&image, Instant::now());
         assert_eq!(brokers_removed_as_dead(&proposed(one), &health), [1].into());
+    }
+
+    #[test]
+    fn silent_ingress_leaves_the_isr_without_lag_unless_writes_need_it() {
+        let (mut health, mut image) = (Health::default(), ClusterImage::default());
+        image.brokers.extend((0..3).map(|id| (id, broker_info(true))));
+        health.on_image(&image, Instant::now());
+        health.on_round(&[1].into(), TICK, TICK);
+        let isr = "0.00000001-0,1.00000002-0,2.00000003-0";
+        let state = format!("replicas=0,1,2 leader=0 leaderEpoch=5 partitionEpoch=8 isr={isr} elr=");
+        for (transport, min_isr, leaves) in
+            [("object-storage", "2", true), ("object-storage", "3", false), ("direct", "2", false)]
+        {
+            let config = [("milena.replication.transport", transport), ("min.insync.replicas", min_isr)];
+            let config = config.map(|(key, value)| (key.to_owned(), value.into())).into();
+            let partition = leads(4);
+            partition
+                .set_config(Arc::new(TopicConfig::resolve(&BrokerConfig::new(Values::default()), &config)));
+            partition.act_on(&state.parse().unwrap(), Source::Store);
+            assert_eq!(has_dead(&partition, &health), leaves, "{transport} {min_isr}");
+        }
     }
 
     #[test]

@@ -19,8 +19,10 @@ use milena_replicas::Partition;
 
 use super::Call;
 
-/// Time that a leader gets to respond, in addition to the request's own timeout.
+/// Time that a leader gets to respond to a request that has no timeout.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time after a request's timeout in which the leader's own timeout error can still arrive.
+const RESPONSE_MARGIN: Duration = Duration::from_millis(500);
 
 /// Items of a request or response, by topic.
 pub type ByTopic<T> = Vec<(TopicName, Vec<T>)>;
@@ -88,9 +90,10 @@ impl<P: Clone> ForLeaders<P> {
         build: impl Fn(ByTopic<P>) -> R,
         split: impl Fn(R::Response) -> ByTopic<(i32, T)>,
     ) -> LeaderResults<T> {
+        let limit = if wait.is_zero() { LEADER_TIMEOUT } else { wait + RESPONSE_MARGIN };
         let requests = self.0.into_iter().map(|(leader, topics)| {
             let request = build(topics);
-            async move { peers.ask(leader, version, &request, wait + LEADER_TIMEOUT).await }
+            async move { peers.proxy(leader, version, &request, limit).await }
         });
         let mut results: HashMap<_, HashMap<_, _>> = HashMap::new();
         for (topic, partitions) in join_all(requests).await.into_iter().flatten().flat_map(split) {

@@ -1,6 +1,6 @@
 //! Sends Kafka protocol requests to other brokers.
 
-use std::{collections::HashMap, io, time::Duration};
+use std::{collections::HashMap, io, sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::{
@@ -9,13 +9,21 @@ use kafka_protocol::{
 };
 use milena_net::Connection;
 use parking_lot::Mutex;
-use tokio::time::timeout;
+use tokio::{sync::Semaphore, time::timeout};
 
 use super::{Peers, frame, frame::Frames, identity::encrypts, probe::reach};
 
-/// Idle connections to other brokers.
+/// Maximum number of idle connections to one broker.
+const MAX_IDLE_CONNECTIONS: usize = 64;
+/// Maximum number of concurrent requests to one broker on behalf of clients. Each needs a connection.
+const MAX_PROXIED_REQUESTS: usize = 16;
+
+/// Connections to other brokers, by broker ID.
 #[derive(Default)]
-pub struct ConnectionPool(Mutex<HashMap<i32, Vec<PeerClient>>>);
+pub struct ConnectionPool {
+    idle: Mutex<HashMap<i32, Vec<PeerClient>>>,
+    proxy_slots: Mutex<HashMap<i32, Arc<Semaphore>>>,
+}
 
 /// Why a request got no response.
 #[derive(Debug, thiserror::Error)]
@@ -42,8 +50,29 @@ impl Peers {
     ) -> Result<R::Response, PeerRequestError> {
         let mut caller = self.caller(other).await?;
         let answer = caller.ask(version, request, patience).await.map_err(PeerRequestError::Lost)?;
-        self.callers.0.lock().entry(other).or_default().push(caller);
+        self.callers.release(other, caller);
         Ok(answer)
+    }
+
+    /// Like [`Peers::ask`], for a client's request. Such requests take turns on a few connections. Returns `None`
+    /// if there is no response within `limit`, which includes the wait for a connection.
+    pub async fn proxy<R: Request>(
+        &self,
+        other: i32,
+        version: i16,
+        request: &R,
+        limit: Duration,
+    ) -> Option<R::Response> {
+        let new_slots = || Arc::new(Semaphore::new(MAX_PROXIED_REQUESTS));
+        let slots = self.callers.proxy_slots.lock().entry(other).or_insert_with(new_slots).clone();
+        let exchange = async {
+            let _slot = slots.acquire().await.ok()?;
+            self.ask(other, version, request, limit).await.ok()
+        };
+        tokio::select! {
+            response = exchange => response,
+            _ = self.node.wait_for(limit, |view| view.image.live_broker(other).is_none().then_some(())) => None,
+        }
     }
 
     /// Sends a non-Kafka frame to broker `other`. Neither frame includes its length prefix.
@@ -58,7 +87,7 @@ impl Peers {
     ) -> Result<Bytes, PeerRequestError> {
         let mut caller = self.caller(other).await?;
         let answer = caller.exchange(frame, patience).await.map_err(PeerRequestError::Lost)?;
-        self.callers.0.lock().entry(other).or_default().push(caller);
+        self.callers.release(other, caller);
         Ok(answer)
     }
 
@@ -71,9 +100,17 @@ impl Peers {
 }
 
 impl ConnectionPool {
+    fn release(&self, other: i32, client: PeerClient) {
+        let mut all = self.idle.lock();
+        let idle = all.entry(other).or_default();
+        if idle.len() < MAX_IDLE_CONNECTIONS {
+            idle.push(client);
+        }
+    }
+
     fn idle(&self, peers: &Peers, other: i32) -> Option<PeerClient> {
         let encrypts = encrypts(peers);
-        let mut callers = self.0.lock();
+        let mut callers = self.idle.lock();
         let idle = callers.get_mut(&other)?;
         idle.retain(|PeerClient { connection, .. }| {
             !connection.is_closed() && (connection.is_encrypted() || !encrypts)

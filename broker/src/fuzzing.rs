@@ -8,7 +8,7 @@ use milena_control_kubernetes::memory::{CacheLocation, MetadataCache};
 use milena_crds::partition::{Generation, Member};
 use milena_node::peers::{
     references,
-    transport::wire::{Delivery, Reply, Request, decode_section},
+    transport::wire::{Delivery, Reply, Request, decode_section, leader_epochs},
     wire,
     wire::PartitionResponse,
 };
@@ -63,6 +63,7 @@ fn transport(frame: &Bytes) {
     if let Ok(delivery) = Delivery::decode(frame.clone()) {
         assert!(frame.starts_with(&delivery.encode().concat()), "Delivery does not round-trip");
     }
+    let _ = leader_epochs(frame.clone());
     if let Ok(reply) = Reply::decode(frame.clone()) {
         assert_eq!(Reply::decode(reply.encode()), Ok(reply));
     }

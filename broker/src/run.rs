@@ -32,6 +32,7 @@ use crate::{
 
 mod control;
 pub(crate) mod embedded;
+mod forwarding;
 #[cfg(feature = "kubernetes")]
 mod kubernetes;
 mod legacy_throttles;
@@ -166,11 +167,13 @@ impl Running {
         };
         // Call `can_move` before `ask`. After `ask`, all leaderships may already have moved, and this
         // function would return early without redirecting clients to the new leaders.
-        let leads = can_move();
-        ask();
+        let (node, leads) = (&self.broker.node, can_move());
+        forwarding::flush(node).await;
         if !leads {
-            return;
+            return ask();
         }
+        forwarding::pause_appends(node).await;
+        ask();
         let mut changes = self.broker.node.view_changes();
         let moved = async { while can_move() && changes.changed().await.is_ok() {} };
         if timeout(HANDOVER_TIMEOUT, moved).await.is_err() {
@@ -179,7 +182,8 @@ impl Running {
                 "timed out handing over leadership; some partitions will be briefly unavailable"
             );
         }
-        sleep(REDIRECT_PERIOD).await;
+        node.transport.set_handing_over(false);
+        sleep(REDIRECT_PERIOD.max(forwarding::relay_period(node))).await;
     }
 
     /// Finishes in-flight requests, flushes all logs and marks the shutdown as clean.

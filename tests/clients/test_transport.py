@@ -1,15 +1,22 @@
 """Replication through object storage with real clients. They are in the zone of broker 0, and broker 1 leads."""
 
+import contextlib
 import json
+import os
 import re
+import struct
+import subprocess
+import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from conftest import Admin
-from harness import backups, buckets, clients, shares, wait, wire
-from harness.broker import Broker
+from harness import backups, buckets, clients, shares, venvs, wait, wire
+from harness.broker import BINARY, Broker
 from harness.cli import milena
+from harness.driver import DRIVERS
 from harness.mirror import CLUSTER, Mirroring, batches
 from harness.records import Record, contents, numbered
 from harness.transactions import Transaction
@@ -18,6 +25,8 @@ from test_transactions import WRITERS, run
 
 pytestmark = pytest.mark.own_broker
 
+LIST_OFFSETS = 2
+UNKNOWN_TOPIC_OR_PARTITION, REQUEST_TIMED_OUT = 3, 7
 TRANSPORT = "milena.replication.transport"
 CONFIG = {
     "broker.rack": "a,b,c",
@@ -49,16 +58,19 @@ class Zones(Broker):
             print(self.output()[-6000:])
         self.close()
 
-    def create(self, topic, **config):
+    def create(self, topic, partitions=1, **config):
         config = {key.replace("_", "."): str(value) for key, value in config.items()}
-        self.admin.call("create_topic", topic=topic, partitions=1, assignment=[[1, 0, 2]], config=config)
-        wait.until(lambda: self.admin.partitions(topic) == [[0, [1, 0, 2], [0, 1, 2]]], "broker 0 to be the ingress")
+        self.admin.call("create_topic", topic=topic, partitions=partitions, assignment=[[1, 0, 2]] * partitions, config=config)
+        wait.until(lambda: self.admin.partitions(topic) == [[0, [1, 0, 2], [0, 1, 2]]] * partitions, "the ingress")
         return topic
 
-    def write(self, topic, value):
+    def control(self, command, broker):
+        subprocess.run([BINARY, command, str(broker), "--data-dir", self.data_dir], check=True, capture_output=True)
+
+    def write(self, topic, value, **options):
         """Produces to the ingress without retries, and returns the error code and the offset."""
         with wire.Connection(self.addresses[0]) as connection:
-            return connection.produce_once(topic, 0, wire.batch([value]))
+            return connection.produce_once(topic, 0, wire.batch([value]), **options)
 
 
 def cost(server, topic, *options):
@@ -230,3 +242,118 @@ def test_failing_bucket_causes_no_client_error(minio, request, name, method, fau
         proxy.fault = None
         wait.until(lambda: not backups.metric(zones.http, "milena_transport_fallback"), "the recovery")
         assert contents(zones.admin.consume(name, count=5), "value") == [(b"%d" % number,) for number in range(5)]
+
+
+@pytest.fixture
+def held_uploads(minio, name):
+    """Yields brokers with a topic, an event for their first upload, and an event that lets uploads complete."""
+    started, released = threading.Event(), threading.Event()
+
+    def hold(one, forward):
+        if one.method == "PUT" and "/transport/" in one.path:
+            started.set()
+            released.wait(wait.PATIENCE)
+        return forward(one)
+
+    with contextlib.closing(buckets.Proxy(minio)) as proxy, Zones(None, proxy.url(name), proxy.env()) as zones:
+        zones.admin.produce(zones.create(name), [Record(b"0")])
+        proxy.fault = hold
+        yield zones, started, released
+        released.set()
+
+
+def test_ingress_enforces_the_request_timeout(held_uploads, name):
+    zones, *_ = held_uploads
+    assert zones.write(name, b"1", timeout=1) == (REQUEST_TIMED_OUT, -1)
+
+
+def test_leader_error_is_converted_to_the_clients_version(held_uploads, name):
+    zones, started, released = held_uploads
+    with ThreadPoolExecutor() as pool:
+        result = pool.submit(zones.write, name, b"1")
+        assert started.wait(wait.PATIENCE)
+        zones.admin.call("delete_topic", topic=name)
+        with wire.Connection(zones.addresses[1]) as leader:
+            wait.until(lambda: leader.produce_once(name, 0, b"")[0] == UNKNOWN_TOPIC_OR_PARTITION, "the deletion")
+        released.set()
+        assert result.result() == (UNKNOWN_TOPIC_OR_PARTITION, -1)
+
+
+def test_former_leader_relays_batches_to_the_next(held_uploads, name):
+    zones, started, released = held_uploads
+    with ThreadPoolExecutor() as pool, wire.Connection(zones.addresses[2]) as ingress:
+        result = pool.submit(ingress.produce_once, name, 0, wire.batch([b"1"]))
+        assert started.wait(wait.PATIENCE)
+        moves = [{"Name": name, "Partitions": [{"PartitionIndex": 0, "Replicas": [2, 1, 0]}]}]
+        shares.call(zones.addresses[1], "AlterPartitionReassignments", 0, TimeoutMs=60_000, Topics=moves)
+
+        def has_new_leader():
+            shares.call(zones.addresses[1], "ElectLeaders", 2, TimeoutMs=60_000, TopicPartitions=None)
+            response = shares.call(zones.addresses[1], "DescribeTopicPartitions", 0, Topics=[{"Name": name}])
+            return response["Topics"][0]["Partitions"][0]["LeaderId"] == 2
+
+        wait.until(has_new_leader, "the election")
+        released.set()
+        assert result.result() == (0, 1)
+
+
+def test_proxied_requests_share_a_few_connections():
+    with Zones() as zones, contextlib.ExitStack() as stack:
+        latest = struct.pack(">ii", -1, 1) + wire.string(zones.create("orders")) + struct.pack(">iiq", 1, 0, -1)
+        descriptors = f"/proc/{zones.process.pid}/fd"
+        before = len(os.listdir(descriptors))
+        connections = [stack.enter_context(wire.Connection(zones.addresses[0])) for _ in range(200)]
+        for connection in connections * 3:
+            connection.send(LIST_OFFSETS, 1, latest)
+        for connection in connections:
+            connection.read(4)
+        assert len(os.listdir(descriptors)) < before + len(connections) + 80
+
+
+@contextlib.contextmanager
+def producing(zones, topic, config, partitions=1, per_second=200, size=10):
+    """Runs a librdkafka producer, and then checks that the topic has each record once and in order."""
+    config = json.dumps({"bootstrap.servers": zones.bootstrap, **config})
+    command = [venvs.python("confluent-kafka-2.16.1"), DRIVERS / "steady.py", config, topic, partitions, per_second, size]
+    with subprocess.Popen(list(map(str, command)), stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        try:
+            process.stdout.readline()
+            yield
+            sent, errors = json.loads(process.communicate(timeout=wait.PATIENCE)[0])
+        finally:
+            process.kill()
+    assert not errors
+    records = zones.admin.consume(topic, partitions=range(partitions), count=sent)
+    for partition in range(partitions):
+        assert [int(one.value) for one in records if one.partition == partition] == list(range(partition, sent, partitions))
+
+
+def test_producer_with_a_small_window_bypasses_the_bucket():
+    with Zones({f"{TRANSPORT}.linger.ms": 250}) as zones:
+        with producing(zones, zones.create("orders", 60), {"enable.idempotence": True}, 60):
+            wait.until(lambda: backups.metric(zones.http, "milena_transport_bypasses_total"), "the bypass")
+            wait.until(lambda: backups.metric(zones.http, "milena_transport_fallback_bytes_total"), "direct replication")
+        assert backups.metric(zones.http, "milena_transport_fallback") == 0
+
+
+@pytest.mark.long
+def test_bucket_that_just_meets_the_timeout_causes_a_fallback(minio, request, name):
+    def slow(one, forward):
+        time.sleep(1.7 if "/transport/" in one.path else 0)
+        return forward(one)
+
+    proxy = buckets.Proxy(minio)
+    request.addfinalizer(proxy.close)
+    config = {f"{TRANSPORT}.timeout.ms": 2000, f"{TRANSPORT}.linger.ms": 250}
+    with Zones(config, proxy.url(name), proxy.env()) as zones, producing(zones, zones.create(name), {}):
+        proxy.fault = slow
+        wait.until(lambda: "fall back to direct" in milena("-b", zones.bootstrap, "health", check=None).stdout, "health")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("acks", [0, -1])
+@pytest.mark.parametrize("broker", [0, 1], ids=["ingress", "leader"])
+def test_orderly_restart_keeps_all_records_in_order(broker, acks):
+    with Zones({f"{TRANSPORT}.linger.ms": 250}) as zones, producing(zones, zones.create("orders", 3), {"acks": acks}, 3):
+        zones.control("stop", broker)
+        zones.control("start", broker)

@@ -5,6 +5,7 @@
 
 use std::{io, pin::pin, sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
 use milena_mirror_io::ProduceProxy;
 use milena_net::{Connection, FairShare, Frame, FrameLimits, FrameReader, LazyTimer};
@@ -15,10 +16,12 @@ use milena_node::{
     peers,
     write::{idle, write_bytes, write_frame},
 };
+use milena_protocol::{ProduceRequest, RequestHead};
 use milena_replicas::clock::now_ms;
 use tokio::{
-    sync::watch,
-    time::{Instant, sleep_until},
+    io::{AsyncWriteExt as _, copy, sink},
+    sync::{OwnedSemaphorePermit, watch},
+    time::{Instant, sleep_until, timeout},
 };
 
 use super::{invalid, login, pipeline::Pipeline};
@@ -26,6 +29,8 @@ use crate::{api, broker::Broker, reports};
 
 /// Interval between checks for a disconnected client during a slow request.
 const DISCONNECT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Time that a producer gets to close its side of a connection that the broker has ended.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Memory that a forwarded request counts for at least, in bytes.
 const MIN_FORWARDED_BYTES: usize = 4096;
 /// Size in bytes up to which Produce responses are combined into one write.
@@ -159,7 +164,8 @@ pub async fn serve(
                 None => ends = true,
             },
             Event::Idle => return Err(idle(config.max_idle)),
-            Event::Stop => return client.answer_waiting().await,
+            Event::Stop if login.has_ended() => return client.answer_waiting().await,
+            Event::Stop => return Box::pin(client.close(&mut reader, may)).await,
             Event::SlowRequest if client.connection.is_closed() => {
                 // A throttled producer with `acks=0` may have sent more records before it disconnected.
                 let has_requests = reader.is_mid_frame() || client.connection.unread()? > 0;
@@ -185,20 +191,8 @@ impl Client {
             let request =
                 api::begin_produce(&self.broker.node, &self.requester, frame.bytes, self.pipeline.outcomes());
             let mut request = request.map_err(invalid)?;
-            request.join_transaction(&self.broker.coordinators).await;
-            if request.is_forwarded() {
-                let node = self.broker.node.clone();
-                let forward = async {
-                    // Small requests are normally not counted, but thousands of these can be pending.
-                    if memory.is_none() {
-                        memory = node.limits.request(bytes).await;
-                    }
-                    request.forward().await;
-                };
-                Box::pin(self.respond_during(forward)).await?;
-            }
-            if request.is_diverted() {
-                Box::pin(self.divert(&mut request)).await?;
+            if !request.is_dispatched() {
+                Box::pin(self.dispatch(&mut request, bytes, &mut memory)).await?;
             }
             self.broker.node.metrics.requests.end_stage(&mut timer, RequestStage::Log);
             self.pipeline.push(request, bytes, timer, memory);
@@ -216,20 +210,52 @@ impl Client {
         self.answer_request(frame, timer).await
     }
 
-    /// Completes a Produce request whose batches cannot be appended at once. That happens if they must wait
-    /// for a KafkaMirror, if they must be proxied to its source cluster, or if the schema registry cache
-    /// needs a refresh first. The responses to earlier requests are sent in the meantime.
-    async fn divert(&mut self, request: &mut api::Appended) -> io::Result<()> {
-        let (broker, mut relay) = (self.broker.clone(), self.relay.take().unwrap_or_default());
-        self.respond_during(request.divert(
-            &mut relay,
-            &broker.mirrors,
-            &broker.coordinators,
-            &broker.schemas,
-        ))
+    /// Takes the steps of a Produce request that have to wait, and responds to earlier requests in the meantime.
+    async fn dispatch(
+        &mut self,
+        request: &mut api::Appended,
+        bytes: usize,
+        memory: &mut Option<OwnedSemaphorePermit>,
+    ) -> io::Result<()> {
+        let (broker, mut relay) = (self.broker.clone(), self.relay.take());
+        self.respond_during(async {
+            request.dispatch(&broker, &mut relay).await;
+            // Small requests are normally not counted, but thousands of forwarded requests can be pending.
+            if request.is_forwarded() && memory.is_none() {
+                *memory = broker.node.limits.request(bytes).await;
+            }
+        })
         .await?;
-        self.relay = Some(relay);
-        Ok(())
+        self.relay = relay;
+        if request.is_dispatched() {
+            return Ok(());
+        }
+        self.answer_waiting().await?;
+        // Closing with unread requests would reset the connection, which can discard the last responses.
+        self.connection.shutdown().await?;
+        let _ = timeout(CLOSE_TIMEOUT, copy(&mut self.connection, &mut sink())).await;
+        Err(io::Error::other("a batch failed in a leader change, so later batches must be sent again"))
+    }
+
+    /// Closes the connection at shutdown. Nothing has redirected an ingress's producers, so they write until they
+    /// see the end of the stream. They retry those requests, except with `acks=0`, so these are still served.
+    async fn close(&mut self, reader: &mut FrameReader, limits: FrameLimits) -> io::Result<()> {
+        self.answer_waiting().await?;
+        if self.requester.producer_session.get().is_none() {
+            return Ok(());
+        }
+        self.connection.shutdown().await?;
+        let drain = async {
+            while let Some(frame) =
+                reader.next(&mut self.connection, &self.broker.node.limits, limits).await?
+            {
+                if needs_no_response(frame.bytes.clone()) {
+                    self.serve_request(frame).await?;
+                }
+            }
+            Ok(())
+        };
+        timeout(CLOSE_TIMEOUT, drain).await?
     }
 
     /// Runs `work`, and sends the responses to earlier requests in the meantime.
@@ -316,6 +342,14 @@ impl Client {
         metrics.end_request(timer);
         Ok(())
     }
+}
+
+/// Returns whether a frame is a Produce request with `acks=0`.
+fn needs_no_response(mut frame: Bytes) -> bool {
+    api::is_produce(&frame)
+        && RequestHead::parse(&mut frame).is_ok_and(|head| {
+            ProduceRequest::read(head.api_version, frame).is_ok_and(|request| request.acks == 0)
+        })
 }
 
 #[cfg(test)]

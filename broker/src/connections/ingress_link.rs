@@ -13,7 +13,6 @@ use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
 use milena_net::Connection;
 use milena_node::{
-    auth::Requester,
     memory,
     peers::{
         frame::{self, Frames},
@@ -22,18 +21,20 @@ use milena_node::{
             wire::{Delivery, Reply, decode_section},
         },
     },
-    transport_state::RequestHead,
 };
 use milena_replicas::ObjectBytes;
 use tokio::{
     sync::{mpsc, watch},
     task::coop::consume_budget,
-    time::{MissedTickBehavior, interval, sleep},
+    time::{Instant, MissedTickBehavior, interval, sleep},
 };
 use tracing::debug;
 
 use super::{invalid, stopped};
-use crate::{api::Appended, broker::Broker};
+use crate::{
+    api::{IngressLink, IngressRequest},
+    broker::Broker,
+};
 
 /// Time for which a stopping broker keeps the link, so that requests in flight get their results.
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
@@ -43,12 +44,6 @@ enum Received {
     Direct(Bytes),
     /// The content of a reference, or `None` if it is unreadable.
     Referenced(Option<ObjectBytes>),
-}
-
-struct Request {
-    head: RequestHead,
-    body: Bytes,
-    source: Option<ObjectBytes>,
 }
 
 /// Serves the link until it fails or the broker stops. `frames` may have buffered the first sections.
@@ -97,13 +92,15 @@ async fn append(
     broker: &Broker,
     mut sections: mpsc::Receiver<Received>,
 ) -> io::Result<()> {
-    let ingress = &Requester::new(connection.peer().clone());
-    let start = |Request { head, body, source }| async move {
+    let link = &IngressLink::new(broker, connection.peer().clone());
+    let start = |request: IngressRequest| async move {
         consume_budget().await;
-        (head, Appended::from_ingress(broker, ingress, head.version, body, source).await)
+        let head = request.head;
+        let results = link.dispatch(request).await.map_err(invalid)?;
+        io::Result::Ok((head.session, results.map(move |results| (head.id, results))))
     };
     // A session has an entry while one of its requests is being appended. The entry holds the later requests.
-    let mut sessions: HashMap<u64, VecDeque<Request>> = HashMap::new();
+    let mut sessions: HashMap<u64, VecDeque<IngressRequest>> = HashMap::new();
     let (mut appending, mut replicating) = (FuturesUnordered::new(), FuturesUnordered::new());
     let mut heartbeats = interval(HEARTBEAT_INTERVAL);
     heartbeats.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -111,12 +108,13 @@ async fn append(
         tokio::select! {
             biased;
             _ = heartbeats.tick() => reply(connection, Reply::Results(Vec::new())).await?,
-            Some((head, appended)) = appending.next() => {
-                let (head, appended): (RequestHead, Result<Appended, _>) = (head, appended);
-                replicating.push(appended.map_err(invalid)?.into_results().map(move |results| (head.id, results)));
-                match sessions.get_mut(&head.session).and_then(VecDeque::pop_front) {
+            Some(dispatched) = appending.next() => {
+                let dispatched: io::Result<(u64, _)> = dispatched;
+                let (session, results) = dispatched?;
+                replicating.push(results);
+                match sessions.get_mut(&session).and_then(VecDeque::pop_front) {
                     Some(next) => appending.push(start(next)),
-                    None => drop(sessions.remove(&head.session)),
+                    None => drop(sessions.remove(&session)),
                 }
             }
             Some(first) = replicating.next() => {
@@ -139,7 +137,7 @@ async fn append(
 }
 
 /// Returns the requests of a section, and tells the ingress whether its reference was readable.
-async fn accept(connection: &Connection, received: Received) -> io::Result<Vec<Request>> {
+async fn accept(connection: &Connection, received: Received) -> io::Result<Vec<IngressRequest>> {
     let (bytes, source) = match received {
         Received::Direct(bytes) => (bytes, None),
         Received::Referenced(source) => {
@@ -148,7 +146,10 @@ async fn accept(connection: &Connection, received: Received) -> io::Result<Vec<R
         }
     };
     let requests = decode_section(bytes).map_err(invalid)?.into_iter();
-    Ok(requests.map(|(head, body)| Request { head, body, source: source.clone() }).collect())
+    let received_at = Instant::now();
+    Ok(requests
+        .map(|(head, body)| IngressRequest { head, body, source: source.clone(), received_at })
+        .collect())
 }
 
 async fn reply(connection: &Connection, reply: Reply) -> io::Result<()> {

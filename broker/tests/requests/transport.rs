@@ -226,6 +226,28 @@ fn ingress_enforces_acls_and_quotas() {
 }
 
 #[test]
+fn ingress_grants_the_quota_of_each_leader() {
+    let user = "{apiVersion: milena.dev/v1alpha1, kind: KafkaUser, metadata: {name: anonymous}, spec: {cluster: demo, \
+        userName: ANONYMOUS, quotas: {producerByteRate: 1000}}}";
+    let zones = Zones::start_with(3, "", user);
+    zones.create("orders", &[[0, 1, 2], [1, 2, 0], [2, 0, 1]], &[]);
+    let throttle = |partition, bytes| {
+        zones.local(1).ask(9, &request("orders", partition, batch(bytes))).throttle_time_ms
+    };
+    assert_eq!([0, 1, 2].map(|partition| throttle(partition, 8_000)), [0; 3]);
+    assert!(throttle(0, 500_000) > 0);
+}
+
+#[test]
+fn request_with_a_short_timeout_skips_the_bucket() {
+    let zones = Zones::start(&[]);
+    let request = request("orders", 0, numbered(BatchBuilder::new(0), 0));
+    zones.local(0).ask(9, &request.with_acks(1).with_timeout_ms(0));
+    zones.assert_replicas_have(1);
+    assert_eq!(zones.process.metric("milena_transport_uploads_total"), 0);
+}
+
+#[test]
 fn clients_cannot_open_a_link_or_put_invalid_records_in_the_bucket() {
     let zones = Zones::start(&[("cleanup.policy", "compact")]);
     let result = produce(&mut zones.local(0), batch(10));

@@ -1,6 +1,7 @@
 //! The state of replication through object storage that request handlers share with the tasks of
 //! [`crate::peers::transport`]. Nothing here does I/O.
 
+mod backlog;
 pub(crate) mod budget;
 pub(crate) mod cache;
 pub(crate) mod ingress;
@@ -33,6 +34,9 @@ pub struct TransportState {
     pub(crate) cache: Cache,
     /// The last failure, while the bucket is avoided.
     pub(crate) failure: watch::Sender<Option<String>>,
+    /// Whether the broker is shutting down, and therefore forwards requests without delay.
+    pub(crate) is_stopping: watch::Sender<bool>,
+    is_handing_over: AtomicBool,
 }
 
 impl TransportState {
@@ -44,6 +48,8 @@ impl TransportState {
             queue: Queue::new(budgets.forwarded_bytes()),
             cache: Cache::new(budgets.transport_cache_bytes()),
             failure: watch::Sender::default(),
+            is_stopping: watch::Sender::new(false),
+            is_handing_over: AtomicBool::new(false),
         }
     }
 
@@ -54,6 +60,22 @@ impl TransportState {
 
     pub(crate) fn update_support(&self, image: &ClusterImage) {
         self.is_supported.store(image.features().level(OBJECT_STORAGE) >= FEATURE_LEVEL, Ordering::Relaxed);
+    }
+
+    /// Stops collecting requests for the bucket, and waits for those in flight.
+    pub async fn begin_shutdown(&self) {
+        self.is_stopping.send_replace(true);
+        self.drain().await;
+    }
+
+    /// Sets whether this broker is giving up its leaderships, so that forwarded batches wait for the next leaders.
+    pub fn set_handing_over(&self, is_handing_over: bool) {
+        self.is_handing_over.store(is_handing_over, Ordering::Relaxed);
+    }
+
+    /// Returns the value from [`TransportState::set_handing_over`].
+    pub fn is_handing_over(&self) -> bool {
+        self.is_handing_over.load(Ordering::Relaxed)
     }
 
     /// Returns why this broker has fallen back to direct replication, or `None` if it has not.

@@ -132,13 +132,13 @@ class Connection:
         answer = self.ask(ALTER_REPLICA_LOG_DIRS, 1, ask + struct.pack(">ii", 1, partition))
         return struct.unpack(">h", answer[-2:])[0]
 
-    def produce_once(self, topic, partition, data, acks=-1):
+    def produce_once(self, topic, partition, data, acks=-1, timeout=wait.PATIENCE):
         """Sends Produce v3 once and returns (error code, base offset)."""
         answer = self.ask(
             PRODUCE,
             3,
             string(None)
-            + struct.pack(">hii", acks, wait.PATIENCE * 1000, 1)
+            + struct.pack(">hii", acks, timeout * 1000, 1)
             + string(topic)
             + struct.pack(">iii", 1, partition, len(data))
             + data,

@@ -1,13 +1,36 @@
 //! Authorization of Produce requests.
 
+use std::{borrow::Cow, sync::Arc};
+
 use kafka_protocol::ResponseError;
 use milena_auth::acl::{AclOperation, AclResourceType};
-use milena_protocol::ProduceRequest;
+use milena_control::cluster::Topic;
+use milena_protocol::{ProduceRequest, ProducedTopic};
 use milena_records::BatchHeader;
+use milena_replicas::{Partition, PartitionError, View};
 
-use super::{super::Call, BY_TOPIC_ID};
+use super::{Appended, BY_TOPIC_ID, Batch, Call, Destination, Outcome, transactions};
 
 const WRITE: AclOperation = AclOperation::Write;
+
+impl Appended {
+    /// Gives each batch its first outcome: rejected, or routed to the local log.
+    pub(super) fn authorize(&mut self, view: &View) {
+        let (call, request) = (&self.call, &self.request);
+        let may_write = allow_transaction(call, request);
+        let local = Destination::Log(transactions::guard(call, request));
+        let mut topics = request.topics();
+        while let Some(topic) = topics.topic() {
+            let found = may_write.and_then(|()| find_topic(call, view, &topic));
+            while let Some(partition) = topics.partition() {
+                self.outcomes.0.push(match find_replica(view, found, request.acks, partition.index) {
+                    Ok(replica) => Outcome::Routed(Batch { replica, records: partition.records }, local),
+                    Err(error) => Outcome::Rejected(error),
+                });
+            }
+        }
+    }
+}
 
 /// Returns whether authorizing the request needs a Kubernetes access review, because no RBAC result is cached
 /// for one of its topics or for its transactional ID.
@@ -48,7 +71,7 @@ fn topics(call: &Call, request: &ProduceRequest) -> Vec<String> {
 ///
 /// # Errors
 /// TRANSACTIONAL_ID_AUTHORIZATION_FAILED
-pub fn allow_transaction(call: &Call, request: &ProduceRequest) -> Result<(), ResponseError> {
+fn allow_transaction(call: &Call, request: &ProduceRequest) -> Result<(), ResponseError> {
     if call.rights.is_unrestricted() {
         return Ok(());
     }
@@ -70,4 +93,51 @@ fn has_transactional_records(request: &ProduceRequest) -> bool {
         }
     }
     false
+}
+
+fn find_topic<'a>(
+    call: &Call,
+    view: &'a View,
+    topic: &ProducedTopic,
+) -> Result<&'a Arc<Topic>, ResponseError> {
+    let may_write = |name: &str| match call.is_allowed(WRITE, AclResourceType::Topic, name) {
+        true => Ok(()),
+        false => Err(ResponseError::TopicAuthorizationFailed),
+    };
+    if call.head.api_version >= BY_TOPIC_ID || call.forwarded.is_some() {
+        let found = view.image.topic_by_id(topic.id).ok_or(ResponseError::UnknownTopicId)?;
+        return may_write(&found.name).map(|()| found);
+    }
+    let name = std::str::from_utf8(&topic.name).map_err(|_| ResponseError::UnknownTopicOrPartition)?;
+    may_write(name)?;
+    view.image.topic(name).ok_or(ResponseError::UnknownTopicOrPartition)
+}
+
+/// Returns the replica that may take a batch.
+fn find_replica(
+    view: &View,
+    topic: Result<&Arc<Topic>, ResponseError>,
+    acks: i16,
+    index: i32,
+) -> Result<Arc<Partition>, PartitionError> {
+    let refuse = |code, message: Cow<'static, str>| Err(PartitionError::new(index, code, message));
+    if !(-1..=1).contains(&acks) {
+        let message = format!("acks is {acks}; it must be 0, 1 or -1 (all)");
+        return refuse(ResponseError::InvalidRequiredAcks, message.into());
+    }
+    let topic = match topic {
+        Ok(topic) => topic,
+        Err(ResponseError::TopicAuthorizationFailed) => return Err(PartitionError::unauthorized(index)),
+        Err(code @ ResponseError::TransactionalIdAuthorizationFailed) => {
+            return refuse(code, "Transactional Id authorization failed.".into());
+        }
+        Err(code) => return refuse(code, "the topic does not exist".into()),
+    };
+    if topic.is_internal() {
+        return refuse(
+            ResponseError::InvalidTopicException,
+            "clients cannot write to an internal topic".into(),
+        );
+    }
+    view.replica(topic, index)
 }

@@ -17,7 +17,7 @@ use milena_records::{
 use milena_replicas::{PartitionError, ProduceVersion, clock::now_ms};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::{Appended, append, find, transactions};
+use super::{Appended, Batch, Outcome, Step, append_batch, transactions};
 use crate::schemas::{Freshness, Schemas};
 
 /// Used for two limits on batches that cannot be appended at once:
@@ -45,7 +45,7 @@ impl Appended {
     /// cluster, or must wait for a cutover, a failback or a refresh of the schema registry cache. If so, the
     /// caller must call [`Appended::divert`].
     pub fn is_diverted(&self) -> bool {
-        self.is_diverted
+        matches!(self.next, Step::Divert)
     }
 
     /// Waits until each batch is appended, rejected, or sent to the mirror's source.
@@ -56,6 +56,10 @@ impl Appended {
         coordinators: &Coordinators,
         schemas: &Schemas,
     ) {
+        if !self.is_diverted() {
+            return;
+        }
+        self.next = Step::Wait;
         let begun = Instant::now();
         self.deadline = self.deadline.max(begun + SHORT_WAIT);
         let id = String::from_utf8_lossy(&self.request.transactional_id).into_owned();
@@ -75,7 +79,7 @@ impl Appended {
                 true => schemas.refresh_for_producer().await,
                 false => Freshness::Unchecked,
             };
-            let left = self.dispatch(waiting, relay, mirrors, coordinators, &terms, registry).await;
+            let left = self.try_diverted(waiting, relay, mirrors, coordinators, &terms, registry).await;
             let now = Instant::now();
             if left.iter().any(|(_, admission)| matches!(admission, Admission::Hold)) {
                 unheld_since = now;
@@ -101,7 +105,7 @@ impl Appended {
                         continue;
                     }
                 };
-                self.outcomes.set(batch.place, Err(error));
+                self.outcomes.set(batch.place, Outcome::Rejected(error));
             }
             if !waiting.is_empty() {
                 let _ = timeout(delays.next().unwrap_or_default(), changes.changed()).await;
@@ -112,20 +116,14 @@ impl Appended {
     /// Collects the batches that were not appended because they must wait, or be proxied to a mirror's source
     /// cluster. A malformed batch is left out, and its partition gets an error.
     fn diverted_batches(&mut self) -> Vec<ProxiedBatch> {
-        let (view, version) = (self.call.node.view(), ProduceVersion(self.call.head.api_version));
-        let (mut batches, mut topics) = (Vec::new(), self.request.topics());
-        let mut outcomes = self.outcomes.0.iter_mut().enumerate();
-        while let Some(topic) = topics.topic() {
-            while let Some(partition) = topics.partition() {
-                let Some((place, Err(error))) = outcomes.next() else { continue };
-                let found = error.is_diverted.then(|| find(&self.call, &view, &topic).ok()).flatten();
-                let Some(replica) = found.and_then(|topic| view.replica(topic, partition.index).ok()) else {
-                    continue;
-                };
-                match checked(partition.records, version) {
-                    Ok((records, header)) => batches.push(ProxiedBatch { place, replica, records, header }),
-                    Err(fault) => *error = PartitionError::records(partition.index, &fault),
+        let (version, mut batches) = (ProduceVersion(self.call.head.api_version), Vec::new());
+        for (place, outcome) in self.outcomes.0.iter_mut().enumerate() {
+            let Outcome::Routed(Batch { replica, records }, _) = outcome else { continue };
+            match checked(records.clone(), version) {
+                Ok((records, header)) => {
+                    batches.push(ProxiedBatch { place, replica: replica.clone(), records, header })
                 }
+                Err(fault) => *outcome = Outcome::Rejected(PartitionError::records(replica.index, &fault)),
             }
         }
         batches
@@ -133,7 +131,7 @@ impl Appended {
 
     /// Appends each batch locally or proxies it to the mirror's source cluster, if that is possible now.
     /// Returns the remaining batches, each with the reason why it must wait or is rejected.
-    async fn dispatch(
+    async fn try_diverted(
         &mut self,
         batches: Vec<ProxiedBatch>,
         relay: &mut ProduceProxy,
@@ -142,14 +140,14 @@ impl Appended {
         terms: &ProduceParams<'_>,
         registry: Freshness,
     ) -> Vec<(ProxiedBatch, Admission)> {
-        let (mut left, mut going, mut asking) =
+        let (mut left, mut going, mut verification) =
             (Vec::new(), Vec::new(), transactions::VerificationBuilder::default());
         for batch in batches {
             let replica = &batch.replica;
             if replica.is_mirrored() && replica.is_leader() {
                 match relay.admit(mirrors, &batch, terms) {
                     Admission::Go(passage) => {
-                        asking.record_proxied_batch(&self.call, replica, &batch.header);
+                        verification.record_proxied_batch(&self.call, replica, &batch.header);
                         going.push((batch, Route::Source(passage)));
                     }
                     otherwise => left.push((batch, otherwise)),
@@ -157,38 +155,38 @@ impl Appended {
             } else if replica.is_leader() && replica.holds(&batch.header) {
                 left.push((batch, Admission::Hold));
             } else {
-                let guard = asking.note(&self.call, &self.request, replica, &batch.header);
+                let guard = verification.note(&self.call, &self.request, replica, &batch.header);
                 going.push((batch, Route::Here(guard)));
             }
         }
-        let refused = match asking.membership(&self.call, &self.request) {
-            Some(asked) => join(coordinators, &asked).await,
+        let refused = match verification.membership(&self.call, &self.request) {
+            Some(membership) => join(coordinators, &membership).await,
             None => Codes::default(),
         };
         let mut requests: Vec<Vec<(ProxiedBatch, ProxyRoute)>> = Vec::new();
         for (batch, way) in going {
-            match (
-                transactions::refusal_of(&self.call, &refused, &batch.replica.topic, batch.replica.index),
-                way,
-            ) {
+            match (transactions::coordinator_error(&self.call, &refused, &batch.replica), way) {
                 // NOT_ENOUGH_REPLICAS here stands for a temporary error of the transaction coordinator (see
-                // `refusal_of`). The coordinator may be delaying new transactions, or may not have seen the
+                // `coordinator_error`). The coordinator may be delaying new transactions, or may not have seen the
                 // mirror's cutover yet. So keep the batch and retry.
                 (Some(error), _) if error.code == ResponseError::NotEnoughReplicas => {
                     left.push((batch, Admission::Hold))
                 }
                 (Some(error), _) => left.push((batch, Admission::Refuse(error))),
                 (None, Route::Here(guard)) => {
-                    match append(
+                    match append_batch(
                         &self.call,
-                        batch.replica.clone(),
-                        batch.records.clone(),
+                        &batch.replica,
+                        &batch.records,
                         self.request.acks,
                         guard,
                         registry,
                     ) {
                         Err(error) if error.is_diverted => left.push((batch, Admission::Hold)),
-                        outcome => self.outcomes.set(batch.place, outcome),
+                        Err(error) => self.outcomes.set(batch.place, Outcome::Rejected(error)),
+                        Ok(produced) => {
+                            self.outcomes.set(batch.place, Outcome::Appended(batch.replica, produced))
+                        }
                     }
                 }
                 (None, Route::Source(passage)) => {
@@ -205,14 +203,10 @@ impl Appended {
         for request in requests {
             let batches: Vec<ProxiedBatch> = request.iter().map(|(batch, _)| batch.clone()).collect();
             match relay.send(request, terms).await {
-                Ok(passed) => {
-                    self.passed.push(passed);
+                Ok(proxied) => {
+                    self.proxied.push(proxied);
                     for ProxiedBatch { place, replica, .. } in batches {
-                        let message = "the mirror's source did not accept the records in time";
-                        self.outcomes.set(
-                            place,
-                            Err(PartitionError::new(replica.index, ResponseError::RequestTimedOut, message)),
-                        );
+                        self.outcomes.set(place, Outcome::Proxied(replica.index));
                     }
                 }
                 Err(instead) => left.extend(batches.into_iter().map(|batch| (batch, instead.clone()))),
@@ -223,11 +217,14 @@ impl Appended {
 
     /// Waits for the results of the proxied batches. This method is cancel safe.
     pub(super) async fn await_proxied(&mut self) {
-        while let Some(passed) = self.passed.last_mut() {
-            if let Ok(Ok(outcomes)) = timeout_at(self.deadline, passed).await {
-                outcomes.into_iter().for_each(|(place, outcome)| self.outcomes.set(place, outcome));
+        while let Some(proxied) = self.proxied.last_mut() {
+            if let Ok(Ok(outcomes)) = timeout_at(self.deadline, proxied).await {
+                for (place, result) in outcomes {
+                    let appended = result.map(|(replica, produced)| Outcome::Appended(replica, produced));
+                    self.outcomes.set(place, appended.unwrap_or_else(Outcome::Rejected));
+                }
             }
-            self.passed.pop();
+            self.proxied.pop();
         }
     }
 }

@@ -1,10 +1,7 @@
 //! Transaction verification for Produce. The coordinator must know every partition that a transaction writes
 //! to; otherwise it would never write the commit or abort marker there.
 
-use std::sync::Arc;
-
 use kafka_protocol::{ResponseError, error::ParseResponseErrorCode as _};
-use milena_control::cluster::Topic;
 use milena_coordinators::{
     Guard,
     transactions::{Error, Generation, Producer, Topics},
@@ -14,7 +11,7 @@ use milena_protocol::ProduceRequest;
 use milena_records::BatchHeader;
 use milena_replicas::{Partition, PartitionError};
 
-use super::{super::Call, authorization::transactional_id, find};
+use super::{Call, Destination, Outcomes, authorization::transactional_id};
 
 /// First version in which a write implicitly adds the partition to the transaction (KIP-890).
 const ADDS_PARTITIONS: i16 = 12;
@@ -27,24 +24,6 @@ const KNOWS_ABORTABLE: i16 = 11;
 /// No partition has the leader epoch -1. The append is therefore rejected and the client must retry, unless
 /// its transaction is already open in the partition.
 const UNVERIFIED: Guard = Guard::Verified { leader_epoch: -1, last_marker: None };
-
-/// What must happen before the transactional records of a Produce request can be appended.
-pub enum Joins {
-    /// Ask the transaction coordinator to verify that the partitions are part of the transaction, or to add
-    /// them.
-    Verify {
-        /// The request to send to the coordinator. It lists the partitions that the transaction has not
-        /// written to yet.
-        asked: Membership,
-        /// The check that each partition's append must pass, in the order of the Produce request. The list
-        /// may be shorter than the request; the remaining partitions use the result of [`guard`].
-        guards: Vec<Guard>,
-    },
-    /// One of the partitions is mirrored, or a mirror has paused writes to it. The `diverted` module handles
-    /// the whole request. It decides from the mirror's state when to consult the transaction coordinator, and
-    /// for which partitions.
-    Diverted,
-}
 
 /// Collects the partitions of a Produce request that the transaction coordinator must verify or add to the
 /// transaction.
@@ -64,16 +43,18 @@ impl VerificationBuilder {
         replica: &Partition,
         batch: &BatchHeader,
     ) -> Guard {
-        let (adds, unasked) = (call.head.api_version >= ADDS_PARTITIONS, guard(call, request));
-        let asks = batch.is_transactional()
+        let (adds, default) = (call.head.api_version >= ADDS_PARTITIONS, guard(call, request));
+        let needs_coordinator = batch.is_transactional()
             && transactional_id(request).is_some()
-            && (adds || unasked != Guard::Epoch);
-        let Some(now) = asks.then(|| replica.guard(writer(batch))).flatten() else { return unasked };
+            && (adds || default != Guard::Epoch);
+        let Some(now) = needs_coordinator.then(|| replica.guard(writer(batch))).flatten() else {
+            return default;
+        };
         if call.admit_producer(replica, batch.producer_id).is_err() {
             // The append will be rejected, because the memory budget for producer state is full. So do not
             // add the partition to the transaction. If it were added, the coordinator would write a commit or
             // abort marker to it, and that marker would create producer state despite the full budget.
-            return unasked;
+            return default;
         }
         self.add(replica, batch);
         if adds { Guard::Epoch } else { now }
@@ -96,7 +77,7 @@ impl VerificationBuilder {
         self.producer = Some(writer(batch));
     }
 
-    /// Builds the request that asks the transaction coordinator to verify the collected partitions or to add
+    /// Builds the request that needs_coordinator the transaction coordinator to verify the collected partitions or to add
     /// them to the transaction. Returns `None` if there are no such partitions.
     pub fn membership(self, call: &Call, request: &ProduceRequest) -> Option<Membership> {
         let adds = call.head.api_version >= ADDS_PARTITIONS;
@@ -120,40 +101,24 @@ pub fn guard(call: &Call, request: &ProduceRequest) -> Guard {
     }
 }
 
-/// Returns what must happen before the request's transactional records can be appended. Returns `None` if
-/// nothing is needed, which is the usual case: the transaction has already written to all these partitions,
-/// or there is no transaction.
-pub fn joins(call: &Call, request: &ProduceRequest) -> Option<Box<Joins>> {
-    if request.transactional_id.is_empty() {
+/// Sets the transaction check of each local batch, and returns the request that the coordinator must approve first.
+/// Usually there is none, because the transaction has already written to these partitions, or there is no transaction.
+pub fn prepare(call: &Call, request: &ProduceRequest, outcomes: &mut Outcomes) -> Option<Membership> {
+    if request.transactional_id.is_empty() || guard(call, request) == Guard::Epoch {
         return None;
     }
-    let adds = call.head.api_version >= ADDS_PARTITIONS;
-    let unasked = guard(call, request);
-    if !adds && unasked == Guard::Epoch {
+    // A mirror's state decides when to consult the coordinator, and for which partitions of the request.
+    if outcomes.routed().any(|(_, batch, _)| batch.replica.diverts_writes()) {
+        outcomes.routed().for_each(|(.., destination)| *destination = Destination::Diverted);
         return None;
     }
-    let view = call.node.view();
-    let (mut asking, mut guards, mut place) = (VerificationBuilder::default(), Vec::new(), 0);
-    let mut topics = request.topics();
-    while let Some(topic) = topics.topic() {
-        let found = find(call, &view, &topic);
-        while let Some(partition) = topics.partition() {
-            if let (Ok(topic), Ok(header)) = (found, BatchHeader::parse(&partition.records))
-                && let Ok(replica) = view.replica(topic, partition.index)
-            {
-                if replica.diverts_writes() {
-                    return Some(Box::new(Joins::Diverted));
-                }
-                let guard = asking.note(call, request, &replica, &header);
-                if guard != unasked {
-                    guards.resize(place, unasked);
-                    guards.push(guard);
-                }
-            }
-            place += 1;
+    let mut verification = VerificationBuilder::default();
+    for (_, batch, destination) in outcomes.routed() {
+        if let Ok(header) = BatchHeader::parse(&batch.records) {
+            *destination = Destination::Log(verification.note(call, request, &batch.replica, &header));
         }
     }
-    Some(Box::new(Joins::Verify { asked: asking.membership(call, request)?, guards }))
+    verification.membership(call, request)
 }
 
 fn writer(header: &BatchHeader) -> Producer {
@@ -161,24 +126,13 @@ fn writer(header: &BatchHeader) -> Producer {
 }
 
 /// Converts the coordinator's error for a partition, if any, to one that the client understands.
-pub fn refusal(
-    call: &Call,
-    refused: &Codes,
-    topic: Result<&Arc<Topic>, ResponseError>,
-    index: i32,
-) -> Option<PartitionError> {
-    refusal_of(call, refused, &topic.ok()?.name, index)
-}
-
-/// Like [`refusal`], but takes the topic's name. Converts the transaction coordinator's error for a
-/// partition, if any, to an error that the producer understands.
-pub fn refusal_of(call: &Call, refused: &Codes, topic: &Arc<str>, index: i32) -> Option<PartitionError> {
-    if refused.is_empty() {
+pub fn coordinator_error(call: &Call, errors: &Codes, replica: &Partition) -> Option<PartitionError> {
+    if errors.is_empty() {
         return None;
     }
-    let code = *refused.get(&(topic.clone(), index)).filter(|code| **code != 0)?;
+    let code = *errors.get(&(replica.topic.clone(), replica.index)).filter(|code| **code != 0)?;
     let is = |errors: &[Error]| errors.iter().any(|error| error.code() == code);
-    let told = if is(&[Error::ProducerFenced]) {
+    let error = if is(&[Error::ProducerFenced]) {
         ResponseError::InvalidProducerEpoch
     } else if is(&[Error::TransactionAbortable]) && call.head.api_version < KNOWS_ABORTABLE {
         ResponseError::InvalidTxnState
@@ -197,8 +151,8 @@ pub fn refusal_of(call: &Call, refused: &Codes, topic: &Arc<str>, index: i32) ->
         code.err()?
     };
     Some(PartitionError::new(
-        index,
-        told,
+        replica.index,
+        error,
         "the coordinator did not confirm that the partition is part of the transaction",
     ))
 }

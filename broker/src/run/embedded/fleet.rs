@@ -24,7 +24,7 @@ use crate::{
     disks::generation,
     process::BrokerProcess,
     reports,
-    run::{Running, announce_schemas, control::ControlCommand},
+    run::{Running, announce_schemas, control::ControlCommand, forwarding},
     zookeeper::Serving,
 };
 
@@ -203,6 +203,7 @@ impl Fleet {
 
     /// Stops all brokers cleanly.
     pub async fn stop_all(self) {
+        join_all(self.running.values().map(|one| forwarding::flush(&one.broker().node))).await;
         let brokers: Vec<_> = self.running.values().map(|one| one.broker().archive_services()).collect();
         join_all(brokers.iter().map(milena_archive_io::write_final_restore_point)).await;
         join_all(self.running.into_values().map(Running::stop)).await;

@@ -51,6 +51,7 @@ pub struct ReplicationMetrics {
     pub fallback: Gauge,
     pub(crate) uploads: Counter,
     pub(crate) downloads: Counter,
+    pub(crate) bypasses: Counter,
     fallback_bytes: Counter,
     total: PathCounters,
     /// Not exported to Prometheus, because the number of topics has no limit.
@@ -67,6 +68,9 @@ impl ReplicationMetrics {
         registry.register("transport_fallback", help, metrics.fallback.clone());
         let help = "Bytes of object-storage topics that were sent directly to a broker in another zone";
         registry.register("transport_fallback_bytes", help, metrics.fallback_bytes.clone());
+        let help =
+            "Times that a producer was served directly because it could not keep up through the bucket";
+        registry.register("transport_bypasses", help, metrics.bypasses.clone());
         registry.register(
             "transport_uploads",
             "Attempts to write a transport object",

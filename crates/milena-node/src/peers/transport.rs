@@ -35,7 +35,7 @@ use super::Peers;
 
 pub use link::HEARTBEAT_INTERVAL;
 pub use objects::{TransportError, read, read_locally};
-pub use routing::{ingress_in_zone, route};
+pub use routing::{can_wait_for_bucket, detect_backlog, ingress_in_zone, route};
 
 /// Runs the background tasks. Cancel it only after the client connections have closed, because their last
 /// requests need it.

@@ -7,10 +7,12 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
+    time::Duration,
 };
 
 use bytes::Bytes;
 use kafka_protocol::{
+    ResponseError,
     messages::{
         ProduceRequest, TransactionalId,
         produce_request::{PartitionProduceData, TopicProduceData},
@@ -18,12 +20,17 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use milena_crds::partition::PartitionKey;
-use milena_replicas::Partition;
+use milena_records::BatchHeader;
+use milena_replicas::{Partition, clock::steady_ms};
 use parking_lot::Mutex;
-use tokio::sync::{OwnedRwLockReadGuard, RwLock, mpsc, oneshot};
+use tokio::{
+    sync::{OwnedRwLockReadGuard, RwLock, mpsc, oneshot},
+    time::Instant,
+};
 
 use super::{
     TransportState,
+    backlog::BacklogDetector,
     budget::{Budget, Reserved},
 };
 
@@ -33,6 +40,8 @@ const MAX_OBJECT_BYTES: usize = 8 << 20;
 const MIN_OBJECTS_IN_FLIGHT: usize = 4;
 /// Estimated memory of a batch besides its records, in bytes.
 const BATCH_OVERHEAD_BYTES: usize = 1024;
+/// The tagged field of a forwarded batch that holds the leader epoch that its sender knew.
+pub(crate) const LEADER_EPOCH_TAG: i32 = 0x4d80;
 
 /// Source of the IDs of sessions and requests.
 static NEXT_ID: AtomicU64 = AtomicU64::new(0);
@@ -86,6 +95,16 @@ pub struct ProducerSession {
     routes: Mutex<HashMap<PartitionKey, Route>>,
     /// Each request in flight holds a read lock.
     in_flight: Arc<RwLock<()>>,
+    progress: Arc<Mutex<Progress>>,
+}
+
+/// The state that a session shares with its requests in flight.
+#[derive(Debug, Default)]
+struct Progress {
+    backlog: BacklogDetector,
+    /// Whether the client has sent a request while another was in flight.
+    is_pipelined: bool,
+    has_gap: bool,
 }
 
 impl Default for ProducerSession {
@@ -94,11 +113,28 @@ impl Default for ProducerSession {
             id: NEXT_ID.fetch_add(1, Relaxed),
             routes: Mutex::default(),
             in_flight: Arc::default(),
+            progress: Arc::default(),
         }
     }
 }
 
 impl ProducerSession {
+    /// Returns whether a batch without sequence numbers has lost its leader. The client's next batches may be on
+    /// their way already, and would overtake its retry.
+    pub fn has_gap(&self) -> bool {
+        self.progress.lock().has_gap
+    }
+
+    pub(crate) fn is_bypassing(&self) -> bool {
+        self.progress.lock().backlog.is_bypassing(steady_ms())
+    }
+
+    /// See [`BacklogDetector::on_request`].
+    pub(crate) fn detect_backlog(&self, timestamp: i64, limit: Duration) -> bool {
+        let limit_ms = i64::try_from(limit.as_millis()).unwrap_or(i64::MAX);
+        self.progress.lock().backlog.on_request(steady_ms(), timestamp, limit_ms)
+    }
+
     /// Returns whether batches of a partition may be in flight.
     pub fn has_route(&self, partition: PartitionKey) -> bool {
         self.routes.lock().contains_key(&partition)
@@ -107,6 +143,7 @@ impl ProducerSession {
     /// Records the routes of the next request, where `None` is a local append. If a partition's route changes,
     /// first waits for all earlier requests, because the new route could overtake the old one.
     pub async fn set_routes(&self, routes: &[(PartitionKey, Option<Route>)]) {
+        self.progress.lock().is_pipelined |= self.in_flight.try_write().is_err();
         let has_changed = |(key, new): &(_, Option<Route>)| {
             self.routes.lock().get(key).is_some_and(|old| Some(*old) != *new)
         };
@@ -124,6 +161,9 @@ pub struct ForwardedRequest {
     body: ProduceRequest,
     batches: Vec<(Arc<Partition>, usize)>,
     bytes: usize,
+    arrived_at: Instant,
+    /// Whether the client retries failed batches that the leader cannot put in order by their sequence numbers.
+    retries_unsequenced: bool,
 }
 
 impl ForwardedRequest {
@@ -134,13 +174,31 @@ impl ForwardedRequest {
             .with_transactional_id(id.map(TransactionalId))
             .with_acks(original.acks)
             .with_timeout_ms(original.timeout_ms);
-        ForwardedRequest { version, body, batches: Vec::new(), bytes: original.transactional_id.len() }
+        ForwardedRequest {
+            version,
+            body,
+            batches: Vec::new(),
+            bytes: original.transactional_id.len(),
+            arrived_at: Instant::now(),
+            retries_unsequenced: false,
+        }
+    }
+
+    /// Sets the time at which the client's request arrived.
+    pub fn with_arrival(self, arrived_at: Instant) -> ForwardedRequest {
+        ForwardedRequest { arrived_at, ..self }
     }
 
     /// Adds an authorized and validated batch.
     pub fn push(&mut self, replica: Arc<Partition>, records: Bytes) {
         let len = records.len();
-        let partition = PartitionProduceData::default().with_index(replica.index).with_records(Some(records));
+        self.retries_unsequenced |=
+            self.body.acks != 0 && BatchHeader::parse(&records).is_ok_and(|header| header.producer_id < 0);
+        let epoch = replica.leader().map_or_else(|| replica.state().leader_epoch, |known| known.epoch);
+        let partition = PartitionProduceData::default()
+            .with_index(replica.index)
+            .with_records(Some(records))
+            .with_unknown_tagged_field(LEADER_EPOCH_TAG, Bytes::copy_from_slice(&epoch.to_be_bytes()));
         let topic = TopicProduceData::default().with_topic_id(replica.topic_id);
         self.body.topic_data.push(topic.with_partition_data(vec![partition]));
         self.batches.push((replica, len));
@@ -165,11 +223,40 @@ pub(crate) struct Queued {
 
 /// What the ingress keeps of a request until the leader responds. Dropping it fails the request.
 pub(crate) struct InFlight {
-    pub results: oneshot::Sender<Vec<BatchResult>>,
     /// The replica and the size of each batch.
     pub batches: Vec<(Arc<Partition>, usize)>,
-    _memory: Reserved,
-    _session: OwnedRwLockReadGuard<()>,
+    /// The arrival time of the client's request, if it goes through the bucket.
+    pub through_bucket_since: Option<Instant>,
+    _memory: Option<Reserved>,
+    // Declared before `results`, so that the session is updated before the client can react to a failure.
+    session: SessionGuard,
+    results: oneshot::Sender<Vec<BatchResult>>,
+}
+
+impl InFlight {
+    /// Passes the leader's results to the client's connection.
+    pub fn complete(mut self, results: Vec<BatchResult>) {
+        self.session.leaves_gap &=
+            results.iter().any(|result| result.error_code == ResponseError::NotLeaderOrFollower.code());
+        drop(self.session);
+        // The client may have disconnected.
+        let _ = self.results.send(results);
+    }
+}
+
+/// Tells a session when its request is no longer in flight.
+struct SessionGuard {
+    progress: Arc<Mutex<Progress>>,
+    leaves_gap: bool,
+    _in_flight: OwnedRwLockReadGuard<()>,
+}
+
+impl Drop for SessionGuard {
+    fn drop(&mut self) {
+        let mut progress = self.progress.lock();
+        progress.has_gap |= self.leaves_gap && progress.is_pipelined;
+        progress.backlog.on_completion(steady_ms());
+    }
 }
 
 /// The admitted requests. The budget bounds this channel and all later queues.
@@ -198,13 +285,40 @@ impl TransportState {
         route: Route,
         request: ForwardedRequest,
     ) -> PendingResults {
-        let ForwardedRequest { version, body, batches, bytes } = request;
+        let memory = self.queue.budget.reserve(request.bytes).await;
+        self.enqueue(session, route, request, Some(memory)).await
+    }
+
+    /// Queues a request that an ingress sent to this broker for the partition's next leader. The request is still
+    /// in that ingress's memory budget. Reserving again could deadlock, because the ingress may be this broker.
+    pub async fn relay(
+        &self,
+        session: &ProducerSession,
+        route: Route,
+        request: ForwardedRequest,
+    ) -> PendingResults {
+        self.enqueue(session, route, request, None).await
+    }
+
+    async fn enqueue(
+        &self,
+        session: &ProducerSession,
+        route: Route,
+        request: ForwardedRequest,
+        memory: Option<Reserved>,
+    ) -> PendingResults {
+        let ForwardedRequest { version, body, batches, bytes, arrived_at, retries_unsequenced } = request;
         let (results, pending) = oneshot::channel();
         let in_flight = InFlight {
             results,
             batches,
-            _memory: self.queue.budget.reserve(bytes).await,
-            _session: session.in_flight.clone().read_owned().await,
+            through_bucket_since: route.through_bucket.then_some(arrived_at),
+            _memory: memory,
+            session: SessionGuard {
+                progress: session.progress.clone(),
+                leaves_gap: retries_unsequenced,
+                _in_flight: session.in_flight.clone().read_owned().await,
+            },
         };
         let head = RequestHead { id: NEXT_ID.fetch_add(1, Relaxed), session: session.id, version };
         // After shutdown, the request is dropped and therefore fails.

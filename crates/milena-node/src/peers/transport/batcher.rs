@@ -10,9 +10,12 @@ use bytes::Bytes;
 use milena_archive::buffers;
 use milena_replicas::{ObjectRange, TransportObject};
 use tokio::{
-    sync::mpsc::{UnboundedSender, unbounded_channel},
+    sync::{
+        mpsc::{UnboundedSender, unbounded_channel},
+        watch,
+    },
     task::JoinSet,
-    time::{Instant, sleep_until},
+    time::{Instant, timeout_at},
 };
 use tracing::warn;
 
@@ -112,6 +115,11 @@ impl Links<'_> {
     }
 }
 
+/// Waits until the open object is due, or the broker stops.
+async fn linger(due: Instant, stopping: &mut watch::Receiver<bool>) {
+    let _ = timeout_at(due, stopping.wait_for(|is_stopping| *is_stopping)).await;
+}
+
 /// Forwards the admitted requests. Never returns.
 pub async fn run(peers: &Arc<Peers>) {
     let (node, queue, cache) = (&*peers.node, &peers.node.transport.queue, &peers.node.transport.cache);
@@ -119,6 +127,7 @@ pub async fn run(peers: &Arc<Peers>) {
     let mut links = Links { peers, by_leader: HashMap::new(), tasks: JoinSet::new() };
     let (mut open, mut direct) = (OpenObject::default(), OpenObject::default());
     let (mut due, mut uploads) = (Instant::now(), Uploads::new(node));
+    let mut stopping = node.transport.is_stopping.subscribe();
     loop {
         tokio::select! {
             Some(request) = requests.recv() => {
@@ -133,7 +142,7 @@ pub async fn run(peers: &Arc<Peers>) {
                     links.send(std::mem::take(&mut direct).encode(cache).1);
                 }
             }
-            () = sleep_until(due), if open.bytes > 0 => uploads.push(std::mem::take(&mut open).encode(cache)),
+            () = linger(due, &mut stopping), if open.bytes > 0 => uploads.push(std::mem::take(&mut open).encode(cache)),
             Some((object, mut sections)) = uploads.next() => {
                 if let Some(object) = object {
                     set_ranges(object, &mut sections);

@@ -36,6 +36,26 @@ pub fn record(node: &Node, error: &TransportError) {
     }
 }
 
+/// Watches the delay that clients see, from a request's arrival to its results. A bucket can meet every timeout
+/// and still be too slow, because a request waits for memory, for other uploads, for a write and for a read.
+#[derive(Default)]
+pub struct DelayMonitor {
+    late_since: Option<Instant>,
+}
+
+impl DelayMonitor {
+    /// Handles a request that has succeeded. Falls back once all requests have been late for a whole timeout. A
+    /// stalled replica does not cause that, because the requests that it delayed complete together.
+    pub fn on_success(&mut self, node: &Node, arrived_at: Instant) {
+        let config = node.config();
+        if arrived_at.elapsed() <= config.transport_linger + config.transport_timeout {
+            self.late_since = None;
+        } else if self.late_since.get_or_insert_with(Instant::now).elapsed() >= config.transport_timeout {
+            record(node, &TransportError::Backlog);
+        }
+    }
+}
+
 /// Probes the bucket whenever it is avoided, and ends the fallback once it works. Never returns.
 pub async fn recover(node: &Node) {
     let failure = &node.transport.failure;
@@ -57,6 +77,10 @@ pub async fn recover(node: &Node) {
 async fn probe(node: &Node) -> Result<(), TransportError> {
     let bytes = Bytes::from_static(&[0; 4096]);
     let object = describe(node, &bytes)?;
-    within_timeout(node, upload(node, object, bytes)).await?;
-    within_timeout(node, download(node, object)).await.map(drop)
+    // Records need a write and a read, so both share one timeout.
+    within_timeout(node, async {
+        upload(node, object, bytes).await?;
+        download(node, object).await.map(drop)
+    })
+    .await
 }

@@ -12,7 +12,10 @@ use parking_lot::Mutex;
 use tokio::{sync::mpsc, time::timeout};
 use tracing::debug;
 
-use super::wire::{Delivery, Reply, Request};
+use super::{
+    fallback::DelayMonitor,
+    wire::{Delivery, Reply, Request},
+};
 use crate::{
     metrics::ReplicationPath,
     peers::{
@@ -116,17 +119,20 @@ impl Link<'_> {
 
     async fn receive(&self, read_results: mpsc::Sender<bool>) -> io::Result<()> {
         let mut frames = Frames::new(self.peers.node.config().max_frame_bytes);
+        let mut delays = DelayMonitor::default();
         loop {
             let frame = timeout(READ_TIMEOUT, frames.next(&self.connection)).await??;
             match Reply::decode(frame).map_err(io::Error::other)? {
                 Reply::Read(was_read) => read_results.try_send(was_read).map_err(io::Error::other)?,
                 Reply::Results(all) => {
-                    let mut in_flight = self.in_flight.lock();
                     for (id, results) in all {
-                        if let Some(request) = in_flight.remove(&id) {
-                            // The client may have disconnected.
-                            let _ = request.results.send(results);
+                        let Some(request) = self.in_flight.lock().remove(&id) else { continue };
+                        if let Some(arrived_at) = request.through_bucket_since
+                            && results.iter().all(|result| result.error_code == 0)
+                        {
+                            delays.on_success(&self.peers.node, arrived_at);
                         }
+                        request.complete(results);
                     }
                 }
             }

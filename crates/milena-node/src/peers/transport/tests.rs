@@ -8,9 +8,11 @@ use futures::{
 use milena_admin::BrokerCondition;
 use milena_archive::bucket::{Bucket, Faults};
 use milena_control::cluster::{BrokerInfo, ClusterImage};
-use milena_replicas::TransportObject;
+use milena_protocol::ProduceRequest;
+use milena_records::BatchBuilder;
+use milena_replicas::{TransportObject, testing::leads};
 use tempfile::TempDir;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
 use super::{
@@ -21,7 +23,7 @@ use crate::{
     memory::Budgets,
     node::{Node, ObjectStorage, OriginTopic, StorageHandle},
     testing,
-    transport_state::{BatchResult, TransportState, cache::Cache},
+    transport_state::{BatchResult, ForwardedRequest, ProducerSession, Route, TransportState, cache::Cache},
 };
 
 const FIRST_BYTES: [Span; 1] = [Span { position: 0, len: 3 }];
@@ -110,6 +112,40 @@ async fn hanging_bucket_costs_one_timeout_and_is_used_again_when_it_recovers() {
         assert_eq!(node.transport.fallback_reason().is_some(), hangs);
     }
     write().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn lasting_delay_causes_a_fallback_but_one_stall_does_not() {
+    let ((node, ..), mut delays) = (&node_with_bucket(), fallback::DelayMonitor::default());
+    for (delay_ms, falls_back) in [(9_000, false), (400, false), (3_650, false), (3_650, true)] {
+        let arrived_at = Instant::now();
+        sleep(Duration::from_millis(delay_ms)).await;
+        (0..100).for_each(|_| delays.on_success(node, arrived_at));
+        assert_eq!(node.transport.fallback_reason().is_some(), falls_back);
+    }
+}
+
+#[tokio::test]
+async fn failed_batch_leaves_a_gap_only_if_its_retry_could_be_overtaken() {
+    // The parameters are `acks`, the producer ID, and whether the next request arrives before the failure.
+    for (acks, producer_id, is_pipelined, has_gap) in
+        [(-1, -1, true, true), (0, -1, true, false), (-1, 7, true, false), (-1, -1, false, false)]
+    {
+        let (transport, session) = (TransportState::new(Budgets::default()), ProducerSession::default());
+        let mut original = ProduceRequest::read(0, Bytes::from_static(&[0; 10])).unwrap();
+        original.acks = acks;
+        let mut batch = BatchBuilder::new(0).producer(producer_id, 0, 0);
+        batch.append(0, None, None, &[]).unwrap();
+        let mut request = ForwardedRequest::new(9, &original);
+        request.push(Arc::new(leads(4)), batch.build().unwrap());
+        let results = transport.forward(&session, Route { leader: 1, through_bucket: true }, request).await;
+        if is_pipelined {
+            session.set_routes(&[]).await;
+        }
+        drop(transport);
+        results.await.unwrap_err();
+        assert_eq!(session.has_gap(), has_gap);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -10,20 +10,18 @@ use futures::{StreamExt as _, future::BoxFuture, stream::FuturesOrdered};
 use milena_replicas::TransportObject;
 use tokio::time::Instant;
 
-use super::{TransportError, fallback, objects};
+use super::objects;
 use crate::node::Node;
 
 /// The smallest window, in full objects.
 const MIN_WINDOW: usize = 2;
 /// The window shrinks if an upload takes longer than the timeout divided by this number.
 const SLOW_DIVISOR: u32 = 4;
-/// Number of timeouts for which an object may wait for the window before the bucket counts as too slow.
-const MAX_QUEUED_TIMEOUTS: u32 = 4;
 
 /// The objects that are waiting or being written. `T` is passed through with each object.
 pub struct Uploads<'a, T> {
     node: &'a Node,
-    waiting: VecDeque<(Instant, Bytes, T)>,
+    waiting: VecDeque<(Bytes, T)>,
     running: FuturesOrdered<BoxFuture<'a, Finished<T>>>,
     running_bytes: usize,
     /// The limit of `running_bytes`, in full objects.
@@ -48,8 +46,8 @@ impl<'a, T: Send + 'a> Uploads<'a, T> {
         }
     }
 
-    pub fn push(&mut self, (content, attached): (Bytes, T)) {
-        self.waiting.push_back((Instant::now(), content, attached));
+    pub fn push(&mut self, object: (Bytes, T)) {
+        self.waiting.push_back(object);
     }
 
     /// Waits for the oldest upload, whose object is `None` if it failed. This method is cancel safe.
@@ -68,12 +66,9 @@ impl<'a, T: Send + 'a> Uploads<'a, T> {
     fn fill_window(&mut self) {
         let node = self.node;
         while self.running_bytes < self.window * node.transport.queue.object_bytes()
-            && let Some((queued_at, content, attached)) = self.waiting.pop_front()
+            && let Some((content, attached)) = self.waiting.pop_front()
         {
             let (bytes, began) = (content.len(), Instant::now());
-            if began - queued_at > node.config().transport_timeout * MAX_QUEUED_TIMEOUTS {
-                fallback::record(node, &TransportError::Backlog);
-            }
             self.running_bytes += bytes;
             self.running.push_back(Box::pin(async move {
                 let object = objects::write(node, content).await.ok();

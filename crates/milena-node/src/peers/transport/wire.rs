@@ -16,18 +16,22 @@
 //! section     (request id u64, session u64, client's API version i16, length u32, Produce v13 body)*
 //! ```
 //!
-//! An object in the bucket consists of one section per leader.
+//! An object in the bucket consists of one section per leader. Each batch of a Produce body has a tagged field with
+//! the leader epoch (i32) that its sender knew. Older releases omit and ignore it.
 
 use std::{io, ops::Range};
 
 use bytes::{Buf, BufMut, Bytes};
-use kafka_protocol::{messages::ProduceRequest, protocol::Encodable as _};
+use kafka_protocol::{
+    messages::ProduceRequest,
+    protocol::{Decodable as _, Encodable as _},
+};
 use milena_replicas::{ObjectRange, TransportObject};
 use uuid::Uuid;
 
 use crate::{
     peers::wire::WireError,
-    transport_state::{BatchResult, RequestHead},
+    transport_state::{BatchResult, RequestHead, ingress::LEADER_EPOCH_TAG},
 };
 
 /// The version in which forwarded Produce requests are encoded. It identifies topics by ID.
@@ -266,6 +270,17 @@ pub fn decode_section(section: Bytes) -> Result<Vec<(RequestHead, Bytes)>, WireE
         };
         Ok((head, get_bytes(frame)?))
     })
+}
+
+/// Returns the leader epoch of each batch in a request's body, or `None` if the sender does not report them.
+pub fn leader_epochs(mut body: Bytes) -> Option<Vec<i32>> {
+    // The decoder trusts array lengths, so check them first.
+    milena_protocol::ProduceRequest::read(PRODUCE_VERSION, body.clone()).ok()?;
+    let topics = ProduceRequest::decode(&mut body, PRODUCE_VERSION).ok()?.topic_data;
+    let batches = topics.into_iter().flat_map(|topic| topic.partition_data);
+    batches
+        .map(|mut batch| batch.unknown_tagged_fields.remove(&LEADER_EPOCH_TAG)?.try_get_i32().ok())
+        .collect()
 }
 
 pub(crate) fn put_object(object: &TransportObject, out: &mut impl BufMut) {

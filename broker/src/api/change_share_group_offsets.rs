@@ -90,6 +90,13 @@ async fn alter_offsets(
         }
         topics.push(AlteredTopic { topic_name: asked.topic_name, topic_id, partitions });
     }
+    // The coordinator would create the group, although the request may change nothing.
+    let denied = Error::TopicAuthorizationFailed.code();
+    if offsets.is_empty()
+        && topics.iter().flat_map(|topic| &topic.partitions).any(|one| one.error_code == denied)
+    {
+        return Ok(topics);
+    }
     let altered = coordinators.groups.ask(&group_id, |coordinator, token, now_ms, effects| {
         show_topics(coordinator, &call.node);
         coordinator.alter_share_offsets(&group_id, offsets, token, now_ms, effects);

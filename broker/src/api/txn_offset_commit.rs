@@ -88,7 +88,8 @@ pub async fn handle(
     if caught_up.is_err() {
         retry_unknown(&mut answers);
     }
-    if refused.is_some() {
+    // A request that may commit nothing must not open the transaction.
+    if topics.is_empty() {
         return response(answers);
     }
     let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
@@ -110,7 +111,6 @@ pub async fn handle(
         joined = Err(code);
     }
     match joined {
-        Ok(_) if commit.topics.is_empty() => {}
         Ok(guard) => {
             let transaction = InTransaction { id, producer, guard, version };
             if !fill_proxied(&mut answers, mirrors.relay.commit(&commit, Some(transaction)).await) {

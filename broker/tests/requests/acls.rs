@@ -6,6 +6,7 @@
 //! `allow.everyone.if.no.acl.found=true`.
 
 mod refused;
+mod side_effects;
 mod single_acl;
 
 use std::net::{Ipv4Addr, SocketAddr, TcpStream, ToSocketAddrs as _};

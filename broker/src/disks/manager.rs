@@ -18,6 +18,7 @@ use milena_node::{
     node::{Node, generation},
     peers::Peers,
 };
+use milena_records::deletion;
 use milena_replicas::{Hosted, HostedTopic, Partition, View};
 use milena_replication::Source;
 use milena_storage::{Garbage, LogDir, LogDirs, PartitionDir, TopicPartition};
@@ -170,7 +171,12 @@ impl Manager {
         self.hide_removed_topics(&image);
         let view = self.node.view();
         let is_gone = |id: &Uuid| image.deleted.contains(id);
-        if !view.image.away.ptr_eq(&image.away) && view.image.away.keys().any(is_gone) {
+        // Logs of unknown topics need another scan once their topic is deleted or brought back.
+        let is_settled =
+            |id: &Uuid| !view.image.known.contains(id) && (is_gone(id) || image.known.contains(id));
+        if (!view.image.away.ptr_eq(&image.away) && view.image.away.keys().any(is_gone))
+            || self.closed_topics.iter().flatten().any(is_settled)
+        {
             self.orphans_scanned = false;
         }
         let (hosted, moved) = block_in_place(|| self.open_and_close(&view, &image, all));
@@ -341,8 +347,9 @@ impl Manager {
     /// Deletes the logs of each topic whose KafkaTopic is missing, once the control plane has recorded that
     /// the topic was deleted. Until then, the topic is only hidden from clients.
     fn drop_deleted(&mut self, image: &ClusterImage) {
-        let deleted: Vec<Uuid> =
-            self.hidden.keys().copied().filter(|id| image.deleted.contains(id)).collect();
+        let is_deleted =
+            |id: &Uuid| deletion::may_remove_topic_logs(image.deleted.contains(id), image.known.contains(id));
+        let deleted: Vec<Uuid> = self.hidden.keys().copied().filter(is_deleted).collect();
         for id in deleted {
             for replica in self.hidden.remove(&id).iter().flat_map(|topic| topic.open.values()) {
                 self.delete(replica);

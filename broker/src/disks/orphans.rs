@@ -7,6 +7,7 @@ use std::collections::HashSet;
 
 use milena_control::cluster::ClusterImage;
 use milena_node::retention::remove_later;
+use milena_records::deletion;
 use milena_replicas::Hosted;
 use milena_storage::{Garbage, LogDir, LogDirs, PartitionDir, StorageError, TopicPartition};
 use tracing::{info, warn};
@@ -66,10 +67,12 @@ fn scan_dir(
 ) -> Result<(), StorageError> {
     for PartitionDir { topic_partition, topic_id, path } in dir.closed(is_open(image, hosted))? {
         let Some(id) = topic_id else { continue };
+        let is_deleted =
+            deletion::may_remove_topic_logs(image.deleted.contains(&id), image.known.contains(&id));
         if path != dir.partition_path(&topic_partition) {
             // The log is not at its partition's usual path. Its directory was renamed to make way for a new
             // topic with the same name.
-            if image.deleted.contains(&id) && !image.known.contains(&id) {
+            if is_deleted {
                 info!(partition = %topic_partition, topic_id = %id, path = %path.display(), "log of a deleted topic removed");
                 remove_later(Garbage::directory(path));
                 leftovers.deleted += 1;
@@ -79,7 +82,7 @@ fn scan_dir(
             continue;
         }
         let state = image.topic_by_id(id).and_then(|topic| topic.partition(topic_partition.partition()));
-        if let Some(state) = state.filter(|state| !state.replicas.contains(&me)) {
+        if let Some(state) = state.filter(|state| deletion::may_remove_replica(me, &state.replicas)) {
             info!(partition = %topic_partition, topic_id = %id, %state, "removing a replica that was reassigned while this broker was down");
             remove_later(dir.delete_partition(&topic_partition)?);
             leftovers.moved += 1;
@@ -92,7 +95,7 @@ fn scan_dir(
             leftovers.closed_topics.insert(id);
             continue;
         }
-        if image.deleted.contains(&id) {
+        if is_deleted {
             info!(partition = %topic_partition, topic_id = %id, "removing the log of a topic that was deleted while this broker was down");
             remove_later(dir.delete_partition(&topic_partition)?);
             leftovers.deleted += 1;
@@ -100,7 +103,7 @@ fn scan_dir(
             warn!(
                 partition = %topic_partition, topic_id = %id, path = %path.display(),
                 "found a log that matches no KafkaTopic; it is kept but not served. To recover it, create a KafkaTopic \
-                 with the annotation milena.dev/topic-id; to discard it, remove the directory"
+                 with the annotation milena.dev/topic-id; to discard it, then delete that KafkaTopic"
             );
             leftovers.unknown += 1;
             leftovers.closed_topics.insert(id);

@@ -8,6 +8,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use milena_control::cluster::Topic;
+use milena_records::deletion;
 use milena_replicas::{Hosted, HostedTopic, Partition};
 use milena_replication::Source;
 use tracing::info;
@@ -25,7 +26,7 @@ pub fn remove_reassigned(hosted: &mut Hosted, topic: &Topic, me: i32) -> Vec<Arc
     let stops = |(index, replica): &(&i32, &Arc<Partition>)| {
         let Some(state) = topic.partition(**index).filter(|_| elsewhere(index)) else { return false };
         replica.act_on(state, Source::Store);
-        !replica.state().replicas.contains(&me)
+        deletion::may_remove_replica(me, &replica.state().replicas)
     };
     let gone: BTreeMap<i32, Arc<Partition>> =
         known.open.iter().filter(stops).map(|(index, replica)| (*index, replica.clone())).collect();

@@ -29,3 +29,37 @@ pub fn may_drop_uploaded(uploaded_bytes: u64, found_bytes: Option<u64>) -> bool 
 pub fn may_delete_object(delete_at_ms: i64, in_restore_point: bool, now_ms: i64) -> bool {
     delete_at_ms <= now_ms && !in_restore_point
 }
+
+/// Returns whether compaction may remove the record at `offset`, given the newest offset of its key.
+#[inline]
+pub fn may_compact(offset: i64, newest_offset: Option<i64>) -> bool {
+    newest_offset.is_some_and(|newest| newest > offset)
+}
+
+/// Returns whether compaction may remove a tombstone or transaction marker. It must stay while the bucket may
+/// have records that it applies to (rule 18).
+pub fn may_remove_tombstone(horizon_ms: Option<i64>, covers_bucket: bool, now_ms: i64) -> bool {
+    !covers_bucket && horizon_ms.is_some_and(|horizon_ms| horizon_ms <= now_ms)
+}
+
+/// Returns whether a group's committed offset may be removed.
+pub fn may_expire_offset(expires_ms: i64, is_subscribed: impl FnOnce() -> bool, now_ms: i64) -> bool {
+    expires_ms <= now_ms && !is_subscribed()
+}
+
+/// Returns whether a topic without a KafkaTopic may be deleted permanently. `is_due` means that its time is up
+/// or that a disk needs the space. `is_disputed` means that the resources may come from a backup, after which
+/// the topic was in use.
+pub fn may_purge_topic(is_due: bool, is_disputed: bool) -> bool {
+    is_due && !is_disputed
+}
+
+/// Returns whether a broker may remove a topic's logs. A missing resource is never enough (rule 12).
+pub fn may_remove_topic_logs(deletion_is_recorded: bool, has_partition_state: bool) -> bool {
+    deletion_is_recorded && !has_partition_state
+}
+
+/// Returns whether a broker may remove its log of a partition whose newest state lists `replicas` (rule 14).
+pub fn may_remove_replica(broker: i32, replicas: &[i32]) -> bool {
+    !replicas.contains(&broker)
+}

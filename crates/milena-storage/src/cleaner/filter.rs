@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use milena_records::{Batch, BatchBuilder, BatchHeader, Header, Record, RecordsError};
+use milena_records::{Batch, BatchBuilder, BatchHeader, Header, Record, RecordsError, deletion};
 
 use super::{
     offset_map::{Full, OffsetMap},
@@ -159,15 +159,15 @@ impl Filter<'_> {
         // Compacted topics reject records without a key, so this record was written before compaction was
         // enabled. It is dropped.
         let Some(key) = record.key else { return false };
-        if self.map.get(key).is_some_and(|newest| newest > record.offset) {
+        if deletion::may_compact(record.offset, self.map.get(key)) {
             return false;
         }
         record.value.is_some() || !horizon_has_passed
     }
 
     fn horizon_has_passed(&self, header: &BatchHeader) -> bool {
-        self.delete_retention_ms.is_some()
-            && header.delete_horizon().is_some_and(|horizon| horizon <= self.trusted_now_ms)
+        let covers_bucket = self.delete_retention_ms.is_none();
+        deletion::may_remove_tombstone(header.delete_horizon(), covers_bucket, self.trusted_now_ms)
     }
 
     fn lacks_horizon(&self, header: &BatchHeader) -> bool {

@@ -2,6 +2,8 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
+use milena_records::deletion;
+
 use super::{Log, open::Listing};
 use crate::{clock, error::StorageError, garbage::Garbage, reader::LogReader, segment::Segment};
 
@@ -113,15 +115,15 @@ impl Log {
     }
 
     fn beyond_retention_bytes(&self, high_watermark: i64) -> usize {
-        let Ok(limit) = u64::try_from(self.config.retention_bytes) else { return 0 };
-        let mut excess = self.size_in_bytes().saturating_sub(limit);
-        let mut count = 0usize;
-        for segment in self.deletable(high_watermark) {
-            let Some(left) = excess.checked_sub(segment.size()) else { break };
-            excess = left;
-            count = count.saturating_add(1);
+        if self.config.retention_bytes < 0 {
+            return 0;
         }
-        count
+        let mut remaining = self.size_in_bytes();
+        let may_trim = |segment: &&Arc<Segment>| {
+            remaining = remaining.saturating_sub(segment.size());
+            deletion::may_trim(remaining, self.config.retention_bytes)
+        };
+        self.deletable(high_watermark).iter().take_while(may_trim).count()
     }
 
     fn delete_first(&mut self, count: usize) -> Result<Garbage, StorageError> {
@@ -166,7 +168,7 @@ impl Log {
 
 /// Counts the leading segments whose records are all older than `age_ms`.
 fn count_older(segments: &[Arc<Segment>], now_ms: i64, age_ms: i64) -> Result<usize, StorageError> {
-    let is_older = |time: i64| now_ms.saturating_sub(time) > age_ms;
+    let is_older = |time: i64| deletion::may_expire(time, age_ms, now_ms);
     for (count, segment) in segments.iter().enumerate() {
         let all_are = match segment.max_timestamp()?.timestamp {
             -1 => is_older(segment.modified_ms()?),

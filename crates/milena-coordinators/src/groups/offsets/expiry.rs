@@ -1,5 +1,7 @@
 use std::sync::Arc;
 
+use milena_records::deletion;
+
 use super::store::{CommittedOffset, Offsets};
 
 /// The start of the retention period of a group's offsets (KIP-211).
@@ -12,15 +14,12 @@ pub(crate) enum ExpiryBase {
 }
 
 impl ExpiryBase {
-    fn is_expired(self, offset: &CommittedOffset, now_ms: i64, retention_ms: i64) -> bool {
-        if let Some(expire_timestamp_ms) = offset.value.expire_timestamp_ms {
-            return now_ms >= expire_timestamp_ms;
-        }
+    fn expires_ms(self, offset: &CommittedOffset, retention_ms: i64) -> i64 {
         let base_ms = match self {
             Self::Commit => offset.value.commit_timestamp_ms,
             Self::Since(since_ms) => since_ms,
         };
-        now_ms.saturating_sub(base_ms) >= retention_ms
+        offset.value.expire_timestamp_ms.unwrap_or(base_ms.saturating_add(retention_ms))
     }
 }
 
@@ -36,7 +35,11 @@ impl Offsets {
     ) -> Vec<(Arc<str>, i32)> {
         self.iter()
             .filter(|(topic, _, offset)| {
-                base.is_expired(offset, now_ms, retention_ms) && !is_subscribed(topic)
+                deletion::may_expire_offset(
+                    base.expires_ms(offset, retention_ms),
+                    || is_subscribed(topic),
+                    now_ms,
+                )
             })
             .filter(|(topic, partition, _)| !self.is_in_flight(topic, *partition))
             .map(|(topic, partition, _)| (topic.clone(), partition))

@@ -9,7 +9,7 @@ mod tests;
 pub use objects::{
     bootstrap_service, broker_host, broker_of_lease, broker_of_pod, broker_service, ca_config_map, ca_secret,
     chunk_of_object, config_map, credentials_secret, external_service, headless_service, kafka_uuid, lease,
-    listeners_secret, partitions_object, pod, restored_user, stateful_set, zookeeper_service,
+    listeners_secret, parse_topic_id, partitions_object, pod, restored_user, stateful_set, zookeeper_service,
 };
 pub use topic::{
     InvalidName, MAX_TOPIC_NAME, SHARE_STATE_TOPIC, check_topic_name, is_internal, metric_name, object_name,

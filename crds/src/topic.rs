@@ -167,13 +167,13 @@ impl KafkaTopic {
     /// Returns the topic id. It comes from the annotation, which survives backup and restore; else from the
     /// status, in case the annotation was lost; else from the object's UID.
     ///
-    /// Returns `None` if the object is not yet stored in the API server, or if the annotation is not a UUID.
+    /// Returns `None` if the object is not yet stored in the API server, or if the annotation is invalid.
     #[must_use]
     pub fn topic_id(&self) -> Option<Uuid> {
         let noted = self.annotations().get(names::TOPIC_ID);
         let known = || self.status.as_ref().and_then(|status| status.topic_id.as_ref());
         match noted.or_else(known) {
-            Some(id) => Uuid::parse_str(id).ok(),
+            Some(id) => names::parse_topic_id(id),
             None => self.own_id(),
         }
     }

@@ -126,7 +126,6 @@ fn numbered<T: std::str::FromStr + ToString>(cluster: &str, name: &str) -> Optio
 /// padding.
 #[must_use]
 pub fn kafka_uuid(id: Uuid) -> String {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     // 128 bits are 21 groups of 6 bits plus 2 bits, which become the high bits of the last group.
     let bits = id.as_u128();
     (0..22u32)
@@ -142,4 +141,16 @@ pub fn kafka_uuid(id: Uuid) -> String {
 #[must_use]
 pub fn restored_user(cluster: &str, user: &str) -> String {
     super::object_name_in(cluster, &format!("restored-{user}"))
+}
+
+/// The digits of URL-safe Base64.
+const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+
+/// Parses a topic ID, given as a UUID or in the Base64 form that Kafka's tools print.
+#[must_use]
+pub fn parse_topic_id(text: &str) -> Option<Uuid> {
+    let Ok([digits @ .., last]) = <[u8; 22]>::try_from(text.as_bytes()) else { return text.parse().ok() };
+    let value = |digit| ALPHABET.iter().zip(0u128..).find(|(known, _)| **known == digit).map(|(_, six)| six);
+    let high = digits.into_iter().try_fold(0u128, |bits, digit| Some(bits << 6 | value(digit)?))?;
+    Some(Uuid::from_u128(high << 2 | value(last)? >> 4)).filter(|id| kafka_uuid(*id) == text)
 }

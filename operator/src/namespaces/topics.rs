@@ -97,7 +97,7 @@ fn may_have_records(topic: &KafkaTopic) -> bool {
 }
 
 fn annotated_topic_id(topic: &KafkaTopic) -> Option<Uuid> {
-    topic.annotations().get(names::TOPIC_ID).and_then(|text| text.parse().ok())
+    topic.annotations().get(names::TOPIC_ID).and_then(|text| names::parse_topic_id(text))
 }
 
 /// Plans what to do with a delegate (the copy in the cluster's namespace) when the application's KafkaTopic

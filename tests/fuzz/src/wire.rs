@@ -225,6 +225,9 @@ pub fn group_record(input: &[u8]) {
 #[allow(clippy::expect_used)]
 pub fn partition_state(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
+    if let Some(id) = milena_crds::names::parse_topic_id(&text) {
+        assert_eq!(milena_crds::names::parse_topic_id(&milena_crds::names::kafka_uuid(id)), Some(id));
+    }
     if let Ok(key) = text.parse::<PartitionKey>() {
         assert_eq!(key.to_string(), text, "a key does not round-trip");
     }

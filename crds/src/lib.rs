@@ -28,6 +28,7 @@ pub mod own;
 pub mod partition;
 pub mod partitions;
 pub mod restore;
+pub mod rollback;
 pub mod rules;
 pub mod schema;
 pub mod settings;

@@ -13,6 +13,7 @@ mod group_table;
 mod kind;
 mod offset_reset;
 mod refused;
+pub mod retention;
 mod row;
 mod schema;
 mod topic;

@@ -17,7 +17,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use milena_controller::broker::{self, Broker, Liveness};
 use milena_controller::lease::{Instant, LeaseSnapshot, Leases, Verdict};
-use milena_crds::{KafkaPartitions, names, partition::Offline};
+use milena_crds::{KafkaPartitions, names, partition::Offline, rollback::RollbackReport};
 use milena_internal::introduction::members::{Members, Registration};
 use milena_internal::{Endpoint, PublicKey};
 
@@ -58,6 +58,8 @@ struct BrokerState {
     parsed: Option<ParsedLease>,
     /// The time and content of the broker's last Lease renewal.
     renewed: Option<(Instant, Broker)>,
+    /// Whether the broker was seen to renew this Lease. Until then, the Lease may come from a backup.
+    is_lease_current: bool,
     /// The node of the broker's pod.
     node: Option<String>,
     /// The IP address of the broker's pod.
@@ -222,6 +224,11 @@ impl Brokers {
         if is_held && record.parsed.as_ref().is_none_or(|before| before.renew_time != parsed.renew_time) {
             record.renewed = Some((now, parsed.published.broker.clone()));
         }
+        let was_current = record.is_lease_current;
+        record.is_lease_current = record
+            .parsed
+            .as_ref()
+            .is_some_and(|before| was_current || before.renew_time != parsed.renew_time);
         if !is_held {
             // A broker clears its Lease's holder at the end of a clean shutdown, so this process has exited.
             self.leases.gone(id, epoch);
@@ -549,6 +556,17 @@ impl Brokers {
     /// Returns the total number of bytes that new replicas still have to copy.
     pub fn bytes_to_send(&self) -> i64 {
         self.parsed_leases().fold(0, |sum, (_, parsed)| sum.saturating_add(parsed.bytes_to_send))
+    }
+
+    /// Returns a broker's report about restored resources.
+    pub fn rollback_report(&self, broker: i32) -> Option<&RollbackReport> {
+        self.records.get(&broker)?.parsed.as_ref()?.published.rollback.as_ref()
+    }
+
+    /// Returns whether a broker has renewed its Lease, which it does only after comparing the resources with
+    /// its own state.
+    pub fn has_renewed(&self, broker: i32) -> bool {
+        self.records.get(&broker).is_some_and(|record| record.is_lease_current && record.parsed.is_some())
     }
 
     /// Returns the object storage status that each broker reports.

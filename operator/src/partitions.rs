@@ -258,6 +258,7 @@ impl Task {
             let moved = status.map_or(0, |status| status.partitions_moved);
             state.controller.take_over(usize::try_from(moved).unwrap_or_default());
         }
+        state.apply_rollback_reports();
         state.controller.confirm_alive(confirmed);
         let (plan, versions) = state.plan(now_in_seconds());
         let (summary, first) = (summarize(state), !std::mem::replace(&mut state.planned, true));

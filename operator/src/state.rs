@@ -449,7 +449,13 @@ impl Clusters {
         self.change(&cluster, |state| {
             state.backup.record_metadata("leases", &name, lease.as_ref().map(|lease| &lease.metadata));
             let is_changed = match lease {
-                Some(lease) => state.brokers.apply_lease(&cluster.1, &lease, live, now),
+                Some(lease) => {
+                    // Overdue topics can expire after a broker's first renewal.
+                    let unconfirmed = names::broker_of_lease(&cluster.1, &name)
+                        .filter(|id| !state.brokers.has_renewed(*id));
+                    state.brokers.apply_lease(&cluster.1, &lease, live, now)
+                        || unconfirmed.is_some_and(|id| state.brokers.has_renewed(id))
+                }
                 None => state.brokers.remove_lease(&cluster.1, &name),
             };
             if is_changed { Wake::Partitions } else { Wake::Neither }

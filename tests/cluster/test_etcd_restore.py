@@ -84,7 +84,8 @@ def conditions(space):
 def adopt(space, id, late):
     """Adopts a topic created after the backup, whose KafkaTopic is lost but whose records are still on disk."""
     assert space.get("kafkatopic", "late") is None
-    space.apply(topic("late", NAME, 2, annotations={"milena.dev/topic-id": id}, replicas=3))
+    until("the topic is reported", lambda: f"late (ID {id})" in conditions(space)["TopicsRecovered"]["message"])
+    space.run("exec", f"{NAME}-0", "--", "milena", "topics", "restore", "--missing")
     space.wait_ready("kafkatopic", "late")
     late.check()
 

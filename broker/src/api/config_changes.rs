@@ -81,6 +81,12 @@ pub async fn apply(
     }
 }
 
+/// Returns whether some configs in effect differ from the restored resources (safety rule 25). A request for
+/// a value that is already in effect must then be stored, or accepting the restore would undo it.
+fn has_kept_configs(call: &Call) -> bool {
+    !call.node.control.rollback_report().kept.is_empty()
+}
+
 async fn apply_to_topic(
     call: &Call,
     name: &str,
@@ -104,7 +110,7 @@ async fn apply_to_topic(
     for (name, value) in &mut changes {
         *value = value.take().map(|value| canonical(name, &value));
     }
-    if validate_only || after(&topic.config, &changes) == topic.config {
+    if validate_only || (after(&topic.config, &changes) == topic.config && !has_kept_configs(call)) {
         return Ok(());
     }
     call.node.control.alter_topic(&topic.name, changes.clone()).await?;
@@ -146,7 +152,7 @@ pub async fn apply_to_brokers(
             *given = broker_setting(name).map_or_else(|| given.clone(), |row| row.kind.canonical(given));
         }
     }
-    if validate_only || are_changes_applied(&changes, set) {
+    if validate_only || (are_changes_applied(&changes, set) && !has_kept_configs(call)) {
         return Ok(());
     }
     let one = (scope == Scope::OneBroker).then_some(call.node.id);

@@ -53,6 +53,10 @@ pub async fn handle(
     let mut response = DescribeClusterResponse::default();
     if request.unknown_tagged_fields.contains_key(&CONDITIONS_TAG) {
         let mut conditions = health::conditions(peers);
+        for (kind, reason, message) in call.node.control.rollback_conditions() {
+            let (broker, kind, reason) = (call.node.id, kind.to_owned(), reason.to_owned());
+            conditions.push(BrokerCondition { broker, kind, reason, message });
+        }
         if call.is_allowed_on_cluster(AclOperation::Describe).await {
             conditions.extend(call.node.object_storage.get().and_then(|storage| storage.condition()));
             conditions.extend(coordinators.missing_mirror_condition());

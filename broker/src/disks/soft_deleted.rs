@@ -10,7 +10,8 @@ use milena_coordinators::transactions::{Marker, Producer};
 use milena_crds::deleted::DeletedTopic;
 use milena_node::node::Node;
 use milena_node::retention;
-use milena_replicas::{Hosted, Partition, View};
+use milena_records::deletion;
+use milena_replicas::{Hosted, Partition};
 use milena_storage::{CheckpointedOffsets, LogDir, LogDirs, PartitionDir, StorageError, TopicPartition};
 use tracing::{error, info, warn};
 use uuid::Uuid;
@@ -99,18 +100,22 @@ pub fn end_open_transactions(replica: &Partition) {
     }
 }
 
-/// Returns the bytes that soft-deleted topics use on this broker, by topic ID.
+/// Returns the bytes that soft-deleted and missing topics use on this broker, by topic ID.
 ///
 /// # Errors
 /// A directory cannot be read.
-pub fn sizes(dirs: &LogDirs, view: &View) -> Result<HashMap<Uuid, u64>, StorageError> {
+pub fn sizes(node: &Node) -> Result<HashMap<Uuid, u64>, StorageError> {
     let mut sizes: HashMap<Uuid, u64> = HashMap::new();
-    if view.image.away.is_empty() {
+    let (view, rollback) = (node.view(), node.control.rollback_report());
+    if view.image.away.is_empty() && rollback.missing.is_empty() {
         return Ok(sizes);
     }
-    for dir in dirs.in_service() {
+    for dir in node.dirs.in_service() {
         for log in closed(dir, &view.hosted)? {
-            if let Some(id) = log.topic_id.filter(|id| view.image.away.contains_key(id)) {
+            if let Some(id) = log
+                .topic_id
+                .filter(|id| view.image.away.contains_key(id) || rollback.missing.contains_key(id))
+            {
                 let size = sizes.entry(id).or_default();
                 *size = size.saturating_add(dir.size_of(&log)?);
             }
@@ -129,10 +134,14 @@ pub fn purge_if_low_on_space(dirs: &LogDirs, node: &Node) {
     if view.image.away.is_empty() || short.peek().is_none() || retention::is_being_removed() {
         return;
     }
+    let rollback = node.control.rollback_report();
     for dir in short {
         let Ok(logs) = closed(dir, &view.hosted) else { continue };
         let here: HashSet<Uuid> = logs.into_iter().filter_map(|log| log.topic_id).collect();
-        let here = here.into_iter().filter_map(|id| Some((id, view.image.away.get(&id)?)));
+        let here = here
+            .into_iter()
+            .filter(|id| deletion::may_purge_topic(dir.is_low_on_space(), rollback.may_be_missing(*id)));
+        let here = here.filter_map(|id| Some((id, view.image.away.get(&id)?)));
         let oldest = here.min_by_key(|(_, topic): &(Uuid, &Arc<DeletedTopic>)| topic.deleted.0);
         if let Some((id, topic)) = oldest {
             warn!(

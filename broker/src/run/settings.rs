@@ -8,12 +8,14 @@ use std::{
 
 use milena_config::{BrokerConfig, Layers, Values};
 use milena_control::cluster::ClusterImage;
-use milena_crds::settings::{Config, Effect, Update, broker_setting, check_group, shown};
+use milena_crds::settings::{Config, Effect, Update, broker_setting, check_group, retention, shown};
 use milena_node::node::Node;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
 use super::legacy_throttles::LegacyThrottles;
+
+const RETENTION: &str = "log.retention.ms";
 
 /// The configuration that a broker was started with. Dynamic configuration from the cluster takes precedence
 /// over it.
@@ -35,16 +37,21 @@ impl StartupConfig {
     }
 
     /// Replaces the values from the mounted config file with the KafkaCluster's config in the metadata image.
-    /// Does nothing unless the image came from the API server.
+    /// A cached image replaces only the retention configs, because the file may come from a backup (safety
+    /// rule 25).
     ///
     /// The file is not trusted because it comes from a ConfigMap: a user who may only write ConfigMaps must
     /// not be able to configure brokers.
     #[must_use]
     pub fn in_cluster(self, image: &ClusterImage) -> StartupConfig {
-        match image.from_memory || image.cluster_id.is_empty() {
-            true => self,
-            false => StartupConfig { file: checked(&image.settings.all), ..self },
+        if image.cluster_id.is_empty() {
+            return self;
         }
+        let file = match image.from_memory {
+            true => with_retention_of(self.file.all(), &image.settings.all, ""),
+            false => image.settings.all.clone(),
+        };
+        StartupConfig { file: checked(&file), ..self }
     }
 
     /// Returns the configuration layers of a broker.
@@ -56,7 +63,14 @@ impl StartupConfig {
             let (start, all) = (self.file.with(&self.given), Values::default());
             return Layers { own: former, all, start, ..Layers::default() };
         }
-        let file = only(self.file.all(), |name| !is_dynamic(name));
+        let [mut file, current] =
+            [self.file.all(), &image.settings.all].map(|config| only(config, |name| !is_dynamic(name)));
+        // A longer `log.retention.hours` needs no restart. The broker may have started with a restored value,
+        // which must not take effect when the administrator corrects it.
+        let [at_start, now] = [&file, &current].map(|config| retention::value(RETENTION, config, config));
+        if retention::safer(RETENTION, &now, &at_start).is_some() {
+            file = with_retention_of(&file, &current, "log.retention.");
+        }
         let own = image.settings.own.get(&broker).map(checked).unwrap_or_default();
         Layers {
             own: former.with(&own),
@@ -107,6 +121,13 @@ impl StartupConfig {
             }
         }
     }
+}
+
+/// Returns `config` with the retention configs of `other` whose keys start with `prefix`.
+fn with_retention_of(config: &Config, other: &Config, prefix: &str) -> Config {
+    let [old, new] =
+        [config, other].map(|config| only(&retention::select(config), |name| name.starts_with(prefix)));
+    only(config, |name| !old.contains_key(name)).into_iter().chain(new).collect()
 }
 
 fn only(config: &Config, wanted: impl Fn(&str) -> bool) -> Config {
@@ -195,6 +216,17 @@ mod tests {
         assert_eq!(start(&shown), "70", "somebody has written another ConfigMap");
         assert_eq!(start(&ClusterImage { from_memory: true, ..shown }), "60");
         assert_eq!(start(&ClusterImage::default()), "60");
+    }
+
+    #[test]
+    fn restored_startup_config_does_not_shorten_retention() {
+        const HOURS: &str = "log.retention.hours";
+        const OFFSETS: &str = "offsets.retention.minutes";
+        let started = started(&[(HOURS, "1"), (OFFSETS, "1")], &[]);
+        let current = image(&[(HOURS, "720"), (OFFSETS, "99")], &[]);
+        assert_eq!(started.layers(1, &current).in_force().text(HOURS), "720");
+        let cached = ClusterImage { from_memory: true, ..current };
+        assert_eq!(started.in_cluster(&cached).layers(1, &cached).in_force().text(OFFSETS), "99");
     }
 
     #[test]

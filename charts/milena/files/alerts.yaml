@@ -166,3 +166,19 @@ groups:
           summary: "Mirror {{ $labels.mirror }} is {{ $value }} s behind its source"
           description: "The mirror is new, its source is down, or it cannot keep up. milena mirror describe shows the topics and the cause."
           runbook_url: docs/production/troubleshooting.md#milenamirrorbehind
+      - alert: MilenaTopicsMissing
+        expr: max by (cluster, namespace, kafka_cluster) (milena_missing_topics) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Topics have records but are not served, because their KafkaTopics were lost"
+          description: "milena health names the topics. To bring them back: milena topics restore --missing."
+          runbook_url: docs/production/troubleshooting.md#milenatopicsmissing
+      - alert: MilenaRestoreNotAccepted
+        expr: max by (cluster, namespace, kafka_cluster) (milena_unaccepted_restore) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Resources were restored or re-created, and may have outdated configs, passwords and ACLs"
+          description: "The KafkaCluster's RestoreAccepted condition has the details and the command that accepts them."
+          runbook_url: docs/production/troubleshooting.md#milenarestorenotaccepted

@@ -18,8 +18,13 @@ use milena_controller::{
     lease::{Instant, LeaseSnapshot, Leases, Verdict},
 };
 use milena_crds::{
-    KafkaCluster, KafkaTopic, KafkaUser, credentials::UserCredentials, mirror::MIRRORS_KEY, names,
-    restore::DeclaredRestore, topic::requests::HasCompletedRequests as _,
+    KafkaCluster, KafkaTopic, KafkaUser,
+    credentials::UserCredentials,
+    mirror::MIRRORS_KEY,
+    names,
+    restore::DeclaredRestore,
+    rollback::{self, RollbackReport},
+    topic::requests::HasCompletedRequests as _,
 };
 use milena_internal::{Endpoint, introduction::members, read_operator};
 use parking_lot::RwLock;
@@ -35,6 +40,7 @@ use super::{
     json_error,
     lease::record,
     mirror_plans,
+    retention_guard::Resources,
     watches::{Change, ObjectChange, operator_detects_failures},
 };
 
@@ -44,6 +50,7 @@ pub struct ImageBuilder {
     /// This broker's internal port and public key.
     endpoint: Endpoint,
     assembler: Assembler,
+    resources: Resources,
     /// Whether the operator detects dead brokers. If so, this broker does not watch the other brokers' Lease
     /// renewals, and considers a broker alive unless it is in `gone`.
     operator_detects_failures: bool,
@@ -91,6 +98,7 @@ impl ImageBuilder {
     ) -> ImageBuilder {
         let mut builder = ImageBuilder {
             assembler: Assembler::default(),
+            resources: Resources::default(),
             operator_detects_failures: false,
             gone: BTreeSet::new(),
             leases: Leases::default(),
@@ -130,6 +138,11 @@ impl ImageBuilder {
     /// Returns the current metadata image.
     pub fn image(&self) -> Arc<ClusterImage> {
         self.assembler.image()
+    }
+
+    /// Returns the state of the resources that the retention guard needs.
+    pub fn resources(&self) -> &Resources {
+        &self.resources
     }
 
     /// Returns, for each watched kind, the `resourceVersion` up to which the metadata image is current.
@@ -297,12 +310,18 @@ impl ImageBuilder {
         if let Some(id) = cluster.cluster_id() {
             self.assembler.set_cluster_id(Arc::from(id));
         }
-        self.assembler.set_settings(Settings::of(&cluster.spec));
+        let settings = Settings::of(&cluster.spec);
+        let mut config = settings.all.clone();
+        config.extend(settings.own.get(&self.place.broker).cloned().unwrap_or_default());
+        self.resources.put(rollback::CLUSTER, &self.place.cluster, &cluster.metadata, &config);
+        self.resources.accepted = rollback::accepted(cluster.annotations());
+        self.assembler.set_settings(settings);
         self.assembler.set_zones(cluster.spec.zones.clone().unwrap_or_default());
         self.assembler.change_users(|users| users.apply_cluster(&cluster.spec));
         let declared =
             DeclaredRestore::of(cluster.clone().with_open_requests().metadata.annotations.as_ref());
-        self.assembler.set_declared(declared.map(|declared| declared.id));
+        self.resources.declared = declared.map(|declared| declared.id);
+        self.assembler.set_declared(self.resources.declared.clone());
         self.wanted = Some(cluster.spec.broker_ids());
         self.needs_liveness_check = true;
     }
@@ -323,6 +342,9 @@ impl ImageBuilder {
             let must_be_whole = self.listed.topics || names::is_internal(topic.topic_name());
             let min_partitions = if must_be_whole { expected_partitions(topic) } else { 0 };
             self.assembler.apply_topic_expecting(topic, min_partitions);
+            if let Some(id) = topic.topic_id().filter(|id| *id != rollback::CLUSTER) {
+                self.resources.put(id, topic.topic_name(), &topic.metadata, &topic.spec.config);
+            }
         }
     }
 
@@ -338,6 +360,9 @@ impl ImageBuilder {
     fn forget_topic(&mut self, id: Option<Uuid>) {
         if let Some(id) = id {
             self.assembler.forget_topic(id);
+            if id != rollback::CLUSTER {
+                self.resources.revisions.remove(&id);
+            }
         }
     }
 
@@ -350,6 +375,10 @@ impl ImageBuilder {
         if namespace.is_some_and(|namespace| namespace != self.place.namespace) {
             return;
         }
+        match RollbackReport::read(lease.annotations()) {
+            Some(report) => self.resources.reports.insert(id, Arc::new(report)),
+            None => self.resources.reports.remove(&id),
+        };
         // Keep the tokens that prove this cluster's ownership of its bucket prefix even after a broker's
         // Lease is deleted. The removed broker may have written the token that is now in the bucket.
         if let Some(tokens) = record::owner_tokens(lease) {
@@ -380,6 +409,7 @@ impl ImageBuilder {
     fn remove_lease(&mut self, name: &str) {
         if let Some(id) = names::broker_of_lease(&self.place.cluster, name) {
             self.leases.removed(id);
+            self.resources.reports.remove(&id);
             self.gone.remove(&id);
             self.brokers.remove(&id);
             self.needs_liveness_check = true;

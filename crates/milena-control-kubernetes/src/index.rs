@@ -7,7 +7,7 @@ use std::{
 
 use kube::ResourceExt as _;
 use milena_control::mirrored::{Origin, read_annotations};
-use milena_crds::KafkaTopic;
+use milena_crds::{KafkaTopic, settings::Config};
 use uuid::Uuid;
 
 /// The KafkaTopics of this cluster, as delivered by the watch.
@@ -30,6 +30,8 @@ pub struct Entry {
     pub topic: Arc<str>,
     /// `metadata.generation`, which counts changes of the spec.
     generation: Option<i64>,
+    /// The topic config. After an etcd restore, a generation can recur with a different config.
+    config: Config,
     /// The topic's partition count from [`expected_partitions`]. It depends on the status, so it can change
     /// without a new `metadata.generation`.
     partitions: i32,
@@ -70,6 +72,7 @@ impl Index {
             uid,
             topic,
             generation: object.metadata.generation,
+            config: object.spec.config.clone(),
             partitions: expected_partitions(object),
             mirrored: read_annotations(object),
         };

@@ -5,6 +5,7 @@
 //! duration.
 
 mod clock_skew;
+pub mod position;
 pub mod record;
 pub mod snapshots;
 
@@ -38,6 +39,7 @@ use super::{
     forbidden::Forbidden,
     outage::{Outage, causes},
 };
+use position::LeasePosition;
 use record::{DURATION, Holder, Incarnation, LeaseReport, Phase, epoch, next_epoch};
 use snapshots::{Snapshot, StartupEvidence, marked};
 
@@ -53,7 +55,7 @@ pub struct Registered {
     pub epoch: Option<i32>,
     /// Whether the last attempt to write the Lease succeeded.
     pub reachable: bool,
-    /// Number of times that the Lease's resourceVersion went backward, which means that etcd was restored.
+    /// Number of times that the Lease went back in time, which means that etcd was restored.
     pub restores: u32,
     /// Set if the broker's data directories may have been restored from a volume snapshot, and so may lack
     /// acknowledged records.
@@ -80,6 +82,12 @@ impl Reporter {
         });
     }
 
+    /// Sets the encoded report about restored resources. Call this before [`Reporter::compared`], because the
+    /// operator takes a renewal without a report as permission to expire topics.
+    pub fn report_rollback(&self, text: Option<String>) {
+        self.0.send_if_modified(|report| std::mem::replace(&mut report.rollback, text.clone()) != text);
+    }
+
     /// Updates the Lease's list of topics to delete permanently: removes each topic whose deletion has
     /// completed, which is when `is_leaving` returns false.
     pub fn forget_deletions(&self, is_leaving: impl Fn(Uuid, Uuid) -> bool) {
@@ -95,6 +103,7 @@ impl Reporter {
 pub struct Registration {
     report: watch::Sender<LeaseReport>,
     state: watch::Receiver<Registered>,
+    position: watch::Receiver<LeasePosition>,
     /// Bytes that reassignments still have to copy. Sent with the next renewal; a change does not trigger
     /// one.
     to_send: Arc<AtomicU64>,
@@ -114,6 +123,7 @@ impl Registration {
     ) -> std::io::Result<Registration> {
         let (report, reports) = watch::channel(LeaseReport::default());
         let (states, state) = watch::channel(Registered::default());
+        let (positions, position) = watch::channel(LeasePosition::default());
         let to_send = Arc::new(AtomicU64::new(0));
         let lacking = Arc::clone(&to_send);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -121,7 +131,8 @@ impl Registration {
             runtime.block_on(async {
                 match milena_kubeclient::client(&api_server, AGENT) {
                     Ok(client) => {
-                        let keeper = LeaseRenewer::new(client, life, (remembered, dirs, found), states);
+                        let keeper =
+                            LeaseRenewer::new(client, life, (remembered, dirs, found), states, positions);
                         keeper.run(reports, &lacking).await;
                     }
                     Err(error) => {
@@ -130,12 +141,17 @@ impl Registration {
                 }
             });
         })?;
-        Ok(Registration { report, state, to_send })
+        Ok(Registration { report, state, position, to_send })
     }
 
     /// Subscribes to the registration state.
     pub fn state(&self) -> watch::Receiver<Registered> {
         self.state.clone()
+    }
+
+    /// Subscribes to the last write to the Lease that the API server has confirmed.
+    pub fn position(&self) -> watch::Receiver<LeasePosition> {
+        self.position.clone()
     }
 
     /// Returns a handle for reporting, through the Lease, the partitions whose state in the API server is
@@ -227,6 +243,7 @@ struct LeaseRenewer {
     dirs: Vec<Arc<LogDir>>,
     found: StartupEvidence,
     states: watch::Sender<Registered>,
+    positions: watch::Sender<LeasePosition>,
     /// The Lease as this process last wrote it.
     held: Option<Lease>,
     /// The Lease annotations that this process last wrote successfully. Unlike `held`, this field is not
@@ -240,7 +257,7 @@ struct LeaseRenewer {
     forbidden: Forbidden,
     /// The last seen resourceVersion of the Lease.
     version: u64,
-    /// Number of times that `version` went backward, which means that etcd was restored.
+    /// Number of times that the Lease went back in time, which means that etcd was restored.
     restores: u32,
 }
 
@@ -250,6 +267,7 @@ impl LeaseRenewer {
         life: Incarnation,
         (remembered, dirs, found): (i32, Vec<Arc<LogDir>>, StartupEvidence),
         states: watch::Sender<Registered>,
+        positions: watch::Sender<LeasePosition>,
     ) -> LeaseRenewer {
         let namespace = life.place.namespace.clone();
         LeaseRenewer {
@@ -260,6 +278,7 @@ impl LeaseRenewer {
             dirs,
             found,
             states,
+            positions,
             held: None,
             written: BTreeMap::new(),
             patience: WriteTimeout::new(ATTEMPT_TIMEOUT),
@@ -421,7 +440,7 @@ impl LeaseRenewer {
         let cluster =
             read(self.clusters.get_opt(&self.life.place.cluster)).await?.ok_or(Failure::NoCluster)?;
         let lease = self.life.first(epoch, owner(&cluster)?, Timestamp::now());
-        let lease = marked(self.life.renewed(lease, epoch, report, Timestamp::now()), &self.dirs);
+        let lease = self.stamp(self.life.renewed(lease, epoch, report, Timestamp::now()));
         let written = self.patience.wait_for(self.leases.create(&parameters(), &lease)).await;
         self.record_write(written.ok_or(Failure::Timeout)??);
         Ok(())
@@ -430,22 +449,29 @@ impl LeaseRenewer {
     async fn replace(&mut self, before: Lease, epoch: i32, report: &LeaseReport) -> Result<(), Failure> {
         let mut lease = self.life.renewed(before.clone(), epoch, report, Timestamp::now());
         record::label_renewal(&mut lease, &before, &self.written);
-        // Add the `log-mark` annotation (a counter for detecting restored volumes) only after
-        // `label_renewal`. Other brokers are notified of any Lease write that changes an annotation. This
-        // annotation changes often, and they do not need it.
-        let lease = marked(lease, &self.dirs);
+        // Add the counters only after `label_renewal`. Other brokers are notified of any Lease write that
+        // changes an annotation. The counters change often, and they do not need them.
+        let lease = self.stamp(lease);
         let written =
             self.patience.wait_for(self.leases.replace(&self.life.place.pod, &parameters(), &lease)).await;
         self.record_write(written.ok_or(Failure::Timeout)??);
         Ok(())
     }
 
-    /// Records the Lease's resourceVersion, and returns whether it went backward, which means that etcd was
-    /// restored.
+    /// Adds the counters that reveal a restored volume and a restored Lease.
+    fn stamp(&self, lease: Lease) -> Lease {
+        self.positions.borrow().advance(marked(lease, &self.dirs))
+    }
+
+    /// Records the Lease's resourceVersion. Returns whether the Lease went back in time, which means that etcd
+    /// was restored.
     fn observe_version(&mut self, lease: &Lease) -> bool {
         let version = lease.metadata.resource_version.as_deref().and_then(|text| text.parse::<u64>().ok());
         let Some(version) = version else { return false };
-        let back = version < self.version;
+        let back = version < self.version || self.positions.borrow().is_lost_in(lease);
+        if back {
+            self.positions.send_replace(LeasePosition::default());
+        }
         self.version = version;
         self.restores = self.restores.saturating_add(u32::from(back));
         back
@@ -461,6 +487,7 @@ impl LeaseRenewer {
             info!(lease = self.life.place.pod, broker_epoch = epoch, generation = %self.life.generation, "broker registered by taking its Lease");
             self.dirs.iter().for_each(|dir| dir.start_witness(false));
         }
+        self.positions.send_replace(LeasePosition::of(&lease));
         self.remembered = epoch;
         self.rival = None;
         self.written = lease.metadata.annotations.clone().unwrap_or_default();
@@ -500,7 +527,7 @@ impl LeaseRenewer {
     /// annotated the Lease meanwhile.
     async fn write_release(&self, mut held: Lease) -> kube::Result<()> {
         loop {
-            let lease = marked(self.life.released(held, self.remembered, Timestamp::now()), &self.dirs);
+            let lease = self.stamp(self.life.released(held, self.remembered, Timestamp::now()));
             match self.leases.replace(&self.life.place.pod, &parameters(), &lease).await {
                 Err(kube::Error::Api(status)) if status.code == 409 => {
                     held = self.leases.get(&self.life.place.pod).await?;
@@ -508,7 +535,10 @@ impl LeaseRenewer {
                         return Err(kube::Error::Api(status));
                     }
                 }
-                result => return result.map(drop),
+                result => {
+                    self.positions.send_replace(LeasePosition::of(&result?));
+                    return Ok(());
+                }
             }
         }
     }

@@ -10,6 +10,7 @@
 //!
 //! - The broker keeps serving while the API server is down (safety rule 10).
 //! - It never acts on a partition state that is older than one it has seen (safety rule 13).
+//! - Restored or re-created resources never shorten retention (safety rule 25).
 //! - Every change of a partition state is a compare-and-swap (safety rule 1).
 
 mod api_error;
@@ -32,6 +33,7 @@ mod mirror_plans;
 mod mirrors;
 mod outage;
 mod publisher;
+mod retention_guard;
 mod topics;
 mod unparsed_user;
 mod user_cache;
@@ -65,6 +67,7 @@ use milena_crds::{
     mirror::Serving,
     moves::Moves,
     partition::{Generation, Offline, PartitionKey, PartitionState, RemoteChange},
+    rollback::{RollbackCondition, RollbackReport},
 };
 use milena_internal::{Endpoint, KeyPair, keys::NoKeyPair};
 use milena_kubeclient::{Access, LONGEST_WRITE};
@@ -80,12 +83,13 @@ use catch_up::CatchUp;
 use dynamic_config::Settings;
 use image_builder::ImageBuilder;
 use isr::Isr;
-use lease::{Registration, record::Incarnation, snapshots::StartupEvidence};
+use lease::{Registration, position::PositionFile, record::Incarnation, snapshots::StartupEvidence};
 use listeners::Listeners;
 use metadata_cache::{CacheLocation, CachedMetadata, MetadataCache};
 use mirror_plans::MirrorPlanCache;
 use mirrors::Mirrors;
 use publisher::ImagePublisher;
+use retention_guard::RetentionGuard;
 use topics::Topics;
 use user_cache::UserCache;
 use users::Users;
@@ -141,6 +145,7 @@ pub enum StartError {
 pub struct Kubernetes {
     client: Client,
     namespace: String,
+    cluster: String,
     images: watch::Receiver<Arc<ClusterImage>>,
     catch_up: CatchUp,
     listeners: watch::Receiver<WantedListeners>,
@@ -153,6 +158,8 @@ pub struct Kubernetes {
     owner: cluster_copy::Owner,
     lineage: watch::Receiver<Lineage>,
     registration: Registration,
+    position_file: PositionFile,
+    rollback: Arc<ArcSwap<RollbackReport>>,
     /// The key pair with which this broker authenticates to its peers.
     key: KeyPair,
     /// Whether the on-disk cache is missing the latest metadata.
@@ -173,7 +180,7 @@ impl Kubernetes {
     /// port for other brokers and the operator.
     ///
     /// # Errors
-    /// Only errors that waiting cannot fix. [`StartError::Outdated`] is returned before anything is changed.
+    /// Only errors that waiting cannot fix. [`StartError::Outdated`] is returned before the broker registers.
     pub async fn start(
         place: BrokerIdentity,
         generation: Generation,
@@ -195,30 +202,41 @@ impl Kubernetes {
         // idle timeout could abort a slow write. Each write has its own timeout instead.
         let api_server = Access { answer: Some(LONGEST_WRITE), silence: None, ..api_server };
         let patient = milena_kubeclient::client(&api_server, AGENT)?;
+        let main = dirs.opened().first().ok_or(StartError::Ended)?;
+        let position_file = PositionFile::of(main.path());
+        let saved = position_file.load();
         let (memory, found) = (
             MetadataCache::open(CacheLocation::in_all(dirs), place.broker, generation)?,
-            StartupEvidence::new(dirs, generation),
+            StartupEvidence::new(dirs, generation, saved.position),
         );
         let mut left = lease::read_previous_lease(&client, &place).await;
-        if left.is_none() && found.has_earlier_epoch() && (found.is_copy() || memory.resume().is_none()) {
-            tracing::warn!(
-                "waiting for the API server: this broker cannot start without it, because its volume was \
-                 copied or its cached metadata is missing or cannot be trusted"
-            );
+        let needs_lease = found.has_earlier_epoch() && !found.is_witnessed();
+        let reason_to_wait = match memory.resume().filter(|_| !found.is_copy()) {
+            None => Some(
+                "cannot start without it, because its volume was copied or its cached metadata is \
+                 missing or cannot be trusted",
+            ),
+            Some(image) => (needs_lease && publisher::replicates(&image, place.broker))
+                .then_some("must take its Lease before it replicates again"),
+        };
+        if let Some(reason) = reason_to_wait.filter(|_| left.is_none() && found.has_earlier_epoch()) {
+            tracing::warn!("waiting for the API server: this broker {reason}");
             while left.is_none() {
                 tokio::time::sleep(Duration::from_millis(500)).await;
                 left = lease::read_previous_lease(&client, &place).await;
             }
         }
+        let previous_lease = left.as_ref().and_then(Option::as_ref);
         if let Some(snapshot) =
             left.as_ref().and_then(|left| found.detect_stale_data(left.as_ref(), Timestamp::now()))
         {
+            let is_clean = found.stopped_before_etcd_restore(previous_lease);
+            position_file.save(saved.position, is_clean.then(|| generation.to_string()));
             return Err(StartError::Outdated(snapshot));
         }
         if found.is_witnessed() {
             dirs.opened().iter().for_each(|dir| dir.start_witness(true));
         }
-        let needs_lease = found.has_earlier_epoch() && !found.is_witnessed();
         let unchecked = (left.is_none() && found.has_earlier_epoch()).then_some(found);
         let key = keys::load_or_generate(dirs, left.is_some())?;
         let endpoint = Endpoint { port: internal_port, key: key.public() };
@@ -250,10 +268,17 @@ impl Kubernetes {
         if let Some(known_users) = known_users.clone() {
             tasks.spawn(known_users.follow(shown.clone()));
         }
-        let main = dirs.opened().first().ok_or(StartError::Ended)?;
         let plans = MirrorPlanCache::remembered(main.path());
         let needs_users = Arc::new(AtomicBool::new(false));
+        let lost_writes = found.is_rolled_back(previous_lease);
+        let mut report = RollbackReport::default();
+        report.clean_generations.extend(saved.clean_generation);
+        let rollback = Arc::new(ArcSwap::from_pointee(report));
+        tasks.spawn(position_file.clone().follow(shown.clone(), registration.position()));
         let publisher = ImagePublisher {
+            guard: RetentionGuard::new(memory.history().clone()),
+            lost_writes,
+            rollback: rollback.clone(),
             builder,
             memory,
             known_users,
@@ -274,6 +299,7 @@ impl Kubernetes {
         Ok(Kubernetes {
             client: api_client,
             namespace,
+            cluster: place.cluster.clone(),
             images: shown,
             catch_up,
             listeners: wanted,
@@ -286,6 +312,8 @@ impl Kubernetes {
             owner,
             lineage,
             registration,
+            position_file,
+            rollback,
             key,
             cache_is_behind,
             remembered,
@@ -332,6 +360,8 @@ impl Kubernetes {
         // Wait for the tasks, because they may be blocked on disk I/O and must end before the runtime does.
         let mut tasks = std::mem::take(&mut *self.tasks.lock());
         tasks.shutdown().await;
+        let position = *self.registration.position().borrow();
+        tokio::task::block_in_place(|| self.position_file.update(position));
     }
 
     /// Fails while the metadata image comes from the on-disk cache. A topic cannot be changed then, because
@@ -492,6 +522,14 @@ impl ControlPlane for Kubernetes {
 
     fn was_soft_deleted(&self, topic: Uuid) -> bool {
         self.remembered.load().was_soft_deleted(topic)
+    }
+
+    fn rollback_report(&self) -> Arc<RollbackReport> {
+        self.rollback.load_full()
+    }
+
+    fn rollback_conditions(&self) -> Vec<RollbackCondition> {
+        self.rollback.load().conditions(&self.namespace, &self.cluster)
     }
 
     fn led_before(&self, key: &PartitionKey) -> i32 {

@@ -32,7 +32,7 @@ use milena_crds::partition::{Generation, Offline, PartitionKey, PartitionState};
 use tracing::{error, info};
 use uuid::Uuid;
 
-use super::outage::Outage;
+use super::{outage::Outage, retention_guard::History};
 use copies::Copies;
 use file::Record;
 
@@ -48,6 +48,7 @@ pub struct MetadataCache {
     /// can take over such a topic's ID and records (safety rule 12). A topic is kept here only if it has
     /// replicas on this broker, or belonged to an earlier KafkaCluster of the same name.
     missing: HashMap<Uuid, Missing>,
+    history: History,
     broker_epoch: i32,
     resumable: bool,
     copies: Copies,
@@ -118,6 +119,7 @@ impl MetadataCache {
             broker,
             image: ClusterImage::default(),
             missing: HashMap::new(),
+            history: History::default(),
             broker_epoch: 0,
             // The broker may start from the cache only if its log generation is the same as when the cache
             // was written. A changed generation means that the logs may have lost records, so the broker must
@@ -187,6 +189,17 @@ impl MetadataCache {
                 self.image.remove_topic(id);
             }
             Record::BrokerEpoch { epoch } => self.broker_epoch = epoch,
+            Record::History { revisions, restore } => {
+                for (id, revision) in revisions {
+                    match revision {
+                        Some(revision) => self.history.revisions.insert(id, Arc::new(revision)),
+                        None => self.history.revisions.remove(&id),
+                    };
+                }
+                if let Some(restore) = restore {
+                    self.history.restore = restore;
+                }
+            }
             // This record only marks the end of a write to the cache file. It changes no metadata.
             Record::Written { .. } => {}
         }
@@ -244,6 +257,47 @@ impl MetadataCache {
     /// be marked as clean while it is set.
     pub fn behind(&self) -> Arc<AtomicBool> {
         self.behind.clone()
+    }
+
+    /// Returns the saved history of the retention guard.
+    pub(crate) fn history(&self) -> &History {
+        &self.history
+    }
+
+    /// Saves the history of the retention guard. Blocks on disk I/O.
+    pub(crate) fn remember_history(&mut self, history: &History) {
+        let Some(record) = Record::history(&self.history, history) else { return };
+        // A new topic needs no sync here, because its first partition state is synced to the same file.
+        let only_adds = matches!(&record, Record::History { revisions, restore: None }
+            if revisions.keys().all(|id| !self.history.revisions.contains_key(id)));
+        self.history = history.clone();
+        let (image, missing) = (self.image.clone(), self.missing.clone());
+        self.write(&image, &missing, &[record], !only_adds);
+        self.update_behind_flag();
+    }
+
+    /// Returns whether the cache has a topic, even as a missing one.
+    pub(crate) fn has_topic(&self, id: Uuid) -> bool {
+        self.image.names.contains_key(&id) || self.missing.contains_key(&id)
+    }
+
+    /// Returns whether the API server has lost a topic that this broker hosts: it has no trace of the topic, or
+    /// shows a soft deletion that was undone later.
+    pub(crate) fn is_lost(&self, id: Uuid, seen: &ClusterImage) -> bool {
+        // While the cache cannot be written, the topic is still in the cached image.
+        let missing = self.missing.get(&id).map(|missing| (&missing.topic, missing.deleted));
+        let Some((topic, deleted)) = missing.or_else(|| Some((self.image.topic_by_id(id)?, false))) else {
+            return false;
+        };
+        let is_outdated = |(index, text): (&i32, &String)| {
+            let states = text.parse::<PartitionState>().ok().zip(topic.partition(*index));
+            states.is_some_and(|(frozen, newest)| !frozen.is_successor_of(newest))
+        };
+        self.hosts(topic)
+            && match seen.away.get(&id) {
+                Some(soft_deleted) => soft_deleted.partitions.iter().any(is_outdated),
+                None => !deleted && !seen.known.contains(&id) && !seen.deleted.contains(&id),
+            }
     }
 
     /// Stores the broker epoch of this incarnation.
@@ -447,7 +501,10 @@ impl MetadataCache {
         if records.is_empty() && !self.rewrite {
             return true;
         }
-        let all = || all_records(image, missing, self.broker_epoch);
+        let all = || {
+            all_records(image, missing, self.broker_epoch)
+                .chain(Record::history(&History::default(), &self.history))
+        };
         let written = self.copies.write(records, durable, all);
         self.rewrite = written.is_err();
         let done = written.is_ok();

@@ -11,10 +11,12 @@ use std::{
     time::{Duration, Instant},
 };
 
+use arc_swap::ArcSwap;
 use futures::StreamExt as _;
 use k8s_openapi::jiff::Timestamp;
 use kube::Client;
 use milena_control::cluster::ClusterImage;
+use milena_crds::rollback::RollbackReport;
 use tokio::{
     sync::{oneshot, watch},
     task::block_in_place,
@@ -29,6 +31,7 @@ use super::{
     lease::{Registered, Reporter, read_previous_lease, snapshots::StartupEvidence},
     metadata_cache::MetadataCache,
     mirror_plans::MirrorPlanCache,
+    retention_guard::RetentionGuard,
     user_cache::UserCache,
     watches,
 };
@@ -50,6 +53,12 @@ pub struct ImagePublisher {
     pub builder: ImageBuilder,
     /// The on-disk cache of the newest metadata.
     pub memory: MetadataCache,
+    /// Decides which retention configs apply.
+    pub guard: RetentionGuard,
+    /// Whether the API server has lost writes since `guard` last saw the resources.
+    pub lost_writes: bool,
+    /// This broker's latest report about restored resources.
+    pub rollback: Arc<ArcSwap<RollbackReport>>,
     /// The on-disk cache of users.
     pub known_users: Option<UserCache>,
     /// The mirror plans that this broker acts on: the operator's instructions for each KafkaMirror.
@@ -101,36 +110,37 @@ impl ImagePublisher {
             let mut again = false;
             let judgement = self.builder.next_liveness_check().saturating_sub(begun.elapsed());
             tokio::select! {
-                chunk = changes.next() => {
-                    let Some(chunk) = chunk else { return };
-                    let gone_back = registered.borrow().restores;
-                    if gone_back != restores {
-                        // etcd was restored from a backup, so the watches list all objects again. Mark the
-                        // metadata image as incomplete before applying any of the listed objects, so that it
-                        // is not published until the lists have finished.
-                        (restores, seen) = (gone_back, None);
-                        self.builder.start_relist();
-                    }
-                    let now = begun.elapsed();
-                    for change in chunk {
-                        members.apply_change(&change);
-                        self.builder.apply_change(change, now);
-                    }
-                }
-                () = sleep(judgement) => {}
-                _ = retry.tick(), if behind.load(Ordering::Acquire) || self.plans.is_behind() || self.unchecked.is_some() => again = true,
-                () = sleep_until((begun + FIRST_IMAGE_TIMEOUT).into()), if patient => {
-                    patient = false;
-                    self.publish_cached_image(place.broker);
-                }
-                changed = registered.changed(), if registering => {
-                    let epoch = registered.borrow_and_update().epoch;
-                    if let Some(epoch) = epoch {
-                        block_in_place(|| self.memory.remember_epoch(epoch));
-                    }
-                    registering = changed.is_ok();
-                }
-            }
+                            chunk = changes.next() => {
+                                let Some(chunk) = chunk else { return };
+                                let gone_back = registered.borrow().restores;
+                                if gone_back != restores {
+                                    // etcd was restored from a backup, so the watches list all objects again. Mark the
+                                    // metadata image as incomplete before applying any of the listed objects, so that it
+                                    // is not published until the lists have finished.
+                                    (restores, seen) = (gone_back, None);
+                                    self.builder.start_relist();
+            self.lost_writes = true;
+                                }
+                                let now = begun.elapsed();
+                                for change in chunk {
+                                    members.apply_change(&change);
+                                    self.builder.apply_change(change, now);
+                                }
+                            }
+                            () = sleep(judgement) => {}
+                            _ = retry.tick(), if behind.load(Ordering::Acquire) || self.plans.is_behind() || self.unchecked.is_some() => again = true,
+                            () = sleep_until((begun + FIRST_IMAGE_TIMEOUT).into()), if patient => {
+                                patient = false;
+                                self.publish_cached_image(place.broker);
+                            }
+                            changed = registered.changed(), if registering => {
+                                let epoch = registered.borrow_and_update().epoch;
+                                if let Some(epoch) = epoch {
+                                    block_in_place(|| self.memory.remember_epoch(epoch));
+                                }
+                                registering = changed.is_ok();
+                            }
+                        }
             self.builder.update_liveness(begun.elapsed());
             if !self.builder.is_complete() {
                 continue;
@@ -146,6 +156,7 @@ impl ImagePublisher {
                     self.reporter.compared(self.memory.older(), restores);
                     continue;
                 }
+                self.lost_writes |= found.is_rolled_back(left.as_ref());
                 self.unchecked = None;
             }
             let image = members.confirm(self.builder.image());
@@ -153,9 +164,10 @@ impl ImagePublisher {
             if let Some(unwritten) = epoch.and_then(|epoch| members.unwritten(&image, epoch)) {
                 registrar.write(unwritten);
             }
+            again |= self.guard.observe(self.builder.resources(), std::mem::take(&mut self.lost_writes));
             let has_changed = again || seen.as_ref().is_none_or(|seen| differ(seen, &image));
             if has_changed {
-                let shown = block_in_place(|| self.memory.remember(&image));
+                let shown = block_in_place(|| self.remember(&image, &place));
                 self.reporter.compared(self.memory.older(), restores);
                 self.reporter.forget_deletions(|topic, uid| self.builder.is_leaving(topic, uid));
                 self.needs_lease &= epoch.is_none();
@@ -172,12 +184,29 @@ impl ImagePublisher {
         }
     }
 
+    /// Saves an image, reports restored resources, and returns the metadata that the broker may act on.
+    fn remember(&mut self, image: &ClusterImage, place: &BrokerIdentity) -> Arc<ClusterImage> {
+        self.guard.forget_topics(|id| image.known.contains(&id) || self.memory.has_topic(id));
+        self.memory.remember_history(self.guard.history());
+        let shown = self.memory.remember(&self.guard.apply(image, place.broker));
+        let (before, mut report) =
+            (self.rollback.load(), self.guard.report(|id| self.memory.is_lost(id, image)));
+        report.clean_generations.clone_from(&before.clean_generations);
+        if report.number > before.number || report.missing.len() > before.missing.len() {
+            for (_, reason, message) in report.conditions(&place.namespace, &place.cluster) {
+                warn!(reason, "{message}");
+            }
+        }
+        self.reporter.report_rollback(report.annotation());
+        self.rollback.store(Arc::new(report));
+        shown
+    }
+
     /// Returns whether the broker must acquire its Lease before it acts on the metadata image (see
     /// `needs_lease`). Acquiring the Lease first protects a partition's other replicas if this broker later
     /// loses data. A broker that hosts only single-replica partitions therefore does not wait.
     fn waits_for_lease(&self, image: &ClusterImage, broker: i32) -> bool {
-        let mut states = image.topics.values().flat_map(|topic| topic.partitions.iter().flatten());
-        self.needs_lease && states.any(|state| state.replicas.len() > 1 && state.replicas.contains(&broker))
+        self.needs_lease && replicates(image, broker)
     }
 
     /// Publishes the cached metadata, if there is any and no image has been published yet.
@@ -216,6 +245,12 @@ impl ImagePublisher {
             self.images.send_replace(image);
         }
     }
+}
+
+/// Returns whether `broker` hosts a partition that has other replicas.
+pub fn replicates(image: &ClusterImage, broker: i32) -> bool {
+    let mut states = image.topics.values().flat_map(|topic| topic.partitions.iter().flatten());
+    states.any(|state| state.replicas.len() > 1 && state.replicas.contains(&broker))
 }
 
 /// Returns whether two images differ. Compares pointers, so unchanged parts cost nothing.

@@ -24,6 +24,7 @@ use milena_crds::{
     moves::Moves,
     names,
     partition::{PartitionKey, PartitionState, RemoteChange},
+    rollback::{RollbackCondition, RollbackReport},
     settings::Config,
 };
 use milena_replication::{Change, Outcome};
@@ -191,6 +192,16 @@ pub trait ControlPlane: Send + Sync {
     /// Returns whether one of the [`ControlPlane::missing_topics`] was soft-deleted when this broker last saw it.
     fn was_soft_deleted(&self, _topic: Uuid) -> bool {
         false
+    }
+
+    /// Returns how restored resources differ from the state that this broker last acted on (safety rule 25).
+    fn rollback_report(&self) -> Arc<RollbackReport> {
+        Arc::default()
+    }
+
+    /// Returns the conditions that describe [`ControlPlane::rollback_report`].
+    fn rollback_conditions(&self) -> Vec<RollbackCondition> {
+        Vec::new()
     }
 
     /// Returns the last leader epoch in which this broker led the partition before it restarted, or -1. The

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use milena_crds::elections::ElectionRequest;
 use milena_crds::partition::{Generation, PartitionKey, PartitionState};
+use milena_crds::rollback::RollbackReport;
 use milena_crds::settings::{effective, topic_setting};
 use milena_crds::topic::KafkaTopicStatus;
 use milena_crds::{KafkaPartitionsSpec, KafkaTopic};
@@ -83,6 +84,10 @@ pub struct Controller {
     pub(crate) reported: StaleStateReports,
     /// Topics that have logs on the brokers' disks but no KafkaTopic.
     pub(crate) disks: DiskTopics,
+    /// The brokers' combined report about restored resources.
+    pub(crate) rollback: RollbackReport,
+    /// Whether some broker has yet to contribute to `rollback`.
+    pub(crate) awaits_rollback_reports: bool,
     /// Which cluster serves each KafkaMirror's topics, and the partitions that must start or stop being
     /// mirrored.
     pub(crate) mirrored: Mirrored,
@@ -156,6 +161,8 @@ impl Controller {
             restores: Restores::new(),
             reported: StaleStateReports::new(),
             disks: DiskTopics::default(),
+            rollback: RollbackReport::default(),
+            awaits_rollback_reports: false,
             mirrored: Mirrored::default(),
             rebalance: Rebalance::default(),
             obstacles: DrainBlockers::default(),

@@ -15,10 +15,10 @@ use milena_crds::deleted::DeletedTopic;
 use milena_crds::partition::{PartitionKey, PartitionState};
 use milena_crds::restore::COPIED;
 use milena_crds::{KafkaPartitionsSpec, KafkaTopic, KafkaTopicSpec, names};
+use milena_records::deletion;
 use uuid::Uuid;
 
 use crate::chunks::Chunks;
-use crate::cluster::Cluster;
 use crate::controller::Controller;
 use crate::paused::is_paused;
 use crate::plan::{Note, Plan};
@@ -116,22 +116,12 @@ impl SoftDeletedTopics {
     }
 }
 
-impl Cluster {
-    /// Returns whether soft-deleted topics, and topics whose KafkaTopic is missing, may be deleted
-    /// permanently when their time is up. That is suspended while the cluster is paused or recovering from an
-    /// etcd restore. The restored etcd data may show a topic as deleted or missing although a user restored
-    /// that topic after the etcd backup was taken.
-    pub(crate) fn lets_topics_expire(&self) -> bool {
-        !self.paused && self.restored.is_none()
-    }
-
+impl Controller {
     /// Returns when a topic that was soft-deleted at `deleted` is permanently deleted.
     fn kept_until(&self, deleted: &Time) -> Timestamp {
-        deleted.0.checked_add(self.deleted_kept).unwrap_or(Timestamp::MAX)
+        deleted.0.checked_add(self.soft_delete_retention()).unwrap_or(Timestamp::MAX)
     }
-}
 
-impl Controller {
     /// Records in the KafkaPartitions objects that a KafkaTopic was deleted. If possible, the topic is
     /// soft-deleted and its name is added to `kept`. Otherwise it is permanently deleted.
     pub(crate) fn record_deletion(
@@ -160,7 +150,7 @@ impl Controller {
     /// Returns whether a topic can be soft-deleted. Every broker must support soft deletion, because a broker
     /// of an older release would mistake the retained log for the log of a new topic with the same name.
     pub(crate) fn can_soft_delete(&self, id: Uuid, topic: &KafkaTopic) -> bool {
-        self.cluster.as_ref().is_some_and(|cluster| cluster.deleted_kept.is_positive())
+        self.soft_delete_retention().is_positive()
             && !self.brokers.is_empty()
             && self.brokers.values().all(|broker| broker.keeps_deleted)
             && !self.is_permanent_deletion(id, topic.own_id().unwrap_or_default())
@@ -184,8 +174,13 @@ impl Controller {
     pub(crate) fn expire_deleted_topics(&self, chunks: &Chunks, writes: &mut Writes<'_>, now: Timestamp) {
         let Some(cluster) = &self.cluster else { return };
         for (id, away) in chunks.deleted().iter().filter(|(id, _)| !self.ids.contains_key(id)) {
-            let is_over = cluster.lets_topics_expire() && now >= cluster.kept_until(&away.topic.deleted);
-            if is_over || cluster.drop.contains(&id) || self.is_permanent_deletion(id, away.topic.uid) {
+            let is_due = now >= self.kept_until(&away.topic.deleted);
+            // A broker that needs disk space may not know that the topic was in use after a backup.
+            let is_requested = self.is_permanent_deletion(id, away.topic.uid);
+            if deletion::may_purge_topic(is_due, self.is_expiry_suspended(id))
+                || deletion::may_purge_topic(is_requested, self.rollback.missing.contains_key(&id))
+                || cluster.drop.contains(&id)
+            {
                 writes.delete(id);
             }
         }
@@ -193,9 +188,9 @@ impl Controller {
 
     /// Returns when the next soft-deleted topic expires.
     pub(crate) fn next_expiry(&self) -> Option<Timestamp> {
-        let cluster = self.cluster.as_ref().filter(|cluster| cluster.lets_topics_expire())?;
         let away = self.chunks.deleted().iter().filter(|(id, _)| !self.ids.contains_key(id));
-        away.map(|(_, away)| cluster.kept_until(&away.topic.deleted)).min()
+        let expiring = away.filter(|(id, _)| !self.is_expiry_suspended(*id));
+        expiring.map(|(_, away)| self.kept_until(&away.topic.deleted)).min()
     }
 
     /// If a KafkaTopic names the id of a soft-deleted topic, restores that topic's partitions. Returns `None`
@@ -214,7 +209,7 @@ impl Controller {
             let message = "the topic will be restored once all partition states have been recovered after the etcd restore";
             return Some(Undelete::Waits(TopicReadiness::not_ready("Restoring", message.to_owned())));
         }
-        writes.undelete_states(id, object.mirror().is_some());
+        writes.undelete_states(id, object.mirror().is_some(), self.rollback.may_be_missing(id));
         Some(Undelete::Now)
     }
 
@@ -223,7 +218,7 @@ impl Controller {
     pub(crate) fn earlier_topic(&self, object: &KafkaTopic, chunks: &Chunks) -> Option<String> {
         let name = object.topic_name();
         let away = chunks.deleted().last_named(name)?;
-        let until = self.cluster.as_ref()?.kept_until(&away.topic.deleted);
+        let until = self.cluster.as_ref().map(|_| self.kept_until(&away.topic.deleted))?;
         Some(format!(
             "an earlier topic {name} was deleted at {} and can be restored until {until}. `milena topics restore {name}{}` \
              replaces this topic while it is empty; add `--as OTHER` to restore under another name",
@@ -247,8 +242,7 @@ pub(crate) enum Undelete {
 /// Adds an Event that lists the topics that were soft-deleted.
 pub(crate) fn note_deleted(
     mut topics: Vec<String>,
-    cli_flags: &str,
-    cluster: &Cluster,
+    controller: &Controller,
     now: Timestamp,
     plan: &mut Plan,
 ) {
@@ -257,9 +251,10 @@ pub(crate) fn note_deleted(
     topics.truncate(MAX_LISTED);
     let more = if more > 0 { format!(" and {more} more") } else { String::new() };
     let message = format!(
-        "deleted topics: {}{more}. They can be restored until {} with: milena topics restore {first}{cli_flags}",
+        "deleted topics: {}{more}. They can be restored until {} with: milena topics restore {first}{}",
         topics.join(", "),
-        cluster.kept_until(&Time(now))
+        controller.kept_until(&Time(now)),
+        controller.cli_flags()
     );
     plan.notes.push(Note { topic: None, warning: false, reason: "TopicsDeleted", message });
 }
@@ -293,10 +288,12 @@ impl Writes<'_> {
     /// `is_mirrored` is whether the KafkaTopic that restores the topic names a mirror. If it does not, the
     /// partitions stop being mirrored. Nothing is left to mirror in that case, because a mirror deletes a
     /// topic only after the source cluster has lost it.
-    fn undelete_states(&mut self, id: Uuid, is_mirrored: bool) {
+    ///
+    /// `is_outdated` is whether brokers know newer states, which must be recovered first (safety rule 13).
+    fn undelete_states(&mut self, id: Uuid, is_mirrored: bool, is_outdated: bool) {
         let chunks: Vec<u32> = self.deleted(id).iter().flat_map(|away| away.chunks.keys().copied()).collect();
         for chunk in chunks {
-            undelete_states(self.object(chunk), id, is_mirrored);
+            undelete_states(self.object(chunk), id, is_mirrored, is_outdated);
         }
     }
 }
@@ -320,14 +317,14 @@ fn soft_delete(object: &mut KafkaPartitionsSpec, id: Uuid, mut record: DeletedTo
     true
 }
 
-fn undelete_states(object: &mut KafkaPartitionsSpec, id: Uuid, is_mirrored: bool) {
+fn undelete_states(object: &mut KafkaPartitionsSpec, id: Uuid, is_mirrored: bool, is_outdated: bool) {
     let Some(record) = object.restorable.remove(&id.to_string()).and_then(|text| DeletedTopic::read(&text))
     else {
         return;
     };
     for (partition, text) in record.partitions {
         let key = PartitionKey { topic_id: id, partition }.to_string();
-        if record.held.contains(&partition) {
+        if is_outdated || record.held.contains(&partition) {
             object.held.insert(key.clone(), if record.copied { COPIED } else { ADOPTED }.to_owned());
             // This partition's stored state may be outdated: after an etcd restore, the controller is still
             // waiting for the brokers to report the latest state. Keep the epochs unchanged. If they were

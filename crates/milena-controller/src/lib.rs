@@ -48,6 +48,7 @@ mod recovery;
 pub mod replace;
 mod restore;
 pub mod roll;
+mod rollback;
 pub mod schemas;
 mod stale_states;
 mod startup;

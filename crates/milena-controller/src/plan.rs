@@ -15,6 +15,7 @@ use milena_crds::{
     partition::{PartitionKey, PartitionState},
     topic::KafkaTopicStatus,
 };
+use milena_records::deletion;
 use uuid::Uuid;
 
 use crate::{
@@ -228,13 +229,12 @@ impl Controller {
         self.update_startup_wait(&chunks, now);
         self.wait_for_disk_topics(now);
         self.expire_deleted_topics(&chunks, &mut writes, now);
+        self.drop_lost_topics(&mut writes);
         let mut kept = Vec::new();
         for id in std::mem::take(&mut self.pending_deletions) {
             self.record_deletion(id, &mut writes, now, &mut kept);
         }
-        if let Some(cluster) = &self.cluster {
-            note_deleted(kept, &self.cli_flags(), cluster, now, &mut plan);
-        }
+        note_deleted(kept, self, now, &mut plan);
         for topic in std::mem::take(&mut self.dirty) {
             self.reconcile_topic(&topic, &chunks, &mut writes, &mut plan, now);
         }
@@ -334,9 +334,9 @@ impl Controller {
     /// - Brokers must be polled for their load.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Timestamp> {
-        let is_paused = self.cluster.as_ref().is_some_and(|cluster| cluster.paused);
-        let missing = self.orphans.values().flatten().filter(|_| !is_paused);
-        let kept = missing.filter_map(|since| since.0.checked_add(MISSING_TOPIC_RETENTION).ok());
+        let missing = self.orphans.iter().filter(|(id, _)| !self.is_expiry_suspended(**id));
+        let kept =
+            missing.filter_map(|(_, since)| since.as_ref()?.0.checked_add(MISSING_TOPIC_RETENTION).ok());
         let startup_wait = self.startup_wait.deadline().filter(|_| !self.waiting.is_empty());
         let disks = self.disks.deadline().filter(|_| !self.waiting.is_empty());
         let deleted = self.next_expiry();
@@ -375,6 +375,9 @@ impl Controller {
         let Some(cluster) = &self.cluster else { return };
         let for_good: BTreeSet<Uuid> =
             self.orphans.keys().copied().filter(|id| self.was_deleted_permanently(*id)).collect();
+        let suspended: BTreeSet<Uuid> =
+            self.orphans.keys().copied().filter(|id| self.is_expiry_suspended(*id)).collect();
+        let is_restored = cluster.restored.is_some() || self.rollback.rolled_back;
         for (id, since) in &mut self.orphans {
             let reported = cluster.missing.get(id).cloned();
             let new = since.is_none() && reported.is_none();
@@ -385,11 +388,11 @@ impl Controller {
             // `since` is the time at which the topic went missing. After an etcd restore it comes from the
             // backup, and may be so old that the topic's data would be deleted at once. Reset it to the
             // current time, but at most once per hour, because each reset causes a status write.
-            if cluster.restored.is_some() && now.duration_since(since.0).as_hours() > 0 {
+            if is_restored && now.duration_since(since.0).as_hours() > 0 {
                 *since = Time(now);
             }
-            let is_over =
-                cluster.lets_topics_expire() && now.duration_since(since.0) >= MISSING_TOPIC_RETENTION;
+            let is_due = now.duration_since(since.0) >= MISSING_TOPIC_RETENTION;
+            let is_over = deletion::may_purge_topic(is_due, suspended.contains(id));
             if is_over || cluster.drop.contains(id) || for_good.contains(id) {
                 writes.delete(*id);
             }
@@ -454,7 +457,7 @@ impl Controller {
             };
             let next = self.without_dead(key, next);
             leaders.extend(next.leader);
-            tally.count(key, &next, why);
+            tally.count(key, &next, self.reported_reason(&state, why));
             writes.replace(chunk, name, &next);
         }
         if !waiting.is_empty() {

@@ -244,7 +244,9 @@ impl Controller {
         }
         let found = is_unknown.then(|| self.state_from_logs(key, stored)).flatten();
         let state = found.as_ref().unwrap_or(stored);
-        restore.recovered_state(&Election { key, state, brokers: &self.brokers, elected_in: None })
+        let (next, reason) =
+            restore.recovered_state(&Election { key, state, brokers: &self.brokers, elected_in: None })?;
+        Some((next, self.reported_reason(restore.newest(state), reason)))
     }
 
     /// Returns the brokers that must still report their last known state of a partition before it can be

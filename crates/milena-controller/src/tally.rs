@@ -100,8 +100,8 @@ impl ElectionTally {
                      excluded from the restore; records that only those brokers have are lost"
                 }
                 _ => {
-                    "elected the replica with the longest log, because every in-sync replica stopped uncleanly; records that \
-                     had not reached its disk may be lost"
+                    "elected the replica with the longest log, because every in-sync replica stopped uncleanly or may have \
+                     been restored from a snapshot; records that had not reached its disk may be lost"
                 }
             };
             let owner = controller.ids.get(topic).and_then(BTreeSet::first).cloned();

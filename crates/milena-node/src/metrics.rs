@@ -70,6 +70,10 @@ pub struct Metrics {
     pub clock_ahead: Gauge,
     /// Logs on disk that belong to no known topic. They are kept but not served.
     pub unknown_logs: Gauge,
+    /// Topics with local replicas that lost their KafkaTopic without being deleted.
+    pub missing_topics: Gauge,
+    /// 1 while restored resources await an administrator's acceptance.
+    pub unaccepted_restore: Gauge,
     /// Partitions for which this broker has cached a newer leader and ISR than the API server has, as after
     /// an etcd restore.
     pub older_states: Gauge,
@@ -267,6 +271,8 @@ impl Metrics {
             "clock_ahead_seconds",
             "Seconds by which this broker's clock is ahead of the API server's; 0 if under 15 minutes",
         );
+        let missing_topics = gauge("missing_topics", "Topics that lost their KafkaTopic without a deletion");
+        let unaccepted_restore = gauge("unaccepted_restore", "1 while restored resources await acceptance");
         let unknown_logs = gauge("unknown_logs", "Logs on disk that belong to no known topic");
         let help = "Partitions for which this broker has a newer leader and ISR state than the API server, \
                     as after an etcd restore";
@@ -337,6 +343,8 @@ impl Metrics {
             clock_doubted,
             clock_ahead,
             unknown_logs,
+            missing_topics,
+            unaccepted_restore,
             older_states,
             under_replicated,
             under_min_isr,

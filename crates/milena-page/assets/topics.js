@@ -54,8 +54,8 @@ function gone(topics, session) {
     { name: "Deleted topic", grow: true, cell: ({ name }) => name },
     { name: "Partitions", number: true, cell: ({ partitions }) => count(partitions) },
     { name: "Size", number: true, cell: ({ bytes: size }) => bytes(size) },
-    { name: "Deleted", wide: true, cell: ({ deleted }) => zonedTime(Date.parse(deleted)) },
-    { name: "Restorable until", cell: ({ until }) => zonedTime(Date.parse(until)) },
+    { name: "Deleted", wide: true, cell: ({ deleted }) => (deleted ? zonedTime(Date.parse(deleted)) : "KafkaTopic missing") },
+    { name: "Restorable until", cell: ({ until }) => (until ? zonedTime(Date.parse(until)) : "No limit") },
     session.changes && { name: "", cell: bring },
   ].filter(Boolean);
   return [h("h2", null, "Deleted"), table("Deleted topics", columns, topics, ({ id }) => id, { stacked: true })];

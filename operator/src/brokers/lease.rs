@@ -6,7 +6,7 @@ use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use milena_controller::broker::{Broker, Liveness};
-use milena_crds::names;
+use milena_crds::{names, rollback::RollbackReport};
 use milena_internal::{Endpoint, PublicKey, read_operator};
 
 /// Duration of a Lease that does not specify a duration.
@@ -59,6 +59,8 @@ pub struct PublishedState {
     pub version: Option<String>,
     /// The broker's object storage status, `Ready` or `Reason: message`. `None` without a bucket.
     pub object_storage: Option<String>,
+    /// The broker's report about restored resources.
+    pub rollback: Option<RollbackReport>,
     /// When the broker process acquired the Lease, by its node's clock.
     pub acquired: Option<Timestamp>,
     /// Whether the Lease has a holder.
@@ -114,6 +116,7 @@ pub fn read(cluster: &str, lease: &Lease) -> Option<(i32, ParsedLease)> {
         operator: note(names::OPERATOR_KEY).and_then(|text| read_operator(text, incarnation)),
         version: note(names::BROKER_VERSION).cloned(),
         object_storage: note(names::OBJECT_STORAGE).filter(|_| is_held).cloned(),
+        rollback: RollbackReport::read(lease.annotations()),
         acquired: spec.acquire_time.as_ref().map(|time| time.0),
         is_held,
         is_marked: note(names::BELIEVED_DEAD).is_some_and(|text| *text == epoch.to_string()),

@@ -63,6 +63,18 @@ fn running() -> Brokers {
 }
 
 #[test]
+fn restored_lease_is_no_renewal() {
+    let mut brokers = running();
+    for _ in 0..2 {
+        brokers.apply_lease("demo", &lease(0, 1, 0), true, SECOND);
+        assert!(!brokers.has_renewed(0));
+        brokers.apply_lease("demo", &lease(0, 1, 1), true, SECOND);
+        assert!(brokers.has_renewed(0));
+        brokers.remove_lease("demo", "demo-0");
+    }
+}
+
+#[test]
 fn renewal_is_not_a_change() {
     let mut brokers = running();
     for second in 1..10 {

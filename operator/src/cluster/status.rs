@@ -279,6 +279,7 @@ fn status(
 ) -> KafkaClusterStatus {
     let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
     let bootstrap = format!("{}.{namespace}.svc:{}", names::bootstrap_service(&name), names::KAFKA_PORT);
+    let rollback = summary.rollback.conditions(&namespace, &name).into_iter();
     let plain = ListenerStatus {
         name: "internal".to_owned(),
         bootstrap_servers: bootstrap,
@@ -290,6 +291,9 @@ fn status(
         conditions: iter::once(ready_condition(cluster, verdict))
             .chain(log_directories_condition(cluster, &summary.with_offline_partitions))
             .chain(restored_condition(cluster, &summary))
+            .chain(
+                rollback.map(|(type_, reason, message)| condition(cluster, type_, "False", reason, message)),
+            )
             .chain(drain::condition(cluster, &summary))
             .chain(findings.replacement.condition(cluster))
             .chain(findings.listeners.as_ref().and_then(|listeners| listeners::condition(cluster, listeners)))

@@ -146,7 +146,7 @@ pub async fn end_restore(
     handle.wake_partitions.notify_one();
     handle.wake_objects.notify_one();
     let message = "Recovery from the etcd restore is complete: every partition has the latest state that its replicas \
-         knew";
+         knew. Passwords and ACLs that were revoked after the backup may be back";
     context.publish_event(&about, EventType::Normal, "RestoreOver", "Plan", message.to_owned()).await;
     Ok(())
 }

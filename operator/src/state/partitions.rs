@@ -8,6 +8,7 @@ use kube::ResourceExt as _;
 use milena_controller::{ChunkWrite, Cluster, Plan};
 use milena_crds::partitions::KafkaPartitions;
 use milena_crds::restore::named_cluster_id;
+use milena_crds::rollback::{self, RollbackReport};
 use milena_crds::{KafkaCluster, names};
 
 use super::State;
@@ -135,6 +136,18 @@ impl State {
         }
         self.objects.known.remove(&chunk);
         self.controller.remove_chunk(chunk);
+    }
+
+    /// Passes the brokers' reports about restored resources to the controller.
+    pub fn apply_rollback_reports(&mut self) {
+        let Some(cluster) = &self.cluster else {
+            return self.controller.apply_rollback_report(RollbackReport::default(), true);
+        };
+        let brokers = cluster.spec.broker_ids();
+        let reports = brokers.iter().filter_map(|id| self.brokers.rollback_report(*id));
+        let report = RollbackReport::merge(reports, rollback::accepted(cluster.annotations()));
+        self.controller
+            .apply_rollback_report(report, !brokers.iter().all(|id| self.brokers.has_renewed(*id)));
     }
 
     /// Stores the KafkaCluster, or None if it was deleted.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_controller::{BalanceStatus, Evictable};
-use milena_crds::{cluster::MissingTopic, restore::DeclaredRestore};
+use milena_crds::{cluster::MissingTopic, restore::DeclaredRestore, rollback::RollbackReport};
 
 use super::State;
 
@@ -32,6 +32,8 @@ pub struct Summary {
     pub awaited: BTreeSet<i32>,
     /// Whether the KafkaCluster's `milena.dev/restored` annotation declares an etcd restore.
     pub declared: bool,
+    /// The brokers' combined report about restored resources.
+    pub rollback: RollbackReport,
     /// Partitions that are being reassigned.
     pub moving: i32,
     /// Number of replicas that still have to move off drained brokers or onto new brokers, excluding running
@@ -89,6 +91,7 @@ pub fn summarize(state: &State) -> Summary {
         held: size(summary.held),
         awaited: summary.awaited,
         declared: DeclaredRestore::of(annotations).is_some(),
+        rollback: state.controller.rollback_report().clone(),
         moving: size(summary.moving),
         to_move: size(summary.to_move),
         // Report 0 if nothing is being reassigned, because a broker's Lease may still list bytes to send

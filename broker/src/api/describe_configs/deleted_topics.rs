@@ -1,4 +1,4 @@
-//! The virtual config `milena.deleted.topics`: the soft-deleted topics that the client may describe.
+//! The virtual config `milena.deleted.topics`: the soft-deleted and missing topics that the client may describe.
 
 use kafka_protocol::{
     ResponseError,
@@ -10,6 +10,7 @@ use kafka_protocol::{
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::Refusal;
 use milena_crds::{deleted, deleted::DeletedTopic};
+use milena_node::topics::restore::lost_topics;
 use serde::Serialize;
 use tokio::task::block_in_place;
 use uuid::Uuid;
@@ -22,7 +23,7 @@ use crate::disks::sizes_of_deleted;
 
 const NAME: &str = "milena.deleted.topics";
 
-/// A soft-deleted topic.
+/// A soft-deleted or missing topic. Both times are empty for a missing topic.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Row<'a> {
@@ -42,7 +43,7 @@ pub fn is_requested(resource: &DescribeConfigsResource) -> bool {
     is_requested_alone(resource, BROKER, NAME)
 }
 
-/// Lists the soft-deleted topics, most recently deleted first.
+/// Lists the missing topics, and then the soft-deleted topics, most recently deleted first.
 pub async fn describe(
     call: &Call,
     resource: &DescribeConfigsResource,
@@ -50,14 +51,22 @@ pub async fn describe(
     check_broker_name(call, &resource.resource_name)?;
     let view = call.node.view();
     let (describe, kind) = (AclOperation::Describe, AclResourceType::Topic);
-    call.prefetch_permissions(describe, kind, view.image.away.values().map(|topic| topic.name())).await;
-    let sizes = block_in_place(|| sizes_of_deleted(&call.node.dirs, &view)).map_err(|error| {
+    let lost = lost_topics(&call.node);
+    let names: Vec<&str> = view
+        .image
+        .away
+        .values()
+        .map(|topic| topic.name())
+        .chain(lost.values().map(|topic| &*topic.name))
+        .collect();
+    call.prefetch_permissions(describe, kind, names).await;
+    let sizes = block_in_place(|| sizes_of_deleted(&call.node)).map_err(|error| {
         Refusal::new(ResponseError::KafkaStorageError, format!("Failed to read the log directories: {error}"))
     })?;
     let kept = deleted::kept_for(call.node.config().values.all());
     let until = |topic: &DeletedTopic| topic.deleted.0.checked_add(kept).unwrap_or(topic.deleted.0);
     let seen = view.image.away.iter().filter(|(_, topic)| call.is_allowed(describe, kind, topic.name()));
-    let mut topics: Vec<_> = seen.collect();
+    let mut topics: Vec<_> = seen.filter(|(id, _)| !lost.contains_key(*id)).collect();
     topics.sort_by_key(|(_, topic)| std::cmp::Reverse(topic.deleted.0));
     let rows = topics.iter().map(|(id, topic)| Row {
         name: topic.name(),
@@ -67,6 +76,14 @@ pub async fn describe(
         until: until(topic).to_string(),
         bytes: sizes.get(*id).copied().unwrap_or(0),
     });
+    let lost = lost.values().filter(|topic| call.is_allowed(describe, kind, &topic.name)).map(|topic| Row {
+        name: &topic.name,
+        id: topic.id,
+        partitions: topic.partition_count(),
+        deleted: String::new(),
+        until: String::new(),
+        bytes: sizes.get(&topic.id).copied().unwrap_or(0),
+    });
     let doc = "Soft-deleted topics. CreateTopics restores one if the config milena.topic.id is set.";
-    Ok(json_list(call, NAME, doc, rows))
+    Ok(json_list(call, NAME, doc, lost.chain(rows)))
 }

@@ -44,6 +44,16 @@ impl Cluster {
         topics: &[NewTopic],
         only_check: bool,
     ) -> Result<Vec<(String, Result<()>)>> {
+        self.create_topics_at(None, topics, only_check).await
+    }
+
+    /// Creates topics through one broker, or through the controller if `broker` is `None`.
+    pub(super) async fn create_topics_at(
+        &self,
+        broker: Option<i32>,
+        topics: &[NewTopic],
+        only_check: bool,
+    ) -> Result<Outcomes> {
         let text = |text: &String| StrBytes::from_string(text.clone());
         let wanted: HashMap<&str, &NewTopic> =
             topics.iter().map(|topic| (topic.name.as_str(), topic)).collect();
@@ -63,7 +73,10 @@ impl Cluster {
                 .with_topics(topics.collect())
                 .with_timeout_ms(TOPIC_CHANGE_TIMEOUT_MS)
                 .with_validate_only(only_check);
-            let response = self.ask_controller(&request, i16::MAX).await?;
+            let response = match broker {
+                Some(broker) => self.ask(broker, &request, i16::MAX).await?,
+                None => self.ask_controller(&request, i16::MAX).await?,
+            };
             let answer = |topic: kafka_protocol::messages::create_topics_response::CreatableTopicResult| {
                 (topic.name.to_string(), KafkaError::new(topic.error_code, topic.error_message.as_deref()))
             };

@@ -34,6 +34,15 @@ pub struct DeletedTopic {
     pub bytes: i64,
 }
 
+impl DeletedTopic {
+    /// Returns whether the topic lost its KafkaTopic without being deleted, as in an etcd restore. Such a topic
+    /// never expires, and its times are empty.
+    #[must_use]
+    pub fn is_missing(&self) -> bool {
+        self.until.is_empty()
+    }
+}
+
 impl Cluster {
     /// Returns the soft-deleted topics, most recently deleted first.
     ///
@@ -88,7 +97,11 @@ impl Cluster {
             config.extend(there.id.map(|id| (TOPIC_REPLACES_CONFIG.to_owned(), id)));
         }
         let new = NewTopic { name: name.to_owned(), config, ..NewTopic::default() };
-        self.create_topics(&[new], false).await?.into_iter().try_for_each(|(_, outcome)| outcome)
+        // Only the brokers that have replicas of a missing topic know it.
+        let lists = if topic.is_missing() { self.deleted_topics_by_broker().await? } else { BTreeMap::new() };
+        let is_it = |other: &DeletedTopic| other.id == topic.id && other.is_missing();
+        let broker = lists.into_iter().find(|(_, topics)| topics.iter().any(is_it)).map(|(id, _)| id);
+        self.create_topics_at(broker, &[new], false).await?.into_iter().try_for_each(|(_, outcome)| outcome)
     }
 }
 
@@ -102,9 +115,10 @@ fn unknown() -> Error {
 fn merge_reports(told: impl Iterator<Item = DeletedTopic>) -> Vec<DeletedTopic> {
     let mut topics: BTreeMap<String, DeletedTopic> = BTreeMap::new();
     for topic in told {
-        let bytes = topic.bytes;
-        let known = topics.entry(topic.id.clone()).or_insert(DeletedTopic { bytes: 0, ..topic });
-        known.bytes = known.bytes.saturating_add(bytes);
+        let known = topics.remove(&topic.id);
+        let bytes = known.as_ref().map_or(0, |known| known.bytes).saturating_add(topic.bytes);
+        let topic = known.filter(|_| !topic.is_missing()).unwrap_or(topic);
+        topics.insert(topic.id.clone(), DeletedTopic { bytes, ..topic });
     }
     let mut topics: Vec<DeletedTopic> = topics.into_values().collect();
     topics.sort_by(|one, other| other.deleted.cmp(&one.deleted).then_with(|| one.name.cmp(&other.name)));

@@ -12,6 +12,7 @@ use milena_crds::{
     deleted::PermanentDeletions,
     names,
     partition::{Generation, Offline},
+    rollback,
 };
 use milena_internal::Endpoint;
 use uuid::Uuid;
@@ -71,6 +72,8 @@ pub struct LeaseReport {
     /// 22). An empty list leaves the tokens in the Lease unchanged, because the Lease has the only copy if
     /// the broker has lost its volume.
     pub owner_tokens: Vec<Uuid>,
+    /// The encoded report about restored resources, if there is anything to report.
+    pub rollback: Option<String>,
     /// How many etcd restores this broker had detected when it last compared the API server's partition
     /// states with its metadata cache, or `None` before the first comparison. If the broker detects a further
     /// restore, it stops renewing its Lease until it has repeated the comparison.
@@ -124,7 +127,8 @@ impl Incarnation {
         lease.labels_mut().extend(self.place.labels());
         lease.labels_mut().remove(names::RENEWAL);
         let annotations = lease.metadata.annotations.get_or_insert_default();
-        for (name, value) in self.place.annotations(self.generation, report) {
+        let rollback = (rollback::REPORT, report.rollback.clone());
+        for (name, value) in self.place.annotations(self.generation, report).into_iter().chain([rollback]) {
             match value {
                 Some(value) => annotations.insert(name.to_owned(), value),
                 None => annotations.remove(name),
@@ -149,8 +153,10 @@ impl Incarnation {
     /// Builds the Lease for a clean shutdown. It has no holder, so nobody waits for it to expire. The broker
     /// epoch is kept.
     pub fn released(&self, lease: Lease, epoch: i32, now: Timestamp) -> Lease {
-        let mut lease =
-            self.renewed(lease, epoch, &LeaseReport { phase: Phase::Stopped, ..LeaseReport::default() }, now);
+        // The report about restored resources protects data while this broker is down, too.
+        let rollback = lease.annotations().get(rollback::REPORT).cloned();
+        let report = LeaseReport { phase: Phase::Stopped, rollback, ..LeaseReport::default() };
+        let mut lease = self.renewed(lease, epoch, &report, now);
         if let Some(spec) = &mut lease.spec {
             spec.holder_identity = None;
         }

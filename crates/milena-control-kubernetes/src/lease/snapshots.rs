@@ -9,7 +9,10 @@ use milena_storage::{
     LastIncarnation, LogDir, LogDirs, SnapshotRestore, StorageError, VolumeContinuity, WitnessCheck,
 };
 
-use super::record::{epoch, is_released, later_incarnation};
+use super::{
+    position::LeasePosition,
+    record::{epoch, is_released, later_incarnation},
+};
 
 /// Annotation of a broker's Lease: the broker epoch, the log mark, and the UID of the Lease. The log mark is
 /// a counter in the data directories that increases while records are written.
@@ -28,6 +31,8 @@ pub struct StartupEvidence {
     /// volume was restored from a snapshot.
     is_distrusted: bool,
     witness: WitnessCheck,
+    /// A write to the Lease that the API server confirmed to an earlier process.
+    position: LeasePosition,
 }
 
 /// The finding that a broker's data may come from a volume snapshot and lack acknowledged records, so the
@@ -132,7 +137,7 @@ fn with_mark(mut lease: Lease, mark: u64) -> Lease {
 
 impl StartupEvidence {
     /// Inspects the data directories at startup. `generation` is their current log generation.
-    pub fn new(dirs: &LogDirs, generation: Generation) -> StartupEvidence {
+    pub fn new(dirs: &LogDirs, generation: Generation, position: LeasePosition) -> StartupEvidence {
         let last = dirs.last_incarnation();
         let witness = match dirs.check_witnesses() {
             // The broker was killed and never had a witness file (a copy of the log end offsets, kept outside
@@ -141,7 +146,7 @@ impl StartupEvidence {
             WitnessCheck::NeverUsed if !last.clean => WitnessCheck::Complete,
             witness => witness,
         };
-        StartupEvidence { last, generation, is_distrusted: dirs.were_restored(), witness }
+        StartupEvidence { last, generation, is_distrusted: dirs.were_restored(), witness, position }
     }
 
     /// Returns whether the witness file, which records the log ends outside the volume, shows that the data
@@ -159,6 +164,21 @@ impl StartupEvidence {
     /// from a snapshot.
     pub fn is_copy(&self) -> bool {
         self.last.whereabouts == VolumeContinuity::Copied
+    }
+
+    /// Returns whether the API server has lost writes to the Lease, as in an etcd restore.
+    pub fn is_rolled_back(&self, lease: Option<&Lease>) -> bool {
+        lease.is_some_and(|lease| self.position.is_lost_in(lease))
+    }
+
+    /// Returns whether the broker stopped cleanly before an etcd restore, and nothing suggests that its volume
+    /// was restored too.
+    pub fn stopped_before_etcd_restore(&self, lease: Option<&Lease>) -> bool {
+        self.last.clean
+            && !self.is_copy()
+            && self.witness != WitnessCheck::RolledBack
+            && self.is_rolled_back(lease)
+            && !lease.and_then(LeaseMark::of).is_some_and(|mark| mark.is_restored)
     }
 
     /// Compares the data directories with `lease`, the Lease that this broker left before it restarted, if
@@ -197,10 +217,13 @@ impl StartupEvidence {
         // of writes could be lost unnoticed: appends after the last Lease renewal, and all writes of a
         // process that never reached the API server. Only a released Lease proves that there were no such
         // writes, because a broker that has released its Lease does not replicate until it has acquired the
-        // Lease again.
+        // Lease again. A Lease from an etcd backup cannot show the release, so it counts as no Lease if the
+        // volume stayed mounted.
+        let shows_shutdown =
+            is_current && !(whereabouts == VolumeContinuity::Stayed && self.is_rolled_back(lease));
         let is_unwitnessed = self.witness != WitnessCheck::Complete
             && !is_renewed
-            && if is_current { !(vouches && own.is_some_and(is_released)) } else { !clean };
+            && if shows_shutdown { !(vouches && own.is_some_and(is_released)) } else { !clean };
         let evidence = match () {
             () if !self.has_earlier_epoch() => return None,
             () if is_older => Evidence::Older,
@@ -254,7 +277,13 @@ mod tests {
     fn found(clean: bool, whereabouts: VolumeContinuity) -> StartupEvidence {
         let last = LastIncarnation { epoch: 4, mark: 10, clean, whereabouts };
         let generation = Generation { disk: 10, unclean_starts: 5 };
-        StartupEvidence { last, generation, is_distrusted: false, witness: WitnessCheck::Complete }
+        StartupEvidence {
+            last,
+            generation,
+            is_distrusted: false,
+            witness: WitnessCheck::Complete,
+            position: LeasePosition::default(),
+        }
     }
 
     /// Returns `None` if the data directories are trusted to be current. Otherwise returns a pair: whether
@@ -321,6 +350,23 @@ mod tests {
             let found = StartupEvidence { witness, generation, ..found(clean, Stayed) };
             let snapshot = found.detect_stale_data(lease, Timestamp::UNIX_EPOCH);
             assert_eq!(snapshot.map(|snapshot| snapshot.evidence), expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn clean_shutdown_is_recognized_after_an_etcd_restore() {
+        let mut restored = lease(4, 9);
+        restored.spec.as_mut().unwrap().holder_identity = Some("demo-1_a".to_owned());
+        let position = LeasePosition::of(&LeasePosition::of(&restored).advance(restored.clone()));
+        for (clean, volume, keeps_generation, is_lossless) in [
+            (true, Stayed, true, true),
+            (true, Unknown, false, true),
+            (true, Copied, false, false),
+            (false, Stayed, false, false),
+        ] {
+            let found = StartupEvidence { position, witness: WitnessCheck::Missing, ..found(clean, volume) };
+            assert_eq!(judge(found, Some(&restored)).is_none(), keeps_generation, "{found:?}");
+            assert_eq!(found.stopped_before_etcd_restore(Some(&restored)), is_lossless, "{found:?}");
         }
     }
 

@@ -21,6 +21,7 @@ use milena_control::{
 };
 use milena_crds::{
     partition::{Generation, PartitionState},
+    rollback::Revision,
     settings::Config,
     topic::MAX_PARTITIONS,
     user::Authorization,
@@ -28,6 +29,8 @@ use milena_crds::{
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 use uuid::Uuid;
+
+use crate::retention_guard::{self, History, RestoreState};
 
 /// Version of the format.
 const VERSION: u32 = 1;
@@ -150,6 +153,13 @@ pub enum Record {
     BrokerEpoch {
         /// The broker epoch, which Kubernetes stores as `leaseTransitions` in the broker's Lease.
         epoch: i32,
+    },
+    /// A change of the retention guard's history. Earlier releases skip this record.
+    History {
+        /// The changed revisions, with `None` for forgotten topics.
+        revisions: BTreeMap<Uuid, Option<Revision>>,
+        /// The state of the latest restore, if it has changed.
+        restore: Option<RestoreState>,
     },
     /// Marks the end of the records that were written together.
     Written {
@@ -343,6 +353,15 @@ impl Record {
         let Settings { all, own, groups, .. } = image.settings.as_ref().clone();
         let authorization = image.users.authorization.as_deref().cloned();
         Record::Cluster { id: image.cluster_id.to_string(), settings: all, own, groups, authorization }
+    }
+
+    /// Builds the record that turns the history `old` into `new`, if they differ.
+    pub fn history(old: &History, new: &History) -> Option<Record> {
+        let changes = retention_guard::changes(&old.revisions, &new.revisions);
+        let revisions: BTreeMap<_, _> =
+            changes.map(|(id, new)| (id, new.map(|new| Revision::clone(new)))).collect();
+        let restore = (old.restore != new.restore).then(|| new.restore.clone());
+        (restore.is_some() || !revisions.is_empty()).then_some(Record::History { revisions, restore })
     }
 
     /// Builds the record for a broker.

@@ -7,6 +7,7 @@ use milena_crds::{
     KafkaTopicSpec,
     deleted::{DeletedTopic, PermanentDeletions},
     names,
+    rollback::{CLUSTER, RollbackReport},
 };
 use uuid::Uuid;
 
@@ -280,4 +281,30 @@ fn topic_recreated_with_its_id_before_next_plan_is_unchanged() {
     world.settle();
     assert_eq!((world.id("a"), world.states("a")), (id, before));
     assert!(records(&world).is_empty() && !is_recorded(&world, id));
+}
+
+#[test]
+fn topics_do_not_expire_on_the_evidence_of_a_backup() {
+    for case in ["no reports yet", "undeleted", "longer retention", "no KafkaTopic"] {
+        let mut world = keeping();
+        let (id, mut report) = (world.id("a"), RollbackReport::default());
+        world.delete("a", if case == "no KafkaTopic" { Removal::FoundMissing } else { Removal::Seen });
+        world.settle();
+        report.rolled_back = true;
+        if case == "undeleted" {
+            report.missing.insert(id, "a".to_owned());
+        } else if case == "longer retention" {
+            let config = &mut report.kept.entry(CLUSTER).or_default().config;
+            config.insert("milena.deleted.topics.retention.ms".to_owned(), "900000000".into());
+        }
+        world.controller.apply_rollback_report(report, case == "no reports yet");
+        world.now += SignedDuration::from_hours(25);
+        world.settle();
+        assert!(!is_recorded(&world, id), "{case}");
+        assert!(world.controller.next_deadline().is_none_or(|due| due > world.now), "{case}");
+        world.controller.apply_rollback_report(RollbackReport::default(), false);
+        world.now += SignedDuration::from_hours(25);
+        world.settle();
+        assert!(is_recorded(&world, id), "{case}");
+    }
 }

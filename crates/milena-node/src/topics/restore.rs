@@ -1,8 +1,10 @@
-//! Restores a soft-deleted topic with all its data, through a CreateTopics request whose config names the
-//! topic id.
+//! Restores a soft-deleted or missing topic with all its data, through a CreateTopics request whose config
+//! names the topic id.
+
+use std::{collections::BTreeMap, sync::Arc};
 
 use kafka_protocol::ResponseError;
-use milena_control::{NewTopic, Refusal, TopicRestore};
+use milena_control::{NewTopic, Refusal, TopicRestore, cluster::Topic};
 use milena_crds::{names, settings::Config};
 use uuid::Uuid;
 
@@ -14,6 +16,13 @@ const ID: &str = "milena.topic.id";
 /// Config key for the id of an existing topic that has the name to restore to. The restore soft-deletes that
 /// topic and takes its name.
 const REPLACES: &str = "milena.topic.replaces";
+
+/// Returns the last known state of the local topics that lost their KafkaTopic without being deleted.
+pub fn lost_topics(node: &Node) -> BTreeMap<Uuid, Arc<Topic>> {
+    let report = node.control.rollback_report();
+    let topics = node.control.missing_topics().into_iter().map(|topic| (topic.id, topic));
+    topics.filter(|(id, _)| report.missing.contains_key(id)).collect()
+}
 
 /// A request to restore a soft-deleted topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +52,41 @@ impl RestoreRequest {
 
     /// Returns the name of the deleted topic, or `None` if it is not restorable.
     pub fn former_name(&self, node: &Node) -> Option<String> {
-        node.view().image.away.get(&self.id).map(|topic| topic.name().to_owned())
+        self.former_topic(node).map(|(topic, _)| topic.name)
+    }
+
+    /// Returns the topic as it last existed, and its actual number of partitions.
+    fn former_topic(&self, node: &Node) -> Option<(NewTopic, i32)> {
+        let new = |name: &str, partitions, replicas, config: &Config, object, annotations| NewTopic {
+            name: name.to_owned(),
+            partitions,
+            replicas,
+            assignment: Default::default(),
+            config: config.clone(),
+            mirrored: None,
+            earlier: Some(TopicRestore { id: self.id, replaces: self.replaces, object, annotations }),
+        };
+        if let Some(topic) = lost_topics(node).get(&self.id) {
+            let annotations = [
+                (names::TOPIC_ID, Some(self.id.to_string())),
+                (names::MIRROR, topic.mirror.as_deref().filter(|_| !topic.is_cut_over()).map(str::to_owned)),
+                (names::MIRROR_OF, topic.origin.as_ref().map(|origin| origin.text())),
+            ];
+            let annotations =
+                annotations.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?)));
+            let count = topic.partition_count();
+            return Some((
+                new(&topic.name, count, topic.replicas, &topic.config, None, annotations.collect()),
+                count,
+            ));
+        }
+        let topic = node.view().image.away.get(&self.id)?.clone();
+        let (spec, object) = (&topic.spec, Some(topic.object.clone()));
+        let partitions = spec.partitions.max(topic.count);
+        Some((
+            new(topic.name(), partitions, spec.replicas, &spec.config, object, topic.annotations(self.id)),
+            topic.count,
+        ))
     }
 
     /// Returns the error for a topic id that cannot be restored. Unauthorized clients get the same error, so
@@ -65,15 +108,14 @@ impl RestoreRequest {
         names::check_topic_name(name)
             .map_err(|error| Refusal::new(ResponseError::InvalidTopicException, error.to_string()))?;
         let view = node.view();
-        let topic = view.image.away.get(&self.id).ok_or_else(|| self.missing())?;
+        let (mut topic, count) = self.former_topic(node).ok_or_else(|| self.missing())?;
         match (self.replaces, view.image.topic(name)) {
             (Some(replaced), Some(there)) if there.id == replaced => {
-                if there.partition_count() > topic.count {
+                if there.partition_count() > count {
                     let message = format!(
-                        "The existing topic '{name}' has {} partitions, more than the {} of the topic to \
+                        "The existing topic '{name}' has {} partitions, more than the {count} of the topic to \
                          restore. Delete the existing topic first.",
-                        there.partition_count(),
-                        topic.count
+                        there.partition_count()
                     );
                     return Err(Refusal::new(ResponseError::InvalidPartitions, message));
                 }
@@ -84,26 +126,16 @@ impl RestoreRequest {
             }
             (None, _) => check_free(node, &view, name)?,
         }
-        Ok(NewTopic {
-            name: name.to_owned(),
-            partitions: topic.spec.partitions.max(topic.count),
-            replicas: topic.spec.replicas,
-            assignment: Default::default(),
-            config: topic.spec.config.clone(),
-            mirrored: None,
-            earlier: Some(TopicRestore {
-                id: self.id,
-                replaces: self.replaces,
-                object: (topic.name() == name).then(|| topic.object.clone()),
-                annotations: topic.annotations(self.id),
-            }),
-        })
+        if let Some(earlier) = topic.earlier.as_mut().filter(|_| topic.name != name) {
+            earlier.object = None;
+        }
+        Ok(NewTopic { name: name.to_owned(), ..topic })
     }
 }
 
 fn read_id(config: &Config, name: &str) -> Result<Option<Uuid>, Refusal> {
     let Some(text) = config.get(name).map(|value| value.as_str().trim()) else { return Ok(None) };
-    let id = Uuid::parse_str(text).ok().or_else(|| milena_storage::ids::decode(text));
+    let id = names::parse_topic_id(text);
     let wrong =
         || Refusal::new(ResponseError::InvalidConfig, format!("{name} is not a valid topic id: {text}"));
     id.map(Some).ok_or_else(wrong)

@@ -94,11 +94,14 @@ enum Action {
     },
     /// List soft-deleted topics, which were deleted through Kubernetes or by a mirror and can be restored
     Deleted,
-    /// Restore a soft-deleted topic with its records, offsets, configs and id
+    /// Restore a soft-deleted or missing topic with its records, offsets, configs and id
     Restore {
         /// Name of the topic, or its id if several deleted topics had that name
-        #[arg(value_name = "TOPIC")]
-        topic: String,
+        #[arg(value_name = "TOPIC", required_unless_present = "missing")]
+        topic: Option<String>,
+        /// Restore all topics that lost their KafkaTopic without being deleted, as in an etcd restore
+        #[arg(long, conflicts_with_all = ["topic", "name"])]
+        missing: bool,
         /// Restore the topic under this name
         #[arg(long = "as", value_name = "NAME")]
         name: Option<String>,
@@ -141,7 +144,12 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult 
         }
         Some(Action::Delete { topics, confirmation }) => delete(&topics, confirmation, cluster, out).await,
         Some(Action::Deleted) => deleted::list(cluster, out).await,
-        Some(Action::Restore { topic, name }) => deleted::restore(&topic, name, cluster, out).await,
+        Some(Action::Restore { topic: None, .. } | Action::Restore { missing: true, .. }) => {
+            deleted::restore_missing(cluster, out).await
+        }
+        Some(Action::Restore { topic: Some(topic), name, .. }) => {
+            deleted::restore(&topic, name, cluster, out).await
+        }
     }
 }
 

@@ -22,8 +22,8 @@ pub async fn list(cluster: &Cluster, out: &mut Out) -> CommandResult {
                 topic.name.as_str().into(),
                 topic.partitions.into(),
                 bytes(topic.bytes).into(),
-                topic.deleted.as_str().into(),
-                topic.until.as_str().into(),
+                if topic.is_missing() { "missing" } else { topic.deleted.as_str() }.into(),
+                if topic.is_missing() { "never" } else { topic.until.as_str() }.into(),
                 topic.id.as_str().into(),
             ]);
         }
@@ -46,6 +46,27 @@ pub async fn restore(wanted: &str, name: Option<String>, cluster: &Cluster, out:
         restored => restored?,
     }
     Ok(out.message(&format!("topic/{name} restored"))?)
+}
+
+/// Restores every missing topic. A topic that fails does not hold up the others.
+pub async fn restore_missing(cluster: &Cluster, out: &mut Out) -> CommandResult {
+    let mut topics = cluster.deleted_topics().await?;
+    topics.retain(DeletedTopic::is_missing);
+    if topics.is_empty() {
+        eprintln!("There are no missing topics to restore.");
+    }
+    let mut failures = Vec::new();
+    for topic in topics {
+        match cluster.restore_topic(&topic, &topic.name).await {
+            Ok(()) => out.message(&format!("topic/{} restored", topic.name))?,
+            Err(error) => failures.push(format!("cannot restore {} (ID {}): {error}", topic.name, topic.id)),
+        }
+    }
+    if failures.is_empty() {
+        return Ok(());
+    }
+    let advice = "If a name is taken, run `milena topics restore ID --as OTHER`.";
+    Err(CommandError::new_with_advice(failures.join("; "), advice))
 }
 
 fn find<'a>(topics: &'a [DeletedTopic], wanted: &str) -> Result<&'a DeletedTopic, CommandError> {

@@ -1,0 +1,64 @@
+//! Applies the brokers' reports about restored resources (safety rule 25).
+
+use k8s_openapi::jiff::SignedDuration;
+use milena_crds::partition::PartitionState;
+use milena_crds::rollback::{CLUSTER, RollbackReport};
+use uuid::Uuid;
+
+use crate::controller::Controller;
+use crate::election::ElectionReason;
+use crate::writes::Writes;
+
+impl Controller {
+    /// Applies the brokers' combined report. `is_incomplete` is true while some broker has not compared the
+    /// resources with its own state. No topic expires until then.
+    pub fn apply_rollback_report(&mut self, mut report: RollbackReport, is_incomplete: bool) {
+        // A broker that is down still lists the topics that were brought back since.
+        report.missing.retain(|id, _| !self.ids.contains_key(id) || self.chunks.deleted().get(*id).is_some());
+        (self.rollback, self.awaits_rollback_reports) = (report, is_incomplete);
+    }
+
+    /// Returns the brokers' combined report.
+    #[must_use]
+    pub fn rollback_report(&self) -> &RollbackReport {
+        &self.rollback
+    }
+
+    /// Returns whether a topic without a KafkaTopic must not expire. The resources may come from a backup, after
+    /// which a user restored that topic.
+    pub(crate) fn is_expiry_suspended(&self, topic: Uuid) -> bool {
+        self.cluster.as_ref().is_none_or(|cluster| cluster.paused || cluster.restored.is_some())
+            || self.awaits_rollback_reports
+            || self.rollback.may_be_missing(topic)
+            || (self.rollback.rolled_back && self.orphans.contains_key(&topic))
+    }
+
+    /// Returns how long soft-deleted topics can be restored.
+    pub(crate) fn soft_delete_retention(&self) -> SignedDuration {
+        let configured = self.cluster.as_ref().map(|cluster| cluster.deleted_kept).unwrap_or_default();
+        let kept = self.rollback.kept.get(&CLUSTER).and_then(|kept| {
+            kept.config.get("milena.deleted.topics.retention.ms")?.as_str().trim().parse().ok()
+        });
+        configured.max(SignedDuration::from_millis(kept.unwrap_or(0)))
+    }
+
+    /// Deletes the topics that only brokers know, if an administrator has asked for that.
+    pub(crate) fn drop_lost_topics(&self, writes: &mut Writes<'_>) {
+        for id in self.cluster.iter().flat_map(|cluster| &cluster.drop) {
+            if self.rollback.missing.contains_key(id) && !self.ids.contains_key(id) && !writes.is_deleted(*id)
+            {
+                writes.delete(*id);
+            }
+        }
+    }
+
+    /// Returns the reason to report for an election from the state `before`. A recovery election loses nothing
+    /// if a member had stopped cleanly, and got a new log generation only because its Lease went back in time.
+    pub(crate) fn reported_reason(&self, before: &PartitionState, reason: ElectionReason) -> ElectionReason {
+        let mut generations =
+            before.isr.iter().chain(&before.elr).map(|member| member.generation.to_string());
+        let is_lossless = reason == ElectionReason::Recovered
+            && generations.any(|generation| self.rollback.clean_generations.contains(&generation));
+        if is_lossless { ElectionReason::Restored } else { reason }
+    }
+}

@@ -55,7 +55,7 @@ def back_up(start_broker, admin_of, old):
     """Runs a cluster with unlimited retention until a restore point has `RECORDS` and a group offset."""
 
     def run(*arguments):
-        config = {**TIERED, "log.retention.ms": -1}
+        config = {**TIERED, "log.retention.hours": -1}
         broker = start_broker(config=config, arguments=[f"--object-storage={old}", *arguments])
         admin = admin_of(broker)
         admin.call("create_topic", topic="orders", partitions=2, replicas=1, config={})

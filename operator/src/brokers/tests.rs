@@ -75,6 +75,21 @@ fn restored_lease_is_no_renewal() {
 }
 
 #[test]
+fn broker_that_waits_for_a_bucket_decision_gets_no_partitions() {
+    for (reason, expected) in [
+        ("BackupsFound", Liveness::Unknown),
+        ("CannotBegin", Liveness::Unknown),
+        ("Restoring", Liveness::Alive),
+    ] {
+        let (mut brokers, mut waiting) = (running(), lease(0, 1, 1));
+        let annotations = waiting.metadata.annotations.as_mut().unwrap();
+        annotations.insert("milena.dev/object-storage".to_owned(), format!("{reason}: message"));
+        assert!(brokers.apply_lease("demo", &waiting, true, SECOND));
+        assert_eq!(liveness(&brokers, 0, SECOND), expected);
+    }
+}
+
+#[test]
 fn renewal_is_not_a_change() {
     let mut brokers = running();
     for second in 1..10 {

@@ -195,9 +195,12 @@ def test_removed_objects_are_uploaded_again(uploaded, start_broker, admin_of, ol
     broker, admin = uploaded()
     (tmp_path / "old/topics").rename(tmp_path / "removed")
     admin.call("alter_config", topic="orders", changes={"local.retention.ms": 1})
-    wait_in_bucket(broker, "orders", 5)
     wait_for_advice(broker, "ObjectsMissing")
+    wait.until(lambda: list(tmp_path.glob("old/topics/*/0/*.segment")), "the upload")
     next_restore_point(old)
+    assert int(broker.segments("orders")[0].stem) == 0
+    broker.restart()
+    wait_in_bucket(broker, "orders", 5)
     for one in (admin, admin_of(start_broker(arguments=restoring))):
         assert len(one.read_all("orders")) == 5
 

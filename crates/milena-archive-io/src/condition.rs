@@ -17,7 +17,7 @@ use tokio::{
 use tracing::{info, warn};
 
 use super::{
-    Storage,
+    MISSING_OBJECT_PERIOD, Storage,
     tiering::{self, Status},
 };
 
@@ -32,9 +32,6 @@ const MAX_LAG_SECONDS: u64 = 15 * 60;
 const RESTORE_POINT_FAILURE_GRACE: Duration = Duration::from_secs(60);
 /// Time for which partitions must keep failing before the condition reports it. A leader change causes brief failures.
 const PARTITION_FAILURE_GRACE: Duration = Duration::from_secs(5);
-/// Time for which the condition reports an object that had to be uploaded again. It is long enough for the
-/// alert `MilenaBucketFails` to fire.
-const MISSING_OBJECT_NOTICE: Duration = Duration::from_secs(15 * 60);
 /// The reason in the `ObjectStorage` condition while the bucket is healthy.
 const READY: &str = "Ready";
 pub(super) const RESTORING: &str = "Restoring";
@@ -183,12 +180,12 @@ pub(super) fn ownership_problem(storage: &Storage, node: &Node, error: &BucketEr
 }
 
 fn missing_object(storage: &Storage) -> Option<Problem> {
-    let name = storage.archive.get()?.recently_missing_object(MISSING_OBJECT_NOTICE)?;
+    let name = storage.recently_missing_object()?;
     let message = format!(
         "objects such as {name} disappeared from the bucket. Their records are uploaded again from disk, but earlier \
-         restore points lack them. Stop the lifecycle rule or tool that deletes objects; this clears {} minutes after the \
-         last finding",
-        MISSING_OBJECT_NOTICE.as_secs() / 60
+         restore points lack them. Stop the lifecycle rule or tool that deletes objects; local segments are kept until {} \
+         minutes after the last finding",
+        MISSING_OBJECT_PERIOD.as_secs() / 60
     );
     Some(("ObjectsMissing", message))
 }

@@ -66,6 +66,9 @@ const RETRY_DELAYS: ExponentialBuilder = ExponentialBuilder::new()
     .with_max_delay(Duration::from_secs(8))
     .with_jitter()
     .without_max_times();
+/// Time for which a broker keeps its local segments and reports a problem after an object disappeared from the
+/// bucket. It is long enough for the alert `MilenaBucketFails` to fire.
+const MISSING_OBJECT_PERIOD: Duration = Duration::from_secs(15 * 60);
 /// Timeout for the final restore point at shutdown.
 const FINAL_RESTORE_POINT_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -246,6 +249,10 @@ impl Storage {
     /// Returns this broker's `ObjectStorage` condition if it reports a problem (status `False`).
     pub fn condition(&self) -> Option<BrokerCondition> {
         self.outlook.lock().condition.clone()
+    }
+
+    fn recently_missing_object(&self) -> Option<String> {
+        self.archive.get()?.recently_missing_object(MISSING_OBJECT_PERIOD)
     }
 
     fn note_obstacle(&self, obstacle: Option<condition::Problem>) {

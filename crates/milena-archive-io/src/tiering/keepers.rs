@@ -335,13 +335,16 @@ fn policy(node: &Node, replica: &Partition) -> Policy {
     // may not have its config yet. Also suspend retention for a mirrored topic, because the source cluster's
     // retention decides which records it keeps.
     let is_restoring = Storage::of(node).is_some_and(|storage| storage.is_restoring());
+    // Whatever has just deleted objects may delete their replacements too.
+    let keeps_local =
+        !is_short_of_room && Storage::of(node).and_then(Storage::recently_missing_object).is_some();
     let mut log = topic.log.clone();
     log.cleanup_delete &= !is_restoring && !replica.is_mirrored();
     log.cleanup_compact &= !is_restoring;
     Policy {
         log,
         tier: if is_short_of_room { in_a_hurry } else { topic.tier },
-        all_read_bucket: node.view().image.features().level(OBJECT_STORAGE) > 0,
+        all_read_bucket: node.view().image.features().level(OBJECT_STORAGE) > 0 && !keeps_local,
         delete_delay_ms: broker.remote_delete_delay_ms,
         moments_ms: broker.backup_retention_ms,
         copies_borrowed: Storage::of(node).is_some_and(|storage| storage.is_restored()),

@@ -11,7 +11,7 @@ use milena_protocol::ProduceRequest;
 use milena_records::BatchHeader;
 use milena_replicas::{Partition, PartitionError};
 
-use super::{Call, Destination, Outcomes, authorization::transactional_id};
+use super::{Call, Destination, Outcome, Outcomes, authorization::transactional_id};
 
 /// First version in which a write implicitly adds the partition to the transaction (KIP-890).
 const ADDS_PARTITIONS: i16 = 12;
@@ -77,7 +77,7 @@ impl VerificationBuilder {
         self.producer = Some(writer(batch));
     }
 
-    /// Builds the request that needs_coordinator the transaction coordinator to verify the collected partitions or to add
+    /// Builds the request that asks the transaction coordinator to verify the collected partitions or to add
     /// them to the transaction. Returns `None` if there are no such partitions.
     pub fn membership(self, call: &Call, request: &ProduceRequest) -> Option<Membership> {
         let adds = call.head.api_version >= ADDS_PARTITIONS;
@@ -107,6 +107,17 @@ pub fn prepare(call: &Call, request: &ProduceRequest, outcomes: &mut Outcomes) -
     if request.transactional_id.is_empty() || guard(call, request) == Guard::Epoch {
         return None;
     }
+    // The coordinator verifies one producer per request. It would never end the transaction of another.
+    if has_several_writers(outcomes) {
+        for outcome in outcomes.0.iter_mut().filter(|outcome| matches!(outcome, Outcome::Routed(..))) {
+            *outcome = Outcome::Rejected(PartitionError::new(
+                outcome.partition(),
+                ResponseError::InvalidProducerIdMapping,
+                "the request has transactional batches with different producer IDs or epochs",
+            ));
+        }
+        return None;
+    }
     // A mirror's state decides when to consult the coordinator, and for which partitions of the request.
     if outcomes.routed().any(|(_, batch, _)| batch.replica.diverts_writes()) {
         outcomes.routed().for_each(|(.., destination)| *destination = Destination::Diverted);
@@ -119,6 +130,12 @@ pub fn prepare(call: &Call, request: &ProduceRequest, outcomes: &mut Outcomes) -
         }
     }
     verification.membership(call, request)
+}
+
+fn has_several_writers(outcomes: &mut Outcomes) -> bool {
+    let headers = outcomes.routed().filter_map(|(_, batch, _)| BatchHeader::parse(&batch.records).ok());
+    let mut writers = headers.filter(BatchHeader::is_transactional).map(|header| writer(&header));
+    writers.next().is_some_and(|first| writers.any(|other| other != first))
 }
 
 fn writer(header: &BatchHeader) -> Producer {

@@ -11,19 +11,23 @@ use kafka_protocol::{
 use milena_control::{ConfigChanges, Refusal};
 use milena_mirror_io::Mirrors;
 
-use super::{Call, config_changes, config_changes::CurrentConfig};
+use super::{
+    Call, config_changes,
+    config_changes::{CurrentConfig, RepeatedResources},
+};
 
 /// Handles AlterConfigs.
 pub async fn handle(call: &Call, mirrors: &Mirrors, request: AlterConfigsRequest) -> AlterConfigsResponse {
+    let repeated = RepeatedResources::among(
+        request.resources.iter().map(|resource| (resource.resource_type, &*resource.resource_name)),
+    );
     let jobs = request.resources.iter().map(|resource| async {
-        let changed = config_changes::apply(
-            call,
-            mirrors,
-            resource.resource_type,
-            &resource.resource_name,
-            request.validate_only,
-            |subject| replaced(subject, &resource.configs),
-        );
+        let (kind, name) = (resource.resource_type, &*resource.resource_name);
+        let changed = async {
+            repeated.check(kind, name)?;
+            let changes = |subject: &CurrentConfig<'_>| replaced(subject, &resource.configs);
+            config_changes::apply(call, mirrors, kind, name, request.validate_only, changes).await
+        };
         let answer = AlterConfigsResourceResponse::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone());
@@ -44,7 +48,10 @@ fn replaced(subject: &CurrentConfig<'_>, wanted: &[AlterableConfig]) -> Result<C
             let message = format!("Null value not supported for : {}", &*setting.name);
             return Err(Refusal::new(ResponseError::InvalidRequest, message));
         };
-        changes.insert(setting.name.to_string(), Some(value.to_string()));
+        if let Some(Some(_)) = changes.insert(setting.name.to_string(), Some(value.to_string())) {
+            let message = format!("Config '{}' is named more than once.", &*setting.name);
+            return Err(Refusal::new(ResponseError::InvalidRequest, message));
+        }
     }
     Ok(changes)
 }

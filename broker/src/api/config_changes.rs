@@ -1,7 +1,7 @@
 //! Config changes for AlterConfigs and IncrementalAlterConfigs. A resource's changes are validated and
 //! applied together.
 
-use std::time::Duration;
+use std::{collections::HashSet, time::Duration};
 
 use kafka_protocol::ResponseError;
 use milena_auth::acl::AclOperation;
@@ -29,6 +29,23 @@ pub struct CurrentConfig<'a> {
     pub set: &'a Config,
     /// Looks up the definition of a config key.
     pub find: fn(&str) -> Option<&'static Setting>,
+}
+
+/// The resources, by type and name, that a request names more than once. Their changes would race.
+pub(super) struct RepeatedResources<'a>(HashSet<(i8, &'a str)>);
+
+impl<'a> RepeatedResources<'a> {
+    pub fn among(resources: impl Iterator<Item = (i8, &'a str)>) -> Self {
+        let mut seen = HashSet::new();
+        Self(resources.filter(|resource| !seen.insert(*resource)).collect())
+    }
+
+    pub fn check(&self, resource_type: i8, name: &'a str) -> Result<(), Refusal> {
+        if self.0.contains(&(resource_type, name)) {
+            return Err(Refusal::new(ResponseError::InvalidRequest, "The resource is named more than once."));
+        }
+        Ok(())
+    }
 }
 
 /// Changes the config of a topic, broker, group or logger. `changes` computes the changes from the current

@@ -16,7 +16,10 @@ use milena_control::{ConfigChanges, Refusal};
 use milena_crds::settings::SettingType;
 use milena_mirror_io::Mirrors;
 
-use super::{Call, config_changes, config_changes::CurrentConfig};
+use super::{
+    Call, config_changes,
+    config_changes::{CurrentConfig, RepeatedResources},
+};
 
 /// Handles IncrementalAlterConfigs.
 pub async fn handle(
@@ -24,11 +27,15 @@ pub async fn handle(
     mirrors: &Mirrors,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
+    let repeated = RepeatedResources::among(
+        request.resources.iter().map(|resource| (resource.resource_type, &*resource.resource_name)),
+    );
     let jobs = request.resources.iter().map(|resource| async {
-        let changed = match serving::order(resource) {
-            Some((mirror, value)) => serving::set(call, mirror, value, request.validate_only).await,
-            None => {
-                let (kind, name) = (resource.resource_type, &resource.resource_name);
+        let (kind, name) = (resource.resource_type, &*resource.resource_name);
+        let changed = match repeated.check(kind, name).map(|()| serving::order(resource)) {
+            Err(refusal) => Err(refusal),
+            Ok(Some((mirror, value))) => serving::set(call, mirror, value, request.validate_only).await,
+            Ok(None) => {
                 let changes = |subject: &CurrentConfig<'_>| changes(subject, &resource.configs);
                 config_changes::apply(call, mirrors, kind, name, request.validate_only, changes).await
             }

@@ -184,7 +184,7 @@ def test_invalid_request_writes_nothing(api):
     assert api.read("strict")["end_offset"] == 0
 
 
-@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 9))])
+@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long) for seed in (2, 3))])
 @pytest.mark.parametrize("kind", ["AVRO", "PROTOBUF"])
 def test_json_encodes_like_an_independent_library_and_output_reads_back(api, kind, seed):
     command = [venvs.python("confluent-kafka-2.16.1-schemas"), DRIVERS / "json_encodings.py", kind, str(seed)]

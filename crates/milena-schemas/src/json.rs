@@ -177,13 +177,8 @@ impl Json {
         Ok(match self {
             Self::Null => Value::Null,
             Self::Bool(flag) => (*flag).into(),
-            Self::Number(digits) => match read::<Value>(digits) {
-                Ok(integer) if !integer.is_f64() => integer,
-                // `serde_json` does not always choose the nearest `f64`.
-                _ => parse_float::<f64>(digits)
-                    .ok_or_else(|| Error(format!("the number {} is out of range", shorten(digits, 60))))?
-                    .into(),
-            },
+            Self::Number(digits) => read(digits)
+                .map_err(|_| Error(format!("the number {} is out of range", shorten(digits, 60))))?,
             Self::String(text) => text.as_str().into(),
             Self::Array(items) => items.iter().map(Self::to_value).collect::<Result<_, _>>()?,
             Self::Object(members) => {

@@ -1,6 +1,6 @@
 //! Decodes a record's message indexes and message to JSON.
 //!
-//! `prost-reflect` decodes the message and formats the well-known types. Fields are written here, because the library's
+//! `prost-reflect` decodes the message and formats times and field masks. Fields are written here, because the library's
 //! serializer unpacks nested `Any` values without a depth limit and does not know Confluent's decimals.
 
 use base64::Engine;
@@ -9,7 +9,7 @@ use prost_reflect::{DynamicMessage, Value};
 
 use super::encode::parse_decimal;
 use super::raw::{self, Raw};
-use super::well_known::{ANY, DECIMAL, NULL_VALUE, has_special_json, is_dynamic_json, is_wrapper};
+use super::well_known::{ANY, DECIMAL, NULL_VALUE, VALUE, has_special_json, is_transparent};
 use super::{Field, Kind, Scalar, Schema};
 use crate::binary::Reader;
 use crate::json::{put, put_comma, put_float, put_name, put_string};
@@ -117,18 +117,20 @@ impl Decoder<'_> {
     fn write_message(&mut self, id: usize, message: &DynamicMessage, depth: usize) -> Result<(), Mismatch> {
         self.budget.descend(depth)?;
         let (declared, codec) = self.schema.codec(id)?;
-        if is_wrapper(&declared.name)
-            && let Some((field, value)) = codec.field_by_number(1).zip(message.get_field_by_number(1))
+        let is_set = |field: &&Field| message.has_field_by_number(field.number.cast_unsigned());
+        if is_transparent(&declared.name)
+            && let Some(field) = codec.fields.iter().find(is_set).or(codec.fields.first())
+            && let Some(value) = message.get_field_by_number(field.number.cast_unsigned())
         {
+            // The text "NaN" would read back as a string.
+            if declared.name == VALUE && value.as_f64().is_some_and(|number| !number.is_finite()) {
+                return Err(Mismatch::new(format!("a {VALUE} must not be NaN or infinite")));
+            }
             return self.write_value(field, &value, depth);
         }
         let special = match declared.name.as_str() {
             ANY if self.write_any(message, depth)? => return Ok(()),
             DECIMAL => format_decimal(message),
-            // These types cannot be shown by their fields, which the encoder would read as a `Struct`.
-            name if is_dynamic_json(name) => {
-                Some(serde_json::to_string(message).map_err(|error| Mismatch::new(error.to_string()))?)
-            }
             name if has_special_json(name) => serde_json::to_string(message).ok(),
             _ => None,
         };

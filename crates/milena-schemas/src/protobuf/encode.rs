@@ -1,7 +1,7 @@
 //! Encodes JSON as the Protobuf payload of a Kafka record: the message indexes, which select a message type
 //! in the schema, followed by the message.
 //!
-//! `prost-reflect` encodes the message and parses the well-known types. This module maps JSON members to
+//! `prost-reflect` encodes the message and parses times and field masks. This module maps JSON members to
 //! Protobuf fields itself, because the library's deserializer does not report where an error is and does not
 //! check required fields.
 
@@ -12,7 +12,7 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use prost::Message as _;
 use prost_reflect::{DynamicMessage, Value};
 
-use super::well_known::{ANY, DECIMAL, NULL_VALUE, VALUE, has_special_json, is_wrapper};
+use super::well_known::{ANY, DECIMAL, NULL_VALUE, STRUCT, VALUE, has_special_json, is_transparent};
 use super::{Field, Kind, Label, Scalar, Schema, Scope};
 use crate::Error;
 use crate::binary::put_count;
@@ -86,8 +86,13 @@ impl Encoder<'_> {
                     .ok_or_else(|| Mismatch::expected("a decimal such as \"12.50\"", value))?;
                 self.build(id, fields.into_iter().filter(|(_, value)| *value != Value::I32(0)))
             }
-            (name, Json::Bool(_) | Json::Number(_) | Json::String(_)) if is_wrapper(name) => {
-                self.read_fields(id, [("value".to_owned(), value.clone())].iter(), depth)
+            (VALUE, Json::Number(_)) => self.read_only_field(id, 2, value, depth),
+            (VALUE, Json::String(_)) => self.read_only_field(id, 3, value, depth),
+            (VALUE, Json::Bool(_)) => self.read_only_field(id, 4, value, depth),
+            (VALUE, Json::Object(_)) => self.read_only_field(id, 5, value, depth),
+            (VALUE, Json::Array(_)) => self.read_only_field(id, 6, value, depth),
+            (name, _) if name == STRUCT || (is_transparent(name) && value.members().is_empty()) => {
+                self.read_only_field(id, 1, value, depth)
             }
             (name, _) if has_special_json(name) => {
                 match DynamicMessage::deserialize(codec.descriptor.clone(), value.to_value()?) {
@@ -106,6 +111,20 @@ impl Encoder<'_> {
             (_, Json::Object(members)) => self.read_fields(id, members.iter(), depth),
             (name, _) => Err(Mismatch::expected(&format!("an object ({name})"), value)),
         }
+    }
+
+    /// Reads a message whose JSON is that of its field `number`.
+    fn read_only_field(
+        &mut self,
+        id: usize,
+        number: i32,
+        json: &Json,
+        depth: usize,
+    ) -> Result<DynamicMessage, Mismatch> {
+        let (message, codec) = self.schema.codec(id)?;
+        let field = codec.field_by_number(number).ok_or_else(|| Mismatch::expected(&message.name, json))?;
+        let value = self.read_field(field, json, depth)?;
+        self.build(id, (field.has_presence() || !is_zero(&value)).then_some((number, value)))
     }
 
     fn read_any(&mut self, id: usize, value: &Json, depth: usize) -> Result<DynamicMessage, Mismatch> {

@@ -7,6 +7,7 @@ use prost::Message;
 use prost_reflect::DescriptorPool;
 
 pub const ANY: &str = "google.protobuf.Any";
+pub const STRUCT: &str = "google.protobuf.Struct";
 pub const VALUE: &str = "google.protobuf.Value";
 pub const NULL_VALUE: &str = "google.protobuf.NullValue";
 pub const DECIMAL: &str = "confluent.type.Decimal";
@@ -84,14 +85,10 @@ pub fn has_special_json(name: &str) -> bool {
     name.strip_prefix("google.protobuf.").is_some_and(|short| SPECIAL_JSON.contains(&short))
 }
 
-/// Returns whether the message `name` stands for arbitrary JSON.
-pub fn is_dynamic_json(name: &str) -> bool {
-    matches!(name, VALUE | "google.protobuf.Struct" | "google.protobuf.ListValue")
-}
-
-/// Returns whether the message `name` wraps a scalar, and has the JSON of that scalar.
-pub fn is_wrapper(name: &str) -> bool {
-    has_special_json(name) && name.ends_with("Value") && !is_dynamic_json(name)
+/// Returns whether the message `name` has the JSON of its only set field: `Struct`, `Value`, `ListValue` and
+/// the wrappers of scalars. `prost-reflect` would change their member order and drop a negative zero.
+pub fn is_transparent(name: &str) -> bool {
+    name == STRUCT || (has_special_json(name) && name.ends_with("Value"))
 }
 
 /// Returns a file that defines the type `name`, as text or as a descriptor in Base64.

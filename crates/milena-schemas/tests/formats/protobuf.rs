@@ -251,6 +251,11 @@ fn encoding_matches_the_specification() {
             "{'k':[null]}",
             &[0x0a, 13, 0x0a, 11, 0x0a, 1, b'k', 0x12, 6, 0x32, 4, 0x0a, 2, 8, 0],
         ),
+        (
+            "google.protobuf.Struct",
+            "{'b':true,'':false}",
+            b"\x0a\x11\x0a\x07\x0a\x01b\x12\x02\x20\x01\x0a\x06\x0a\x00\x12\x02\x20\x00",
+        ),
         ("google.type.Date", "{'year':0,'month':0,'day':3}", &[0x0a, 2, 0x18, 3]),
         ("google.type.PhoneNumber", "{'extension':'1'}", &[0x0a, 3, 0x1a, 1, b'1']),
         ("confluent.type.Decimal", "'-1.2'", &[0x0a, 7, 0x0a, 1, 0xf4, 0x10, 2, 0x18, 1]),

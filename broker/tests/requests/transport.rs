@@ -239,6 +239,19 @@ fn ingress_grants_the_quota_of_each_leader() {
 }
 
 #[test]
+fn ingress_grants_consumers_the_quota_of_each_leader() {
+    let zones = Zones::start_with(3, "", "");
+    zones.create("t", &[[0, 1, 2], [1, 2, 0], [2, 0, 1]], &[]);
+    (0..3).for_each(|partition| drop(zones.local(1).ask(9, &request("t", partition, batch(10_000)))));
+    let fetch = || zones.local(1).ask(12, &crate::fetch_waits::request(3, 30_000, 1 << 20));
+    // Wait until the ingress has all records.
+    fetch();
+    crate::quotas::limit(&mut zones.local(1), &[("consumer_byte_rate", 1_100.0)]);
+    let response = fetch();
+    assert_eq!((crate::fetch_waits::sizes(&response), response.throttle_time_ms), (vec![1; 3], 0));
+}
+
+#[test]
 fn request_with_a_short_timeout_skips_the_bucket() {
     let zones = Zones::start(&[]);
     let request = request("orders", 0, numbered(BatchBuilder::new(0), 0));

@@ -153,3 +153,24 @@ fn deleting_a_topic_frees_a_full_disk() {
         DeleteTopicsRequest::default().with_topic_names(vec![name()]).with_timeout_ms(TEST_TIMEOUT_MS);
     frees_a_full_disk(|broker| assert_eq!(broker.connect().ask(5, &request).responses[0].error_code, 0));
 }
+
+#[test]
+fn retention_of_many_small_logs_leaves_ballast_for_deleting_them() {
+    let mut broker = Process::start(&["--config", "log.retention.check.interval.ms=100"]);
+    let mut disk = None;
+    broker.kill_change_restart(|data| disk = Disk::mount(data));
+    let Some(disk) = disk else { return report_skipped("a file system cannot be mounted") };
+    let mut client = broker.connect();
+    let topic = milena_test_support::wire::create(&mut client, &name(), 12);
+    (0..12).for_each(|partition| produce(&mut client, topic, partition, record(now_ms(), 100_000)));
+    disk.use_up_inodes();
+    done(&mut client, 2, &name(), &[("retention.ms", SET, "1")]);
+    let has_rolled = |index| disk.0.join(format!("{}-{index}/{:020}.log", name().as_str(), 1)).exists();
+    until("retention has run", || {
+        (0..12).any(has_rolled) && broker.metric("milena_full_log_directories") == 1
+    });
+    let request =
+        DeleteTopicsRequest::default().with_topic_names(vec![name()]).with_timeout_ms(TEST_TIMEOUT_MS);
+    assert_eq!(client.ask(5, &request).responses[0].error_code, 0);
+    until("inodes are free", || broker.metric("milena_full_log_directories") == 0);
+}

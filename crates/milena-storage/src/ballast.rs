@@ -72,6 +72,14 @@ pub fn with_ballast<T, E: Error + 'static>(
     result
 }
 
+/// Returns whether a log in the data directory `dir` may use the ballast to replace a segment of `bytes`.
+///
+/// A log's first roll leaves a few more files behind than it deletes. Many such rolls would use up the ballast,
+/// so an incomplete ballast is used only if the segment returns what is scarce.
+pub(crate) fn may_roll(dir: &Path, bytes: u64) -> bool {
+    files(dir).all(|file| file.exists()) || (bytes > MIN_FILE_BYTES && !is_out_of_inodes(dir))
+}
+
 /// Returns whether no file can be created in `dir` because the file system has no free inode.
 pub(crate) fn is_out_of_inodes(dir: &Path) -> bool {
     // Some network file systems always report 0 free inodes, so confirm it by creating a file.

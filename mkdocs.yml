@@ -122,6 +122,8 @@ nav:
       - Mirrors: reference/mirrors.md
       - Schema registry: reference/schema-registry.md
       - Protocol support: reference/protocol.md
+      - Protocol differences: reference/protocol-differences.md
+      - Stability: reference/stability.md
       - Tested clients: reference/clients.md
       - Tested systems: reference/tested-systems.md
       - Benchmarks: reference/benchmarks.md

@@ -262,7 +262,7 @@ async fn reconcile_batch(
     failed
 }
 
-/// Reads the CA again if its Secret changed or the cached value is old.
+/// Reads the CA again if its Secret changed, or the cached value is old or an error.
 async fn refresh_authority(
     context: &Context,
     cluster: &Owner,
@@ -271,11 +271,9 @@ async fn refresh_authority(
 ) -> Result<(), Error> {
     let known = observed.secrets.get(&names::ca_secret(&cluster.cluster));
     let version = known.map(|known| known.version.clone()).unwrap_or_default();
-    if saved
-        .authority
-        .as_ref()
-        .is_some_and(|(before, read, _)| *before == version && read.elapsed() < POLL_INTERVAL)
-    {
+    if saved.authority.as_ref().is_some_and(|(before, read, authority)| {
+        authority.is_ok() && *before == version && read.elapsed() < POLL_INTERVAL
+    }) {
         return Ok(());
     }
     let kept = ca::ensure(context, cluster, unix_time()).await?;

@@ -8,7 +8,7 @@ import re
 import pytest
 
 from harness import control_plane, wait
-from harness.backups import TIERED, milena, next_restore_point
+from harness.backups import TIERED, list_restore_points, milena, next_restore_point
 from harness.broker import BINARY, REPOSITORY
 
 pytestmark = [
@@ -46,10 +46,14 @@ def plane(tmp_path_factory):
         yield plane
 
 
-def restart_broker(plane, name, port, **variables):
+def stop_broker(plane, name):
     if process := plane.processes.pop(name, None):
         process.terminate()
         assert process.wait(wait.PATIENCE) == 0
+
+
+def restart_broker(plane, name, port, **variables):
+    stop_broker(plane, name)
     variables |= {
         "CLUSTER": name,
         "NAMESPACE": "default",
@@ -128,6 +132,17 @@ def test_secrets_are_exported_without_their_owners(plane):
     assert "ownerReferences" not in exported
     created = plane.run("kubectl", "create", "-n", "kube-public", "-oname", "-f-", text=exported)
     assert created.replace("secret/", "").split() == ["alice", "bob", "bucket", "given", "shop-ca", "shop-credentials"]
+
+
+def test_deleting_a_cluster_leaves_no_empty_restore_point(plane, tmp_path):
+    url, port = f"file://{tmp_path}/bucket", wait.free_ports(2)
+    plane.apply(cluster("gone", listeners=[{"name": "apps", "port": port}], objectStorage=RESTORED["objectStorage"]))
+    plane.apply(resource("KafkaTopic", "orders", cluster="gone"))
+    restart_broker(plane, "gone", port, OBJECT_STORAGE=url)
+    wait.until(lambda: list_restore_points(url)[-1]["topics"], "a restore point with the topic", every=0.5)
+    plane.kubectl("delete", "--ignore-not-found", "kc/gone", "kafkapartitions/gone-0", "kt/orders")
+    stop_broker(plane, "gone")
+    assert list_restore_points(url)[-1]["topics"] == 1
 
 
 @pytest.mark.long

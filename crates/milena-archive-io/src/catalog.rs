@@ -48,6 +48,8 @@ pub(super) async fn maintain_restore_points(storage: &Storage, broker: &Services
     let mut delays = RETRY_DELAYS.build();
     loop {
         let (config, image) = (node.config(), node.view().image.clone());
+        // Every broker follows the topics, because any of them may take the final restore point.
+        detect_teardown(storage, &image);
         let has_changed =
             |written: &Catalog| !Arc::ptr_eq(&image, &looked_at) && *written != describe(&image, &config);
         let is_due = |(at, written): &(Instant, Catalog)| {
@@ -101,6 +103,10 @@ pub(super) async fn write(storage: &Storage, broker: &Services) -> Result<(), St
     points.take(&Brokers(broker)).await.map(drop).map_err(|error| error.to_string())
 }
 
+fn detect_teardown(storage: &Storage, image: &ClusterImage) -> bool {
+    storage.claimant.is_some() && storage.teardown.lock().observe(image, std::time::Instant::now())
+}
+
 fn supports_consistent_restore_points(broker: &Services) -> bool {
     broker.node.view().image.features().level(OBJECT_STORAGE) >= CONSISTENT_FEATURE_LEVEL
 }
@@ -141,6 +147,9 @@ struct Brokers<'a>(&'a Services);
 impl Cluster for Brokers<'_> {
     fn metadata(&self) -> Result<ClusterMetadata, String> {
         let image = self.0.node.view().image.clone();
+        if Storage::of(&self.0.node).is_some_and(|storage| detect_teardown(storage, &image)) {
+            return Err("topics have just vanished, so the cluster may be being deleted".to_owned());
+        }
         let catalog = describe(&image, &self.0.node.config());
         let mut metadata = ClusterMetadata { brokers: live_brokers(&image), catalog, ..Default::default() };
         for topic in image.topics.values() {

@@ -22,6 +22,7 @@ mod metrics;
 mod offsets;
 mod restore;
 mod startup;
+mod teardown;
 pub mod tiering;
 mod tokens;
 
@@ -111,6 +112,7 @@ pub struct Storage {
     obstacle: Mutex<Option<condition::Problem>>,
     /// Why this broker failed to take the last restore point, if it is the broker that takes restore points.
     restore_point_error: Mutex<Option<String>>,
+    teardown: Mutex<teardown::TeardownDetector>,
     outlook: Mutex<condition::BucketHealth>,
     /// The cluster's restore points. Locked while one is being taken, so that the final restore point at
     /// shutdown waits for the one in progress.
@@ -310,6 +312,7 @@ pub async fn open_with_sibling(
         let storage = Storage {
             restore_points: RestorePoints::new(bucket.clone()).into(),
             attempt: Mutex::default(),
+            teardown: Mutex::default(),
             unreferenced_topics: Mutex::default(),
             has_deleted_topics: AtomicBool::new(false),
             has_yielded: AtomicBool::new(false),

@@ -22,7 +22,6 @@ struct Risk {
 }
 
 fn risk_of(name: &str) -> Option<Risk> {
-    const NO_UPLOADS: &str = "new records are not copied to the bucket";
     let (direction, default, effect) = match name {
         "min.insync.replicas" => (Ordering::Less, "1", "writes are acknowledged with fewer copies"),
         "unclean.leader.election.enable" => {
@@ -31,8 +30,6 @@ fn risk_of(name: &str) -> Option<Risk> {
         "flush.messages" | "flush.ms" | "log.flush.interval.messages" | "log.flush.interval.ms" => {
             (Ordering::Greater, "9223372036854775807", "a power failure can lose more records")
         }
-        "remote.storage.enable" | "log.remote.storage.enable" => (Ordering::Less, "false", NO_UPLOADS),
-        "remote.log.copy.disable" => (Ordering::Greater, "false", NO_UPLOADS),
         _ => return None,
     };
     Some(Risk { direction, default, effect })

@@ -36,6 +36,10 @@ spec:
       jsonPath: .status.underReplicatedPartitions
       name: Under-Replicated
       type: integer
+    - description: Reason of the most important condition that is false
+      jsonPath: .status.conditions[?(@.status=="False")].reason
+      name: Reason
+      type: string
     - description: Image that all brokers run, or ran before the current upgrade
       jsonPath: .status.image
       name: Image
@@ -1336,6 +1340,17 @@ spec:
                     x-kubernetes-validations:
                     - message: 'allowed: at least 1'
                       rule: int(self) >= 1
+                  milena.restore.without.authorization:
+                    description: 'Allow restoring or copying a cluster that enforced ACLs into a cluster without authorization, in which every client can read everything. Default: false.'
+                    enum:
+                    - false
+                    - 'false'
+                    - true
+                    - 'true'
+                    maxItems: 0
+                    maxLength: 64
+                    maxProperties: 0
+                    x-kubernetes-preserve-unknown-fields: true
                   milena.socket.unsent.bytes:
                     description: 'Maximum unsent response bytes that the kernel buffers per connection. 0 uses the kernel''s default, which is several megabytes per slow client. milena.queued.max.unsent.bytes limits the total. Default: 262144.'
                     pattern: ^[+-]?[0-9]{1,19}$
@@ -2326,6 +2341,16 @@ spec:
                       minimum: 1.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
+                    milena.restore.without.authorization:
+                      enum:
+                      - false
+                      - 'false'
+                      - true
+                      - 'true'
+                      maxItems: 0
+                      maxLength: 64
+                      maxProperties: 0
+                      x-kubernetes-preserve-unknown-fields: true
                     milena.socket.unsent.bytes:
                       maximum: 2147483647.0
                       minimum: 0.0
@@ -2667,7 +2692,9 @@ spec:
                     pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9]{2}:[0-9]{2}(:[0-9]{2}([.][0-9]+)?)?(Z|[+-][0-9]{2}:[0-9]{2})$
                     type: string
                   topics:
-                    description: 'Topics to restore, with * as a wildcard. Default: all.'
+                    description: |-
+                      Topics to restore, with * as a wildcard. Default: all. The topic _schemas is always restored unless
+                      excludeTopics names it.
                     items:
                       pattern: ^[A-Za-z0-9._*-]+$
                       type: string
@@ -4746,7 +4773,9 @@ spec:
                     pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9]{2}:[0-9]{2}(:[0-9]{2}([.][0-9]+)?)?(Z|[+-][0-9]{2}:[0-9]{2})$
                     type: string
                   topics:
-                    description: 'Topics to restore, with * as a wildcard. Default: all.'
+                    description: |-
+                      Topics to restore, with * as a wildcard. Default: all. The topic _schemas is always restored unless
+                      excludeTopics names it.
                     items:
                       pattern: ^[A-Za-z0-9._*-]+$
                       type: string

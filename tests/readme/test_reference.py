@@ -35,7 +35,7 @@ NOT_REASONS = {
     "printer columns": """
         Age Authentication Brokers Class Differs Id Image Lag Offline Partitions Reason Replicas Restarts Serving Subject
         Tasks Topics Upgrade Version Workers""",
-    "Event actions": "Connect GiveWay KeepClusterId Plan Reconcile ReplaceBroker Resize RestartBroker StandBack",
+    "Event actions": "AdoptKafkaUser Connect GiveWay KeepClusterId Plan Reconcile ReplaceBroker Resize RestartBroker StandBack",
     "Kafka names": "Create Delete Describe DescribeConfigs Read Write CreateTime LogAppendTime ScramLoginModule",
     "other": "Cutover Failback Draining Holding Unsure Error Exception Milena PartialEq PascalCase",
 }

@@ -2,10 +2,12 @@
 
 import contextlib
 import json
+import os
+import subprocess
 import tarfile
 
 import pytest
-from harness.broker import Broker
+from harness.broker import BINARY, Broker
 from harness.cli import milena
 
 from harness import wait
@@ -40,6 +42,14 @@ def test_profiles(three, tmp_path, monkeypatch):
     assert "needs a cluster" in milena("profiles", "set", "empty", check=False).stderr
 
 
+def decline_in_terminal(broker, command):
+    keyboard, terminal = os.openpty()
+    with open(keyboard, "wb", buffering=0) as keys, open(terminal) as stdin:
+        keys.write(b"n\n")
+        words = ["milena", "-b", broker.bootstrap, *command.split()]
+        return subprocess.run(words, executable=BINARY, stdin=stdin, capture_output=True, text=True).stderr
+
+
 def test_lowering_durability_needs_confirmation(three):
     three.run("topics", "create", "t", "--replicas", 3, "--set", "min.insync.replicas=3", "--set", "flush.messages=1")
     three.run("configs", "set", "brokers", "min.insync.replicas=2")
@@ -51,9 +61,10 @@ def test_lowering_durability_needs_confirmation(three):
         ("reassignments start t --replicas 2", "from 3 to 1, below min.insync.replicas=2"),
         ("configs set brokers min.insync.replicas=1", "from 2 to 1"),
     ]:
-        refused = three.run(*command.split(), check=False).stderr
-        assert warning in refused and "--yes" in refused
-        assert warning in three.run(*command.split(), "--yes").stderr, "the refused command changed nothing"
+        refused = decline_in_terminal(three, command)
+        assert warning in refused and "Nothing was changed" in refused
+        flags = ["--yes"] if command.startswith("reassignments") else []
+        assert warning in three.run(*command.split(), *flags).stderr, "a script is warned and continues"
     for command in ("topics alter t --set flush.ms=1s", "configs unset brokers unclean.leader.election.enable"):
         assert three.run(*command.split()).stderr == ""
 

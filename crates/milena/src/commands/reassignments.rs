@@ -13,7 +13,7 @@ use super::{ids, report_outcomes};
 use crate::{
     CommandError, CommandResult,
     args::ConfirmArgs,
-    input::{confirm, confirm_lower_durability},
+    input::{confirm, print_warnings},
     output::{Out, Table, count},
 };
 
@@ -123,13 +123,11 @@ async fn start(args: StartArgs, cluster: &Cluster, out: &mut Out) -> CommandResu
     out.show(&moves, |one| format!("{}-{}", one.topic, one.partition), table)?;
     out.flush()?;
     let warnings = durability::warnings(&moves, !args.replicas.is_empty(), cluster).await?;
-    confirm_lower_durability(args.confirmation.yes || args.dry_run, &warnings)?;
+    print_warnings(&warnings);
     if args.dry_run || moves.is_empty() {
         return Ok(());
     }
-    if warnings.is_empty() {
-        confirm(args.confirmation.yes, &format!("Reassign {}?", count(moves.len(), "partition")))?;
-    }
+    confirm(args.confirmation.yes, &format!("Reassign {}?", count(moves.len(), "partition")))?;
     let assignments: Vec<_> = moves
         .iter()
         .map(|one| Assignment {

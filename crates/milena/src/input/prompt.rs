@@ -25,10 +25,16 @@ pub fn confirm(yes: bool, question: &str) -> CommandResult {
     Err(CommandError::QuietExit)
 }
 
-/// Prints the warnings, even with `--yes`, and asks for confirmation if there are any.
+/// Prints the warnings, even with `--yes`, and asks for confirmation if there are any. A script is only
+/// warned, because released scripts change configs without `--yes`.
 pub fn confirm_lower_durability(yes: bool, warnings: &[String]) -> CommandResult {
+    print_warnings(warnings);
+    confirm(yes || warnings.is_empty() || !io::stdin().is_terminal(), "This lowers durability. Continue?")
+}
+
+/// Prints warnings to standard error.
+pub fn print_warnings(warnings: &[String]) {
     for warning in warnings {
         eprintln!("warning: {}", escape::line(warning));
     }
-    confirm(yes || warnings.is_empty(), "This lowers durability. Continue?")
 }

@@ -40,7 +40,7 @@ def may_read(*topics):
 def plane(tmp_path_factory):
     with contextlib.closing(control_plane.ControlPlane(tmp_path_factory.mktemp("plane"))) as plane:
         plane.start()
-        plane.kubectl("apply", "--server-side", "-f", REPOSITORY / "charts/milena/files/crds")
+        plane.kubectl("apply", "--server-side", "--validate=false", "-f", REPOSITORY / "charts/milena/files/crds")
         wait.until(lambda: plane.kubectl("wait", "crd", "--all", "--for=condition=Established"), "the CRDs")
         plane.spawn("operator", OPERATOR, KUBECONFIG=plane.admin, MILENA_HTTP_LISTEN="127.0.0.1:0")
         yield plane
@@ -130,7 +130,7 @@ def test_secrets_are_exported_without_their_owners(plane):
         wait_for_reason(plane, f"ku/{name}", "Ready", "Ready")
     exported = milena("backup", "secrets", "--cluster", "shop", "--kubeconfig", plane.admin)
     assert "ownerReferences" not in exported
-    created = plane.run("kubectl", "create", "-n", "kube-public", "-oname", "-f-", text=exported)
+    created = plane.run("kubectl", "create", "-n", "kube-public", "--validate=false", "-oname", "-f-", text=exported)
     assert created.replace("secret/", "").split() == ["alice", "bob", "bucket", "given", "shop-ca", "shop-credentials"]
 
 

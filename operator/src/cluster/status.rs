@@ -373,7 +373,8 @@ fn restored_condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condi
             let message = format!(
                 "{held} partitions have no leader until every replica has reported its last known state; \
                  waiting for broker {ids}. Start the broker, or continue without it and lose any state that \
-                 only it has: kubectl annotate --overwrite kafkacluster {name} {}=\"true without={ids}\"",
+                 only it has: {} annotate --overwrite kafkacluster {name} {}=\"true without={ids}\"",
+                kubectl(cluster),
                 names::RESTORED
             );
             ("WaitingForBrokers", message)

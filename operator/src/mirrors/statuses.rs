@@ -28,9 +28,14 @@ impl Statuses {
         context: &Context,
         handle: &Handle,
         objects: &[Arc<KafkaMirror>],
-        statuses: BTreeMap<String, KafkaMirrorStatus>,
+        mut statuses: BTreeMap<String, KafkaMirrorStatus>,
     ) -> Result<(), Error> {
         self.0.retain(|name, _| statuses.contains_key(name));
+        for (mirror, status) in &mut statuses {
+            for condition in &mut status.conditions {
+                condition.message = qualify_commands(&condition.message, mirror, handle);
+            }
+        }
         for object in objects {
             let name = object.name_any();
             let age = self.0.get(&name).map_or(Duration::MAX, Instant::elapsed);
@@ -51,6 +56,17 @@ impl Statuses {
         }
         Ok(())
     }
+}
+
+/// Makes the `milena` commands in a broker's message name the mirror, the cluster and the namespace.
+/// Otherwise they would act on the reader's default cluster.
+fn qualify_commands(message: &str, mirror: &str, handle: &Handle) -> String {
+    let (namespace, cluster) = &handle.name;
+    let flags = format!("--cluster {cluster} -n {namespace}");
+    message
+        .replace("`milena mirror cutover --", &format!("`milena mirror cutover {mirror} --"))
+        .replace("--without-source`", &format!("--without-source {flags}`"))
+        .replace("`milena topics deleted`", &format!("`milena topics deleted {flags}`"))
 }
 
 async fn write(
@@ -77,6 +93,7 @@ async fn write(
 pub fn publish_events(context: &Context, handle: &Handle, notes: Vec<MirrorNote>) {
     for MirrorNote { mirror, warning, reason, message } in notes {
         let (namespace, name) = &handle.name;
+        let message = qualify_commands(&message, &mirror, handle);
         tracing::info!(namespace, name, mirror, reason, "{message}");
         let state = handle.state();
         let of_cluster = || state.cluster.as_ref().map(|cluster| cluster.object_ref(&()));

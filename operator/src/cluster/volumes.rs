@@ -136,8 +136,8 @@ async fn resize(
             Err(Error::Refused(_)) if !resize.is_growth => {}
             Err(Error::Refused(why)) => {
                 let message = format!(
-                    "the volumes cannot be expanded; revert {}.size or use a StorageClass that allows \
-                     volume expansion: {why}",
+                    "the volumes cannot be expanded; revert {}.size or set allowVolumeExpansion: true in \
+                     their StorageClass: {why}",
                     pool.storage_field
                 );
                 return Ok(Some(Invalid { reason: "StorageNotResized", message }));

@@ -1,6 +1,7 @@
 """An operator and brokers that run as local processes against a real API server. No pod runs."""
 
 import contextlib
+import copy
 import json
 import os
 import re
@@ -29,7 +30,7 @@ class Cluster:
     """The KafkaCluster `demo` with 3 brokers, and the topic `orders` with 3 partitions."""
 
     def __init__(self, plane):
-        self.plane = plane
+        self.plane, self.namespace = plane, NAMESPACE
         self.port, self.internal_port, self.http_port = (wait.free_ports() for _ in range(3))
 
     def start(self):
@@ -74,14 +75,21 @@ class Cluster:
         )
         wait.until(lambda: wait.answers(f"{host}:{self.port}"), f"broker {number}")
 
+    def create_namespace(self, name):
+        """Returns a view of the cluster that reads and writes resources in a new namespace."""
+        self.plane.kubectl("create", "namespace", name)
+        view = copy.copy(self)
+        view.namespace = name
+        return view
+
     def kubectl(self, *arguments):
-        return self.plane.kubectl("-n", NAMESPACE, *arguments)
+        return self.plane.kubectl("-n", self.namespace, *arguments)
 
     def get(self, *arguments):
         return json.loads(self.kubectl("get", *arguments, "-ojson"))
 
     def apply(self, kind, name, annotations=None, **spec):
-        metadata = {"name": name, "namespace": NAMESPACE, "annotations": annotations or {}}
+        metadata = {"name": name, "namespace": self.namespace, "annotations": annotations or {}}
         self.plane.apply(
             json.dumps({"apiVersion": "milena.dev/v1alpha1", "kind": kind, "metadata": metadata, "spec": spec})
         )
@@ -95,7 +103,7 @@ class Cluster:
     def create_pod(self, name, number):
         """Creates a pod of a StatefulSet in place of its controller."""
         labels = self.get(f"sts/{name}")["spec"]["template"]["metadata"]["labels"]
-        metadata = {"name": f"{name}-{number}", "namespace": NAMESPACE, "labels": labels}
+        metadata = {"name": f"{name}-{number}", "namespace": self.namespace, "labels": labels}
         spec = {"containers": [{"name": "broker", "image": "broker"}]}
         self.plane.apply(json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}))
 
@@ -116,6 +124,17 @@ class Cluster:
             return messages[0] if present else True
 
         return wait.until(check, f"{reason} of {resource}", every=0.5)
+
+    def wait_for_advice(self, resource, pattern, present=True):
+        """Waits until a condition's message matches, and returns the match, or until none matches."""
+
+        def check():
+            conditions = self.get(resource).get("status", {}).get("conditions", [])
+            found = re.search(pattern, "\n".join(condition["message"] for condition in conditions))
+            assert bool(found) == present, conditions
+            return found or True
+
+        return wait.until(check, f"{pattern!r} in {resource}", every=0.5)
 
     def wait_for_event(self, name, reason, kind="Warning"):
         selector = f"--field-selector=involvedObject.name={name},reason={reason},type={kind}"
@@ -152,9 +171,10 @@ class Cluster:
         path = os.pathsep.join([str(control_plane.ASSETS), os.environ["PATH"]])
         return subprocess.check_output(command, shell=True, text=True, env={"PATH": path, **variables})
 
-    def run_cli_advice(self, message):
+    def run_cli_advice(self, message, *flags):
         """Runs the first `milena` command in a message. An address replaces its flags, because no pod runs."""
-        return self.milena(*shlex.split(re.search(rf"milena ([^`]+) --cluster demo -n {NAMESPACE}\b", message)[1]))
+        assert (found := re.search(rf"milena ([^`]+) --cluster demo -n {NAMESPACE}\b", message)), message
+        return self.milena(*shlex.split(found[1]), *flags)
 
 
 @contextlib.contextmanager

@@ -1,4 +1,5 @@
 """Validation: invalid specs are rejected at apply time. Changes that cannot be applied are accepted and reported."""
+import re
 import time
 
 import pytest
@@ -88,6 +89,9 @@ def test_reapplied_request_runs_once(demo, kind, name, annotation, value):
     def asked():
         return demo.get(kind, name)["metadata"].get("annotations", {}).get(annotation)
 
+    def acceptance():
+        return re.search(r"milena.dev/accept-restore=\d+", str(demo.get(kind, name)["status"]["conditions"]))
+
     def carry_out(request):
         demo.run("annotate", "--overwrite", kind, name, f"{annotation}={request}")
         until("the annotation is removed", lambda: asked() is None)
@@ -101,5 +105,9 @@ def test_reapplied_request_runs_once(demo, kind, name, annotation, value):
     write_and_read("once", ["served"])
     assert asked() == value, "a repeated request must not run again, so its annotation stays"
     carry_out(f"{value}-again")
+    if annotation == "milena.dev/restored":
+        until("the restore awaits acceptance", acceptance)
+        demo.run("annotate", "--overwrite", kind, name, acceptance()[0])
+        until("the restore is accepted", lambda: not acceptance())
     demo.delete("kafkatopic", "once")
     demo.wait_ready("kafkacluster", "demo")

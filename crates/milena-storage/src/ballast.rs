@@ -19,6 +19,8 @@ use crate::error::{StorageError, is_full};
 
 /// Number of ballast files in a data directory. Rolling a segment creates up to 5 files.
 const FILES: usize = 8;
+/// Number of ballast files that a roll may start from. Storing the shorter retention can have used 2.
+const FILES_FOR_A_ROLL: usize = FILES - 2;
 /// The size of a ballast file is the size of the file system divided by this, within the bounds below.
 const SIZE_DIVISOR: u64 = 4096;
 const MIN_FILE_BYTES: u64 = 16 << 10;
@@ -75,9 +77,10 @@ pub fn with_ballast<T, E: Error + 'static>(
 /// Returns whether a log in the data directory `dir` may use the ballast to replace a segment of `bytes`.
 ///
 /// A log's first roll leaves a few more files behind than it deletes. Many such rolls would use up the ballast,
-/// so an incomplete ballast is used only if the segment returns what is scarce.
+/// so a depleted ballast is used only if bytes are scarce and the segment frees enough of them.
 pub(crate) fn may_roll(dir: &Path, bytes: u64) -> bool {
-    files(dir).all(|file| file.exists()) || (bytes > MIN_FILE_BYTES && !is_out_of_inodes(dir))
+    let left = files(dir).filter(|file| file.exists()).count();
+    left >= FILES_FOR_A_ROLL || (bytes > MIN_FILE_BYTES && !is_out_of_inodes(dir))
 }
 
 /// Returns whether no file can be created in `dir` because the file system has no free inode.

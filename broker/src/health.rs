@@ -124,7 +124,7 @@ fn has_api_server(node: &Node) -> bool {
     node.metrics.coordination_reachable.get() == 1
 }
 
-/// Checks every partition of which clients are told that this broker leads it.
+/// Checks every partition for which Metadata names this broker as the leader.
 fn blocked_partitions(peers: &Peers) -> BTreeMap<Blocker, Blocked> {
     let (node, view, deadline) = (&peers.node, peers.node.view(), Instant::now() + MAX_LOG_WAIT);
     let mut blocked = BTreeMap::new();

@@ -49,6 +49,7 @@ ELSEWHERE = {
     "milena topics restore": "tests/cluster/test_deletion.py",
     "cp 00000000000000004711": "not tested: it only gives the file a name that Kafka's tool accepts",
     "kafka-dump-log.sh --files /tmp/": "the standalone walk, with a local segment",
+    "kafka-configs.sh --bootstrap-server BROKER --alter --topic": "tests/clients/test_tools.py, with another key",
     "kafka-acls.sh": "tests/clients/test_acls.py",
     "milena-broker --tls": "tests/clients/test_tls.py",
     "kubectl apply -n kafka -f mirror-user.yaml": "nothing: it needs Strimzi",

@@ -468,8 +468,10 @@ impl Scene {
             .await;
         }
         assert_eq!(self.versions().await, before.0);
-        let lease = self.lease().await;
-        assert_eq!(lease.annotations(), before.1.annotations());
+        let (mut earlier, mut later) = (before.1, self.lease().await);
+        let take_writes = |lease: &mut Lease| lease.annotations_mut().remove("milena.dev/writes");
+        assert_ne!(take_writes(&mut earlier), take_writes(&mut later));
+        assert_eq!(later.annotations(), earlier.annotations());
     }
 
     /// Returns the name and resource version of every object except Leases.

@@ -307,7 +307,7 @@ impl Writer {
         Ok(queues)
     }
 
-    /// Handles a batch that cannot be resent as it is. Returns the batches that have failed for good.
+    /// Handles a batch that cannot be resent as it is. Returns the batches that have failed permanently.
     fn split_or_fail<'a>(
         &mut self,
         batch: Batch<'a>,

@@ -26,7 +26,6 @@ impl Partition {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use crate::testing::leads;
 
     #[test]

@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use crate::{RestError, encode::DataReport};
 
-/// What became of one record.
+/// The result of producing one record.
 pub type Outcome = Result<DeliveryReport, RestError>;
 
 #[derive(Serialize)]

@@ -169,7 +169,7 @@ fn dropped_fields_never_widen_access() {
 
 #[test]
 fn custom_oauth_listener_is_converted() {
-    let module = "a.B required oauth.valid.issuer.uri='https://a' oauth.jwks.endpoint.uri='https://a/keys' oauth.groups.claim='g';";
+    let module = "a.B required oauth.valid.issuer.uri='https://a' oauth.jwks.endpoint.uri='https://a/keys' oauth.groups.claim='g' oauth.unknown='x';";
     let custom = format!(
         "{{type: custom, sasl: true, listenerConfig: {{oauthbearer.sasl.jaas.config: \"{module}\"}}}}"
     );
@@ -178,9 +178,9 @@ fn custom_oauth_listener_is_converted() {
     let way = &find(&converted, "KafkaCluster", "shop-milena")["spec"]["listeners"][3]["authentication"];
     assert_eq!(
         *way,
-        json!({ "type": "oauth", "validIssuerUri": "https://a", "jwksEndpointUri": "https://a/keys" })
+        json!({ "type": "oauth", "validIssuerUri": "https://a", "jwksEndpointUri": "https://a/keys", "groupsClaim": "g" })
     );
-    assert!(notes(&converted).contains("oauth.groups.claim: Milena has no equivalent"));
+    assert!(notes(&converted).contains("oauth.unknown: Milena has no equivalent"));
 }
 
 #[test]

@@ -351,13 +351,15 @@ fn health_explains_under_replication() {
     assert!(run_ok(&broker, &["log-dirs"], "").contains("ok"));
     assert_eq!(run_ok(&broker, &["health"], ""), "Healthy: 3 brokers, 1 partition.\n");
     broker.order(&["stop", "2"]);
+    until("the metadata omits the broker", || {
+        columns(&run_ok(&broker, &["brokers"], ""))[3] == "2 down - 0 1"
+    });
     until("the stopped broker is reported", || {
         let said = milena(&broker, &["health"], "");
         !said.ok && said.out.contains("broker 2 is down") && said.out.contains("under-replicated")
     });
     let said = milena(&broker, &["health"], "").out;
     assert!(said.starts_with("Unhealthy: 1 of 1 partition; 2 brokers running, down: 2."), "{said}");
-    assert_eq!(columns(&run_ok(&broker, &["brokers"], ""))[3], "2 down - 0 1");
     assert!(columns(&run_ok(&broker, &["log-dirs"], "")).contains(&"2 - down - - - -".to_owned()));
 }
 

@@ -20,3 +20,4 @@ pub use milena_node::{
 pub use moves::{Move, Moves};
 pub use orphans::unserved;
 pub use soft_deleted::sizes as sizes_of_deleted;
+pub(crate) use soft_deleted::sizes_of_restorable;

@@ -11,7 +11,7 @@ use milena_crds::deleted::DeletedTopic;
 use milena_node::node::Node;
 use milena_node::retention;
 use milena_records::deletion;
-use milena_replicas::{Hosted, Partition};
+use milena_replicas::{Hosted, Partition, View};
 use milena_storage::{CheckpointedOffsets, LogDir, LogDirs, PartitionDir, StorageError, TopicPartition};
 use tracing::{error, info, warn};
 use uuid::Uuid;
@@ -100,22 +100,33 @@ pub fn end_open_transactions(replica: &Partition) {
     }
 }
 
-/// Returns the bytes that soft-deleted and missing topics use on this broker, by topic ID.
+/// Returns the bytes that soft-deleted topics use on this broker, by topic ID.
 ///
 /// # Errors
 /// A directory cannot be read.
-pub fn sizes(node: &Node) -> Result<HashMap<Uuid, u64>, StorageError> {
-    let mut sizes: HashMap<Uuid, u64> = HashMap::new();
+pub fn sizes(dirs: &LogDirs, view: &View) -> Result<HashMap<Uuid, u64>, StorageError> {
+    sizes_of_closed(dirs, &view.hosted, &view.image.away.keys().copied().collect())
+}
+
+/// Returns the bytes that soft-deleted and missing topics use on this broker, by topic ID.
+pub(crate) fn sizes_of_restorable(node: &Node) -> Result<HashMap<Uuid, u64>, StorageError> {
     let (view, rollback) = (node.view(), node.control.rollback_report());
-    if view.image.away.is_empty() && rollback.missing.is_empty() {
+    let topics = view.image.away.keys().chain(rollback.missing.keys()).copied().collect();
+    sizes_of_closed(&node.dirs, &view.hosted, &topics)
+}
+
+fn sizes_of_closed(
+    dirs: &LogDirs,
+    hosted: &Hosted,
+    topics: &HashSet<Uuid>,
+) -> Result<HashMap<Uuid, u64>, StorageError> {
+    let mut sizes: HashMap<Uuid, u64> = HashMap::new();
+    if topics.is_empty() {
         return Ok(sizes);
     }
-    for dir in node.dirs.in_service() {
-        for log in closed(dir, &view.hosted)? {
-            if let Some(id) = log
-                .topic_id
-                .filter(|id| view.image.away.contains_key(id) || rollback.missing.contains_key(id))
-            {
+    for dir in dirs.in_service() {
+        for log in closed(dir, hosted)? {
+            if let Some(id) = log.topic_id.filter(|id| topics.contains(id)) {
                 let size = sizes.entry(id).or_default();
                 *size = size.saturating_add(dir.size_of(&log)?);
             }

@@ -19,7 +19,7 @@ use super::{
     BROKER, Call, check_broker_name,
     json_list::{is_requested_alone, json_list},
 };
-use crate::disks::sizes_of_deleted;
+use crate::disks::sizes_of_restorable;
 
 const NAME: &str = "milena.deleted.topics";
 
@@ -60,7 +60,7 @@ pub async fn describe(
         .chain(lost.values().map(|topic| &*topic.name))
         .collect();
     call.prefetch_permissions(describe, kind, names).await;
-    let sizes = block_in_place(|| sizes_of_deleted(&call.node)).map_err(|error| {
+    let sizes = block_in_place(|| sizes_of_restorable(&call.node)).map_err(|error| {
         Refusal::new(ResponseError::KafkaStorageError, format!("Failed to read the log directories: {error}"))
     })?;
     let kept = deleted::kept_for(call.node.config().values.all());

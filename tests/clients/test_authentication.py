@@ -98,7 +98,7 @@ def test_a_consumer_outlives_its_token(secured, open_client, name, tmp_path, cli
     writer = open_client(clients.BY_NAME["kafka-python 3.0.12"], secured.login("scram-sha-512"))
     writer.produce(secured.address("scram-sha-512"), name, numbered(1, "before"))
     # Issued last, so that the clients' startup does not use up its lifetime.
-    token.write_text(secured.tokens.token(lifetime=20))
+    token.write_text(secured.tokens.token(lifetime=60))
     member, seen = user.member(address, "reader", name, name), []
 
     def reads(wanted):

@@ -5,6 +5,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use k8s_openapi::api::core::v1::Namespace;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Client, ResourceExt as _};
@@ -118,7 +119,8 @@ impl ControlPlane {
 }
 
 async fn wait_until_ready(client: &Client) {
-    while client.apiserver_version().await.is_err() {
+    // The API server responds before it has created the namespace that the tests use.
+    while Api::<Namespace>::all(client.clone()).get("default").await.is_err() {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }

@@ -206,7 +206,8 @@ mod tests {
                 log.roll(0).unwrap();
             }
             log.delete_records(1).unwrap();
-            let failure = Some(Failure { op: Op::Rename, after: 0, errno: Errno::NOSPC });
+            // Not ENOSPC, because retention then removes the file without renaming it.
+            let failure = Some(Failure { op: Op::Rename, after: 0, errno: Errno::MFILE });
             disk.disk(|disk| disk.plan(Plan { failure, ..Plan::default() }));
             log.retention(0, 4).unwrap_err();
             disk.disk(|disk| disk.plan(Plan::default()));

@@ -33,7 +33,7 @@ pub struct ApiError {
     pub status: StatusCode,
     /// Message shown to the user.
     pub text: String,
-    /// The type of resource on which the brokers denied an operation, and what was requested.
+    /// The type of resource on which the brokers denied an operation, and the requested action.
     pub denied: Option<(ResourceKind, String)>,
 }
 

@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 use milena_net::Peer;
 use milena_node::{
-    auth::{Requester, rights::Permissions},
+    auth::{Requester, topic_permissions::Permissions},
     memory::{MemoryError, Reservation},
     node::Node,
 };
@@ -118,7 +118,7 @@ pub struct Call {
     /// The request header.
     pub head: RequestHead,
     /// The client's permissions when the request arrived.
-    rights: Permissions,
+    permissions: Permissions,
     /// Memory reserved for the decoded request and its response. If a response grows with the cluster's
     /// state, its handler reserves memory entry by entry and stops when that fails. The partial response is
     /// then replaced with an error.
@@ -186,7 +186,7 @@ pub fn answer(
     };
     match table::find(call.head.api_key) {
         Some(Row { handler: Some(handler), .. }) if call.is_served() => {
-            throttle::answer(*handler, broker, call, frame)
+            throttle::run_handler(*handler, broker, call, frame)
         }
         Some(row) if row.key == ApiKey::ApiVersions as i16 => {
             Box::pin(ready(api_versions::unsupported(&call)))
@@ -229,12 +229,19 @@ impl Call {
         if head.api_key == ApiKey::Produce as i16 || head.api_key == ApiKey::Fetch as i16 {
             requester.carries_records.store(true, Ordering::Relaxed);
         }
-        let rights = requester.rights(&node.authorizer);
+        let permissions = requester.rights(&node.authorizer);
         // Requests from other brokers are exempt from the memory budget. Otherwise clients could fill the
         // budget and block the brokers' requests for transaction markers and share group state.
         let is_member = requester.peer.member.get().is_some();
         let memory = if is_member { Reservation::unlimited() } else { node.request_memory.reservation() };
-        Ok(Call { node: node.clone(), requester: requester.clone(), head, rights, memory, forwarded: None })
+        Ok(Call {
+            node: node.clone(),
+            requester: requester.clone(),
+            head,
+            permissions,
+            memory,
+            forwarded: None,
+        })
     }
 
     /// Address and identity of the client.
@@ -268,20 +275,20 @@ impl Call {
         kind: AclResourceType,
         names: impl IntoIterator<Item = &'a str>,
     ) {
-        self.rights.review_access(operation, kind, names).await;
+        self.permissions.review_access(operation, kind, names).await;
     }
 
     /// Like [`Call::authorize`], for a resource that was passed to [`Call::prefetch_permissions`].
     fn is_allowed(&self, operation: AclOperation, kind: AclResourceType, name: &str) -> bool {
         self.check_table(operation, kind);
-        self.rights.allow(operation, kind, name)
+        self.permissions.allow(operation, kind, name)
     }
 
     /// Like [`Call::is_allowed`], but does not audit a denial. Use it to filter a list, or when another
     /// permission may allow the request.
     fn would_allow(&self, operation: AclOperation, kind: AclResourceType, name: &str) -> bool {
         self.check_table(operation, kind);
-        self.rights.would_allow(operation, kind, name)
+        self.permissions.would_allow(operation, kind, name)
     }
 
     fn check_table(&self, operation: AclOperation, kind: AclResourceType) {

@@ -36,19 +36,19 @@ pub fn exchange(input: &[u8]) {
         1 => drop(wire::Welcome::decode(frame)),
         2 => {
             let member = Member { broker: 1, generation: Generation::default() };
-            if let Ok(asks) = wire::decode_requests(frame.clone(), member) {
+            if let Ok(requests) = wire::decode_requests(frame.clone(), member) {
                 let mut written = wire::RequestFrame::default();
-                asks.iter().for_each(|(slot, ask)| written.push(*slot, ask));
+                requests.iter().for_each(|(slot, request)| written.push(*slot, request));
                 assert!(
-                    asks.is_empty() || frame.starts_with(&written.take_frame()),
+                    requests.is_empty() || frame.starts_with(&written.take_frame()),
                     "requests do not round-trip"
                 );
             }
         }
         4 => transport(&frame),
         _ => {
-            if let Ok(told) = wire::decode_responses(frame.clone()) {
-                let written = written(told);
+            if let Ok(responses) = wire::decode_responses(frame.clone()) {
+                let written = written(responses);
                 assert!(written.is_empty() || frame.starts_with(&written), "responses do not round-trip");
             }
         }
@@ -79,10 +79,11 @@ fn transport(frame: &Bytes) {
 /// Encodes a leader's replication responses as one frame, without its length prefix. Returns no bytes if they
 /// do not fit in a frame.
 fn written(all: Vec<PartitionResponse<Bytes>>) -> Vec<u8> {
-    let placed = all.into_iter().map(|PartitionResponse { slot, leader_epoch, offset, answer, records }| {
-        let records = Records::Memory(records);
-        PartitionResponse { slot, leader_epoch, offset, answer, records }
-    });
+    let placed =
+        all.into_iter().map(|PartitionResponse { slot, leader_epoch, offset, answer: response, records }| {
+            let records = Records::Memory(records);
+            PartitionResponse { slot, leader_epoch, offset, answer: response, records }
+        });
     let Ok(mut frame) = wire::encode_responses(placed.collect()) else { return Vec::new() };
     let mut bytes = Vec::new();
     while let Some(FramePiece::Memory(piece)) = frame.pop_piece() {
@@ -94,8 +95,8 @@ fn written(all: Vec<PartitionResponse<Bytes>>) -> Vec<u8> {
 /// Returns a seed input of each message type for [`exchange`].
 pub fn exchange_examples() -> Vec<Vec<u8>> {
     let hello = [&[0, 0x4d, 0x49, 0, 1][..], &[0; 16]].concat();
-    let ask = [&[2, 0, 0, 0, 2, 0, 0, 0, 1, 1][..], &[1; 36], &[0, 0, 0, 2, 2]].concat();
-    let told = |kind: u8, rest: &[u8]| [&[3, 0, 0, 0, 1][..], &[1; 16], &[kind], rest].concat();
+    let request = [&[2, 0, 0, 0, 2, 0, 0, 0, 1, 1][..], &[1; 36], &[0, 0, 0, 2, 2]].concat();
+    let response_frame = |kind: u8, rest: &[u8]| [&[3, 0, 0, 0, 1][..], &[1; 16], &[kind], rest].concat();
     let records = [&[0; 16][..], &[0, 0, 0, 2, b'a', b'b']].concat();
     let welcome = [&[1][..], &wire::Welcome::new(3).encode()].concat();
     let one = [0, 0, 0, 1];
@@ -106,10 +107,18 @@ pub fn exchange_examples() -> Vec<Vec<u8>> {
         [&[4][..], &[0xff; 36], &one, &[1; 28], &one, &[1; 22]].concat(),
         [&[4][..], &[1; 18], &one, b"a"].concat(),
     ];
-    [hello, welcome, ask, told(0, &[]), told(1, &[1; 12]), told(2, &[1; 8]), told(3, &records)]
-        .into_iter()
-        .chain(transport)
-        .collect()
+    [
+        hello,
+        welcome,
+        request,
+        response_frame(0, &[]),
+        response_frame(1, &[1; 12]),
+        response_frame(2, &[1; 8]),
+        response_frame(3, &records),
+    ]
+    .into_iter()
+    .chain(transport)
+    .collect()
 }
 
 /// Fuzz target that parses the KRaft metadata log in `folder` and discards the result.

@@ -61,7 +61,7 @@ pub async fn serve(listener: Listener, process: Arc<dyn BrokerProcess>) {
         };
         let (site, place) = (site.clone(), places.enter(MAX_CONNECTIONS, connection.peer().remote.ip()));
         tokio::spawn(async move {
-            let http = HTTP.serve(connection, |request| site.answer(request));
+            let http = HTTP.serve(connection, |request| site.respond(request));
             tokio::select! {
                 ended = http => if let Err(error) = ended {
                     debug!(%error, "HTTP connection ended");
@@ -73,8 +73,8 @@ pub async fn serve(listener: Listener, process: Arc<dyn BrokerProcess>) {
 }
 
 impl Site {
-    async fn answer(&self, request: Request<Incoming>) -> Response<Full<Bytes>> {
-        if let Some(response) = answer(self, &request) {
+    async fn respond(&self, request: Request<Incoming>) -> Response<Full<Bytes>> {
+        if let Some(response) = probe_response(self, &request) {
             return response;
         }
         let (head, body) = request.into_parts();
@@ -108,7 +108,7 @@ impl Site {
 }
 
 /// Handles probes, metrics and `/traffic`. Returns `None` for paths that belong to the console.
-fn answer(site: &Site, request: &Request<Incoming>) -> Option<Response<Full<Bytes>>> {
+fn probe_response(site: &Site, request: &Request<Incoming>) -> Option<Response<Full<Bytes>>> {
     let process = &site.process;
     let response = match request.uri().path() {
         "/livez" | "/readyz" | "/metrics" | "/traffic"

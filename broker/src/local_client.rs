@@ -94,8 +94,8 @@ impl SameCluster {
         let mut certificates = Vec::new();
         for listener in served.iter().filter(|listener| is_registry || listener.name == self.listener) {
             let Some(tls) = &listener.tls else { continue };
-            let shown = read_certificates(tls.certificate.as_bytes()).map_err(io::Error::other)?;
-            certificates.extend(shown.into_iter().next());
+            let certificate = read_certificates(tls.certificate.as_bytes()).map_err(io::Error::other)?;
+            certificates.extend(certificate.into_iter().next());
         }
         let builder = ClientConfig::builder_with_provider(provider());
         let builder = builder.with_safe_default_protocol_versions().map_err(io::Error::other)?;
@@ -138,13 +138,13 @@ struct PinnedCertificates {
 impl ServerCertVerifier for PinnedCertificates {
     fn verify_server_cert(
         &self,
-        shown: &CertificateDer<'_>,
+        certificate: &CertificateDer<'_>,
         _: &[CertificateDer<'_>],
         _: &ServerName<'_>,
         _: &[u8],
         _: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        match self.certificates.iter().any(|known| known.as_ref() == shown.as_ref()) {
+        match self.certificates.iter().any(|known| known.as_ref() == certificate.as_ref()) {
             true => Ok(ServerCertVerified::assertion()),
             false => Err(CertificateError::ApplicationVerificationFailure.into()),
         }
@@ -153,19 +153,19 @@ impl ServerCertVerifier for PinnedCertificates {
     fn verify_tls12_signature(
         &self,
         message: &[u8],
-        shown: &CertificateDer<'_>,
+        certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, shown, signed, &self.provider.signature_verification_algorithms)
+        verify_tls12_signature(message, certificate, signed, &self.provider.signature_verification_algorithms)
     }
 
     fn verify_tls13_signature(
         &self,
         message: &[u8],
-        shown: &CertificateDer<'_>,
+        certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, shown, signed, &self.provider.signature_verification_algorithms)
+        verify_tls13_signature(message, certificate, signed, &self.provider.signature_verification_algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -44,22 +44,22 @@ pub fn start(cli: &Cli) -> Result<Vec<WorkerGuard>, String> {
     let levels = levels::parse(&format!("{TARGET}=info,{levels}"))
         .map_err(|error| format!("--log {levels}: {error}; allowed: error, warn, info, debug, trace"))?;
     let (errors, until_dropped) = writer(io::stderr());
-    let (trail, trail_until_dropped) = match &cli.audit_log {
+    let (audit_log, audit_guard) = match &cli.audit_log {
         None => (errors.clone(), None),
         Some(path) => {
-            let (trail, until_dropped) = open(path)?;
-            (trail, Some(until_dropped))
+            let (audit_log, until_dropped) = open(path)?;
+            (audit_log, Some(until_dropped))
         }
     };
     let colours = io::stderr().is_terminal();
     let all = lines(errors, format, false, colours).with_filter(filter_fn(|event| event.target() != TARGET));
-    let trail = lines(trail, format, true, colours && cli.audit_log.is_none())
+    let audit_log = lines(audit_log, format, true, colours && cli.audit_log.is_none())
         .with_filter(filter_fn(|event| event.target() == TARGET));
     tracing_subscriber::registry()
         .with(levels::filter_with_aliases(levels, MODULE_ALIASES))
-        .with(all.and_then(trail))
+        .with(all.and_then(audit_log))
         .init();
-    Ok([until_dropped].into_iter().chain(trail_until_dropped).collect())
+    Ok([until_dropped].into_iter().chain(audit_guard).collect())
 }
 
 fn writer(to: impl io::Write + Send + 'static) -> (NonBlocking, WorkerGuard) {

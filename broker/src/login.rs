@@ -270,20 +270,20 @@ impl Login {
     ) -> Result<ResponseFrame, Failure> {
         let stage = std::mem::replace(&mut self.stage, Stage::Greeting);
         if let Stage::Exchange { exchange, is_raw: true } = stage {
-            let (answer, _) = self.step(logins, peer, exchange, true, &frame).await?;
-            return raw(answer).map_err(silent);
+            let (reply, _) = self.step(logins, peer, exchange, true, &frame).await?;
+            return raw(reply).map_err(silent);
         }
         let head = RequestHead::parse(&mut frame).map_err(silent)?;
         match (stage, ApiKey::try_from(head.api_key)) {
             (Stage::Greeting | Stage::Done, Ok(ApiKey::SaslHandshake)) => {
-                self.answer_handshake(logins, &head, frame)
+                self.handle_handshake(logins, &head, frame)
             }
             (Stage::Exchange { exchange, .. }, Ok(ApiKey::SaslAuthenticate)) => {
                 let request: SaslAuthenticateRequest = decode(&head, frame)?;
                 match self.step(logins, peer, exchange, false, &request.auth_bytes).await {
-                    Ok((answer, lifetime)) => {
+                    Ok((reply, lifetime)) => {
                         let response = SaslAuthenticateResponse::default()
-                            .with_auth_bytes(answer.into())
+                            .with_auth_bytes(reply.into())
                             .with_session_lifetime_ms(lifetime);
                         respond::<SaslAuthenticateRequest>(&head, &response)
                     }
@@ -291,8 +291,8 @@ impl Login {
                         let response = SaslAuthenticateResponse::default()
                             .with_error_code(ResponseError::SaslAuthenticationFailed.code())
                             .with_error_message(Some(self.error_message(&reason)));
-                        let answer = respond::<SaslAuthenticateRequest>(&head, &response).ok();
-                        Err(Failure { reason, answer })
+                        let reply = respond::<SaslAuthenticateRequest>(&head, &response).ok();
+                        Err(Failure { reason, answer: reply })
                     }
                 }
             }
@@ -307,7 +307,7 @@ impl Login {
     }
 
     /// Answers SaslHandshake, which names a mechanism.
-    fn answer_handshake(
+    fn handle_handshake(
         &mut self,
         logins: &Logins,
         head: &RequestHead,
@@ -342,8 +342,8 @@ impl Login {
                 )
             }
         };
-        let answer = respond::<SaslHandshakeRequest>(head, &response).ok();
-        Err(Failure { reason: Denied::silently(reason), answer })
+        let reply = respond::<SaslHandshakeRequest>(head, &response).ok();
+        Err(Failure { reason: Denied::silently(reason), answer: reply })
     }
 
     fn may_send_secrets(&self) -> bool {
@@ -362,11 +362,11 @@ impl Login {
         message: &[u8],
     ) -> Result<(Vec<u8>, i64), Denied> {
         match exchange.answer(logins, &self.listener, message).await? {
-            Step::Next(exchange, answer) => {
+            Step::Next(exchange, response) => {
                 self.stage = Stage::Exchange { exchange, is_raw };
-                Ok((answer, 0))
+                Ok((response, 0))
             }
-            Step::Done(proven, answer) => {
+            Step::Done(proven, response) => {
                 let lifetime = proven.lifetime;
                 if self.ends.is_some() {
                     check_same(&peer.principal, &proven.principal)?;
@@ -377,7 +377,7 @@ impl Login {
                 self.ends = lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime));
                 self.stage = Stage::Done;
                 let millis = lifetime.map_or(0, |lifetime| lifetime.as_millis());
-                Ok((answer, i64::try_from(millis).unwrap_or(i64::MAX)))
+                Ok((response, i64::try_from(millis).unwrap_or(i64::MAX)))
             }
         }
     }
@@ -444,8 +444,8 @@ fn respond<R: ApiRequest>(head: &RequestHead, response: &R::Response) -> Result<
 }
 
 /// Builds a response frame without a Kafka header.
-fn raw(answer: Vec<u8>) -> Result<ResponseFrame, milena_protocol::EncodeError> {
+fn raw(response: Vec<u8>) -> Result<ResponseFrame, milena_protocol::EncodeError> {
     let mut frame = FrameWriter::default();
-    frame.tail().put_slice(&answer);
+    frame.tail().put_slice(&response);
     frame.into_frame()
 }

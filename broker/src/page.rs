@@ -109,7 +109,8 @@ impl Host for ConsoleHost {
     fn traffic(&self) -> BoxFuture<'_, Traffic> {
         async {
             let mut all = self.recorder.traffic();
-            for others in join_all(self.other_pods().into_iter().map(ask_traffic)).await.into_iter().flatten()
+            for others in
+                join_all(self.other_pods().into_iter().map(fetch_traffic)).await.into_iter().flatten()
             {
                 all.add(&others);
             }
@@ -132,8 +133,8 @@ impl ConsoleHost {
 }
 
 /// Fetches another broker's traffic samples. Returns `None` on timeout or if its release does not serve them.
-async fn ask_traffic(pod: Arc<str>) -> Option<Traffic> {
-    let ask = async {
+async fn fetch_traffic(pod: Arc<str>) -> Option<Traffic> {
+    let query = async {
         let tcp = TcpStream::connect((pod.as_ref(), names::HTTP_PORT)).await.ok()?;
         let host = host_and_port(&pod, names::HTTP_PORT);
         let request = Request::get("/traffic").header(HOST, host).body(Full::default()).ok()?;
@@ -141,5 +142,5 @@ async fn ask_traffic(pod: Arc<str>) -> Option<Traffic> {
         let response = connection.send(request, MAX_TRAFFIC_BYTES).await.ok()?;
         Traffic::decode(response.body())
     };
-    timeout(TRAFFIC_TIMEOUT, ask).await.ok().flatten()
+    timeout(TRAFFIC_TIMEOUT, query).await.ok().flatten()
 }

@@ -24,7 +24,7 @@ use milena_replicas::View;
 pub async fn reassign(
     node: &Node,
     name: &str,
-    asked: BTreeMap<i32, Option<Vec<i32>>>,
+    requested: BTreeMap<i32, Option<Vec<i32>>>,
     may_change: bool,
     wait: Duration,
 ) -> Result<BTreeMap<i32, Refusal>, Refusal> {
@@ -36,7 +36,7 @@ pub async fn reassign(
     };
     let mut refused = BTreeMap::new();
     let mut moves = BTreeMap::new();
-    for (index, replicas) in asked {
+    for (index, replicas) in requested {
         match check(&view.image, topic, index, replicas, may_change) {
             Ok(target) => {
                 moves.insert(index, target);
@@ -124,5 +124,5 @@ fn new_replication_factor(topic: &Topic, moves: &BTreeMap<i32, Vec<i32>>) -> Opt
     };
     let counts: BTreeSet<usize> = (0..topic.partition_count()).map(count).collect();
     let one = counts.first().filter(|_| counts.len() == 1).and_then(|one| i32::try_from(*one).ok())?;
-    topic.replicas.filter(|asked| *asked != one).map(|_| one)
+    topic.replicas.filter(|requested| *requested != one).map(|_| one)
 }

@@ -29,7 +29,7 @@ use crate::{
 };
 
 /// Returns the encoded response to a query from the operator.
-pub fn answer(broker: &Broker, question: &Request) -> Vec<u8> {
+pub fn respond(broker: &Broker, question: &Request) -> Vec<u8> {
     let (node, id) = (&broker.node, broker.node.id);
     match question {
         Request::LogEnds(question) => {
@@ -65,13 +65,13 @@ pub fn mirror_reports(broker: &Broker) -> Vec<MirrorReport> {
 }
 
 /// Reports log end offsets to the operator for a recovery election, which is held if all of a partition's ISR
-/// and ELR members may have lost records. `asked` maps each partition to the leader epoch that the election
+/// and ELR members may have lost records. `requested` maps each partition to the leader epoch that the election
 /// is for.
 ///
 /// A partition is reported only if its log is open on this broker, it has no leader, and this broker has seen
 /// the requested leader epoch or a later one. After reporting, the replica rejects all leader epochs up to
 /// the requested epoch.
-pub fn log_ends(node: &Node, asked: &BTreeMap<PartitionKey, i32>) -> BTreeMap<PartitionKey, Report> {
+pub fn log_ends(node: &Node, requested: &BTreeMap<PartitionKey, i32>) -> BTreeMap<PartitionKey, Report> {
     let view = node.view();
     if view.image.unkept {
         // Report nothing while the latest metadata is not saved on disk. A replica that reports its log end
@@ -88,7 +88,7 @@ pub fn log_ends(node: &Node, asked: &BTreeMap<PartitionKey, i32>) -> BTreeMap<Pa
         );
         Some((*key, report))
     };
-    asked.iter().filter_map(report).collect()
+    requested.iter().filter_map(report).collect()
 }
 
 /// Returns the topics that this broker does not serve although it knows of them, either from logs on its
@@ -138,22 +138,22 @@ fn disk_topics(node: &Node, after: Option<Uuid>) -> Option<BTreeMap<Uuid, DiskTo
 /// recovered. Otherwise a delayed request could stop a leader that was elected in the meantime.
 fn known_states(
     node: &Node,
-    asked: &BTreeMap<PartitionKey, PartitionRequest>,
+    requests: &BTreeMap<PartitionKey, PartitionRequest>,
 ) -> BTreeMap<PartitionKey, RememberedState> {
     let view = node.view();
-    let recall = |(key, asked): (&PartitionKey, &PartitionRequest)| {
-        Some((*key, newest_known_state(node, &view, key, *asked)?))
+    let recall = |(key, requests): (&PartitionKey, &PartitionRequest)| {
+        Some((*key, newest_known_state(node, &view, key, *requests)?))
     };
-    asked.iter().filter_map(recall).collect()
+    requests.iter().filter_map(recall).collect()
 }
 
 fn newest_known_state(
     node: &Node,
     view: &View,
     key: &PartitionKey,
-    asked: PartitionRequest,
+    request: PartitionRequest,
 ) -> Option<RememberedState> {
-    if asked.refuse && !view.image.held.contains(key) {
+    if request.refuse && !view.image.held.contains(key) {
         return None;
     }
     let remembered = node.control.remembered(key);
@@ -161,12 +161,12 @@ fn newest_known_state(
     let acted_on = partition.map(|partition| partition.state().as_ref().clone());
     let states = remembered.into_iter().chain(acted_on);
     let state = states.max_by_key(milena_crds::partition::PartitionState::epochs);
-    let known = state.as_ref().map_or(-1, |state| state.leader_epoch).max(asked.leader_epoch);
-    let refuses = match partition.filter(|_| asked.refuse) {
+    let known = state.as_ref().map_or(-1, |state| state.leader_epoch).max(request.leader_epoch);
+    let refuses = match partition.filter(|_| request.refuse) {
         Some(partition) => partition.freeze(known),
         None => known,
     };
-    if asked.refuse {
+    if request.refuse {
         let state = state.as_ref().map(ToString::to_string).unwrap_or_default();
         info!(
             broker = node.id, partition = %key, state,

@@ -154,26 +154,26 @@ impl Running {
         &self.broker
     }
 
-    /// Performs a controlled shutdown: calls `ask` to request new leaders, and serves for up to 10 seconds
+    /// Performs a controlled shutdown: calls `request_handover` to request new leaders, and serves for up to 10 seconds
     /// until leadership has moved. Partitions without another in-sync replica cannot move.
     ///
     /// The broker then keeps redirecting clients to the new leaders for a short time. Otherwise a client
     /// would only see a closed connection, and would ask another broker for metadata. That Metadata response
     /// omits the stopped broker, which makes librdkafka forget the new leaders.
-    pub async fn hand_over(&self, ask: impl FnOnce()) {
+    pub async fn hand_over(&self, request_handover: impl FnOnce()) {
         let can_move = || {
             let view = self.broker.node.view();
             view.hosted.replicas().any(|replica| replica.is_leader() && replica.state().isr.len() > 1)
         };
-        // Call `can_move` before `ask`. After `ask`, all leaderships may already have moved, and this
+        // Call `can_move` before `request_handover`. After `request_handover`, all leaderships may already have moved, and this
         // function would return early without redirecting clients to the new leaders.
         let (node, leads) = (&self.broker.node, can_move());
         forwarding::flush(node).await;
         if !leads {
-            return ask();
+            return request_handover();
         }
         forwarding::pause_appends(node).await;
-        ask();
+        request_handover();
         let mut changes = self.broker.node.view_changes();
         let moved = async { while can_move() && changes.changed().await.is_ok() {} };
         if timeout(HANDOVER_TIMEOUT, moved).await.is_err() {
@@ -321,9 +321,9 @@ mod tests {
             server: task(),
             manager: task(),
         };
-        let asked = Cell::new(false);
-        let mut handing_over = pin!(running.hand_over(|| asked.set(true)));
-        assert!(poll!(&mut handing_over).is_pending() && asked.get());
+        let requested = Cell::new(false);
+        let mut handing_over = pin!(running.hand_over(|| requested.set(true)));
+        assert!(poll!(&mut handing_over).is_pending() && requested.get());
         led_by(1);
         broker.node.announce_change();
         let moved = tokio::time::Instant::now();

@@ -94,18 +94,18 @@ impl Schemas {
 
     /// Handles a trusted registry request, without checking ACLs. Such requests come from the operator, or
     /// from this process when it registers KafkaSchemas.
-    pub async fn answer(&self, question: SchemaRequest) -> SchemaResponse {
-        let Reply { status, body } = self.answer_client(&question, None).await;
+    pub async fn handle_trusted(&self, question: SchemaRequest) -> SchemaResponse {
+        let Reply { status, body } = self.handle_client(&question, None).await;
         SchemaResponse { status, body }
     }
 
     /// Handles a client request, subject to the requester's ACLs.
-    pub async fn answer_client(&self, question: &SchemaRequest, requester: Option<&Requester>) -> Reply {
+    pub async fn handle_client(&self, question: &SchemaRequest, requester: Option<&Requester>) -> Reply {
         self.serve(question, requester).await.unwrap_or_else(Reply::from)
     }
 
     /// Handles a write forwarded by another broker, which has authorized it and handles retries.
-    pub async fn answer_broker(&self, question: SchemaRequest) -> SchemaResponse {
+    pub async fn handle_forwarded(&self, question: SchemaRequest) -> SchemaResponse {
         let written = async { self.write_here(&parse(&question)?).await };
         let Reply { status, body } = written.await.unwrap_or_else(Reply::from);
         SchemaResponse { status, body }
@@ -149,8 +149,10 @@ impl Schemas {
     ) -> Result<Reply, Error> {
         let is_long = question.body.len() > LONG_BODY;
         let decide = async |snapshot: &SchemaSnapshot| {
-            authorization::decide(&self.node, requester, request, &|rights| {
-                aside(is_long, || watched(|| milena_registry::answer(&snapshot.registry, request, rights)))
+            authorization::decide(&self.node, requester, request, &|permissions| {
+                aside(is_long, || {
+                    watched(|| milena_registry::answer(&snapshot.registry, request, permissions))
+                })
             })
             .await
         };
@@ -165,8 +167,8 @@ impl Schemas {
                     return Err(error);
                 };
                 let outcome = decide(&old).await;
-                let is_answer = outcome.reply.status == 200 && outcome.records.is_empty();
-                return if is_answer { Ok(outcome.reply) } else { Err(error) };
+                let is_read_only = outcome.reply.status == 200 && outcome.records.is_empty();
+                return if is_read_only { Ok(outcome.reply) } else { Err(error) };
             }
         };
         let outcome = decide(&snapshot).await;

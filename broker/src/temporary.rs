@@ -84,7 +84,7 @@ pub fn start_temporary_with(
 fn start(mut cli: Cli) -> Result<TemporaryBroker, String> {
     let data = DataDir::create()?;
     cli.data_dir = vec![data.0.clone()];
-    let (tell, told) = mpsc::channel();
+    let (sender, receiver) = mpsc::channel();
     let (stop, stopped) = oneshot::channel::<()>();
     let serve = move || {
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
@@ -95,16 +95,17 @@ fn start(mut cli: Cli) -> Result<TemporaryBroker, String> {
             "the end of the test"
         };
         let served = runtime.map_err(|error| format!("cannot start threads: {error}")).and_then(|runtime| {
-            runtime.block_on(embedded::serve(cli, |serving| drop(tell.send(Ok(serving))), dropped))
+            runtime.block_on(embedded::serve(cli, |serving| drop(sender.send(Ok(serving))), dropped))
         });
         if let Err(why) = served {
-            let _ = tell.send(Err(why));
+            let _ = sender.send(Err(why));
         }
     };
     let thread = thread::Builder::new().name("milena".to_owned()).spawn(serve);
     let thread = thread.map_err(|error| format!("cannot start a thread: {error}"))?;
     let threads = Threads(Some((stop, thread)));
-    let serving = told.recv().map_err(|_| "the broker exited without reporting an error".to_owned())??;
+    let serving =
+        receiver.recv().map_err(|_| "the broker exited without reporting an error".to_owned())??;
     Ok(TemporaryBroker { address: serving.address, schemas: serving.schemas, _threads: threads, data })
 }
 

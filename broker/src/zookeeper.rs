@@ -172,11 +172,11 @@ impl Shared {
 
     fn refresh_metadata(&self, server: &mut Server<ClusterView>) {
         let image = self.control.image().borrow().clone();
-        let shown = server.cluster();
-        if Arc::ptr_eq(&shown.image, &image) {
+        let published = server.cluster();
+        if Arc::ptr_eq(&published.image, &image) {
             return;
         }
-        let (advertised, before) = (shown.advertised, shown.image.clone());
+        let (advertised, before) = (published.advertised, published.image.clone());
         let (changed, gone) = match server.is_watched() {
             true => before.differences(&image),
             false => Default::default(),

@@ -52,10 +52,10 @@ static COUNTING: Counting = Counting;
 
 /// Repeats a request until it averages fewer than `most` allocations. Retries because tables grow on first
 /// use and background tasks also allocate.
-fn takes(what: &str, most: f64, times: u32, mut ask: impl FnMut()) {
+fn takes(what: &str, most: f64, times: u32, mut send: impl FnMut()) {
     wait_for(what, || {
         let before = CALLS.load(Ordering::Relaxed);
-        (0..times).for_each(|_| ask());
+        (0..times).for_each(|_| send());
         let calls = u32::try_from(CALLS.load(Ordering::Relaxed) - before).unwrap();
         let each = f64::from(calls) / f64::from(times);
         println!("{what}: {each} allocations");
@@ -89,17 +89,17 @@ struct Consumer {
 impl Consumer {
     /// Fetches the available records and expects `batches` single-record batches.
     fn fetch(&mut self, batches: i32) {
-        let asked =
+        let requested =
             FetchPartition::default().with_fetch_offset(self.offset).with_partition_max_bytes(1 << 20);
-        let topic = FetchTopic::default().with_topic_id(self.topic).with_partitions(vec![asked]);
+        let topic = FetchTopic::default().with_topic_id(self.topic).with_partitions(vec![requested]);
         let (id, epoch) = self.session;
         let request =
             FetchRequest::default().with_max_bytes(1 << 20).with_session_id(id).with_session_epoch(epoch);
-        let answer =
+        let response =
             self.client.ask(17, &request.with_max_wait_ms(500).with_min_bytes(1).with_topics(vec![topic]));
-        let records = answer.responses[0].partitions[0].records.clone().unwrap();
+        let records = response.responses[0].partitions[0].records.clone().unwrap();
         assert_eq!(i32::try_from(Batches::new(&records).count()).unwrap(), batches);
-        self.session = (answer.session_id, epoch + 1);
+        self.session = (response.session_id, epoch + 1);
         self.offset += i64::from(batches);
     }
 }
@@ -127,12 +127,12 @@ fn start() -> (u16, TempDir) {
     let port = free_ports(1);
     let data = tempfile::tempdir().unwrap();
     let listen = format!("127.0.0.1:{port}");
-    let rights = data.path().join("rights.yaml");
-    std::fs::write(&rights, RESOURCES).unwrap();
-    let (rights, folder) = (rights.to_str().unwrap(), data.path().join("data"));
+    let permissions = data.path().join("rights.yaml");
+    std::fs::write(&permissions, RESOURCES).unwrap();
+    let (permissions, folder) = (permissions.to_str().unwrap(), data.path().join("data"));
     let folder = folder.to_str().unwrap();
     let args =
-        ["milena-broker", "--listen", &listen, "--log", "warn", "--data-dir", folder, "--apply", rights];
+        ["milena-broker", "--listen", &listen, "--log", "warn", "--data-dir", folder, "--apply", permissions];
     let more = ["--config", "broker.rack=a", "--http-listen", "127.0.0.1:0"];
     let cli = Cli::parse_from(args.into_iter().chain(more)).with_log_dirs();
     std::thread::spawn(move || run::run(cli).unwrap());

@@ -48,8 +48,8 @@ fn request(topic: Uuid, size: usize) -> Vec<u8> {
 /// Returns the offset in the next Produce response.
 fn offset(client: &mut Client) -> i64 {
     // Skip the correlation ID and tagged fields.
-    let mut answer = client.receive().unwrap().slice(5..);
-    ProduceResponse::decode(&mut answer, 13).unwrap().responses[0].partition_responses[0].base_offset
+    let mut response = client.receive().unwrap().slice(5..);
+    ProduceResponse::decode(&mut response, 13).unwrap().responses[0].partition_responses[0].base_offset
 }
 
 /// Fills the socket buffers and returns the number of complete requests sent.

@@ -256,12 +256,12 @@ pub struct ZooKeeper {
 
 impl ZooKeeper {
     /// Returns why the ZooKeeper endpoint must stay disabled, or `None` if it may be enabled. It must stay
-    /// disabled if a listener requires authentication, unless `asked` (`spec.zookeeper`) allows anonymous
+    /// disabled if a listener requires authentication, unless `requested` (`spec.zookeeper`) allows anonymous
     /// clients.
     #[must_use]
-    pub fn refused(asked: Option<&ZooKeeper>, listeners: &[Listener]) -> Option<String> {
+    pub fn refused(requested: Option<&ZooKeeper>, listeners: &[Listener]) -> Option<String> {
         let listener = listeners.iter().find(|listener| listener.authentication.is_some())?;
-        asked.is_none_or(|asked| !asked.allow_anonymous).then(|| {
+        requested.is_none_or(|requested| !requested.allow_anonymous).then(|| {
             format!(
                 "the ZooKeeper endpoint is disabled: its clients cannot authenticate, but listener {} requires authentication; set \
                  spec.zookeeper.allowAnonymous: true in the KafkaCluster if anyone who can reach the port may change every topic",

@@ -35,12 +35,12 @@ pub struct ParseOwnReplicasError(String);
 
 impl OwnReplicas {
     /// Reads the partitions with a custom replica count from a KafkaTopic's annotations. The result is empty
-    /// if the annotation was written for another `spec.replicas` than `asked`.
+    /// if the annotation was written for another `spec.replicas` than `requested`.
     #[must_use]
-    pub fn of(annotations: Option<&BTreeMap<String, String>>, asked: i32) -> Self {
+    pub fn of(annotations: Option<&BTreeMap<String, String>>, requested: i32) -> Self {
         let text = annotations.and_then(|all| all.get(names::OWN_REPLICAS));
-        let read = text.and_then(|text| text.parse::<Self>().ok()).filter(|own| own.asked == asked);
-        read.unwrap_or(Self { asked, partitions: BTreeSet::new() })
+        let read = text.and_then(|text| text.parse::<Self>().ok()).filter(|own| own.asked == requested);
+        read.unwrap_or(Self { asked: requested, partitions: BTreeSet::new() })
     }
 
     /// Updates the list for the replica assignment `placed`: adds the partitions whose new replica count
@@ -76,11 +76,11 @@ impl FromStr for OwnReplicas {
 
     fn from_str(text: &str) -> Result<Self, ParseOwnReplicasError> {
         let read = || {
-            let (asked, partitions) = text.split_once('=').filter(|_| text.len() <= MAX_TEXT)?;
+            let (requested, partitions) = text.split_once('=').filter(|_| text.len() <= MAX_TEXT)?;
             let partition =
                 |text: &str| text.trim().parse().ok().filter(|number| (0..MAX_PARTITIONS).contains(number));
             let partitions = partitions.split(',').map(partition).collect::<Option<_>>()?;
-            Some(Self { asked: asked.trim().parse().ok()?, partitions })
+            Some(Self { asked: requested.trim().parse().ok()?, partitions })
         };
         read().ok_or_else(|| ParseOwnReplicasError(text.chars().take(100).collect()))
     }
@@ -108,8 +108,9 @@ mod tests {
 
     #[test]
     fn invalid_or_outdated_annotation_is_ignored() {
-        for (text, asked) in [("2=0,7", 3), ("2", 2), ("2=", 2), ("2=-1", 2), ("2=10000", 2), ("x=1", 2)] {
-            assert_eq!(OwnReplicas::of(Some(&annotations(text)), asked).text(), None, "{text}");
+        for (text, requested) in [("2=0,7", 3), ("2", 2), ("2=", 2), ("2=-1", 2), ("2=10000", 2), ("x=1", 2)]
+        {
+            assert_eq!(OwnReplicas::of(Some(&annotations(text)), requested).text(), None, "{text}");
         }
         assert_eq!(OwnReplicas::of(None, 1).text(), None);
         assert!("9".repeat(1000).parse::<OwnReplicas>().unwrap_err().to_string().len() < 250);

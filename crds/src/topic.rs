@@ -224,12 +224,13 @@ impl KafkaTopic {
                 format!("spec.topicName is {}, but the topic is named {name}", self.requested_name());
             all.push(("NameStays", format!("{message}: create a new KafkaTopic to use another name")));
         }
-        let asked = spec.partitions;
-        if asked < partitions {
-            let message = format!("spec.partitions is {asked}, but the topic has {partitions}");
+        let requested = spec.partitions;
+        if requested < partitions {
+            let message = format!("spec.partitions is {requested}, but the topic has {partitions}");
             all.push(("PartitionsStay", format!("{message}: the partition count cannot be reduced")));
-        } else if asked > partitions && names::is_internal(name) {
-            let message = format!("spec.partitions is {asked}, but this internal topic keeps {partitions}");
+        } else if requested > partitions && names::is_internal(name) {
+            let message =
+                format!("spec.partitions is {requested}, but this internal topic keeps {partitions}");
             let why = "changing the count would move groups and transactions to other coordinators";
             all.push(("PartitionsStay", format!("{message}: {why}")));
         }

@@ -336,7 +336,7 @@ impl KafkaUser {
     /// so the ACLs never pass to another principal.
     #[must_use]
     pub fn user_name(&self) -> String {
-        let asked = self.requested_name();
+        let requested = self.requested_name();
         match self.established_name() {
             // Keep the user's existing name. The exception is a default name (`alice` or `CN=alice`) while
             // `spec.userName` is unset, because the default depends on the authentication type, which may
@@ -346,7 +346,7 @@ impl KafkaUser {
             {
                 kept.to_owned()
             }
-            _ => asked,
+            _ => requested,
         }
     }
 
@@ -386,9 +386,9 @@ impl KafkaUser {
                 self.cluster_name()
             ));
         }
-        let (asked, name) = (self.requested_name(), self.user_name());
-        if asked != name {
-            all.push(format!("spec.userName is {asked}, but the user is named {name}"));
+        let (requested, name) = (self.requested_name(), self.user_name());
+        if requested != name {
+            all.push(format!("spec.userName is {requested}, but the user is named {name}"));
         }
         (!all.is_empty()).then(|| format!("{}: create a new KafkaUser instead", all.join("; ")))
     }
@@ -412,7 +412,7 @@ mod tests {
     #[test]
     fn existing_user_keeps_name_and_cluster() {
         let tls = "{cluster: demo, authentication: {type: tls}}";
-        for (spec, there, name, told) in [
+        for (spec, there, name, expected) in [
             ("{cluster: demo}", None, "alice", false),
             ("{cluster: demo, userName: bob}", None, "bob", false),
             ("{cluster: demo, userName: bob}", Some(("demo", "bob")), "bob", false),
@@ -427,7 +427,7 @@ mod tests {
             let user = user(spec, there);
             assert_eq!(
                 (user.user_name().as_str(), user.unapplied_spec().is_some()),
-                (name, told),
+                (name, expected),
                 "{spec} {there:?}"
             );
             assert_eq!(user.cluster_name(), there.map_or("demo", |(cluster, _)| cluster));

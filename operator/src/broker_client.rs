@@ -293,9 +293,9 @@ impl Broker {
         let response = decode(&frame)
             .inspect_err(|error| tracing::debug!(broker, %error, "cannot decode a broker's response"));
         let response = response.ok()?;
-        let answered = broker_of(&response);
-        if answered != broker {
-            tracing::warn!(broker, answered, "a different broker responded at this broker's address");
+        let responder = broker_of(&response);
+        if responder != broker {
+            tracing::warn!(broker, responder, "a different broker responded at this broker's address");
             return None;
         }
         Some(response)

@@ -65,8 +65,8 @@ mod tests {
     #[test]
     fn skewed_clock_falls_back_to_api_server_time() {
         let at = |minutes: i64| Timestamp::from_second(1_800_000_000 + minutes * 60).unwrap();
-        for (own, believed) in [(10, 10), (-10, -10), (3 * 24 * 60, 0), (-3 * 24 * 60, 0)] {
-            assert_eq!(check_time(at(own), Some(at(0))), at(believed));
+        for (own, trusted) in [(10, 10), (-10, -10), (3 * 24 * 60, 0), (-3 * 24 * 60, 0)] {
+            assert_eq!(check_time(at(own), Some(at(0))), at(trusted));
         }
         assert_eq!(check_time(at(5), None), at(5));
     }

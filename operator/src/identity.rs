@@ -50,8 +50,8 @@ impl Identity {
         let shake_hands = async {
             let name = Tls::server_name().map_err(io::Error::other)?;
             let mut stream = TlsConnector::from(self.tls.client.clone()).connect(name, stream).await?;
-            let shown = stream.get_ref().1.peer_certificates().and_then(proven_key);
-            if shown != Some(endpoint.key) {
+            let presented = stream.get_ref().1.peer_certificates().and_then(proven_key);
+            if presented != Some(endpoint.key) {
                 let text = "the process at the broker's address does not have the broker's registered key";
                 return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
             }
@@ -70,7 +70,7 @@ impl Identity {
         let name = Tls::server_name().map_err(io::Error::other)?;
         let connector = TlsConnector::from(self.tls.client.clone());
         let stream = timeout(HANDSHAKE_TIMEOUT, connector.connect(name, stream)).await??;
-        let shown = stream.get_ref().1.peer_certificates().and_then(proven_key);
-        shown.ok_or_else(|| io::ErrorKind::InvalidData.into())
+        let presented = stream.get_ref().1.peer_certificates().and_then(proven_key);
+        presented.ok_or_else(|| io::ErrorKind::InvalidData.into())
     }
 }

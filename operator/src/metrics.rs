@@ -269,7 +269,7 @@ mod tests {
             r#"milena_operator_notes_total{reason="LeadersElected"} 1"#,
             "milena_operator_leader 1",
         ] {
-            assert!(text.lines().any(|shown| shown == line), "{line} is not in\n{text}");
+            assert!(text.lines().any(|exported| exported == line), "{line} is not in\n{text}");
         }
         assert_eq!(text.contains("milena_operator_resident_memory_bytes"), cfg!(target_os = "linux"));
     }

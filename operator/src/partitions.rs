@@ -203,9 +203,9 @@ impl Task {
 
     /// Removes the annotations of handled one-time requests, such as reassignments. Returns the delay before
     /// a retry, or zero.
-    async fn remove_handled_requests(&self, answers: Vec<HandledAnnotation>) -> Duration {
+    async fn remove_handled_requests(&self, responses: Vec<HandledAnnotation>) -> Duration {
         let mut wait = Duration::ZERO;
-        for response in answers {
+        for response in responses {
             if let Err(error) =
                 annotations::remove_handled_request(&self.context, &self.handle, &response).await
             {

@@ -156,7 +156,7 @@ impl Reconciler for SchemasReconciler {
             let mut registration = Registration::new(object);
             let brokers =
                 handle.as_deref().map_or_else(|| Ok(Vec::new()), |handle| self.find_brokers(handle));
-            let (outcome, is_asked) = match (refusals.remove(&name_of(object)), brokers) {
+            let (outcome, was_sent) = match (refusals.remove(&name_of(object)), brokers) {
                 (Some(refusal), _) | (None, Err(refusal)) => (refusal, false),
                 (None, Ok(brokers)) => (self.register(&mut registration, brokers).await, true),
             };
@@ -183,7 +183,7 @@ impl Reconciler for SchemasReconciler {
             }
             let wait = match outcome {
                 Outcome::Registered { .. } => REGISTERED_CHECK_INTERVAL,
-                Outcome::Refused { .. } if is_asked => REJECTED_RETRY_INTERVAL,
+                Outcome::Refused { .. } if was_sent => REJECTED_RETRY_INTERVAL,
                 _ => RETRY_DELAY,
             };
             self.checks
@@ -318,7 +318,7 @@ impl SchemasReconciler {
             {
                 match registration.on_answer(&response) {
                     None => continue,
-                    Some(unanswered @ Outcome::Unanswered(_)) => last = unanswered,
+                    Some(unavailable @ Outcome::Unanswered(_)) => last = unavailable,
                     Some(outcome) => return outcome,
                 }
             }

@@ -341,8 +341,9 @@ impl Clusters {
             return;
         };
         self.change(&cluster, |state| {
-            let wish = |one: &KafkaMirror| (one.uid(), one.metadata.generation, one.annotations().clone());
-            let is_changed = state.mirrors.get(&name).map(|known| wish(known)) != mirror.as_ref().map(wish);
+            let desired = |one: &KafkaMirror| (one.uid(), one.metadata.generation, one.annotations().clone());
+            let is_changed =
+                state.mirrors.get(&name).map(|known| desired(known)) != mirror.as_ref().map(desired);
             match mirror {
                 Some(mirror) => state.apply_mirror(mirror),
                 None => drop(state.mirrors.remove(&name)),

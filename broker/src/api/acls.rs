@@ -43,13 +43,13 @@ fn all(users: &Users) -> impl Iterator<Item = Binding> + '_ {
 
 /// Handles DescribeAcls.
 pub async fn describe(call: &Call, request: DescribeAclsRequest) -> DescribeAclsResponse {
-    let answer = DescribeAclsResponse::default();
+    let response = DescribeAclsResponse::default();
     if is_off(call) {
-        return answer
+        return response
             .with_error_code(ResponseError::SecurityDisabled.code())
             .with_error_message(Some(text("No Authorizer is configured on the broker")));
     }
-    let asked = AclFilterCodes {
+    let codes = AclFilterCodes {
         kind: request.resource_type_filter,
         name: request.resource_name_filter,
         pattern: request.pattern_type_filter,
@@ -58,10 +58,10 @@ pub async fn describe(call: &Call, request: DescribeAclsRequest) -> DescribeAcls
         operation: request.operation,
         permission: request.permission_type,
     };
-    let filter = match asked.filter() {
+    let filter = match codes.filter() {
         Ok(filter) => filter,
         Err(refusal) => {
-            return answer
+            return response
                 .with_error_code(refusal.code.code())
                 .with_error_message(Some(text(refusal.message)));
         }
@@ -81,7 +81,7 @@ pub async fn describe(call: &Call, request: DescribeAclsRequest) -> DescribeAcls
             .with_pattern_type(number_of(&PATTERNS, &pattern))
             .with_acls(bindings.into_iter().map(described).collect())
     });
-    answer.with_error_message(None).with_resources(resources.collect())
+    response.with_error_message(None).with_resources(resources.collect())
 }
 
 fn described(binding: Binding) -> AclDescription {
@@ -126,7 +126,7 @@ pub async fn delete(call: &Call, request: DeleteAclsRequest) -> DeleteAclsRespon
             return Err(no_authorizer());
         }
         caught_up.clone()?;
-        let asked = AclFilterCodes {
+        let codes = AclFilterCodes {
             kind: filter.resource_type_filter,
             name: filter.resource_name_filter.clone(),
             pattern: filter.pattern_type_filter,
@@ -135,7 +135,7 @@ pub async fn delete(call: &Call, request: DeleteAclsRequest) -> DeleteAclsRespon
             operation: filter.operation,
             permission: filter.permission_type,
         };
-        let filter = asked.filter()?;
+        let filter = codes.filter()?;
         Ok(filter.map_or_else(Vec::new, |filter| all(&users).filter(|one| filter.matches(one)).collect()))
     };
     let fits = |found: &Result<Vec<Binding>, Refusal>| {
@@ -204,14 +204,14 @@ async fn change(call: &Call, bindings: Vec<Binding>, add: bool) -> BTreeMap<Stri
                 call.audit_change(operation, format_args!("user/{user}"), Some(rule));
             }
         }
-        let shown = || {
+        let applied = || {
             call.node.wait_for(APPLY_TIMEOUT, |view| {
                 let now: BTreeSet<Binding> = all(&view.image.users).filter(|one| one.user == user).collect();
                 bindings.iter().all(|binding| now.contains(binding) == add).then_some(())
             })
         };
         let done = match changed {
-            Ok(()) => shown().await.ok_or_else(late),
+            Ok(()) => applied().await.ok_or_else(late),
             Err(refusal) => Err(refusal),
         };
         if let Err(refusal) = done {

@@ -30,7 +30,7 @@ pub async fn handle(call: &Call, request: AlterClientQuotasRequest) -> AlterClie
     let mut entries = Vec::with_capacity(request.entries.len());
     let mut seen = BTreeSet::new();
     for entry in request.entries {
-        let done = match asked(&entry) {
+        let done = match parse_entry(&entry) {
             Ok((entity, _)) if !seen.insert(entity.clone()) => {
                 Err(Refusal::new(ResponseError::InvalidRequest, "The entity is named more than once"))
             }
@@ -42,11 +42,11 @@ pub async fn handle(call: &Call, request: AlterClientQuotasRequest) -> AlterClie
                 .with_entity_type(entity.entity_type)
                 .with_entity_name(entity.entity_name)
         });
-        let answer = alter_client_quotas_response::EntryData::default().with_entity(entity.collect());
+        let response = alter_client_quotas_response::EntryData::default().with_entity(entity.collect());
         entries.push(match done {
-            Ok(()) => answer.with_error_message(None),
+            Ok(()) => response.with_error_message(None),
             Err(refusal) => {
-                answer.with_error_code(refusal.code.code()).with_error_message(Some(text(refusal.message)))
+                response.with_error_code(refusal.code.code()).with_error_message(Some(text(refusal.message)))
             }
         });
     }
@@ -76,7 +76,9 @@ async fn alter(call: &Call, entity: QuotaEntity, changes: QuotaChanges) -> Resul
     })
 }
 
-fn asked(entry: &alter_client_quotas_request::EntryData) -> Result<(QuotaEntity, QuotaChanges), Refusal> {
+fn parse_entry(
+    entry: &alter_client_quotas_request::EntryData,
+) -> Result<(QuotaEntity, QuotaChanges), Refusal> {
     let invalid = |message: String| Err(Refusal::new(ResponseError::InvalidRequest, message));
     let mut entity = QuotaEntity::default();
     for part in &entry.entity {

@@ -28,12 +28,12 @@ pub async fn handle(call: &Call, mirrors: &Mirrors, request: AlterConfigsRequest
             let changes = |subject: &CurrentConfig<'_>| replaced(subject, &resource.configs);
             config_changes::apply(call, mirrors, kind, name, request.validate_only, changes).await
         };
-        let answer = AlterConfigsResourceResponse::default()
+        let response = AlterConfigsResourceResponse::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone());
         match changed.await {
-            Ok(()) => answer.with_error_message(None),
-            Err(refusal) => answer
+            Ok(()) => response.with_error_message(None),
+            Err(refusal) => response
                 .with_error_code(refusal.code.code())
                 .with_error_message(Some(StrBytes::from_string(refusal.message))),
         }

@@ -38,15 +38,16 @@ async fn one(
     may_change: bool,
     wait: Duration,
 ) -> ReassignableTopicResponse {
-    let asked: BTreeMap<i32, Option<Vec<i32>>> =
+    let requested: BTreeMap<i32, Option<Vec<i32>>> =
         topic.partitions.iter().map(|partition| (partition.partition_index, replicas(partition))).collect();
-    let refused = match reassign::reassign(&call.node, &topic.name, asked.clone(), may_change, wait).await {
+    let refused = match reassign::reassign(&call.node, &topic.name, requested.clone(), may_change, wait).await
+    {
         Ok(refused) => refused,
         Err(refusal) => {
             topic.partitions.iter().map(|partition| (partition.partition_index, refusal.clone())).collect()
         }
     };
-    let moves: Vec<String> = asked
+    let moves: Vec<String> = requested
         .iter()
         .filter(|(index, _)| !refused.contains_key(index))
         .map(|(index, replicas)| match replicas {
@@ -61,8 +62,9 @@ async fn one(
             Some(moves.join(", ")),
         );
     }
-    let answers = topic.partitions.iter().map(|partition| answer(partition.partition_index, &refused));
-    ReassignableTopicResponse::default().with_name(topic.name.clone()).with_partitions(answers.collect())
+    let responses =
+        topic.partitions.iter().map(|partition| partition_response(partition.partition_index, &refused));
+    ReassignableTopicResponse::default().with_name(topic.name.clone()).with_partitions(responses.collect())
 }
 
 /// Returns the target replicas, or `None` to cancel the reassignment.
@@ -70,13 +72,13 @@ fn replicas(partition: &ReassignablePartition) -> Option<Vec<i32>> {
     partition.replicas.as_ref().map(|replicas| replicas.iter().map(|id| id.0).collect())
 }
 
-fn answer(index: i32, refused: &BTreeMap<i32, Refusal>) -> ReassignablePartitionResponse {
-    let answer = ReassignablePartitionResponse::default().with_partition_index(index);
+fn partition_response(index: i32, refused: &BTreeMap<i32, Refusal>) -> ReassignablePartitionResponse {
+    let response = ReassignablePartitionResponse::default().with_partition_index(index);
     match refused.get(&index) {
-        None => answer.with_error_code(0).with_error_message(None),
+        None => response.with_error_code(0).with_error_message(None),
         Some(Refusal { code, message }) => {
             let code: &ResponseError = code;
-            answer
+            response
                 .with_error_code(code.code())
                 .with_error_message(Some(StrBytes::from_string(message.clone())))
         }

@@ -30,9 +30,9 @@ pub async fn handle(
     // If the metadata refresh fails, the client gets UNKNOWN_TOPIC_OR_PARTITION and retries.
     let _ = call.node.catch_up_unless(has_all).await;
     let mut results = Vec::new();
-    for asked in request.dirs {
-        let dir = find_dir(call, &asked.path);
-        for topic in asked.topics {
+    for requested in request.dirs {
+        let dir = find_dir(call, &requested.path);
+        for topic in requested.topics {
             let partitions = topic.partitions.iter().map(|index| {
                 let begun = dir.clone().and_then(|dir| begin(call, moves, dir, &topic.name, *index));
                 AlterReplicaLogDirPartitionResult::default()

@@ -34,7 +34,7 @@ pub async fn handle(
     let caught_up =
         if request.deletions.is_empty() { Ok(()) } else { call.node.catch_up(Scope::Users).await };
     let users = call.node.view().image.users.clone();
-    let mut asked = BTreeMap::<String, Result<Change, Refusal>>::new();
+    let mut requested = BTreeMap::<String, Result<Change, Refusal>>::new();
     let deletions = request.deletions.into_iter().map(|deletion| {
         let name = deletion.name.to_string();
         let change = caught_up.clone().and_then(|()| deleted(&users, &name, deletion.mechanism));
@@ -47,11 +47,11 @@ pub async fn handle(
             let message = "A user credential cannot be altered twice in the same request";
             Err(Refusal::new(ResponseError::DuplicateResource, message))
         };
-        let change = if asked.remove(&name).is_some() { twice() } else { change };
-        asked.insert(name, change);
+        let change = if requested.remove(&name).is_some() { twice() } else { change };
+        requested.insert(name, change);
     }
-    let mut results = Vec::with_capacity(asked.len());
-    for (user, change) in asked {
+    let mut results = Vec::with_capacity(requested.len());
+    for (user, change) in requested {
         let done = match change {
             Ok(change) => alter(call, &user, change).await,
             Err(refusal) => Err(refusal),

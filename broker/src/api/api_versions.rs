@@ -60,9 +60,9 @@ pub async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResp
         return ApiVersionsResponse::default().with_error_code(ResponseError::RebootstrapRequired.code());
     }
     let own = Features::own();
-    let shown =
+    let visible =
         own.iter().filter(|(name, _)| call.head.api_version >= KNOWS_LEVEL_0 && *name != NEARBY_READS);
-    let supported = shown.map(|(name, level)| {
+    let supported = visible.map(|(name, level)| {
         SupportedFeatureKey::default().with_name(name_of(name)).with_min_version(0).with_max_version(level)
     });
     let supported = supported.chain([SupportedFeatureKey::default()

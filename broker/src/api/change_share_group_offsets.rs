@@ -14,7 +14,7 @@ use milena_node::coordinators::{Coordinators, show_topics};
 use milena_protocol::messages::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsRequest,
     DeleteShareGroupOffsetsResponse,
-    alter_share_group_offsets_request::AlterShareGroupOffsetsRequestPartition as AskedPartition,
+    alter_share_group_offsets_request::AlterShareGroupOffsetsRequestPartition as RequestedPartition,
     alter_share_group_offsets_response::{
         AlterShareGroupOffsetsResponsePartition as AlteredPartition,
         AlterShareGroupOffsetsResponseTopic as AlteredTopic,
@@ -73,11 +73,11 @@ async fn alter_offsets(
     });
     caught_up.await.map_err(|_| Error::CoordinatorLoadInProgress)?;
     let (mut offsets, mut topics) = (StartOffsets::new(), Vec::with_capacity(request.topics.len()));
-    for asked in request.topics {
-        let topic = find_topic(call, &asked.topic_name).await;
+    for requested in request.topics {
+        let topic = find_topic(call, &requested.topic_name).await;
         let topic_id = topic.map_or(Uuid::nil(), |topic| topic.id);
-        let mut partitions = Vec::with_capacity(asked.partitions.len());
-        for partition in &asked.partitions {
+        let mut partitions = Vec::with_capacity(requested.partitions.len());
+        for partition in &requested.partitions {
             let partition_index = partition.partition_index;
             let (error_code, error_message) = match check_partition(topic, partition) {
                 Ok(()) => {
@@ -88,7 +88,7 @@ async fn alter_offsets(
             };
             partitions.push(AlteredPartition { partition_index, error_code, error_message });
         }
-        topics.push(AlteredTopic { topic_name: asked.topic_name, topic_id, partitions });
+        topics.push(AlteredTopic { topic_name: requested.topic_name, topic_id, partitions });
     }
     // The coordinator would create the group, although the request may change nothing.
     let denied = Error::TopicAuthorizationFailed.code();
@@ -112,13 +112,15 @@ async fn alter_offsets(
     Ok(topics)
 }
 
-fn check_partition(topic: Result<Topic, Error>, asked: &AskedPartition) -> Result<(), Refusal> {
-    if !(0..topic?.partitions).contains(&asked.partition_index) {
+fn check_partition(topic: Result<Topic, Error>, requested: &RequestedPartition) -> Result<(), Refusal> {
+    if !(0..topic?.partitions).contains(&requested.partition_index) {
         return Err(Error::UnknownTopicOrPartition.into());
     }
-    if asked.start_offset < -1 {
-        let message =
-            format!("{} is not a valid offset. Use -1 to apply share.auto.offset.reset.", asked.start_offset);
+    if requested.start_offset < -1 {
+        let message = format!(
+            "{} is not a valid offset. Use -1 to apply share.auto.offset.reset.",
+            requested.start_offset
+        );
         return Err(Refusal { error: Error::InvalidRequest, message });
     }
     Ok(())
@@ -136,12 +138,12 @@ async fn delete_offsets(
         .catch_up_unless(|image| request.topics.iter().all(|topic| image.topic(&topic.topic_name).is_some()));
     caught_up.await.map_err(|_| Error::CoordinatorLoadInProgress)?;
     let (mut topic_ids, mut topics) = (BTreeSet::new(), Vec::with_capacity(request.topics.len()));
-    for asked in request.topics {
-        let topic = find_topic(call, &asked.topic_name).await;
+    for requested in request.topics {
+        let topic = find_topic(call, &requested.topic_name).await;
         topic_ids.extend(topic.ok().map(|topic| topic.id));
         let topic_id = topic.map_or(Uuid::nil(), |topic| topic.id);
         let (error_code, error_message) = topic.map_or_else(explain, |_| (0, None));
-        topics.push(DeletedTopic { topic_name: asked.topic_name, topic_id, error_code, error_message });
+        topics.push(DeletedTopic { topic_name: requested.topic_name, topic_id, error_code, error_message });
     }
     let deleted = coordinators.groups.ask(&group_id, |coordinator, token, now_ms, effects| {
         show_topics(coordinator, &call.node);

@@ -137,10 +137,10 @@ async fn apply_to_topic(
         Some(shown(&changes)),
     );
     let id = topic.id;
-    let shown = call.node.wait_for(APPLY_TIMEOUT, |view| {
+    let applied = call.node.wait_for(APPLY_TIMEOUT, |view| {
         are_changes_applied(&changes, &view.image.topic_by_id(id)?.config).then_some(())
     });
-    shown.await.ok_or_else(late)
+    applied.await.ok_or_else(late)
 }
 
 /// Changes the dynamic config of this broker if `name` is its ID, or the default for all brokers if `name` is

@@ -36,15 +36,15 @@ pub async fn handle(
     mirrors: &Mirrors,
     request: ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {
-    let asked = request.include_authorized_operations;
+    let include_operations = request.include_authorized_operations;
     let mut groups = Vec::with_capacity(request.group_ids.len());
     for group_id in request.group_ids {
         if !call.reserve_previous(&groups, encoded_len) {
             break;
         }
         let group = hide(call, describe(call, coordinators, mirrors, group_id.clone()).await).await;
-        let asked = asked && group.error_code == 0;
-        let operations = operations::on(call, asked, AclResourceType::Group, &group_id).await;
+        let include_operations = include_operations && group.error_code == 0;
+        let operations = operations::on(call, include_operations, AclResourceType::Group, &group_id).await;
         groups.push(group.with_authorized_operations(operations));
     }
     ConsumerGroupDescribeResponse::default().with_groups(groups)

@@ -47,7 +47,7 @@ pub async fn handle(
     let passed = mirrors.relay.consumer_heartbeat(call.head.api_version, &request, &member).await;
     match proxied_response(passed, failed) {
         Some(response) => response,
-        None => process_heartbeat(call, coordinators, member).await.map_or_else(refused, answer),
+        None => process_heartbeat(call, coordinators, member).await.map_or_else(refused, build_response),
     }
 }
 
@@ -67,7 +67,7 @@ async fn process_heartbeat(
     request: HeartbeatRequest,
 ) -> HeartbeatResponse {
     let group_id = request.group_id.clone();
-    let (token, answer) = oneshot::channel();
+    let (token, reply) = oneshot::channel();
     // Heartbeats are processed even while `__consumer_offsets` is not writable, so that sessions do not
     // expire.
     let heard = coordinators.groups.with(&group_id, |coordinator, now_ms, effects| {
@@ -75,7 +75,7 @@ async fn process_heartbeat(
         coordinator.consumer_heartbeat(request, token, now_ms, effects);
     });
     heard.await?;
-    match answer.await {
+    match reply.await {
         Ok(Response::ConsumerHeartbeat(response)) => response,
         Ok(_) => Err(Error::UnknownServerError.into()),
         Err(_) => Err(Error::NotCoordinator.into()),
@@ -111,7 +111,8 @@ fn translate(call: &Call, request: ConsumerGroupHeartbeatRequest) -> Result<Hear
         rebalance_timeout_ms: Some(request.rebalance_timeout_ms).filter(|ms| *ms != SAME_TIMEOUT),
         topics: request.subscribed_topic_names.map(|topics| names(topics).collect()),
         regex,
-        viewer: (!call.rights.is_unrestricted()).then(|| Arc::new(call.rights.clone()) as Arc<dyn Viewer>),
+        viewer: (!call.permissions.is_unrestricted())
+            .then(|| Arc::new(call.permissions.clone()) as Arc<dyn Viewer>),
         assignor: owned(request.server_assignor),
         owned: request.topic_partitions.map(partitions),
         client_id: call.head.client_id.as_deref().unwrap_or_default().to_owned(),
@@ -130,7 +131,7 @@ fn partitions(topics: Vec<consumer_group_heartbeat_request::TopicPartitions>) ->
     partitions
 }
 
-fn answer(heartbeat: Heartbeat) -> ConsumerGroupHeartbeatResponse {
+fn build_response(heartbeat: Heartbeat) -> ConsumerGroupHeartbeatResponse {
     let topic = |(topic_id, partitions): (Uuid, BTreeSet<i32>)| {
         TopicPartitions::default().with_topic_id(topic_id).with_partitions(partitions.into_iter().collect())
     };

@@ -26,10 +26,10 @@ pub async fn handle(
 ) -> CreatePartitionsResponse {
     let wait = request_wait(request.timeout_ms);
     let jobs = request.topics.iter().map(|topic| async {
-        let answer = CreatePartitionsTopicResult::default().with_name(topic.name.clone());
+        let response = CreatePartitionsTopicResult::default().with_name(topic.name.clone());
         match grow(call, mirrors, topic, request.validate_only, wait).await {
-            Ok(()) => answer,
-            Err(refusal) => answer
+            Ok(()) => response,
+            Err(refusal) => response
                 .with_error_code(refusal.code.code())
                 .with_error_message(Some(StrBytes::from_string(refusal.message))),
         }
@@ -40,41 +40,41 @@ pub async fn handle(
 async fn grow(
     call: &Call,
     mirrors: &Mirrors,
-    asked: &CreatePartitionsTopic,
+    requested: &CreatePartitionsTopic,
     validate_only: bool,
     wait: Duration,
 ) -> Result<(), Refusal> {
-    if !call.authorize(AclOperation::Alter, AclResourceType::Topic, &asked.name).await {
+    if !call.authorize(AclOperation::Alter, AclResourceType::Topic, &requested.name).await {
         return Err(unauthorized(AclResourceType::Topic));
     }
     call.node.catch_up(Scope::Topics).await?;
-    let passage = TopicProxy::open(mirrors, &asked.name, wait).await?;
+    let passage = TopicProxy::open(mirrors, &requested.name, wait).await?;
     let view = call.node.view();
-    let topic = view.image.topic(&asked.name).ok_or_else(|| {
-        let message = format!("There is no topic '{}'.", &*asked.name);
+    let topic = view.image.topic(&requested.name).ok_or_else(|| {
+        let message = format!("There is no topic '{}'.", &*requested.name);
         Refusal::new(ResponseError::UnknownTopicOrPartition, message)
     })?;
-    topics::check_growth(topic, asked.count)?;
-    let assignment = match &asked.assignments {
+    topics::check_growth(topic, requested.count)?;
+    let assignment = match &requested.assignments {
         None => Moves::default(),
         Some(all) => {
             let all = all.iter().map(|one| ids(&one.broker_ids)).collect();
-            assignments::check_added_partitions(&view.image, topic, asked.count, all)?
+            assignments::check_added_partitions(&view.image, topic, requested.count, all)?
         }
     };
-    call.record_partition_mutations(asked.count.saturating_sub(topic.partition_count()))?;
+    call.record_partition_mutations(requested.count.saturating_sub(topic.partition_count()))?;
     if validate_only {
         return match passage {
-            Some(passage) => passage.grow(asked.count, true).await,
+            Some(passage) => passage.grow(requested.count, true).await,
             None => Ok(()),
         };
     }
     let grown = match passage {
-        Some(passage) => passage.grow(asked.count, false).await,
-        None => topics::grow(&call.node, topic, asked.count, assignment, wait).await,
+        Some(passage) => passage.grow(requested.count, false).await,
+        None => topics::grow(&call.node, topic, requested.count, assignment, wait).await,
     };
     if is_change_stored(&grown) {
-        let change = format!("{} partitions", asked.count);
+        let change = format!("{} partitions", requested.count);
         call.audit_change(AclOperation::Alter, format_args!("topic/{}", topic.name), Some(change));
     }
     grown

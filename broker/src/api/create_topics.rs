@@ -61,7 +61,7 @@ async fn one(
     validate_only: bool,
     wait: Duration,
 ) -> CreatableTopicResult {
-    let answer = CreatableTopicResult::default().with_name(topic.name.clone());
+    let response = CreatableTopicResult::default().with_name(topic.name.clone());
     let (kind, name) = (AclResourceType::Topic, topic.name.as_str());
     call.prefetch_permissions(AclOperation::DescribeConfigs, kind, [name]).await;
     let configs_error = match call.would_allow(AclOperation::DescribeConfigs, kind, name) {
@@ -69,20 +69,20 @@ async fn one(
         false => ResponseError::TopicAuthorizationFailed.code(),
     };
     match create(call, mirrors, topic, twice, validate_only, wait).await {
-        Ok((_, made)) if configs_error != 0 => answer
+        Ok((_, made)) if configs_error != 0 => response
             .with_error_message(None)
             .with_topic_id(made.as_ref().map(|made| made.id).unwrap_or_default())
             .with_topic_config_error_code(configs_error)
             .with_num_partitions(-1)
             .with_replication_factor(-1)
             .with_configs(Some(Vec::new())),
-        Ok((asked, made)) => answer
+        Ok((requested, made)) => response
             .with_error_message(None)
             .with_topic_id(made.as_ref().map(|made| made.id).unwrap_or_default())
-            .with_num_partitions(asked.partitions)
-            .with_replication_factor(replicas(call, &asked, made.as_deref()))
-            .with_configs(Some(configs(call, &asked, made.as_deref()))),
-        Err(refusal) => answer
+            .with_num_partitions(requested.partitions)
+            .with_replication_factor(replicas(call, &requested, made.as_deref()))
+            .with_configs(Some(configs(call, &requested, made.as_deref()))),
+        Err(refusal) => response
             .with_error_code(refusal.code.code())
             .with_error_message(Some(StrBytes::from_string(refusal.message)))
             .with_num_partitions(-1)
@@ -108,16 +108,16 @@ pub async fn create(
     if !call.is_allowed_on_cluster(operation).await && !call.authorize(operation, kind, &topic.name).await {
         return Err(unauthorized(kind));
     }
-    let asked = asked(topic)?;
+    let request = topic_request(topic)?;
     // Refresh the metadata, because the topic may just have been deleted. If that fails, use the last known
     // state.
-    let _ = call.node.catch_up_unless(|image| image.topic(&asked.name).is_none()).await;
-    let checked = match RestoreRequest::of(&asked)? {
-        None => match TopicProxy::open(mirrors, &asked.name, wait).await? {
-            Some(passage) => return create_at_source(call, &passage, (topic, asked), validate_only).await,
-            None => topics::check_new(&call.node, asked)?,
+    let _ = call.node.catch_up_unless(|image| image.topic(&request.name).is_none()).await;
+    let checked = match RestoreRequest::of(&request)? {
+        None => match TopicProxy::open(mirrors, &request.name, wait).await? {
+            Some(passage) => return create_at_source(call, &passage, (topic, request), validate_only).await,
+            None => topics::check_new(&call.node, request)?,
         },
-        Some(wanted) => check_restore(call, &asked.name, wanted).await?,
+        Some(wanted) => check_restore(call, &request.name, wanted).await?,
     };
     charge_quota(call, checked.partitions, validate_only)?;
     if validate_only {
@@ -141,18 +141,18 @@ fn charge_quota(call: &Call, partitions: i32, validate_only: bool) -> Result<(),
 async fn create_at_source(
     call: &Call,
     passage: &TopicProxy,
-    (topic, asked): (&CreatableTopic, TopicRequest),
+    (topic, request): (&CreatableTopic, TopicRequest),
     validate_only: bool,
 ) -> Result<(NewTopic, Option<Arc<Topic>>), Refusal> {
-    let mut partitions = asked.partitions.unwrap_or(call.node.config().num_partitions);
+    let mut partitions = request.partitions.unwrap_or(call.node.config().num_partitions);
     charge_quota(call, partitions.max(1), validate_only)?;
-    let (made, mut config) = (passage.create(topic, validate_only).await?, asked.config);
+    let (made, mut config) = (passage.create(topic, validate_only).await?, request.config);
     if let Some(made) = &made {
         (partitions, config) = (made.partition_count(), made.config.clone());
         let change = format!("{partitions} partitions");
         call.audit_change(AclOperation::Create, format_args!("topic/{}", made.name), Some(change));
     }
-    let (name, replicas, assignment) = (asked.name, asked.replicas.map(i32::from), Default::default());
+    let (name, replicas, assignment) = (request.name, request.replicas.map(i32::from), Default::default());
     Ok((NewTopic { name, partitions, replicas, assignment, config, earlier: None, mirrored: None }, made))
 }
 
@@ -183,14 +183,14 @@ async fn check_restore(call: &Call, name: &str, wanted: RestoreRequest) -> Resul
 
 /// Returns the replication factor of the created topic. For a `validate_only` request, returns the factor
 /// that the topic would get.
-fn replicas(call: &Call, asked: &NewTopic, made: Option<&Topic>) -> i16 {
+fn replicas(call: &Call, requested: &NewTopic, made: Option<&Topic>) -> i16 {
     let has = made.and_then(|made| made.partition(0)).map(|state| state.target().len());
     let has = has.and_then(|has| i16::try_from(has).ok());
-    let asked = || asked.replicas.and_then(|replicas| i16::try_from(replicas).ok());
-    has.or_else(asked).unwrap_or_else(|| call.node.config().default_replication_factor)
+    let requested = || requested.replicas.and_then(|replicas| i16::try_from(replicas).ok());
+    has.or_else(requested).unwrap_or_else(|| call.node.config().default_replication_factor)
 }
 
-fn asked(topic: &CreatableTopic) -> Result<TopicRequest, Refusal> {
+fn topic_request(topic: &CreatableTopic) -> Result<TopicRequest, Refusal> {
     let mut config = Config::new();
     for setting in &topic.configs {
         let Some(value) = &setting.value else {
@@ -213,9 +213,9 @@ pub fn ids(brokers: &[BrokerId]) -> Vec<i32> {
     brokers.iter().map(|id| id.0).collect()
 }
 
-fn configs(call: &Call, asked: &NewTopic, made: Option<&Topic>) -> Vec<CreatableTopicConfigs> {
+fn configs(call: &Call, requested: &NewTopic, made: Option<&Topic>) -> Vec<CreatableTopicConfigs> {
     let partitions = made.map(|made| made.partitions.as_slice()).unwrap_or_default();
-    let described = describe_configs::topic_settings(&call.node.config(), &asked.config, partitions);
+    let described = describe_configs::topic_settings(&call.node.config(), &requested.config, partitions);
     described
         .into_iter()
         .map(|setting| {

@@ -51,24 +51,26 @@ pub async fn handle(
     for topic in request.topics {
         let may = call.is_allowed(operation, kind, &topic.name);
         let mut partitions = Vec::new();
-        for asked in &topic.partitions {
-            let answer = DeleteRecordsPartitionResult::default().with_partition_index(asked.partition_index);
+        for requested in &topic.partitions {
+            let response =
+                DeleteRecordsPartitionResult::default().with_partition_index(requested.partition_index);
             let deleted = match may {
                 true => {
-                    delete(call, mirrors, (&topic.name, asked.partition_index), asked.offset, until).await
+                    delete(call, mirrors, (&topic.name, requested.partition_index), requested.offset, until)
+                        .await
                 }
-                false => Err(PartitionError::unauthorized(asked.partition_index)),
+                false => Err(PartitionError::unauthorized(requested.partition_index)),
             };
             partitions.push(match deleted {
                 Ok((replica, start)) => {
                     waits.push(((topics.len(), partitions.len()), replica, start));
-                    answer.with_low_watermark(start)
+                    response.with_low_watermark(start)
                 }
                 Err(error) => {
                     if error.code == ResponseError::NotLeaderOrFollower {
-                        for_leaders.add(call, &topic.name, asked.partition_index, asked);
+                        for_leaders.add(call, &topic.name, requested.partition_index, requested);
                     }
-                    answer.with_low_watermark(-1).with_error_code(error.code.code())
+                    response.with_low_watermark(-1).with_error_code(error.code.code())
                 }
             });
         }

@@ -21,8 +21,8 @@ use super::{Call, metadata::topic_name, request_wait};
 pub async fn handle(call: &Call, mirrors: &Mirrors, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
     let wait = request_wait(request.timeout_ms);
     let by_name = request.topic_names.iter().map(|name| (Some(name.clone()), Uuid::nil()));
-    let asked = by_name.chain(request.topics.iter().map(|topic| (topic.name.clone(), topic.topic_id)));
-    let jobs = asked.map(|(name, id)| one(call, mirrors, name, id, wait));
+    let requested = by_name.chain(request.topics.iter().map(|topic| (topic.name.clone(), topic.topic_id)));
+    let jobs = requested.map(|(name, id)| one(call, mirrors, name, id, wait));
     DeleteTopicsResponse::default().with_responses(call.join_all(jobs).await)
 }
 
@@ -35,27 +35,27 @@ async fn one(
 ) -> DeletableTopicResult {
     // If the request gives a topic ID, treat an empty topic name as no name.
     let name = name.filter(|name| id.is_nil() || !name.is_empty());
-    let answer = DeletableTopicResult::default().with_name(name.clone()).with_topic_id(id);
+    let response = DeletableTopicResult::default().with_name(name.clone()).with_topic_id(id);
     if name.is_some() && !id.is_nil() {
         let message = "You may not specify both topic name and topic id.";
-        return refused(answer, Refusal::new(ResponseError::InvalidRequest, message));
+        return refused(response, Refusal::new(ResponseError::InvalidRequest, message));
     }
     // Refresh the metadata even if the topic is known, because its name may belong to a newer topic by now.
     if let Err(refusal) = call.node.catch_up(Scope::Topics).await {
-        return refused(answer, refusal);
+        return refused(response, refusal);
     }
     let view = call.node.view();
     let found = match &name {
         Some(name) => view.image.topic(name),
         None => view.image.topic_by_id(id),
     };
-    let asked = name.as_deref().map(|name| &**name).or_else(|| found.map(|topic| &*topic.name));
-    let (may_see, may_delete) = match asked {
-        Some(topic) => rights(call, topic).await,
+    let requested = name.as_deref().map(|name| &**name).or_else(|| found.map(|topic| &*topic.name));
+    let (may_see, may_delete) = match requested {
+        Some(topic) => topic_permissions(call, topic).await,
         None => (true, true),
     };
     if !may_see {
-        return refused(answer, unauthorized(AclResourceType::Topic));
+        return refused(response, unauthorized(AclResourceType::Topic));
     }
     let Some(topic) = found else {
         let (code, message) = match &name {
@@ -64,36 +64,36 @@ async fn one(
             }
             None => (ResponseError::UnknownTopicId, format!("There is no topic with ID {id}.")),
         };
-        return refused(answer, Refusal::new(code, message));
+        return refused(response, Refusal::new(code, message));
     };
-    let answer = answer.with_name(Some(topic_name(&topic.name)));
+    let response = response.with_name(Some(topic_name(&topic.name)));
     if !may_delete {
-        return refused(answer, unauthorized(AclResourceType::Topic));
+        return refused(response, unauthorized(AclResourceType::Topic));
     }
-    let answer = answer.with_topic_id(topic.id);
+    let response = response.with_topic_id(topic.id);
     if !call.node.config().delete_topics {
         let message = "Topic deletion is disabled: delete.topic.enable is false.";
-        return refused(answer, Refusal::new(ResponseError::TopicDeletionDisabled, message));
+        return refused(response, Refusal::new(ResponseError::TopicDeletionDisabled, message));
     }
     if let Err(refusal) = call.record_partition_mutations(topic.partition_count()) {
-        return refused(answer, refusal);
+        return refused(response, refusal);
     }
     let deleted = match TopicProxy::open(mirrors, &topic.name, wait).await {
         Ok(Some(passage)) => passage.delete(topic).await,
         Ok(None) => topics::delete(&call.node, topic.id, wait).await,
-        Err(refusal) => return refused(answer, refusal),
+        Err(refusal) => return refused(response, refusal),
     };
     if is_change_stored(&deleted) {
         call.audit_change(AclOperation::Delete, format_args!("topic/{}", topic.name), None::<&str>);
     }
     match deleted {
-        Ok(()) => answer,
-        Err(refusal) => refused(answer, refusal),
+        Ok(()) => response,
+        Err(refusal) => refused(response, refusal),
     }
 }
 
 /// Returns whether the client may describe the topic, and whether it may delete it.
-async fn rights(call: &Call, topic: &str) -> (bool, bool) {
+async fn topic_permissions(call: &Call, topic: &str) -> (bool, bool) {
     if call.is_allowed_on_cluster(AclOperation::Delete).await {
         return (true, true);
     }
@@ -103,8 +103,8 @@ async fn rights(call: &Call, topic: &str) -> (bool, bool) {
     (call.would_allow(AclOperation::Describe, kind, topic), may_delete)
 }
 
-fn refused(answer: DeletableTopicResult, refusal: Refusal) -> DeletableTopicResult {
-    answer
+fn refused(response: DeletableTopicResult, refusal: Refusal) -> DeletableTopicResult {
+    response
         .with_error_code(refusal.code.code())
         .with_error_message(Some(StrBytes::from_string(refusal.message)))
 }

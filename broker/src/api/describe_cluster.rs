@@ -36,9 +36,9 @@ pub async fn handle(
             .with_endpoint_type(BROKERS);
     }
     let view = call.node.view();
-    let shown =
+    let visible =
         view.image.brokers.iter().filter(|(_, broker)| broker.alive || request.include_fenced_brokers);
-    let brokers = shown
+    let brokers = visible
         .map(|(id, broker)| {
             let endpoint = endpoint::of(call, *id, broker);
             DescribeClusterBroker::default()

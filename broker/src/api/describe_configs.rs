@@ -81,7 +81,7 @@ pub async fn handle(
         .await;
     let mut results = Vec::with_capacity(request.resources.len());
     for resource in request.resources {
-        let answer = DescribeConfigsResult::default()
+        let response = DescribeConfigsResult::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone());
         let described = if deleted_topics::is_requested(&resource) {
@@ -115,9 +115,9 @@ pub async fn handle(
                     break;
                 }
                 configs.retain(|config| is_requested(&resource, &config.name));
-                answer.with_configs(configs)
+                response.with_configs(configs)
             }
-            Err(refusal) => answer
+            Err(refusal) => response
                 .with_error_code(refusal.code.code())
                 .with_error_message(Some(StrBytes::from_string(refusal.message))),
         });

@@ -32,15 +32,15 @@ pub async fn handle(
     mirrors: &Mirrors,
     request: DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {
-    let asked = request.include_authorized_operations;
+    let include_operations = request.include_authorized_operations;
     let mut groups = Vec::with_capacity(request.groups.len());
     for group_id in request.groups {
         let group = describe(call, coordinators, mirrors, group_id.clone()).await;
         if !call.memory.grow(memory_bytes(&group, call.head.api_version)) {
             break;
         }
-        let asked = asked && group.error_code == 0;
-        let operations = operations::on(call, asked, AclResourceType::Group, &group_id).await;
+        let include_operations = include_operations && group.error_code == 0;
+        let operations = operations::on(call, include_operations, AclResourceType::Group, &group_id).await;
         groups.push(group.with_authorized_operations(operations));
     }
     DescribeGroupsResponse::default().with_groups(groups)

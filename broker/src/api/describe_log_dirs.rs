@@ -27,9 +27,9 @@ pub async fn handle(
 ) -> DescribeLogDirsResponse {
     let is_requested = |replica: &Arc<Partition>| match &request.topics {
         None => true,
-        Some(topics) => topics
-            .iter()
-            .any(|asked| *asked.topic == *replica.topic && asked.partitions.contains(&replica.index)),
+        Some(topics) => topics.iter().any(|requested| {
+            *requested.topic == *replica.topic && requested.partitions.contains(&replica.index)
+        }),
     };
     let view = call.node.view();
     let replicas: Vec<&Arc<Partition>> =

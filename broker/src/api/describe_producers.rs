@@ -44,7 +44,7 @@ pub async fn handle(call: &Call, request: DescribeProducersRequest) -> DescribeP
             };
             let indexes = topic.partition_indexes.iter().take_while(|_| call.memory.error().is_none());
             let partitions = indexes
-                .map(|index| answer(*index, find(*index)))
+                .map(|index| partition_response(*index, find(*index)))
                 .take_while(|partition| call.memory.grow(partition.active_producers.len() * PRODUCER_BYTES))
                 .collect();
             TopicResponse::default().with_name(topic.name).with_partitions(partitions)
@@ -53,11 +53,11 @@ pub async fn handle(call: &Call, request: DescribeProducersRequest) -> DescribeP
     DescribeProducersResponse::default().with_topics(topics)
 }
 
-fn answer(index: i32, found: Result<Vec<ActiveProducer>, PartitionError>) -> PartitionResponse {
-    let answer = PartitionResponse::default().with_partition_index(index);
+fn partition_response(index: i32, found: Result<Vec<ActiveProducer>, PartitionError>) -> PartitionResponse {
+    let response = PartitionResponse::default().with_partition_index(index);
     match found {
-        Ok(producers) => answer.with_active_producers(producers.iter().map(state).collect()),
-        Err(error) => answer
+        Ok(producers) => response.with_active_producers(producers.iter().map(state).collect()),
+        Err(error) => response
             .with_error_code(error.code.code())
             .with_error_message(Some(StrBytes::from_string(error.message.into_owned()))),
     }

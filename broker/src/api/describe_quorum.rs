@@ -28,10 +28,10 @@ pub async fn handle(call: &Call, request: DescribeQuorumRequest) -> DescribeQuor
         if !call.memory.grow(topic.partitions.len() * view.image.brokers.len() * ENTRY_BYTES) {
             break;
         }
-        let partitions = topic.partitions.iter().map(|asked| {
-            let is_there = topic.topic_name.as_str() == METADATA && asked.partition_index == 0;
+        let partitions = topic.partitions.iter().map(|requested| {
+            let is_there = topic.topic_name.as_str() == METADATA && requested.partition_index == 0;
             let found = if is_there { quorum(&view.image) } else { unknown() };
-            found.with_partition_index(asked.partition_index).with_error_message(None)
+            found.with_partition_index(requested.partition_index).with_error_message(None)
         });
         let partitions = partitions.collect();
         topics.push(TopicData::default().with_topic_name(topic.topic_name).with_partitions(partitions));

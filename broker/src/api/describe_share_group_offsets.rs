@@ -13,8 +13,8 @@ use milena_node::coordinators::{Coordinators, MAX_CONCURRENT_SHARE_REQUESTS, log
 use milena_protocol::messages::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse,
     describe_share_group_offsets_request::{
-        DescribeShareGroupOffsetsRequestGroup as AskedGroup,
-        DescribeShareGroupOffsetsRequestTopic as AskedTopic,
+        DescribeShareGroupOffsetsRequestGroup as RequestedGroup,
+        DescribeShareGroupOffsetsRequestTopic as RequestedTopic,
     },
     describe_share_group_offsets_response::{
         DescribeShareGroupOffsetsResponseGroup as Group,
@@ -40,7 +40,7 @@ pub async fn handle(
     request: DescribeShareGroupOffsetsRequest,
 ) -> DescribeShareGroupOffsetsResponse {
     let mut groups = Vec::with_capacity(request.groups.len());
-    for AskedGroup { group_id, topics } in request.groups {
+    for RequestedGroup { group_id, topics } in request.groups {
         if !call.reserve_previous(&groups, Group::encoded_len) {
             break;
         }
@@ -55,31 +55,31 @@ pub async fn handle(
     DescribeShareGroupOffsetsResponse { groups, ..Default::default() }
 }
 
-/// Describes one group. If `asked` is `None`, describes all partitions for which the group has state.
+/// Describes one group. If `requested` is `None`, describes all partitions for which the group has state.
 async fn describe(
     call: &Call,
     coordinators: &Coordinators,
     group_id: &str,
-    asked: Option<Vec<AskedTopic>>,
+    requested: Option<Vec<RequestedTopic>>,
 ) -> Result<Vec<Topic>, Refusal> {
     admit(call, AclOperation::Describe, group_id).await?;
     let with_state =
         coordinators.groups.with(group_id, |coordinator, _, _| coordinator.share_partitions(group_id));
     let with_state = with_state.await?;
     let image = call.node.view().image.clone();
-    let is_all = asked.is_none();
-    let mut asked = asked.unwrap_or_else(|| {
+    let is_all = requested.is_none();
+    let mut requested = requested.unwrap_or_else(|| {
         let topics = with_state.iter().filter_map(|(topic_id, partitions)| {
             let topic_name = text(&*image.topic_by_id(*topic_id)?.name);
-            Some(AskedTopic { topic_name, partitions: partitions.iter().copied().collect() })
+            Some(RequestedTopic { topic_name, partitions: partitions.iter().copied().collect() })
         });
         topics.collect()
     });
     let (describe, kind) = (AclOperation::Describe, AclResourceType::Topic);
-    call.prefetch_permissions(describe, kind, asked.iter().map(|topic| topic.topic_name.as_str())).await;
-    asked.retain(|topic| !is_all || call.would_allow(describe, kind, &topic.topic_name));
-    let (mut topics, mut wanted) = (Vec::with_capacity(asked.len()), HashMap::new());
-    for AskedTopic { topic_name, partitions } in asked {
+    call.prefetch_permissions(describe, kind, requested.iter().map(|topic| topic.topic_name.as_str())).await;
+    requested.retain(|topic| !is_all || call.would_allow(describe, kind, &topic.topic_name));
+    let (mut topics, mut wanted) = (Vec::with_capacity(requested.len()), HashMap::new());
+    for RequestedTopic { topic_name, partitions } in requested {
         let is_allowed = call.is_allowed(describe, kind, &topic_name);
         let (error_code, error_message) =
             if is_allowed { (0, None) } else { explain(Error::TopicAuthorizationFailed) };
@@ -112,13 +112,13 @@ async fn find_offsets(
     group_id: Arc<str>,
     wanted: &HashMap<(Uuid, i32), (Arc<str>, i32)>,
 ) -> HashMap<(Uuid, i32), Partition> {
-    let mut asking = Vec::with_capacity(wanted.len());
+    let mut pending = Vec::with_capacity(wanted.len());
     for &(topic_id, partition) in wanted.keys() {
         let key = SharePartitionKey { group_id: group_id.clone(), topic_id, partition };
-        asking.push(async move { ((topic_id, partition), coordinators.summarize_share_state(&key).await) });
+        pending.push(async move { ((topic_id, partition), coordinators.summarize_share_state(&key).await) });
     }
     let summaries: Vec<_> =
-        stream::iter(asking).buffer_unordered(MAX_CONCURRENT_SHARE_REQUESTS).collect().await;
+        stream::iter(pending).buffer_unordered(MAX_CONCURRENT_SHARE_REQUESTS).collect().await;
     let ends = log_ends(coordinators, wanted.values()).await;
     let mut found = HashMap::with_capacity(summaries.len());
     for (key, summary) in summaries {

@@ -91,9 +91,9 @@ impl Page {
             self.next = Some(cursor(name, start));
             return false;
         }
-        let answer = DescribeTopicPartitionsResponseTopic::default().with_name(Some(topic_name(name)));
+        let response = DescribeTopicPartitionsResponseTopic::default().with_name(Some(topic_name(name)));
         let Some(topic) = image.topic(name) else {
-            self.topics.push(answer.with_error_code(unknown(name, self.missing).code()));
+            self.topics.push(response.with_error_code(unknown(name, self.missing).code()));
             return true;
         };
         let skipped = usize::try_from(start).unwrap_or(0);
@@ -104,13 +104,13 @@ impl Page {
             .map(|(index, _)| partition(image, topic, index))
             .collect();
         self.left -= partitions.len();
-        let shown = skipped + partitions.len();
-        let complete = shown >= topic.partitions.len();
+        let visible = skipped + partitions.len();
+        let complete = visible >= topic.partitions.len();
         if !complete {
-            self.next = Some(cursor(name, i32::try_from(shown).unwrap_or(i32::MAX)));
+            self.next = Some(cursor(name, i32::try_from(visible).unwrap_or(i32::MAX)));
         }
-        let answer = answer.with_topic_id(topic.id).with_is_internal(topic.is_internal());
-        self.topics.push(answer.with_partitions(partitions));
+        let response = response.with_topic_id(topic.id).with_is_internal(topic.is_internal());
+        self.topics.push(response.with_partitions(partitions));
         complete
     }
 }
@@ -127,16 +127,16 @@ fn unknown(name: &str, missing: ResponseError) -> ResponseError {
 }
 
 fn partition(image: &ClusterImage, topic: &Topic, index: i32) -> DescribeTopicPartitionsResponsePartition {
-    let answer = DescribeTopicPartitionsResponsePartition::default().with_partition_index(index);
+    let response = DescribeTopicPartitionsResponsePartition::default().with_partition_index(index);
     let Some(state) = topic.partition(index) else {
         let code = ResponseError::LeaderNotAvailable.code();
-        return answer.with_error_code(code).with_leader_id(BrokerId(-1));
+        return response.with_error_code(code).with_leader_id(BrokerId(-1));
     };
     let leader = state.leader.filter(|leader| image.live_broker(*leader).is_some());
     let members = |members: &[milena_crds::partition::Member]| -> Vec<BrokerId> {
         members.iter().map(|member| BrokerId(member.broker)).collect()
     };
-    answer
+    response
         .with_error_code(if leader.is_some() { 0 } else { ResponseError::LeaderNotAvailable.code() })
         .with_leader_id(BrokerId(leader.unwrap_or(-1)))
         .with_leader_epoch(state.leader_epoch)

@@ -39,11 +39,11 @@ pub async fn handle(call: &Call, request: ElectLeadersRequest) -> ElectLeadersRe
     let view = call.node.view();
     // If the request names no partitions, the response omits those that needed no election.
     let all = request.topic_partitions.is_none();
-    let asked: Vec<(TopicName, Vec<i32>)> = match request.topic_partitions {
+    let requested: Vec<(TopicName, Vec<i32>)> = match request.topic_partitions {
         Some(topics) => topics.into_iter().map(|topic| (topic.topic, topic.partitions)).collect(),
         None => view.image.topics.values().map(|topic| every_partition(topic)).collect(),
     };
-    let jobs = asked.into_iter().map(|(name, partitions)| {
+    let jobs = requested.into_iter().map(|(name, partitions)| {
         let image = &view.image;
         async move {
             let results = match caught_up {
@@ -86,13 +86,13 @@ async fn elect(
     };
     let judged: Vec<(i32, Result<ElectionRequest, Refusal>)> =
         partitions.into_iter().map(|index| (index, plan_election(image, topic, index, kind))).collect();
-    let wishes: Vec<ElectionRequest> =
-        judged.iter().filter_map(|(_, wish)| wish.as_ref().ok()).copied().collect();
-    let ended = hold(node, topic, wishes, wait).await;
-    let outcome = |index: i32, wish: Result<ElectionRequest, Refusal>| {
-        wish.and_then(|_| ended.get(&index).cloned().unwrap_or_else(|| Err(too_late(topic, index, wait))))
+    let requests: Vec<ElectionRequest> =
+        judged.iter().filter_map(|(_, request)| request.as_ref().ok()).copied().collect();
+    let ended = hold(node, topic, requests, wait).await;
+    let outcome = |index: i32, request: Result<ElectionRequest, Refusal>| {
+        request.and_then(|_| ended.get(&index).cloned().unwrap_or_else(|| Err(too_late(topic, index, wait))))
     };
-    judged.into_iter().map(|(index, wish)| result(index, outcome(index, wish))).collect()
+    judged.into_iter().map(|(index, request)| result(index, outcome(index, request))).collect()
 }
 
 /// Returns the election to request, or the reason why none is needed or possible.
@@ -149,27 +149,27 @@ fn needs_no_election(state: &PartitionState, kind: ElectionType) -> bool {
 async fn hold(
     node: &Node,
     topic: &Topic,
-    wishes: Vec<ElectionRequest>,
+    requests: Vec<ElectionRequest>,
     wait: Duration,
 ) -> HashMap<i32, Result<(), Refusal>> {
-    if wishes.is_empty() {
+    if requests.is_empty() {
         return HashMap::new();
     }
-    if let Err(refusal) = node.control.elect_leaders(topic.id, wishes.clone()).await {
-        return wishes.iter().map(|wish| (wish.partition, Err(refusal.clone()))).collect();
+    if let Err(refusal) = node.control.elect_leaders(topic.id, requests.clone()).await {
+        return requests.iter().map(|request| (request.partition, Err(refusal.clone()))).collect();
     }
     let ended = |topic: Option<&Topic>| {
-        let outcome = |wish: &ElectionRequest| {
-            let state = topic?.partition(wish.partition)?;
-            let moved = Some(state.leader_epoch) > wish.leader_epoch;
-            moved.then(|| (wish.partition, check_election_result(state, wish.kind)))
+        let outcome = |request: &ElectionRequest| {
+            let state = topic?.partition(request.partition)?;
+            let moved = Some(state.leader_epoch) > request.leader_epoch;
+            moved.then(|| (request.partition, check_election_result(state, request.kind)))
         };
-        wishes.iter().filter_map(outcome).collect::<HashMap<_, _>>()
+        requests.iter().filter_map(outcome).collect::<HashMap<_, _>>()
     };
     let all_ended = node
         .wait_for(wait, |view| {
             let ended = ended(view.image.topic_by_id(topic.id).map(AsRef::as_ref));
-            (ended.len() == wishes.len()).then_some(ended)
+            (ended.len() == requests.len()).then_some(ended)
         })
         .await;
     all_ended.unwrap_or_else(|| ended(node.view().image.topic_by_id(topic.id).map(AsRef::as_ref)))

@@ -43,17 +43,17 @@ pub async fn handle(
     request: FetchRequest,
 ) -> FetchResponseData {
     let has_sessions = call.head.api_version >= SESSIONS;
-    let answered = match Fetch::begin(call, fetch_sessions, &request, has_sessions) {
-        Ok(fetch) => answer_in_time(call, fetch_sessions, peers, &request, fetch).await,
+    let responses = match Fetch::begin(call, fetch_sessions, &request, has_sessions) {
+        Ok(fetch) => respond_by_deadline(call, fetch_sessions, peers, &request, fetch).await,
         Err(error) => Err(error),
     };
-    answered.unwrap_or_else(|error| FetchResponseData {
+    responses.unwrap_or_else(|error| FetchResponseData {
         error_code: error.code(),
         ..FetchResponseData::default()
     })
 }
 
-async fn answer_in_time(
+async fn respond_by_deadline(
     call: &Call,
     fetch_sessions: &SessionCache,
     peers: &Peers,
@@ -61,7 +61,7 @@ async fn answer_in_time(
     mut fetch: Fetch,
 ) -> Result<FetchResponseData, ResponseError> {
     let quota = FetchQuota::of(call, || fetch.count_leaders(call));
-    let mut asking = fetch_params(call, request, quota.as_ref());
+    let mut params = fetch_params(call, request, quota.as_ref());
     let began = Instant::now();
     let deadline = began + request_wait(request.max_wait_ms);
     let bucket_deadline =
@@ -69,23 +69,23 @@ async fn answer_in_time(
     let mailbox = fetch.mailbox();
     loop {
         let view = call.node.view();
-        asking.rights = call.current_permissions();
-        let unknown = fetch.unknown_topics(&view, &asking.rights);
-        asking
-            .rights
+        params.permissions = call.current_permissions();
+        let unknown = fetch.unknown_topics(&view, &params.permissions);
+        params
+            .permissions
             .review_access(AclOperation::Read, AclResourceType::Topic, unknown.iter().map(|name| &**name))
             .await;
-        let reserved = reserve_memory(&call.node.limits, &mut asking).await;
+        let reserved = reserve_memory(&call.node.limits, &mut params).await;
         let now = Instant::now();
         let is_late = now >= deadline;
-        asking.waits_for_bucket = now < bucket_deadline;
-        let mut answered = match fetch.try_read(&view, &asking, quota.as_ref(), is_late)? {
-            Attempt::Ready(answered) => {
+        params.waits_for_bucket = now < bucket_deadline;
+        let mut responses = match fetch.try_read(&view, &params, quota.as_ref(), is_late)? {
+            Attempt::Ready(responses) => {
                 if let Some(quota) = &quota {
-                    let outcomes = answered.iter().map(|response| response.outcome.as_ref());
+                    let outcomes = responses.iter().map(|response| response.outcome.as_ref());
                     quota.record(outcomes.map(|outcome| outcome.map_or(0, |found| found.records.len())));
                 }
-                answered
+                responses
             }
             Attempt::Throttled => Vec::new(),
             Attempt::Wait => {
@@ -95,12 +95,12 @@ async fn answer_in_time(
             }
         };
         let session_id = fetch.end(call, fetch_sessions, &view);
-        if answered.iter().any(|response| response.outcome.is_err()) {
-            Box::pin(ingress::check_errors(call, peers, &view, &mut answered)).await;
+        if responses.iter().any(|response| response.outcome.is_err()) {
+            Box::pin(ingress::check_errors(call, peers, &view, &mut responses)).await;
         }
         let confirmed =
-            asking.nearby.as_ref().is_some_and(Nearby::needs_read_replica_hint).then_some(call.node.id);
-        return Ok(answer(call, &view, answered, session_id, &request.rack_id, confirmed));
+            params.nearby.as_ref().is_some_and(Nearby::needs_read_replica_hint).then_some(call.node.id);
+        return Ok(build_response(call, &view, responses, session_id, &request.rack_id, confirmed));
     }
 }
 
@@ -109,19 +109,19 @@ async fn answer_in_time(
 ///
 /// If the memory budget for responses is full, a fetch whose records must be converted to an old format waits
 /// for memory. Any other fetch proceeds, and sends its records directly from the log files.
-async fn reserve_memory<'a>(limits: &'a Limits, asking: &mut FetchParams) -> Option<QueuedResponse<'a>> {
+async fn reserve_memory<'a>(limits: &'a Limits, params: &mut FetchParams) -> Option<QueuedResponse<'a>> {
     let budgets = memory::budgets();
     budgets.limit()?;
     let mut reserved = limits.responses.waiting();
-    if asking.version < UNCONVERTED_VERSION {
+    if params.version < UNCONVERTED_VERSION {
         limits.responses.room().await;
         // Reserve memory for two copies of the records: one as read from the log, and one after conversion to
         // the old message format.
-        reserved.holds(asking.max_bytes.saturating_mul(2));
+        reserved.holds(params.max_bytes.saturating_mul(2));
     } else {
-        asking.memory_bytes =
+        params.memory_bytes =
             if limits.responses.is_full() { LOW_MEMORY_RESPONSE_BYTES } else { budgets.answer_bytes() };
-        reserved.holds(asking.memory_bytes.min(MOST_IN_MEMORY));
+        reserved.holds(params.memory_bytes.min(MOST_IN_MEMORY));
     }
     Some(reserved)
 }
@@ -142,7 +142,7 @@ fn fetch_params(call: &Call, request: &FetchRequest, quota: Option<&FetchQuota<'
     let any_replica = call.head.api_version >= RACKS;
     let nearby =
         any_replica.then(|| Nearby::of(&call.node, &call.requester.peer, &request.rack_id)).flatten();
-    let rights = call.rights.clone();
+    let permissions = call.permissions.clone();
     FetchParams {
         version: call.head.api_version,
         reach,
@@ -152,7 +152,7 @@ fn fetch_params(call: &Call, request: &FetchRequest, quota: Option<&FetchQuota<'
         any_replica,
         nearby,
         waits_for_bucket: false,
-        rights,
+        permissions,
     }
 }
 
@@ -161,10 +161,10 @@ fn fetch_params(call: &Call, request: &FetchRequest, quota: Option<&FetchQuota<'
 /// kafka-python keeps reading from a follower only if every response names that follower as the preferred
 /// read replica. For such a client, `confirmed` is this broker's ID, which is reported for the partitions
 /// that are not redirected to another replica.
-fn answer(
+fn build_response(
     call: &Call,
     view: &View,
-    answered: Vec<PartitionResponse>,
+    responses: Vec<PartitionResponse>,
     session_id: i32,
     rack: &str,
     confirmed: Option<i32>,
@@ -172,7 +172,7 @@ fn answer(
     let mut leaders = Vec::new();
     let mut topics: Vec<FetchedTopic> = Vec::new();
     let mut last = None;
-    for PartitionResponse { topic, index, outcome, .. } in answered {
+    for PartitionResponse { topic, index, outcome, .. } in responses {
         if let Some(found) = outcome.as_ref().ok().filter(|found| !found.records.is_empty()) {
             let name = match &topic {
                 TopicKey::Id(id) => view.image.names.get(id),

@@ -40,12 +40,12 @@ pub async fn handle(
                 config_changes::apply(call, mirrors, kind, name, request.validate_only, changes).await
             }
         };
-        let answer = AlterConfigsResourceResponse::default()
+        let response = AlterConfigsResourceResponse::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone());
         match changed {
-            Ok(()) => answer.with_error_message(None),
-            Err(refusal) => answer
+            Ok(()) => response.with_error_message(None),
+            Err(refusal) => response
                 .with_error_code(refusal.code.code())
                 .with_error_message(Some(StrBytes::from_string(refusal.message))),
         }

@@ -28,7 +28,7 @@ pub async fn handle(
     mirrors: &Mirrors,
     request: InitProducerIdRequest,
 ) -> InitProducerIdResponse {
-    let answer = |producer: Producer, code: i16| {
+    let reply = |producer: Producer, code: i16| {
         InitProducerIdResponse::default()
             .with_error_code(code)
             .with_producer_id(ProducerId(producer.id))
@@ -43,28 +43,27 @@ pub async fn handle(
     if let Err(code) =
         check_permissions(call, request.transactional_id.as_deref().map(|id| &**id), in_two_phases).await
     {
-        return answer(nobody, code.code());
+        return reply(nobody, code.code());
     }
     let Some(id) = request.transactional_id.map(|id| id.to_string()) else {
-        return answer(Producer { id: new_id, epoch: 0 }, 0);
+        return reply(Producer { id: new_id, epoch: 0 }, 0);
     };
     if (known.id == -1) != (known.epoch == -1) {
-        return answer(nobody, ResponseError::InvalidRequest.code());
+        return reply(nobody, ResponseError::InvalidRequest.code());
     }
     if in_two_phases && !call.node.config().two_phase_commit {
-        return answer(nobody, ResponseError::TransactionalIdAuthorizationFailed.code());
+        return reply(nobody, ResponseError::TransactionalIdAuthorizationFailed.code());
     }
     if request.keep_prepared_txn {
         // As in Kafka, `keep_prepared_txn` is not supported: a restarted producer cannot resume a transaction
         // that was prepared for two-phase commit (KIP-939).
-        return answer(nobody, ResponseError::UnsupportedVersion.code());
+        return reply(nobody, ResponseError::UnsupportedVersion.code());
     }
     let producer = Some(known).filter(|known| *known != nobody);
     let timeout_ms = if in_two_phases { None } else { Some(request.transaction_timeout_ms) };
     let init = Init { id, timeout_ms, producer, new_id };
-    let passed = mirrors.relay.init(call.head.api_version, &init).await.map(|producer| answer(producer, 0));
-    if let Some(response) = proxied_response(passed, |error| answer(nobody, code(call, error, KNOWS_FENCED)))
-    {
+    let passed = mirrors.relay.init(call.head.api_version, &init).await.map(|producer| reply(producer, 0));
+    if let Some(response) = proxied_response(passed, |error| reply(nobody, code(call, error, KNOWS_FENCED))) {
         return response;
     }
     let id = init.id.clone();
@@ -73,14 +72,14 @@ pub async fn handle(
         && coordinators.transactions.with(&id, |here, _, _| here.describe(&id).is_none()).await == Ok(true)
     {
         call.record_state_full(full);
-        return answer(nobody, ResponseError::CoordinatorNotAvailable.code());
+        return reply(nobody, ResponseError::CoordinatorNotAvailable.code());
     }
-    let asked = coordinators.transactions.ask(&id, |coordinator, token, now_ms, effects| {
+    let pending = coordinators.transactions.ask(&id, |coordinator, token, now_ms, effects| {
         coordinator.init(init, token, now_ms, effects);
     });
-    match asked.await.and_then(|response| response) {
-        Ok(producer) => answer(producer, 0),
-        Err(error) => answer(nobody, code(call, error.code(), KNOWS_FENCED)),
+    match pending.await.and_then(|response| response) {
+        Ok(producer) => reply(producer, 0),
+        Err(error) => reply(nobody, code(call, error.code(), KNOWS_FENCED)),
     }
 }
 
@@ -100,7 +99,7 @@ async fn check_permissions(
             Ok(())
         }
         Some(_) => Err(ResponseError::TransactionalIdAuthorizationFailed),
-        None if call.rights.allow_on_any(write, topic) => Ok(()),
+        None if call.permissions.allow_on_any(write, topic) => Ok(()),
         None if call
             .authorize(AclOperation::IdempotentWrite, AclResourceType::Cluster, CLUSTER_NAME)
             .await =>

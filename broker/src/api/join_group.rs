@@ -38,7 +38,7 @@ pub async fn handle(
         return failed(version, Error::GroupAuthorizationFailed).with_member_id(member_id);
     }
     let passed = mirrors.relay.join(version, &request, || translate(call, request.clone())).await;
-    let passed = passed.map(|(code, response)| answer(version, response).with_error_code(code));
+    let passed = passed.map(|(code, response)| build_response(version, response).with_error_code(code));
     let refused = |code| {
         failed(version, Error::UnknownServerError).with_error_code(code).with_member_id(member_id.clone())
     };
@@ -55,7 +55,7 @@ pub async fn handle(
         })
         .await;
     match joined {
-        Ok(Response::Join(response)) => answer(version, response),
+        Ok(Response::Join(response)) => build_response(version, response),
         Ok(_) => failed(version, Error::UnknownServerError).with_member_id(member_id),
         Err(error) => failed(version, error).with_member_id(member_id),
     }
@@ -82,7 +82,7 @@ fn translate(call: &Call, request: JoinGroupRequest) -> JoinRequest {
     }
 }
 
-fn answer(version: i16, response: JoinResponse) -> JoinGroupResponse {
+fn build_response(version: i16, response: JoinResponse) -> JoinGroupResponse {
     let members = response.members.into_iter().map(|member| {
         JoinGroupResponseMember::default()
             .with_member_id(text(member.member_id))

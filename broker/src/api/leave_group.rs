@@ -29,7 +29,7 @@ pub async fn handle(
 ) -> LeaveGroupResponse {
     let batched = call.head.api_version >= BATCHED;
     if !call.authorize(AclOperation::Read, AclResourceType::Group, &request.group_id).await {
-        return answer(batched, Err(Error::GroupAuthorizationFailed));
+        return build_response(batched, Err(Error::GroupAuthorizationFailed));
     }
     let member = |member_id: StrBytes, instance_id: Option<StrBytes>| LeavingMember {
         member_id: member_id.to_string(),
@@ -46,7 +46,7 @@ pub async fn handle(
     };
     let group_id = request.group_id.to_string();
     if let Some(left) = group_outcome(mirrors.relay.leave(&group_id, &members).await) {
-        return answer(batched, left);
+        return build_response(batched, left);
     }
     let left = coordinators
         .groups
@@ -55,10 +55,10 @@ pub async fn handle(
             coordinator.leave(&group_id, members, now_ms, effects)
         })
         .await;
-    answer(batched, left.and_then(|left| left))
+    build_response(batched, left.and_then(|left| left))
 }
 
-fn answer(batched: bool, left: Result<Vec<LeftMember>, Error>) -> LeaveGroupResponse {
+fn build_response(batched: bool, left: Result<Vec<LeftMember>, Error>) -> LeaveGroupResponse {
     match left {
         Err(error) => LeaveGroupResponse::default().with_error_code(error.code()),
         Ok(left) if batched => {

@@ -20,12 +20,13 @@ const KINDS: [i8; 5] = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];
 
 /// Handles ListConfigResources. Version 0 lists only client metrics subscriptions, so its response is empty.
 pub async fn handle(call: &Call, request: ListConfigResourcesRequest) -> ListConfigResourcesResponse {
-    let asked = &request.resource_types;
-    if asked.iter().any(|kind| !KINDS.contains(kind)) {
+    let requested = &request.resource_types;
+    if requested.iter().any(|kind| !KINDS.contains(kind)) {
         return ListConfigResourcesResponse::default()
             .with_error_code(ResponseError::UnsupportedVersion.code());
     }
-    let is_requested = |kind| call.head.api_version > 0 && (asked.is_empty() || asked.contains(&kind));
+    let is_requested =
+        |kind| call.head.api_version > 0 && (requested.is_empty() || requested.contains(&kind));
     let image = &call.node.view().image;
     let topics =
         image.topics.keys().filter(|_| is_requested(TOPIC)).map(|name| resource(TOPIC, name.to_string()));

@@ -112,7 +112,7 @@ pub async fn handle(
         })
         .await;
     let view = call.node.view();
-    let asking = LookupParams {
+    let params = LookupParams {
         version: call.head.api_version,
         reach: match (request.replica_id.0, request.isolation_level) {
             (CONSUMER, 1) => Reach::LastStableOffset,
@@ -139,7 +139,7 @@ pub async fn handle(
         let may = call.is_allowed(AclOperation::Describe, AclResourceType::Topic, &topic.name);
         let (twice, view) = (&repeated(&topic.partitions), &*view);
         let caught_up_by = restores_state(call, &topic.name).then_some(mirrors);
-        let look = |asked| look_up_offset(asking, view, found, asked, may, twice, caught_up_by);
+        let look = |requested| look_up_offset(params, view, found, requested, may, twice, caught_up_by);
         let mut outcomes = Vec::with_capacity(topic.partitions.len());
         for some in topic.partitions.chunks(if has_bucket { MAX_CONCURRENT } else { 1 }) {
             match some {
@@ -148,18 +148,19 @@ pub async fn handle(
             }
         }
         let mut partitions = Vec::with_capacity(outcomes.len());
-        for (asked, outcome) in topic.partitions.iter().zip(outcomes) {
-            let index = asked.partition_index;
+        for (requested, outcome) in topic.partitions.iter().zip(outcomes) {
+            let index = requested.partition_index;
             match outcome {
-                Ok(all) => partitions.extend(all.iter().map(|found| answer(asking.version, index, found))),
+                Ok(all) => partitions
+                    .extend(all.iter().map(|found| partition_response(params.version, index, found))),
                 Err(error) => {
                     if error.code == ResponseError::NotLeaderOrFollower {
-                        match asking.version == 0 || asked.timestamp == EARLIEST_PENDING_UPLOAD {
+                        match params.version == 0 || requested.timestamp == EARLIEST_PENDING_UPLOAD {
                             true => call.require_true_leaders(),
-                            false => for_leaders.add(call, &topic.name, index, asked),
+                            false => for_leaders.add(call, &topic.name, index, requested),
                         }
                     }
-                    partitions.push(refusal(asking.version, &error));
+                    partitions.push(refusal(params.version, &error));
                 }
             }
         }
@@ -177,14 +178,14 @@ pub async fn handle(
         .with_replica_id(request.replica_id)
         .with_isolation_level(request.isolation_level)
         .with_timeout_ms(request.timeout_ms);
-    ask_leaders(peers, asking, template, for_leaders, &mut topics).await;
+    ask_leaders(peers, params, template, for_leaders, &mut topics).await;
     ListOffsetsResponse::default().with_topics(topics)
 }
 
 /// Replaces the results of the partitions for which this broker stands in with those of their leaders.
 async fn ask_leaders(
     peers: &Peers,
-    asking: LookupParams,
+    params: LookupParams,
     template: ListOffsetsRequest,
     for_leaders: ForLeaders<ListOffsetsPartition>,
     topics: &mut [ListOffsetsTopicResponse],
@@ -202,8 +203,8 @@ async fn ask_leaders(
             })
             .collect()
     };
-    let version = asking.version.min(MAX_PROXIED_VERSION);
-    let mut results = for_leaders.ask(peers, version, asking.timeout, build, split).await;
+    let version = params.version.min(MAX_PROXIED_VERSION);
+    let mut results = for_leaders.ask(peers, version, params.timeout, build, split).await;
     for topic in topics {
         for partition in &mut topic.partitions {
             if let Some(result) = results.take(&topic.name, partition.partition_index) {
@@ -231,15 +232,15 @@ fn restores_state(call: &Call, topic: &str) -> bool {
 /// - If `caught_up_by` is set, a mirrored partition's end offset is returned only after the partition has
 ///   caught up with the source cluster.
 async fn look_up_offset(
-    asking: LookupParams,
+    params: LookupParams,
     view: &View,
     topic: Option<&Arc<Topic>>,
-    asked: &ListOffsetsPartition,
+    requested: &ListOffsetsPartition,
     may: bool,
     twice: &HashSet<i32>,
     caught_up_by: Option<&Mirrors>,
 ) -> Result<Vec<FoundOffset>, PartitionError> {
-    let index = asked.partition_index;
+    let index = requested.partition_index;
     if !may {
         return Err(PartitionError::unauthorized(index));
     }
@@ -248,12 +249,12 @@ async fn look_up_offset(
     }
     let late =
         |_| PartitionError::new(index, ResponseError::RequestTimedOut, "the bucket did not respond in time");
-    timeout_at(asking.began + asking.timeout, find(asking, view, topic, asked, caught_up_by))
+    timeout_at(params.began + params.timeout, find(params, view, topic, requested, caught_up_by))
         .await
         .map_err(late)?
 }
 
-fn answer(version: i16, index: i32, found: &FoundOffset) -> ListOffsetsPartitionResponse {
+fn partition_response(version: i16, index: i32, found: &FoundOffset) -> ListOffsetsPartitionResponse {
     ListOffsetsPartitionResponse::default()
         .with_partition_index(index)
         .with_timestamp(found.timestamp)
@@ -268,13 +269,13 @@ fn refusal(version: i16, error: &PartitionError) -> ListOffsetsPartitionResponse
         }
         code => code,
     };
-    answer(version, error.partition, &FoundOffset::NONE).with_error_code(code.code())
+    partition_response(version, error.partition, &FoundOffset::NONE).with_error_code(code.code())
 }
 
 /// Returns the partitions that a request names more than once.
-fn repeated(asked: &[ListOffsetsPartition]) -> HashSet<i32> {
-    let mut seen = HashSet::with_capacity(asked.len());
-    asked.iter().map(|asked| asked.partition_index).filter(|index| !seen.insert(*index)).collect()
+fn repeated(requested: &[ListOffsetsPartition]) -> HashSet<i32> {
+    let mut seen = HashSet::with_capacity(requested.len());
+    requested.iter().map(|requested| requested.partition_index).filter(|index| !seen.insert(*index)).collect()
 }
 
 fn duplicate_partition_error(index: i32) -> PartitionError {
@@ -290,42 +291,46 @@ fn duplicate_partition_error(index: i32) -> PartitionError {
 fn before(
     replica: &Partition,
     reach: Reach,
-    asked: &ListOffsetsPartition,
+    requested: &ListOffsetsPartition,
 ) -> Result<Vec<FoundOffset>, PartitionError> {
-    let offsets = match asked.timestamp {
+    let offsets = match requested.timestamp {
         EARLIEST => vec![replica.earliest_offset()?.offset],
         LATEST => replica.offsets_before(reach, i64::MAX)?,
         time => replica.offsets_before(reach, time)?,
     };
-    let wanted = offsets.into_iter().take(max_num_offsets(asked));
+    let wanted = offsets.into_iter().take(max_num_offsets(requested));
     let found: Vec<_> = wanted.map(|offset| FoundOffset { offset, ..FoundOffset::NONE }).collect();
     Ok(if found.is_empty() { vec![FoundOffset::NONE] } else { found })
 }
 
 /// Looks up the offset for one partition. Version 0 can return several.
 async fn find(
-    asking: LookupParams,
+    params: LookupParams,
     view: &View,
     topic: Option<&Arc<Topic>>,
-    asked: &ListOffsetsPartition,
+    requested: &ListOffsetsPartition,
     caught_up_by: Option<&Mirrors>,
 ) -> Result<Vec<FoundOffset>, PartitionError> {
     let unknown = || {
         PartitionError::new(
-            asked.partition_index,
+            requested.partition_index,
             ResponseError::UnknownTopicOrPartition,
             "the topic does not exist",
         )
     };
-    let LookupParams { version, reach, any_replica, reads_here, began, .. } = asking;
-    let time = asked.timestamp;
+    let LookupParams { version, reach, any_replica, reads_here, began, .. } = params;
+    let time = requested.timestamp;
     if time < 0 && !SPECIAL.iter().any(|(special, from)| *special == time && version >= *from) {
         let message = format!("timestamp {time} is not supported in version {version} of ListOffsets");
-        return Err(PartitionError::new(asked.partition_index, ResponseError::UnsupportedVersion, message));
+        return Err(PartitionError::new(
+            requested.partition_index,
+            ResponseError::UnsupportedVersion,
+            message,
+        ));
     }
-    let replica = view.replica(topic.ok_or_else(unknown)?, asked.partition_index)?;
+    let replica = view.replica(topic.ok_or_else(unknown)?, requested.partition_index)?;
     if version > 0 {
-        replica.check_epoch(asked.current_leader_epoch)?;
+        replica.check_epoch(requested.current_leader_epoch)?;
     }
     let needs_manifest = replica.is_held() || !matches!(time, LATEST | EARLIEST_LOCAL);
     while needs_manifest && replica.awaits_manifest() && began.elapsed() < MANIFEST_WAIT {
@@ -348,7 +353,7 @@ async fn find(
         Box::pin(wait_for_source_end(mirrors, &replica, began + SOURCE_END_WAIT)).await?;
     }
     if version == 0 {
-        return before(&replica, reach, asked);
+        return before(&replica, reach, requested);
     }
     let found = match time {
         LATEST => replica.latest_offset(reach),

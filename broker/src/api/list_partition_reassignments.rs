@@ -20,10 +20,10 @@ pub async fn handle(
             let all = view.image.topics.values();
             all.filter_map(|topic| moving(topic, 0..topic.partition_count())).collect()
         }
-        Some(asked) => asked
+        Some(requested) => requested
             .iter()
-            .filter_map(|asked| {
-                moving(view.image.topic(&asked.name)?, asked.partition_indexes.iter().copied())
+            .filter_map(|requested| {
+                moving(view.image.topic(&requested.name)?, requested.partition_indexes.iter().copied())
             })
             .collect(),
     };

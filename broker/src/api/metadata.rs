@@ -39,7 +39,7 @@ pub async fn handle(
     mirrors: &Mirrors,
     request: MetadataRequest,
 ) -> MetadataResponse {
-    let names = asked_names(call, &request);
+    let names = requested_topics(call, &request);
     let unconfirmed = catch_up(call, &names).await.err();
     prefetch_permissions(call, peers, &names).await;
     let wants_missing = request.allow_auto_topic_creation && call.node.config().auto_create_topics;
@@ -51,14 +51,14 @@ pub async fn handle(
     let image = &peers.shown_image();
     let mut topics: Vec<_> = match names {
         RequestedTopics::All => {
-            let all = image.topics.values().filter(|topic| is_shown(call, &topic.name));
+            let all = image.topics.values().filter(|topic| is_visible(call, &topic.name));
             all.map(|topic| described(call, image, topic)).collect()
         }
-        RequestedTopics::Topics(asked) => asked
+        RequestedTopics::Topics(requested) => requested
             .into_iter()
             .map(|(name, id)| {
                 let failed = refused.iter().find(|(topic, _)| *topic == name).map(|(_, code)| *code);
-                answer_one(call, image, name, id, failed.or(unconfirmed))
+                topic_response(call, image, name, id, failed.or(unconfirmed))
             })
             .collect(),
     };
@@ -86,7 +86,7 @@ enum RequestedTopics {
 
 /// Returns the requested topics. Version 0 requests all topics with an empty list, later versions with null.
 /// A topic ID takes precedence, because the Java client sends an empty name with it.
-fn asked_names(call: &Call, request: &MetadataRequest) -> RequestedTopics {
+fn requested_topics(call: &Call, request: &MetadataRequest) -> RequestedTopics {
     match &request.topics {
         None => RequestedTopics::All,
         Some(topics) if topics.is_empty() && call.head.api_version == 0 => RequestedTopics::All,
@@ -94,16 +94,16 @@ fn asked_names(call: &Call, request: &MetadataRequest) -> RequestedTopics {
             let name = |topic: &MetadataRequestTopic| topic.name.clone().filter(|_| topic.topic_id.is_nil());
             // As in Kafka, a topic is described once however often it is named.
             let mut seen = HashSet::new();
-            let asked = topics.iter().map(|topic| (name(topic), topic.topic_id));
-            RequestedTopics::Topics(asked.filter(|topic| seen.insert(topic.clone())).collect())
+            let requested = topics.iter().map(|topic| (name(topic), topic.topic_id));
+            RequestedTopics::Topics(requested.filter(|topic| seen.insert(topic.clone())).collect())
         }
     }
 }
 
 /// Refreshes the metadata from the control plane if a requested topic is missing. If that fails, returns the
 /// error code to report for the missing topics.
-async fn catch_up(call: &Call, asked: &RequestedTopics) -> Result<(), ResponseError> {
-    let RequestedTopics::Topics(topics) = asked else { return Ok(()) };
+async fn catch_up(call: &Call, requested: &RequestedTopics) -> Result<(), ResponseError> {
+    let RequestedTopics::Topics(topics) = requested else { return Ok(()) };
     // Skip the metadata refresh on a connection that is used to produce or fetch. Such clients retry an
     // unknown topic, and waiting for the control plane would delay their records.
     if call.requester.carries_records.load(Ordering::Relaxed) {
@@ -115,10 +115,10 @@ async fn catch_up(call: &Call, asked: &RequestedTopics) -> Result<(), ResponseEr
     caught_up.ok().and_then(Result::ok).ok_or(ResponseError::LeaderNotAvailable)
 }
 
-async fn prefetch_permissions(call: &Call, peers: &Peers, asked: &RequestedTopics) {
+async fn prefetch_permissions(call: &Call, peers: &Peers, requested: &RequestedTopics) {
     let (describe, kind) = (AclOperation::Describe, AclResourceType::Topic);
     let image = peers.shown_image();
-    match asked {
+    match requested {
         RequestedTopics::All => {
             call.prefetch_permissions(describe, kind, image.topics.keys().map(|name| &**name)).await
         }
@@ -134,14 +134,14 @@ async fn prefetch_permissions(call: &Call, peers: &Peers, asked: &RequestedTopic
 }
 
 /// Returns whether the client may describe a topic.
-fn is_shown(call: &Call, topic: &str) -> bool {
+fn is_visible(call: &Call, topic: &str) -> bool {
     call.would_allow(AclOperation::Describe, AclResourceType::Topic, topic)
 }
 
 /// Returns whether `broker` leads a partition of any requested topic.
-fn is_led(image: &ClusterImage, asked: &RequestedTopics, broker: i32) -> bool {
+fn is_led(image: &ClusterImage, requested: &RequestedTopics, broker: i32) -> bool {
     let leads = |topic: &Arc<Topic>| topic.is_led_by(broker);
-    match asked {
+    match requested {
         RequestedTopics::All => image.is_led_by(broker),
         RequestedTopics::Topics(topics) => {
             topics.iter().any(|(name, id)| find(image, name.as_ref(), *id).is_some_and(leads))
@@ -157,11 +157,11 @@ fn find<'a>(image: &'a ClusterImage, name: Option<&TopicName>, id: Uuid) -> Opti
 async fn create_missing(
     call: &Call,
     mirrors: &Mirrors,
-    asked: &[(Option<TopicName>, Uuid)],
+    requested: &[(Option<TopicName>, Uuid)],
 ) -> Vec<(Option<TopicName>, ResponseError)> {
     let view = call.node.view();
-    let missing = asked.iter().filter_map(|(name, _)| name.as_ref());
-    let missing = missing.filter(|name| view.image.topic(name).is_none() && is_shown(call, name));
+    let missing = requested.iter().filter_map(|(name, _)| name.as_ref());
+    let missing = missing.filter(|name| view.image.topic(name).is_none() && is_visible(call, name));
     let jobs = missing.map(|name| async move {
         let create = AclOperation::Create;
         if !call.is_allowed_on_cluster(create).await
@@ -199,7 +199,7 @@ async fn create_missing(
     call.join_all(jobs).await.into_iter().flatten().collect()
 }
 
-fn answer_one(
+fn topic_response(
     call: &Call,
     image: &ClusterImage,
     name: Option<TopicName>,
@@ -207,10 +207,10 @@ fn answer_one(
     failed: Option<ResponseError>,
 ) -> MetadataResponseTopic {
     let found = find(image, name.as_ref(), id);
-    let asked = name.as_deref().map(|name| &**name).or_else(|| found.map(|topic| &*topic.name));
+    let requested = name.as_deref().map(|name| &**name).or_else(|| found.map(|topic| &*topic.name));
     // A client that may not describe a topic must not learn whether it exists.
     let may = |topic: &str| call.is_allowed(AclOperation::Describe, AclResourceType::Topic, topic);
-    let is_hidden = asked.is_some_and(|topic| !may(topic));
+    let is_hidden = requested.is_some_and(|topic| !may(topic));
     let Some(topic) = found.filter(|_| !is_hidden) else {
         let code = match &name {
             _ if is_hidden => ResponseError::TopicAuthorizationFailed,

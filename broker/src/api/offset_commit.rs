@@ -54,12 +54,12 @@ pub async fn handle(
     let refused = (!may).then_some(ResponseError::GroupAuthorizationFailed);
     prefetch_read_permissions(call, request.topics.iter().map(|topic| topic.name.as_str())).await;
     let mut topics = Vec::with_capacity(request.topics.len());
-    let mut answers = Vec::with_capacity(request.topics.len());
+    let mut responses = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let refused = refused.or_else(|| may_not_commit(call, &topic.name, by_id));
-        let (known, answer) = split(&view, topic, refused);
+        let (known, response) = split(&view, topic, refused);
         topics.extend(known);
-        answers.push(answer);
+        responses.push(response);
     }
     let commit = CommitRequest {
         group_id: request.group_id.to_string(),
@@ -70,13 +70,13 @@ pub async fn handle(
         knows_group_id_not_found: call.head.api_version >= KNOWS_GROUP_ID_NOT_FOUND,
         topics,
     };
-    if !commit.topics.is_empty() && !fill_proxied(&mut answers, mirrors.relay.commit(&commit, None).await) {
-        fill(&mut answers, commit_to(coordinators, commit).await);
+    if !commit.topics.is_empty() && !fill_proxied(&mut responses, mirrors.relay.commit(&commit, None).await) {
+        fill(&mut responses, commit_to(coordinators, commit).await);
     }
     if caught_up.is_err() {
-        retry_unknown(&mut answers);
+        retry_unknown(&mut responses);
     }
-    OffsetCommitResponse::default().with_topics(answers)
+    OffsetCommitResponse::default().with_topics(responses)
 }
 
 /// Returns whether the metadata image has all these partitions of a topic. The topic is looked up by `id`, or
@@ -91,11 +91,11 @@ pub fn has_partitions(
     name.is_some_and(|name| image.has_partitions(name, indexes))
 }
 
-/// Replaces the "unknown topic or partition" errors in `answers` with a retriable error. Call this if the
+/// Replaces the "unknown topic or partition" errors in `responses` with a retriable error. Call this if the
 /// broker could not refresh its metadata: the topic may exist, and consumers treat an unknown topic as fatal.
-pub fn retry_unknown(answers: &mut [OffsetCommitResponseTopic]) {
+pub fn retry_unknown(responses: &mut [OffsetCommitResponseTopic]) {
     let unknown = [ResponseError::UnknownTopicOrPartition.code(), ResponseError::UnknownTopicId.code()];
-    for partition in answers.iter_mut().flat_map(|topic| &mut topic.partitions) {
+    for partition in responses.iter_mut().flat_map(|topic| &mut topic.partitions) {
         if unknown.contains(&partition.error_code) {
             partition.error_code = ResponseError::CoordinatorLoadInProgress.code();
         }
@@ -148,15 +148,15 @@ pub fn split(
     let known = view.image.topic(&topic.name).filter(|_| refused.is_none());
     let exists = |index| known.is_some_and(|known| known.partition(index).is_some());
     let missing = refused.unwrap_or(ResponseError::UnknownTopicOrPartition).code();
-    let answer = |partition: &OffsetCommitRequestPartition| {
+    let response = |partition: &OffsetCommitRequestPartition| {
         let index = partition.partition_index;
         let code = if exists(index) { 0 } else { missing };
         OffsetCommitResponsePartition::default().with_partition_index(index).with_error_code(code)
     };
-    let answers = OffsetCommitResponseTopic::default()
+    let responses = OffsetCommitResponseTopic::default()
         .with_name(topic.name.clone())
         .with_topic_id(topic.topic_id)
-        .with_partitions(topic.partitions.iter().map(answer).collect());
+        .with_partitions(topic.partitions.iter().map(response).collect());
     let partitions: Vec<CommitPartition> = topic
         .partitions
         .into_iter()
@@ -171,13 +171,13 @@ pub fn split(
         .collect();
     let commit =
         CommitTopic { name: topic.name.to_string(), topic_id: known.map(|known| known.id), partitions };
-    (Some(commit).filter(|commit| !commit.partitions.is_empty()), answers)
+    (Some(commit).filter(|commit| !commit.partitions.is_empty()), responses)
 }
 
 /// Copies the group coordinator's results into the response, for the partitions that have no error yet. The
 /// results must be in the same order as those partitions.
-pub fn fill(answers: &mut [OffsetCommitResponseTopic], outcome: Result<Vec<CommittedTopic>, Error>) {
-    let handed_on = answers
+pub fn fill(responses: &mut [OffsetCommitResponseTopic], outcome: Result<Vec<CommittedTopic>, Error>) {
+    let handed_on = responses
         .iter_mut()
         .flat_map(|topic| &mut topic.partitions)
         .filter(|partition| partition.error_code == 0);
@@ -194,13 +194,13 @@ pub fn fill(answers: &mut [OffsetCommitResponseTopic], outcome: Result<Vec<Commi
 
 /// Copies the results of a commit that was proxied to a mirror's source cluster into the response, for the
 /// partitions that have no error yet. Returns false if the commit was not proxied.
-pub fn fill_proxied(answers: &mut [OffsetCommitResponseTopic], passed: Result<Codes, NotProxied>) -> bool {
+pub fn fill_proxied(responses: &mut [OffsetCommitResponseTopic], passed: Result<Codes, NotProxied>) -> bool {
     let (codes, of_others) = match passed {
         Ok(codes) => (codes, 0),
         Err(NotProxied::Failed(code)) => (Codes::new(), code),
         Err(NotProxied::Here) => return false,
     };
-    for topic in answers {
+    for topic in responses {
         for one in topic.partitions.iter_mut().filter(|partition| partition.error_code == 0) {
             one.error_code =
                 *codes.get(&(topic.name.as_str().into(), one.partition_index)).unwrap_or(&of_others);
@@ -213,31 +213,31 @@ pub fn fill_proxied(answers: &mut [OffsetCommitResponseTopic], passed: Result<Co
 mod tests {
     use super::*;
 
-    fn answer(codes: &[i16]) -> OffsetCommitResponseTopic {
+    fn topic_response(codes: &[i16]) -> OffsetCommitResponseTopic {
         let partition = |code: &i16| OffsetCommitResponsePartition::default().with_error_code(*code);
         OffsetCommitResponseTopic::default().with_partitions(codes.iter().map(partition).collect())
     }
 
-    fn codes(answers: &[OffsetCommitResponseTopic]) -> Vec<i16> {
-        answers.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code).collect()
+    fn codes(responses: &[OffsetCommitResponseTopic]) -> Vec<i16> {
+        responses.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code).collect()
     }
 
     #[test]
     fn outcomes_go_to_the_partitions_that_exist() {
-        let mut answers = [answer(&[3, 0]), answer(&[3]), answer(&[0, 0])];
+        let mut responses = [topic_response(&[3, 0]), topic_response(&[3]), topic_response(&[0, 0])];
         let too_large = Some(Error::OffsetMetadataTooLarge);
         let outcome = vec![
             CommittedTopic { name: "a".to_owned(), partitions: vec![(1, too_large)] },
             CommittedTopic { name: "c".to_owned(), partitions: vec![(0, None), (1, too_large)] },
         ];
-        fill(&mut answers, Ok(outcome));
-        assert_eq!(codes(&answers), [3, 12, 3, 0, 12]);
+        fill(&mut responses, Ok(outcome));
+        assert_eq!(codes(&responses), [3, 12, 3, 0, 12]);
     }
 
     #[test]
     fn an_error_of_the_group_leaves_the_others_their_own() {
-        let mut answers = [answer(&[3, 0]), answer(&[0])];
-        fill(&mut answers, Err(Error::IllegalGeneration));
-        assert_eq!(codes(&answers), [3, 22, 22]);
+        let mut responses = [topic_response(&[3, 0]), topic_response(&[0])];
+        fill(&mut responses, Err(Error::IllegalGeneration));
+        assert_eq!(codes(&responses), [3, 22, 22]);
     }
 }

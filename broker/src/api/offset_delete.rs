@@ -43,34 +43,36 @@ pub async fn handle(
         return OffsetDeleteResponse::default().with_error_code(Error::CoordinatorLoadInProgress.code());
     }
     let view = call.node.view();
-    let mut answers: Vec<OffsetDeleteResponseTopic> = Vec::with_capacity(request.topics.len());
+    let mut responses: Vec<OffsetDeleteResponseTopic> = Vec::with_capacity(request.topics.len());
     let mut topics: Vec<(String, Vec<i32>)> = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let refused = may_not_read(call, &topic.name);
         let found = view.image.topic(&topic.name).filter(|_| refused.is_none());
         let there = 0..found.map_or(0, |found| found.partition_count());
         let missing = refused.unwrap_or(ResponseError::UnknownTopicOrPartition).code();
-        let asked: Vec<i32> = topic.partitions.iter().map(|partition| partition.partition_index).collect();
-        let answer = |index: &i32| {
+        let requested: Vec<i32> =
+            topic.partitions.iter().map(|partition| partition.partition_index).collect();
+        let response = |index: &i32| {
             let code = if there.contains(index) { 0 } else { missing };
             OffsetDeleteResponsePartition::default().with_partition_index(*index).with_error_code(code)
         };
-        let partitions = asked.iter().map(answer).collect();
+        let partitions = requested.iter().map(response).collect();
         topics.push((
             topic.name.to_string(),
-            asked.into_iter().filter(|index| there.contains(index)).collect(),
+            requested.into_iter().filter(|index| there.contains(index)).collect(),
         ));
-        answers.push(OffsetDeleteResponseTopic::default().with_name(topic.name).with_partitions(partitions));
+        responses
+            .push(OffsetDeleteResponseTopic::default().with_name(topic.name).with_partitions(partitions));
     }
     let passed = mirrors.relay.delete_offsets(&request.group_id, &topics).await;
     match &passed {
         Err(NotProxied::Failed(code)) => return OffsetDeleteResponse::default().with_error_code(*code),
         Err(NotProxied::Here) => {}
         Ok(refused) => {
-            for (answer, (name, indexes)) in answers.iter_mut().zip(&mut topics) {
+            for (response, (name, indexes)) in responses.iter_mut().zip(&mut topics) {
                 let code = |index| refused.get(&(name.as_str().into(), index)).copied();
                 indexes.retain(|index| code(*index).is_none());
-                for one in &mut answer.partitions {
+                for one in &mut response.partitions {
                     one.error_code = code(one.partition_index).unwrap_or(one.error_code);
                 }
             }
@@ -78,16 +80,18 @@ pub async fn handle(
     }
     match delete(coordinators, DeleteOffsetsRequest { group_id: request.group_id.to_string(), topics }).await
     {
-        Err(Error::GroupIdNotFound) if passed.is_ok() => OffsetDeleteResponse::default().with_topics(answers),
+        Err(Error::GroupIdNotFound) if passed.is_ok() => {
+            OffsetDeleteResponse::default().with_topics(responses)
+        }
         Err(error) => OffsetDeleteResponse::default().with_error_code(error.code()),
         Ok(deleted) => {
             // The coordinator returned one result for each partition that has no error yet, in request order.
-            let partitions = answers.iter_mut().flat_map(|topic| &mut topic.partitions);
-            let partitions = partitions.filter(|answer| answer.error_code == 0);
-            for (answer, deleted) in partitions.zip(deleted) {
-                answer.error_code = code(deleted.error);
+            let partitions = responses.iter_mut().flat_map(|topic| &mut topic.partitions);
+            let partitions = partitions.filter(|response| response.error_code == 0);
+            for (response, deleted) in partitions.zip(deleted) {
+                response.error_code = code(deleted.error);
             }
-            OffsetDeleteResponse::default().with_topics(answers)
+            OffsetDeleteResponse::default().with_topics(responses)
         }
     }
 }

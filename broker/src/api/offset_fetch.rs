@@ -72,17 +72,17 @@ pub async fn handle(
             }
             topics.into_iter().map(|topic| (topic.name, topic.partition_indexes)).collect::<Vec<_>>()
         });
-        let answer = OffsetFetchResponseGroup::default().with_group_id(group.group_id.clone());
+        let response = OffsetFetchResponseGroup::default().with_group_id(group.group_id.clone());
         let member = (group.member_id.as_deref(), group.member_epoch);
         groups.push(
             match fetch(call, coordinators, mirrors, &group.group_id, member, topics.as_deref(), stable).await
             {
                 Ok(topics) if by_id => {
                     let known = topics.into_iter().filter_map(|topic| topic_by_id(&view, topic));
-                    answer.with_topics(known.chain(unknown.iter().map(unknown_id)).collect())
+                    response.with_topics(known.chain(unknown.iter().map(unknown_id)).collect())
                 }
-                Ok(topics) => answer.with_topics(topics.into_iter().map(topic_of_group).collect()),
-                Err(error) => answer.with_error_code(error.code()),
+                Ok(topics) => response.with_topics(topics.into_iter().map(topic_of_group).collect()),
+                Err(error) => response.with_error_code(error.code()),
             },
         );
     }
@@ -131,18 +131,18 @@ async fn fetch(
     let view = call.node.view();
     call.prefetch_permissions(describe, topic, topics.into_iter().flatten().map(|(name, _)| name.as_str()))
         .await;
-    let is_shown = |name: &str| call.would_allow(describe, topic, name);
+    let is_visible = |name: &str| call.would_allow(describe, topic, name);
     let hidden =
         topics.into_iter().flatten().filter(|(name, _)| !call.is_allowed(describe, topic, name)).cloned();
     let hidden = failed(hidden.collect(), Error::TopicAuthorizationFailed);
     let topics = topics.map(|topics| {
-        let shown = topics.iter().filter(|(name, _)| is_shown(name));
+        let visible = topics.iter().filter(|(name, _)| is_visible(name));
         // If the request lists a partition several times, return its offset only once, because the metadata
         // committed with an offset can take kilobytes.
         let mut seen = HashSet::new();
-        let distinct = shown.map(|asked| {
-            let mut topic = with_id(&view, asked);
-            topic.partitions.retain(|index| seen.insert((asked.0.as_str(), *index)));
+        let distinct = visible.map(|requested| {
+            let mut topic = with_id(&view, requested);
+            topic.partitions.retain(|index| seen.insert((requested.0.as_str(), *index)));
             topic
         });
         distinct.collect::<Vec<_>>()
@@ -162,7 +162,7 @@ async fn fetch(
     };
     if topics.is_none() {
         call.prefetch_permissions(describe, topic, found.iter().map(|topic| topic.name.as_str())).await;
-        found.retain(|topic| is_shown(&topic.name));
+        found.retain(|topic| is_visible(&topic.name));
     }
     // If the memory cannot be reserved, the dispatcher replaces the response with an error.
     let _ = call.memory.try_grow(found.iter().map(memory_bytes).sum());

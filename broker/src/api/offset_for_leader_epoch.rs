@@ -41,15 +41,18 @@ pub async fn handle(
         .into_iter()
         .map(|topic| {
             let may = may_all || call.is_allowed(describe, kind, &topic.topic);
-            let mut find = |asked: &OffsetForLeaderPartition| match may {
+            let mut find = |requested: &OffsetForLeaderPartition| match may {
                 true => {
-                    for_leaders.add(call, &topic.topic, asked.partition, asked);
-                    find(&view, &topic.topic, asked)
+                    for_leaders.add(call, &topic.topic, requested.partition, requested);
+                    find(&view, &topic.topic, requested)
                 }
-                false => Err(PartitionError::unauthorized(asked.partition)),
+                false => Err(PartitionError::unauthorized(requested.partition)),
             };
-            let partitions =
-                topic.partitions.iter().map(|asked| answer(asked.partition, find(asked))).collect();
+            let partitions = topic
+                .partitions
+                .iter()
+                .map(|requested| partition_response(requested.partition, find(requested)))
+                .collect();
             OffsetForLeaderTopicResult::default().with_topic(topic.topic).with_partitions(partitions)
         })
         .collect();
@@ -86,23 +89,27 @@ async fn ask_leaders(
     }
 }
 
-fn answer(index: i32, found: Result<(i32, i64), PartitionError>) -> EpochEndOffset {
-    let answer = EpochEndOffset::default().with_partition(index);
+fn partition_response(index: i32, found: Result<(i32, i64), PartitionError>) -> EpochEndOffset {
+    let response = EpochEndOffset::default().with_partition(index);
     match found {
-        Ok((epoch, end_offset)) => answer.with_leader_epoch(epoch).with_end_offset(end_offset),
-        Err(error) => answer.with_error_code(error.code.code()).with_leader_epoch(-1).with_end_offset(-1),
+        Ok((epoch, end_offset)) => response.with_leader_epoch(epoch).with_end_offset(end_offset),
+        Err(error) => response.with_error_code(error.code.code()).with_leader_epoch(-1).with_end_offset(-1),
     }
 }
 
-fn find(view: &View, topic: &str, asked: &OffsetForLeaderPartition) -> Result<(i32, i64), PartitionError> {
+fn find(
+    view: &View,
+    topic: &str,
+    requested: &OffsetForLeaderPartition,
+) -> Result<(i32, i64), PartitionError> {
     let topic = view.image.topic(topic).ok_or_else(|| {
         PartitionError::new(
-            asked.partition,
+            requested.partition,
             ResponseError::UnknownTopicOrPartition,
             "the topic does not exist",
         )
     })?;
-    let replica = view.replica(topic, asked.partition)?;
-    replica.check_epoch(asked.current_leader_epoch)?;
-    replica.epoch_end(asked.leader_epoch)
+    let replica = view.replica(topic, requested.partition)?;
+    replica.check_epoch(requested.current_leader_epoch)?;
+    replica.epoch_end(requested.leader_epoch)
 }

@@ -8,16 +8,16 @@ use super::Call;
 pub const NOT_REQUESTED: i32 = i32::MIN;
 
 /// Returns the operations that the client may perform on a resource, as a bit set. Returns [`NOT_REQUESTED`]
-/// if the request did not ask for them (`asked` is false).
-pub async fn on(call: &Call, asked: bool, kind: AclResourceType, name: &str) -> i32 {
-    if asked { call.rights.operations(kind, name).await } else { NOT_REQUESTED }
+/// if the request did not ask for them (`include_operations` is false).
+pub async fn on(call: &Call, include_operations: bool, kind: AclResourceType, name: &str) -> i32 {
+    if include_operations { call.permissions.operations(kind, name).await } else { NOT_REQUESTED }
 }
 
-/// Returns the operations that the client may perform on the cluster, if it `asked` and may describe the
+/// Returns the operations that the client may perform on the cluster, if it `include_operations` and may describe the
 /// cluster.
-pub async fn on_cluster(call: &Call, asked: bool) -> i32 {
-    match asked {
+pub async fn on_cluster(call: &Call, include_operations: bool) -> i32 {
+    match include_operations {
         true if !call.is_allowed_on_cluster(AclOperation::Describe).await => 0,
-        asked => on(call, asked, AclResourceType::Cluster, CLUSTER_NAME).await,
+        include_operations => on(call, include_operations, AclResourceType::Cluster, CLUSTER_NAME).await,
     }
 }

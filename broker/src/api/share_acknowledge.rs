@@ -40,13 +40,13 @@ pub async fn handle(
     queues: &Arc<Queues>,
     request: ShareAcknowledgeRequest,
 ) -> ShareAcknowledgeResponse {
-    answer(call, queues, &request).await.unwrap_or_else(|error| ShareAcknowledgeResponse {
+    process(call, queues, &request).await.unwrap_or_else(|error| ShareAcknowledgeResponse {
         error_code: error.code(),
         ..ShareAcknowledgeResponse::default()
     })
 }
 
-async fn answer(
+async fn process(
     call: &Call,
     queues: &Queues,
     request: &ShareAcknowledgeRequest,
@@ -151,7 +151,7 @@ pub async fn apply_acknowledgements(
     read: Vec<Read>,
 ) -> Vec<Taken> {
     let view = call.node.view();
-    if call.rights.uses_rbac() {
+    if call.permissions.uses_rbac() {
         prefetch_permissions(call, &view, read.iter().map(|((topic_id, _), _)| *topic_id).collect()).await;
     }
     let may_read = |topic: &str| call.is_allowed(AclOperation::Read, AclResourceType::Topic, topic);

@@ -44,13 +44,13 @@ const LOW_MEMORY_RESPONSE_BYTES: usize = 16 * 1024;
 
 /// Handles ShareFetch.
 pub async fn handle(call: &Call, queues: &Arc<Queues>, request: ShareFetchRequest) -> ShareFetchResponse {
-    answer(call, queues, &request).await.unwrap_or_else(|error| ShareFetchResponse {
+    process(call, queues, &request).await.unwrap_or_else(|error| ShareFetchResponse {
         error_code: error.code(),
         ..ShareFetchResponse::default()
     })
 }
 
-async fn answer(
+async fn process(
     call: &Call,
     queues: &Arc<Queues>,
     request: &ShareFetchRequest,
@@ -141,7 +141,7 @@ async fn fetch(
     request: &ShareFetchRequest,
 ) -> Vec<(PartitionId, Outcome)> {
     let deadline = Instant::now() + request_wait(request.max_wait_ms);
-    let wish = FetchLimits {
+    let limits = FetchLimits {
         max_records: request.max_records.into(),
         batch_size: request.batch_size.into(),
         is_strict: request.share_acquire_mode == MODES[1],
@@ -158,21 +158,21 @@ async fn fetch(
         most = most.min(quota.max_bytes());
     }
     loop {
-        if call.rights.uses_rbac() {
+        if call.permissions.uses_rbac() {
             prefetch_permissions(call, &call.node.view(), fetch.session.topic_ids()).await;
         }
         let look = {
-            let rights = call.current_permissions();
+            let permissions = call.current_permissions();
             let max_bytes =
                 if call.node.limits.responses.is_full() { most.min(LOW_MEMORY_RESPONSE_BYTES) } else { most };
-            let asking = FetchParams {
-                wish,
+            let params = FetchParams {
+                wish: limits,
                 min_bytes: size(request.min_bytes).min(max_bytes),
                 max_bytes,
                 is_late: Instant::now() >= deadline,
-                may_read: &|topic| rights.allow(AclOperation::Read, AclResourceType::Topic, topic),
+                may_read: &|topic| permissions.allow(AclOperation::Read, AclResourceType::Topic, topic),
             };
-            fetch.session.look(queues, &call.node.view(), &asking)
+            fetch.session.look(queues, &call.node.view(), &params)
         };
         match look {
             FetchAttempt::Answer(found) => {

@@ -32,8 +32,9 @@ pub async fn handle(
             let (error_code, error_message) = explain(refusal);
             DescribedGroup { error_code, error_message, ..Default::default() }
         });
-        let asked = request.include_authorized_operations && group.error_code == 0;
-        let authorized_operations = operations::on(call, asked, AclResourceType::Group, &group_id).await;
+        let include_operations = request.include_authorized_operations && group.error_code == 0;
+        let authorized_operations =
+            operations::on(call, include_operations, AclResourceType::Group, &group_id).await;
         groups.push(DescribedGroup { group_id, authorized_operations, ..group });
     }
     ShareGroupDescribeResponse { groups, ..Default::default() }

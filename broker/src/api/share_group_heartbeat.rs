@@ -27,7 +27,7 @@ pub async fn handle(
     request: ShareGroupHeartbeatRequest,
 ) -> ShareGroupHeartbeatResponse {
     match process_heartbeat(call, coordinators, request).await {
-        Ok(heartbeat) => answer(heartbeat),
+        Ok(heartbeat) => build_response(heartbeat),
         Err(refusal) => {
             let (error_code, error_message) = explain(refusal);
             ShareGroupHeartbeatResponse { error_code, error_message, ..Default::default() }
@@ -59,7 +59,7 @@ async fn process_heartbeat(
         client_id: call.head.client_id.as_deref().unwrap_or_default().to_owned(),
         client_host: client_host(call),
     };
-    let (token, answer) = oneshot::channel();
+    let (token, reply) = oneshot::channel();
     // Heartbeats are processed even while `__consumer_offsets` is not writable, so that sessions do not
     // expire.
     let heard = coordinators.groups.with(&group_id, |coordinator, now_ms, effects| {
@@ -67,14 +67,14 @@ async fn process_heartbeat(
         coordinator.share_heartbeat(member, token, now_ms, effects);
     });
     heard.await?;
-    match answer.await {
+    match reply.await {
         Ok(Response::ShareHeartbeat(response)) => response,
         Ok(_) => Err(Refusal::from(Error::UnknownServerError)),
         Err(_) => Err(Error::NotCoordinator.into()),
     }
 }
 
-fn answer(heartbeat: Heartbeat) -> ShareGroupHeartbeatResponse {
+fn build_response(heartbeat: Heartbeat) -> ShareGroupHeartbeatResponse {
     let assignment = heartbeat.assignment.map(|topics| {
         let topics = topics
             .into_iter()

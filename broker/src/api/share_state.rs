@@ -21,24 +21,24 @@ macro_rules! handler {
     ) => {
         $(#[$doc])*
         pub async fn $name(call: &Call, coordinators: &Coordinators, request: $request) -> $response {
-            let mut asked = Vec::new();
+            let mut requests = Vec::new();
             for topic in &request.topics {
                 for partition in &topic.partitions {
                     let $data = partition;
-                    asked.push((topic.topic_id, partition.partition, $asked));
+                    requests.push((topic.topic_id, partition.partition, $asked));
                 }
             }
-            let mut answers = ask_all(call, coordinators, &request.group_id, &asked).await.into_iter();
+            let mut responses = send_requests(call, coordinators, &request.group_id, &requests).await.into_iter();
             let mut results = Vec::new();
             for topic in &request.topics {
                 let mut partitions = Vec::new();
-                for (data, answer) in topic.partitions.iter().zip(answers.by_ref()) {
+                for (data, reply) in topic.partitions.iter().zip(responses.by_ref()) {
                     let mut result = $module::PartitionResult { partition: data.partition, ..Default::default() };
-                    $(if let Ok($state) = &answer {
+                    $(if let Ok($state) = &reply {
                         let $result = &mut result;
                         $fill
                     })?
-                    if let Err(refusal) = answer {
+                    if let Err(refusal) = reply {
                         result.error_code = refusal.code.code();
                         result.error_message = Some(StrBytes::from_string(refusal.message));
                     }
@@ -119,33 +119,33 @@ fn written(data: &write_share_group_state_request::PartitionData) -> State {
 /// Maximum number of partitions of one request that are processed concurrently.
 const MAX_CONCURRENT: usize = 30;
 
-async fn ask_all(
+async fn send_requests(
     call: &Call,
     coordinators: &Coordinators,
     group_id: &str,
-    asked: &[(Uuid, i32, Request)],
+    requests: &[(Uuid, i32, Request)],
 ) -> Vec<Result<State, Refusal>> {
     if !call.authorize(AclOperation::ClusterAction, AclResourceType::Cluster, CLUSTER_NAME).await {
-        return vec![Err(unauthorized(AclResourceType::Cluster)); asked.len()];
+        return vec![Err(unauthorized(AclResourceType::Cluster)); requests.len()];
     }
-    let mut answers = Vec::with_capacity(asked.len());
-    for some in asked.chunks(MAX_CONCURRENT) {
-        let mut asking = Vec::with_capacity(some.len());
+    let mut responses = Vec::with_capacity(requests.len());
+    for some in requests.chunks(MAX_CONCURRENT) {
+        let mut pending = Vec::with_capacity(some.len());
         for (topic_id, partition, request) in some {
             let key =
                 SharePartitionKey { group_id: group_id.into(), topic_id: *topic_id, partition: *partition };
-            asking.push(ask(call, coordinators, key, request));
+            pending.push(send_request(call, coordinators, key, request));
         }
-        let states = join_all(asking).await;
+        let states = join_all(pending).await;
         if !call.memory.grow(states.iter().flatten().map(|state| state.batches.len() * ENTRY_BYTES).sum()) {
             break;
         }
-        answers.extend(states);
+        responses.extend(states);
     }
-    answers
+    responses
 }
 
-async fn ask(
+async fn send_request(
     call: &Call,
     coordinators: &Coordinators,
     key: SharePartitionKey,

@@ -48,8 +48,9 @@ pub async fn handle(
         let group =
             describe(call, coordinators, mirrors, &group_id, request.include_topology_description).await;
         let group = hide(call, group).await;
-        let asked = request.include_authorized_operations && group.error_code == 0;
-        let authorized_operations = operations::on(call, asked, AclResourceType::Group, &group_id).await;
+        let include_operations = request.include_authorized_operations && group.error_code == 0;
+        let authorized_operations =
+            operations::on(call, include_operations, AclResourceType::Group, &group_id).await;
         groups.push(DescribedGroup { group_id, authorized_operations, ..group });
     }
     StreamsGroupDescribeResponse { groups, ..Default::default() }

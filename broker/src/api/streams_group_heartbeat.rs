@@ -124,7 +124,7 @@ async fn process_heartbeat(
     request: HeartbeatRequest,
 ) -> HeartbeatResponse {
     let group_id = request.group_id.clone();
-    let (token, answer) = oneshot::channel();
+    let (token, reply) = oneshot::channel();
     // Use `groups.with`, because `groups.ask` fails while `__consumer_offsets` has too few in-sync replicas.
     // Heartbeats must be processed even then, or the members' sessions would expire.
     let heard = coordinators.groups.with(&group_id, |coordinator, now_ms, effects| {
@@ -132,7 +132,7 @@ async fn process_heartbeat(
         coordinator.streams_heartbeat(request, token, now_ms, effects);
     });
     heard.await?;
-    match answer.await {
+    match reply.await {
         Ok(Response::StreamsHeartbeat(response)) => response,
         Ok(_) => Err(Error::UnknownServerError.into()),
         Err(_) => Err(Error::NotCoordinator.into()),

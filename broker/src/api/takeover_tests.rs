@@ -74,15 +74,15 @@ async fn a_group_is_not_given_to_partition_0_while_the_topic_is_unknown() {
     let (broker, first) = (testing::broker(folder.path()), partition(&dir));
     let (groups, shard) = (&broker.coordinators.groups, start(&first).await);
     assert_ne!(partition_for(GROUP, 50), 0);
-    let mut asked = pin!(groups.with(GROUP, |_, _, _| ()));
-    let at_once = asked.as_mut().now_or_never();
+    let mut pending = pin!(groups.with(GROUP, |_, _, _| ()));
+    let at_once = pending.as_mut().now_or_never();
     show(&broker, &[(OFFSETS_TOPIC, 50, Some(&first))]);
     install(&broker.coordinators, shard);
-    let answer = match at_once {
-        Some(answer) => answer,
-        None => asked.await,
+    let response = match at_once {
+        Some(response) => response,
+        None => pending.await,
     };
-    assert!(answer.is_err(), "the group must not be served by the wrong partition of __consumer_offsets");
+    assert!(response.is_err(), "the group must not be served by the wrong partition of __consumer_offsets");
 }
 
 /// Returns a TxnOffsetCommit v5 request. In that version, the broker itself adds the group's partition of
@@ -110,11 +110,11 @@ async fn new_coordinator_rejects_unverified_transactional_offsets() {
     let (broker, only) = (testing::broker(folder.path()), partition(&dir));
     let shard = start(&only).await;
     show(&broker, &[(OFFSETS_TOPIC, 1, None), ("t", 1, None)]);
-    let mut asked = api::answer(&broker, &client(), offsets_of_a_transaction());
-    assert!(asked.as_mut().now_or_never().is_none(), "the request must wait for the coordinator");
+    let mut pending = api::answer(&broker, &client(), offsets_of_a_transaction());
+    assert!(pending.as_mut().now_or_never().is_none(), "the request must wait for the coordinator");
     show(&broker, &[(OFFSETS_TOPIC, 1, Some(&only)), ("t", 1, None)]);
     install(&broker.coordinators, shard);
-    asked.await.unwrap();
+    pending.await.unwrap();
     assert_eq!(only.reader().log_end_offset(), 0);
 }
 

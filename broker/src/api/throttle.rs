@@ -23,14 +23,19 @@ const HEAD: usize = 8;
 const FETCH_ENTRY_BYTES: usize = 40;
 
 /// Runs a handler and charges its time to the client's request quota.
-pub fn answer(handler: Handler, broker: &Broker, call: Call, body: Bytes) -> BoxFuture<'static, CallResult> {
+pub fn run_handler(
+    handler: Handler,
+    broker: &Broker,
+    call: Call,
+    body: Bytes,
+) -> BoxFuture<'static, CallResult> {
     if !call.has_quotas() {
         return handler(broker, call, body);
     }
-    let answer = Timed::new(handler(broker, call.clone(), body));
+    let response = Timed::new(handler(broker, call.clone(), body));
     Box::pin(async move {
-        let (answer, spent) = answer.await;
-        let mut frame = answer?;
+        let (response, spent) = response.await;
+        let mut frame = response?;
         call.record_quota_usage(&[(Quota::RequestPercentage, percent_seconds(spent))]);
         let wait = call.requester.spending.owed();
         if !wait.is_zero()

@@ -114,8 +114,10 @@ pub fn refuse(call: &Call, mut body: Bytes, error: MemoryError) -> CallResult {
             let refused = describe_configs_response::DescribeConfigsResult::default()
                 .with_error_code(CODE)
                 .with_error_message(message());
-            let resources =
-                request.resources.into_iter().map(|asked| (asked.resource_type, asked.resource_name));
+            let resources = request
+                .resources
+                .into_iter()
+                .map(|requested| (requested.resource_type, requested.resource_name));
             let result = |(kind, name)| refused.clone().with_resource_type(kind).with_resource_name(name);
             DescribeConfigsResponse::default().with_results(each_distinct(resources, result))
         }),
@@ -172,8 +174,10 @@ pub fn refuse(call: &Call, mut body: Bytes, error: MemoryError) -> CallResult {
             let refused = alter_configs_response::AlterConfigsResourceResponse::default()
                 .with_error_code(CODE)
                 .with_error_message(message());
-            let resources =
-                request.resources.into_iter().map(|asked| (asked.resource_type, asked.resource_name));
+            let resources = request
+                .resources
+                .into_iter()
+                .map(|requested| (requested.resource_type, requested.resource_name));
             let result = |(kind, name)| refused.clone().with_resource_type(kind).with_resource_name(name);
             AlterConfigsResponse::default().with_responses(each_distinct(resources, result))
         }),
@@ -182,8 +186,10 @@ pub fn refuse(call: &Call, mut body: Bytes, error: MemoryError) -> CallResult {
                 let refused = incremental_alter_configs_response::AlterConfigsResourceResponse::default()
                     .with_error_code(CODE)
                     .with_error_message(message());
-                let resources =
-                    request.resources.into_iter().map(|asked| (asked.resource_type, asked.resource_name));
+                let resources = request
+                    .resources
+                    .into_iter()
+                    .map(|requested| (requested.resource_type, requested.resource_name));
                 let result = |(kind, name)| refused.clone().with_resource_type(kind).with_resource_name(name);
                 IncrementalAlterConfigsResponse::default().with_responses(each_distinct(resources, result))
             })
@@ -199,7 +205,7 @@ pub fn refuse(call: &Call, mut body: Bytes, error: MemoryError) -> CallResult {
             };
             let results = request.topics.into_iter().map(|topic| ReadStateResult {
                 topic_id: topic.topic_id,
-                partitions: topic.partitions.iter().map(|asked| refused(asked.partition)).collect(),
+                partitions: topic.partitions.iter().map(|requested| refused(requested.partition)).collect(),
             });
             ReadShareGroupStateResponse { results: results.collect() }
         }),

@@ -8,7 +8,7 @@ use milena_node::coordinators::Coordinators;
 use milena_protocol::messages::{
     StreamsGroupTopologyDescriptionUpdateRequest as Request,
     StreamsGroupTopologyDescriptionUpdateResponse as Response, streams_group_describe_response as shown,
-    streams_group_topology_description_update_request as told,
+    streams_group_topology_description_update_request as response_types,
 };
 
 use super::{Call, streams_group_heartbeat::check_member, strings::text};
@@ -51,7 +51,7 @@ fn check(request: &Request) -> Result<Bytes, String> {
             return Err(format!("{name} can't be empty."));
         }
     }
-    let told::TopologyDescription { subtopologies, global_stores } = &request.topology_description;
+    let response_types::TopologyDescription { subtopologies, global_stores } = &request.topology_description;
     let mut nodes = subtopologies.iter().flat_map(|part| &part.nodes);
     if let Some(node) = nodes.find(|node| !(SOURCE..=SINK).contains(&node.node_type)) {
         return Err(format!("Unknown topology node type: {}", node.node_type));
@@ -83,8 +83,14 @@ pub fn read(mut kept: Bytes) -> Option<shown::TopologyDescription> {
     Some(shown::TopologyDescription { subtopologies: parts.collect(), global_stores: stores.collect() })
 }
 
-fn node(node: told::TopologyDescriptionNode) -> shown::TopologyDescriptionNode {
-    let told::TopologyDescriptionNode { name, node_type, source_topics, sink_topic, stores, successors } =
-        node;
+fn node(node: response_types::TopologyDescriptionNode) -> shown::TopologyDescriptionNode {
+    let response_types::TopologyDescriptionNode {
+        name,
+        node_type,
+        source_topics,
+        sink_topic,
+        stores,
+        successors,
+    } = node;
     shown::TopologyDescriptionNode { name, node_type, source_topics, sink_topic, stores, successors }
 }

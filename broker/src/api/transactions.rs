@@ -85,7 +85,7 @@ async fn refused(
 ) -> Option<Vec<AddPartitionsToTxnTopicResult>> {
     if !may_write(call, &transaction.transactional_id).await {
         let code = ResponseError::TransactionalIdAuthorizationFailed.code();
-        return Some(answer(&transaction.topics, |_, _| code));
+        return Some(build_response(&transaction.topics, |_, _| code));
     }
     let (write, kind) = (AclOperation::Write, AclResourceType::Topic);
     call.prefetch_permissions(write, kind, transaction.topics.iter().map(|topic| topic.name.as_str())).await;
@@ -96,7 +96,7 @@ async fn refused(
     let image = call.node.view().image.clone();
     let exists =
         |topic: &str, index| image.topic(topic).is_some_and(|topic| topic.partition(index).is_some());
-    Some(answer(&transaction.topics, |topic, index| match may(topic) {
+    Some(build_response(&transaction.topics, |topic, index| match may(topic) {
         false => ResponseError::TopicAuthorizationFailed.code(),
         true if exists(topic, index) => ResponseError::OperationNotAttempted.code(),
         true => ResponseError::UnknownTopicOrPartition.code(),
@@ -119,14 +119,16 @@ async fn add_to_one(
         if transaction.unknown_tagged_fields.contains_key(&ANCHOR_TAG)
             && let Err(NotProxied::Failed(code)) = mirrors.relay.anchor_offsets(&id, producer).await
         {
-            return answer(&transaction.topics, |_, _| code);
+            return build_response(&transaction.topics, |_, _| code);
         }
         let verified = coordinators.transactions.with(&id, |coordinator, _, _| {
-            answer(&transaction.topics, |topic, index| {
+            build_response(&transaction.topics, |topic, index| {
                 coordinator.verify(&id, producer, topic, index).map_or_else(Error::code, |()| 0)
             })
         });
-        return verified.await.unwrap_or_else(|error| answer(&transaction.topics, |_, _| error.code()));
+        return verified
+            .await
+            .unwrap_or_else(|error| build_response(&transaction.topics, |_, _| error.code()));
     }
     let has_all = |image: &ClusterImage| {
         transaction
@@ -135,7 +137,7 @@ async fn add_to_one(
             .all(|topic| image.has_partitions(&topic.name, topic.partitions.iter().copied()))
     };
     if call.node.catch_up_unless(has_all).await.is_err() {
-        return answer(&transaction.topics, |_, _| Error::CoordinatorLoadInProgress.code());
+        return build_response(&transaction.topics, |_, _| Error::CoordinatorLoadInProgress.code());
     }
     let image = call.node.view().image.clone();
     let exists =
@@ -148,7 +150,7 @@ async fn add_to_one(
         all_exist &= topic.partitions.iter().all(|index| exists(&topic.name, *index));
     }
     if !all_exist {
-        return answer(&transaction.topics, |topic, index| match exists(topic, index) {
+        return build_response(&transaction.topics, |topic, index| match exists(topic, index) {
             true => ResponseError::OperationNotAttempted.code(),
             false => ResponseError::UnknownTopicOrPartition.code(),
         });
@@ -160,7 +162,7 @@ async fn add_to_one(
         replicas.all(|replica| call.admit_producer(&replica, producer.id).is_ok())
     };
     if ClientState::Producers.is_full() && !partitions.iter().all(admits) {
-        return answer(&transaction.topics, |_, _| Error::CoordinatorNotAvailable.code());
+        return build_response(&transaction.topics, |_, _| Error::CoordinatorNotAvailable.code());
     }
     // If a broker sent this request, it adds the partitions on behalf of a producer that bumps its epoch in
     // every transaction (KIP-890). A producer that sends AddPartitionsToTxn itself keeps its epoch, even if
@@ -168,7 +170,7 @@ async fn add_to_one(
     let is_implicit = call.head.api_version >= BATCHED && call.peer().is_broker();
     let generation = if is_implicit { Generation::EpochPerTransaction } else { Generation::First };
     let code = add(call, coordinators, mirrors, Add { id, producer, partitions, generation }, None).await;
-    answer(&transaction.topics, |_, _| code)
+    build_response(&transaction.topics, |_, _| code)
 }
 
 /// Adds partitions to a transaction and returns Kafka's error code. `group_id` is set for AddOffsetsToTxn.
@@ -190,7 +192,7 @@ async fn add(
     added.await.and_then(|added| added).map_or_else(|error| code(call, error.code(), KNOWS_FENCED), |_| 0)
 }
 
-fn answer(
+fn build_response(
     topics: &[AddPartitionsToTxnTopic],
     code: impl Fn(&str, i32) -> i16,
 ) -> Vec<AddPartitionsToTxnTopicResult> {
@@ -247,7 +249,7 @@ pub async fn end(
     request: EndTxnRequest,
 ) -> EndTxnResponse {
     if !may_write(call, &request.transactional_id).await {
-        return end_answer(None, ResponseError::TransactionalIdAuthorizationFailed.code());
+        return end_response(None, ResponseError::TransactionalIdAuthorizationFailed.code());
     }
     let has_epoch = call.head.api_version >= EPOCH_PER_TRANSACTION;
     let request = End {
@@ -257,9 +259,9 @@ pub async fn end(
         generation: if has_epoch { Generation::EpochPerTransaction } else { Generation::First },
         new_id: new_producer_id(),
     };
-    let passed = mirrors.relay.end(call.head.api_version, &request).await.map(|next| end_answer(next, 0));
+    let passed = mirrors.relay.end(call.head.api_version, &request).await.map(|next| end_response(next, 0));
     if let Some(response) =
-        proxied_response(passed, |error| end_answer(None, code(call, error, KNOWS_FENCED)))
+        proxied_response(passed, |error| end_response(None, code(call, error, KNOWS_FENCED)))
     {
         return response;
     }
@@ -277,10 +279,10 @@ pub async fn end(
         }
         Err(error) => (None, code(call, error.code(), KNOWS_FENCED)),
     };
-    end_answer(producer, code)
+    end_response(producer, code)
 }
 
-fn end_answer(producer: Option<Producer>, code: i16) -> EndTxnResponse {
+fn end_response(producer: Option<Producer>, code: i16) -> EndTxnResponse {
     let producer = producer.unwrap_or(Producer { id: -1, epoch: -1 });
     EndTxnResponse::default()
         .with_error_code(code)

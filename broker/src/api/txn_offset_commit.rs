@@ -67,7 +67,7 @@ pub async fn handle(
     if by_id {
         request.topics.iter_mut().for_each(|topic| topic.name = name_by_id(&view, topic.topic_id).0);
     }
-    let (mut topics, mut answers) = (Vec::new(), Vec::with_capacity(request.topics.len()));
+    let (mut topics, mut responses) = (Vec::new(), Vec::with_capacity(request.topics.len()));
     let refused = if !call
         .authorize(AclOperation::Write, AclResourceType::TransactionalId, &request.transactional_id)
         .await
@@ -81,16 +81,16 @@ pub async fn handle(
     };
     for topic in request.topics {
         let refused = refused.or_else(|| may_not_commit(call, &topic.name, by_id));
-        let (known, answer) = split(&view, plain(topic), refused);
+        let (known, reply) = split(&view, plain(topic), refused);
         topics.extend(known);
-        answers.push(answer);
+        responses.push(reply);
     }
     if caught_up.is_err() {
-        retry_unknown(&mut answers);
+        retry_unknown(&mut responses);
     }
     // A request that may commit nothing must not open the transaction.
     if topics.is_empty() {
-        return response(answers);
+        return response(responses);
     }
     let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
     let commit = CommitRequest {
@@ -113,13 +113,13 @@ pub async fn handle(
     match joined {
         Ok(guard) => {
             let transaction = InTransaction { id, producer, guard, version };
-            if !fill_proxied(&mut answers, mirrors.relay.commit(&commit, Some(transaction)).await) {
-                fill(&mut answers, commit_for(coordinators, commit, producer, guard).await);
+            if !fill_proxied(&mut responses, mirrors.relay.commit(&commit, Some(transaction)).await) {
+                fill(&mut responses, commit_for(coordinators, commit, producer, guard).await);
             }
         }
-        Err(code) => _ = fill_proxied(&mut answers, Err(NotProxied::Failed(code))),
+        Err(code) => _ = fill_proxied(&mut responses, Err(NotProxied::Failed(code))),
     }
-    response(answers)
+    response(responses)
 }
 
 /// Ensures that the group's partition of `__consumer_offsets` is part of the transaction. Returns a
@@ -140,15 +140,15 @@ async fn join_transaction(
     // below, become the coordinator just afterward, and accept offsets that are not part of the transaction.
     coordinators.groups.check_here(group_id).await.map_err(Error::code)?;
     let partition = coordinators.groups.replica_of(group_id).ok_or(Error::NotCoordinator.code())?;
-    let unasked = if adds { Guard::Epoch } else { Guard::Open };
-    let Some(now) = partition.guard(producer) else { return Ok(unasked) };
-    let asked = Membership {
+    let default_guard = if adds { Guard::Epoch } else { Guard::Open };
+    let Some(now) = partition.guard(producer) else { return Ok(default_guard) };
+    let membership = Membership {
         id: id.to_owned(),
         producer,
         partitions: Topics::from([(OFFSETS_TOPIC.into(), BTreeSet::from([partition.index]))]),
         generation: if adds { Generation::EpochPerTransaction } else { Generation::First },
     };
-    let code = join(coordinators, &asked).await.into_values().next().unwrap_or_default();
+    let code = join(coordinators, &membership).await.into_values().next().unwrap_or_default();
     if code == 0 {
         let has_ended = !adds && partition.guard(producer).is_some_and(|later| later != now);
         // If the transaction has ended, fail before the offsets reach the group coordinator. Otherwise the
@@ -156,7 +156,7 @@ async fn join_transaction(
         // changes.
         return match has_ended {
             true => Err(Error::CoordinatorNotAvailable.code()),
-            false => Ok(if adds { unasked } else { now }),
+            false => Ok(if adds { default_guard } else { now }),
         };
     }
     let is = |errors: &[transactions::Error]| errors.iter().any(|error| error.code() == code);
@@ -210,7 +210,7 @@ fn plain(topic: TxnOffsetCommitRequestTopic) -> OffsetCommitRequestTopic {
         .with_partitions(partitions.collect())
 }
 
-fn response(answers: Vec<OffsetCommitResponseTopic>) -> TxnOffsetCommitResponse {
+fn response(responses: Vec<OffsetCommitResponseTopic>) -> TxnOffsetCommitResponse {
     let topic = |topic: OffsetCommitResponseTopic| {
         let partitions = topic.partitions.iter().map(|partition| TxnOffsetCommitResponsePartition {
             partition_index: partition.partition_index,
@@ -222,5 +222,5 @@ fn response(answers: Vec<OffsetCommitResponseTopic>) -> TxnOffsetCommitResponse 
             partitions: partitions.collect(),
         }
     };
-    TxnOffsetCommitResponse { throttle_time_ms: 0, topics: answers.into_iter().map(topic).collect() }
+    TxnOffsetCommitResponse { throttle_time_ms: 0, topics: responses.into_iter().map(topic).collect() }
 }

@@ -145,11 +145,11 @@ impl Refuse for DescribeUserScramCredentialsRequest {
     fn refused(self, _: i16) -> DescribeUserScramCredentialsResponse {
         let user =
             DescribeUserScramCredentialsResult::default().with_error_code(CODE).with_error_message(message());
-        let asked = self.users.map_or(0, |users| users.len());
+        let count = self.users.map_or(0, |users| users.len());
         DescribeUserScramCredentialsResponse::default()
             .with_error_code(CODE)
             .with_error_message(message())
-            .with_results(vec![user; asked])
+            .with_results(vec![user; count])
     }
 }
 

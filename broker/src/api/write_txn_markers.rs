@@ -35,16 +35,16 @@ pub async fn handle(
 async fn write(
     call: &Call,
     coordinators: &Coordinators,
-    asked: WritableTxnMarker,
+    requested: WritableTxnMarker,
     may: bool,
 ) -> WritableTxnMarkerResult {
     let marker = Marker {
-        producer: Producer { id: asked.producer_id.0, epoch: asked.producer_epoch },
-        coordinator_epoch: asked.coordinator_epoch,
-        is_commit: asked.transaction_result,
+        producer: Producer { id: requested.producer_id.0, epoch: requested.producer_epoch },
+        coordinator_epoch: requested.coordinator_epoch,
+        is_commit: requested.transaction_result,
     };
     let mut partitions = Topics::new();
-    for topic in &asked.topics {
+    for topic in &requested.topics {
         let indexes: &mut BTreeSet<i32> = partitions.entry(topic.name.as_str().into()).or_default();
         indexes.extend(&topic.partition_indexes);
     }
@@ -54,18 +54,18 @@ async fn write(
     let other = if may { 0 } else { ResponseError::ClusterAuthorizationFailed.code() };
     let codes = if may { write_markers(coordinators, marker, &partitions).await } else { Codes::default() };
     let mut topics: Vec<WritableTxnMarkerTopicResult> = Vec::with_capacity(partitions.len());
-    for topic in asked.topics {
-        let answer = |index: i32| {
+    for topic in requested.topics {
+        let response = |index: i32| {
             let code = codes.get(&(topic.name.as_str().into(), index)).copied().unwrap_or(other);
             if code == ResponseError::NotLeaderOrFollower.code() {
                 call.require_true_leaders();
             }
             WritableTxnMarkerPartitionResult::default().with_partition_index(index).with_error_code(code)
         };
-        let partitions = topic.partition_indexes.iter().map(|index| answer(*index)).collect();
+        let partitions = topic.partition_indexes.iter().map(|index| response(*index)).collect();
         topics.push(
             WritableTxnMarkerTopicResult::default().with_name(topic.name.clone()).with_partitions(partitions),
         );
     }
-    WritableTxnMarkerResult::default().with_producer_id(asked.producer_id).with_topics(topics)
+    WritableTxnMarkerResult::default().with_producer_id(requested.producer_id).with_topics(topics)
 }

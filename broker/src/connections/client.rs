@@ -130,7 +130,7 @@ pub async fn serve(
             () = client.disconnect_check.sleep(DISCONNECT_CHECK_INTERVAL), if !client.pipeline.is_empty() || muted_until.is_some() => Event::SlowRequest,
         };
         match event {
-            Event::ResponseReady => client.answer_oldest().await?,
+            Event::ResponseReady => client.respond_to_oldest().await?,
             Event::Frame(frame) => match frame? {
                 Some(frame) if peers::is_exchange(&frame.bytes) => {
                     // The peer is a broker, so size its socket buffers as if it were the only connection.
@@ -145,14 +145,14 @@ pub async fn serve(
                     .await;
                 }
                 Some(frame) if login.begins_again(&frame.bytes) => {
-                    client.answer_waiting().await?;
+                    client.respond_to_pending().await?;
                     let Client { connection, broker, .. } = &mut client;
                     let entering = login::reauthenticate(connection, &mut reader, broker, &mut login, frame);
                     ends = !Box::pin(entering).await?;
                 }
                 Some(_) if login.has_ended() => {
                     client.broker.node.metrics.expired_connections.inc();
-                    return client.answer_waiting().await;
+                    return client.respond_to_pending().await;
                 }
                 Some(frame) => {
                     let bytes = frame.bytes.len();
@@ -164,7 +164,7 @@ pub async fn serve(
                 None => ends = true,
             },
             Event::Idle => return Err(idle(config.max_idle)),
-            Event::Stop if login.has_ended() => return client.answer_waiting().await,
+            Event::Stop if login.has_ended() => return client.respond_to_pending().await,
             Event::Stop => return Box::pin(client.close(&mut reader, may)).await,
             Event::SlowRequest if client.connection.is_closed() => {
                 // A throttled producer with `acks=0` may have sent more records before it disconnected.
@@ -198,16 +198,16 @@ impl Client {
             self.pipeline.push(request, bytes, timer, memory);
             // Send ready responses before reading the next request or yielding to other tasks.
             while self.pipeline.ready().now_or_never().is_some() {
-                self.answer_oldest().await?;
+                self.respond_to_oldest().await?;
             }
             return Ok(());
         }
-        self.answer_waiting().await?;
+        self.respond_to_pending().await?;
         if let Some(question) = peers::question_of_first_release(&self.broker.peers, &frame.bytes) {
-            let answer = reports::answer(&self.broker, &question?);
-            return write_bytes(&self.connection, &self.broker.node, &answer).await;
+            let response = reports::respond(&self.broker, &question?);
+            return write_bytes(&self.connection, &self.broker.node, &response).await;
         }
-        self.answer_request(frame, timer).await
+        self.handle_request(frame, timer).await
     }
 
     /// Takes the steps of a Produce request that have to wait, and responds to earlier requests in the meantime.
@@ -230,7 +230,7 @@ impl Client {
         if request.is_dispatched() {
             return Ok(());
         }
-        self.answer_waiting().await?;
+        self.respond_to_pending().await?;
         // Closing with unread requests would reset the connection, which can discard the last responses.
         self.connection.shutdown().await?;
         let _ = timeout(CLOSE_TIMEOUT, copy(&mut self.connection, &mut sink())).await;
@@ -240,7 +240,7 @@ impl Client {
     /// Closes the connection at shutdown. Nothing has redirected an ingress's producers, so they write until they
     /// see the end of the stream. They retry those requests, except with `acks=0`, so these are still served.
     async fn close(&mut self, reader: &mut FrameReader, limits: FrameLimits) -> io::Result<()> {
-        self.answer_waiting().await?;
+        self.respond_to_pending().await?;
         if self.requester.producer_session.get().is_none() {
             return Ok(());
         }
@@ -265,31 +265,33 @@ impl Client {
             tokio::select! {
                 biased;
                 () = &mut work => return Ok(()),
-                () = self.pipeline.ready() => self.answer_oldest().await?,
+                () = self.pipeline.ready() => self.respond_to_oldest().await?,
             }
         }
     }
 
     /// Answers the oldest Produce request.
-    async fn answer_oldest(&mut self) -> io::Result<()> {
+    async fn respond_to_oldest(&mut self) -> io::Result<()> {
         if self.pipeline.is_oldest_forwarded() {
-            return Box::pin(self.answer_ready()).await;
+            return Box::pin(self.respond_to_ready()).await;
         }
-        let Some((answer, mut timer)) = self.pipeline.take_answer().map_err(invalid)? else { return Ok(()) };
+        let Some((response, mut timer)) = self.pipeline.take_response().map_err(invalid)? else {
+            return Ok(());
+        };
         let metrics = &self.broker.node.metrics.requests;
         metrics.end_stage(&mut timer, RequestStage::Replication);
-        write_bytes(&self.connection, &self.broker.node, answer).await?;
+        write_bytes(&self.connection, &self.broker.node, response).await?;
         metrics.end_request(timer);
         Ok(())
     }
 
     /// Answers the oldest Produce request and the completed requests after it, with one write. Hundreds of
     /// forwarded requests can complete at once, because they share an object in the bucket.
-    async fn answer_ready(&mut self) -> io::Result<()> {
+    async fn respond_to_ready(&mut self) -> io::Result<()> {
         let metrics = &self.broker.node.metrics.requests;
         let (mut responses, mut timers) = (Vec::new(), Vec::new());
         let result = loop {
-            let (response, mut timer) = match self.pipeline.take_answer() {
+            let (response, mut timer) = match self.pipeline.take_response() {
                 Ok(Some(next)) => next,
                 Ok(None) => break Ok(()),
                 Err(error) => break Err(invalid(error)),
@@ -307,11 +309,11 @@ impl Client {
     }
 
     /// Answers all pending Produce requests.
-    async fn answer_waiting(&mut self) -> io::Result<()> {
+    async fn respond_to_pending(&mut self) -> io::Result<()> {
         while !self.pipeline.is_empty() {
             tokio::select! {
                 biased;
-                () = self.pipeline.ready() => self.answer_oldest().await?,
+                () = self.pipeline.ready() => self.respond_to_oldest().await?,
                 () = self.disconnect_check.sleep(DISCONNECT_CHECK_INTERVAL) => self.connection.check_open()?,
             }
         }
@@ -319,18 +321,18 @@ impl Client {
     }
 
     /// Answers one request.
-    async fn answer_request(&mut self, frame: Frame, mut timer: RequestTimer) -> io::Result<()> {
+    async fn handle_request(&mut self, frame: Frame, mut timer: RequestTimer) -> io::Result<()> {
         if api::may_be_large(&frame.bytes) {
             // Do not build another large response while queued responses exhaust their memory budget.
             self.broker.node.limits.responses.room().await;
         }
         let metrics = &self.broker.node.metrics.requests;
         metrics.end_stage(&mut timer, RequestStage::Queue);
-        let mut answer = Timed::new(api::answer(&self.broker, &self.requester, frame.bytes));
-        let (answer, worked) = loop {
+        let mut response = Timed::new(api::answer(&self.broker, &self.requester, frame.bytes));
+        let (response, worked) = loop {
             tokio::select! {
                 biased;
-                answer = &mut answer => break answer,
+                response = &mut response => break response,
                 () = self.disconnect_check.sleep(DISCONNECT_CHECK_INTERVAL) => self.connection.check_open()?,
             }
         };
@@ -338,7 +340,7 @@ impl Client {
         drop(frame.memory);
         metrics.add_stage(&mut timer, RequestStage::Log, worked);
         metrics.end_stage(&mut timer, RequestStage::Wait);
-        write_frame(&self.connection, answer.map_err(invalid)?, &self.broker.node, &mut self.share).await?;
+        write_frame(&self.connection, response.map_err(invalid)?, &self.broker.node, &mut self.share).await?;
         metrics.end_request(timer);
         Ok(())
     }

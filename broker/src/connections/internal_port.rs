@@ -37,10 +37,10 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 pub async fn serve_internal_port(listener: Listener, broker: Arc<Broker>, stop: watch::Receiver<bool>) {
     let unproven = Arc::new(Connections::new(usize::MAX));
     let mut connections = JoinSet::new();
-    let mut asked = stop.clone();
+    let mut stopping = stop.clone();
     loop {
         tokio::select! {
-            () = stopped(&mut asked) => break,
+            () = stopped(&mut stopping) => break,
             accepted = listener.accept() => match accepted {
                 Ok(connection) => {
                     let Some(slot) = admit(&unproven, &connection, &broker) else { continue };
@@ -158,56 +158,60 @@ async fn serve_member(
                 frame::write(&connection, &response).await?;
             }
             _ if schemas::is_request(&frame) => {
-                answer_for_registry(&connection, &frame, member, &broker).await?
+                handle_registry_request(&connection, &frame, member, &broker).await?
             }
             Member::Broker(_) if restore_points::is_request(&frame) => {
                 let question = restore_points::Request::decode(&frame).map_err(invalid)?;
-                let answer = Box::pin(answer_restore_point(&broker.archive_services(), &question)).await;
-                connection.write_all(&mut [io::IoSlice::new(&answer.encode())]).await?;
+                let reply = Box::pin(answer_restore_point(&broker.archive_services(), &question)).await;
+                connection.write_all(&mut [io::IoSlice::new(&reply.encode())]).await?;
             }
-            Member::Broker(_) => answer_broker(&connection, frame, &broker).await?,
+            Member::Broker(_) => handle_broker_request(&connection, frame, &broker).await?,
             Member::Operator if lag::is_request(&frame) => {
                 let question = lag::Request::decode(&frame).map_err(invalid)?;
-                let answer = Box::pin(handle_lag_request(&broker.coordinators, question)).await;
-                connection.write_all(&mut [io::IoSlice::new(&answer.encode())]).await?;
+                let reply = Box::pin(handle_lag_request(&broker.coordinators, question)).await;
+                connection.write_all(&mut [io::IoSlice::new(&reply.encode())]).await?;
             }
-            Member::Operator => answer_operator(&connection, &frame, &broker).await?,
+            Member::Operator => handle_operator_request(&connection, &frame, &broker).await?,
         }
     }
 }
 
-async fn answer_broker(connection: &Connection, frame: Bytes, broker: &Arc<Broker>) -> io::Result<()> {
+async fn handle_broker_request(
+    connection: &Connection,
+    frame: Bytes,
+    broker: &Arc<Broker>,
+) -> io::Result<()> {
     let requester = Requester::new(connection.peer().clone());
     // A broker sends Produce to another broker only to write to a share group's dead-letter topic.
     if api::is_produce(&frame) {
         let appended = api::begin_produce(&broker.node, &requester, frame, api::Outcomes::default());
-        let (mut appended, mut answer) = (appended.map_err(invalid)?, Vec::new());
+        let (mut appended, mut response) = (appended.map_err(invalid)?, Vec::new());
         appended.acknowledged(&Arc::default()).await;
-        appended.answer(&mut answer).map_err(invalid)?;
-        return write_bytes(connection, &broker.node, &answer).await;
+        appended.answer(&mut response).map_err(invalid)?;
+        return write_bytes(connection, &broker.node, &response).await;
     }
-    let answer = api::answer(broker, &requester, frame).await.map_err(invalid)?;
-    write_frame(connection, answer, &broker.node, &mut FairShare::default()).await
+    let response = api::answer(broker, &requester, frame).await.map_err(invalid)?;
+    write_frame(connection, response, &broker.node, &mut FairShare::default()).await
 }
 
-async fn answer_for_registry(
+async fn handle_registry_request(
     connection: &Connection,
     frame: &[u8],
     member: Member,
     broker: &Broker,
 ) -> io::Result<()> {
     let question = schemas::Request::decode(frame).map_err(invalid)?;
-    let answer = match member {
-        Member::Broker(_) => Box::pin(broker.schemas.answer_broker(question)).await,
-        Member::Operator => Box::pin(broker.schemas.answer(question)).await,
+    let response = match member {
+        Member::Broker(_) => Box::pin(broker.schemas.handle_forwarded(question)).await,
+        Member::Operator => Box::pin(broker.schemas.handle_trusted(question)).await,
     };
-    connection.write_all(&mut [io::IoSlice::new(&answer.encode())]).await
+    connection.write_all(&mut [io::IoSlice::new(&response.encode())]).await
 }
 
-async fn answer_operator(connection: &Connection, frame: &[u8], broker: &Broker) -> io::Result<()> {
+async fn handle_operator_request(connection: &Connection, frame: &[u8], broker: &Broker) -> io::Result<()> {
     let question = Request::decode(frame).ok_or_else(|| invalid("unknown request from the operator"))?;
-    let answer = reports::answer(broker, &question.map_err(invalid)?);
-    connection.write_all(&mut [io::IoSlice::new(&answer)]).await
+    let response = reports::respond(broker, &question.map_err(invalid)?);
+    connection.write_all(&mut [io::IoSlice::new(&response)]).await
 }
 
 #[cfg(test)]

@@ -100,19 +100,19 @@ async fn exchange(
                 None => return Ok(false),
             },
         };
-        let asked = Instant::now();
-        let answered = match login.lets_through(&frame.bytes) {
+        let started = Instant::now();
+        let receiver = match login.lets_through(&frame.bytes) {
             true => api::answer(broker, &Requester::new(peer.clone()), frame.bytes).await.map_err(silent),
             false => login.answer(&broker.logins, &peer, frame.bytes).await,
         };
-        match answered {
-            Ok(answer) => write_frame(connection, answer, &broker.node, &mut share).await?,
+        match receiver {
+            Ok(response) => write_frame(connection, response, &broker.node, &mut share).await?,
             Err(failure) => {
                 broker.logins.refuse(&peer, login.mechanism(), &failure.reason);
                 // Respond at a fixed time, so that the delay does not reveal how long the check took.
-                sleep_until(asked + config.failed_login_delay).await;
-                if let Some(answer) = failure.answer {
-                    write_frame(connection, answer, &broker.node, &mut share).await?;
+                sleep_until(started + config.failed_login_delay).await;
+                if let Some(response) = failure.answer {
+                    write_frame(connection, response, &broker.node, &mut share).await?;
                 }
                 return Err(refused(failure.reason));
             }

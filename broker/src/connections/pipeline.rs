@@ -92,7 +92,7 @@ impl Pipeline {
     /// # Errors
     /// Fails if no response can be sent, as for a rejected `acks=0` request. The caller must close the
     /// connection.
-    pub fn take_answer(&mut self) -> Result<Option<(&[u8], RequestTimer)>, CallError> {
+    pub fn take_response(&mut self) -> Result<Option<(&[u8], RequestTimer)>, CallError> {
         self.frame.clear();
         self.frame.shrink_to(RETAINED_FRAME_BYTES);
         let Some(first) = self.waiting.pop_front() else { return Ok(None) };

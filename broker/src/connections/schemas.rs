@@ -42,22 +42,22 @@ pub async fn serve_schemas(listener: Listener, broker: BrokerProvider) {
     let registry = Arc::new(Registry { port: port.clone(), uploads: Uploads::new(MAX_LONG_BODIES) });
     port.serve(listener, move |client, request| {
         let registry = registry.clone();
-        async move { respond(registry.answer(&client, request).await) }
+        async move { respond(registry.handle(&client, request).await) }
     })
     .await;
 }
 
 impl Registry {
-    async fn answer(&self, client: &HttpClient, request: Request<Incoming>) -> Reply {
+    async fn handle(&self, client: &HttpClient, request: Request<Incoming>) -> Reply {
         let Some(broker) = (self.port.broker)() else {
             return Error::new(503, "No broker is running").into();
         };
-        let reply = self.answer_by(&broker, client, request).await.unwrap_or_else(Reply::from);
+        let reply = self.respond_with(&broker, client, request).await.unwrap_or_else(Reply::from);
         broker.schemas.count_request(reply.status);
         reply
     }
 
-    async fn answer_by(
+    async fn respond_with(
         &self,
         broker: &Broker,
         client: &HttpClient,
@@ -96,7 +96,7 @@ impl Registry {
             String::from_utf8(body).map_err(|_| Error::new(Error::BAD_REQUEST, "The body is not UTF-8"))?;
         let target = head.uri.path_and_query().map_or("/", |target| target.as_str()).to_owned();
         let question = SchemaRequest { method: head.method.as_str().to_owned(), target, body };
-        Ok(broker.schemas.answer_client(&question, Some(&requester)).await)
+        Ok(broker.schemas.handle_client(&question, Some(&requester)).await)
     }
 }
 

@@ -459,8 +459,8 @@ impl Manager {
             let Some(state) = opening.topic.partition(opening.index) else { continue };
             let tp = TopicPartition::new(opening.topic.name.clone(), opening.index);
             let key = PartitionKey { topic_id: opening.topic.id, partition: opening.index };
-            let wished = self.moves.take_wish(key);
-            match placement.place(&tp, self.me.broker, state, wished.as_ref()) {
+            let preferred = self.moves.take_wish(key);
+            match placement.place(&tp, self.me.broker, state, preferred.as_ref()) {
                 Ok(dir) => opening.dir = Some(dir),
                 Err(reason) => error!(partition = %tp, "partition is not served: {reason}"),
             }

@@ -134,7 +134,7 @@ impl Moves {
     /// broker.
     pub fn wish(&self, partition: PartitionKey, to: Arc<LogDir>) {
         let mut state = self.state.lock();
-        state.preferred_dirs.retain(|(wished, _)| *wished != partition);
+        state.preferred_dirs.retain(|(preferred, _)| *preferred != partition);
         if state.preferred_dirs.len() >= MAX_PREFERRED_DIRS {
             state.preferred_dirs.pop_front();
         }
@@ -144,7 +144,7 @@ impl Moves {
     /// Removes and returns the preferred directory of a new partition, if a client set one.
     pub fn take_wish(&self, partition: PartitionKey) -> Option<Arc<LogDir>> {
         let mut state = self.state.lock();
-        let at = state.preferred_dirs.iter().position(|(wished, _)| *wished == partition)?;
+        let at = state.preferred_dirs.iter().position(|(preferred, _)| *preferred == partition)?;
         state.preferred_dirs.remove(at).map(|(_, to)| to)
     }
 

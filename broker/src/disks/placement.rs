@@ -51,7 +51,7 @@ impl<'a> Placement<'a> {
         tp: &TopicPartition,
         me: i32,
         state: &PartitionState,
-        wished: Option<&Arc<LogDir>>,
+        preferred: Option<&Arc<LogDir>>,
     ) -> Result<Arc<LogDir>, String> {
         if let ([only], false) = (self.choices.as_slice(), self.dirs.has_unavailable_dirs()) {
             return Ok(only.dir.clone());
@@ -61,7 +61,7 @@ impl<'a> Placement<'a> {
                 "the partition's log directory is unavailable: restore the directory, or delete the topic"
                     .to_owned(),
             ),
-            [] => self.choose(wished).ok_or_else(|| "no log directory is online".to_owned()),
+            [] => self.choose(preferred).ok_or_else(|| "no log directory is online".to_owned()),
             [one] => Ok((*one).clone()),
             several => {
                 if let Some(moved) = finish_move(several, tp) {
@@ -79,11 +79,11 @@ impl<'a> Placement<'a> {
 
     /// Chooses the preferred directory if it is online, else the one with the fewest bytes, then the fewest
     /// partitions. Full directories come last.
-    fn choose(&mut self, wished: Option<&Arc<LogDir>>) -> Option<Arc<LogDir>> {
-        let is_wished = |dir: &Arc<LogDir>| wished.is_some_and(|wished| Arc::ptr_eq(wished, dir));
+    fn choose(&mut self, preferred: Option<&Arc<LogDir>>) -> Option<Arc<LogDir>> {
+        let is_preferred = |dir: &Arc<LogDir>| preferred.is_some_and(|preferred| Arc::ptr_eq(preferred, dir));
         let fullness = |choice: &&mut Choice| {
             (
-                !is_wished(&choice.dir),
+                !is_preferred(&choice.dir),
                 choice.dir.is_full(),
                 choice.bytes / SIZE_GRANULARITY,
                 choice.partitions,

@@ -53,7 +53,7 @@ pub struct FetchParams {
     /// progress.
     pub waits_for_bucket: bool,
     /// The client's permissions.
-    pub rights: Permissions,
+    pub permissions: Permissions,
 }
 
 /// The result of reading one partition.
@@ -86,7 +86,7 @@ pub(super) struct Entry {
     pub(super) topic: TopicKey,
     pub(super) index: i32,
     pub(super) wanted: PartitionParams,
-    told: SentOffsets,
+    sent_offsets: SentOffsets,
     watched: Option<Weak<Partition>>,
     /// Cached result of authorizing the read.
     may_read: Option<bool>,
@@ -94,12 +94,12 @@ pub(super) struct Entry {
 
 impl Entry {
     pub(super) fn new(topic: TopicKey, index: i32, wanted: PartitionParams) -> Entry {
-        Entry { topic, index, wanted, told: SentOffsets::NOTHING, watched: None, may_read: None }
+        Entry { topic, index, wanted, sent_offsets: SentOffsets::NOTHING, watched: None, may_read: None }
     }
 
-    fn from(&self, asking: &FetchParams) -> FetchFrom {
+    fn from(&self, params: &FetchParams) -> FetchFrom {
         let PartitionParams { offset, leader_epoch, last_fetched_epoch, .. } = self.wanted;
-        let FetchParams { reach, any_replica, .. } = *asking;
+        let FetchParams { reach, any_replica, .. } = *params;
         FetchFrom { offset, leader_epoch, last_fetched_epoch, reach, any_replica }
     }
 
@@ -123,11 +123,11 @@ impl Entry {
 
     /// Checks that the client may read the topic, and caches the result until permissions change. An unknown
     /// topic ID passes this check, and fails later when the replica is looked up.
-    fn check_rights(&mut self, view: &View, rights: &Permissions) -> Result<(), PartitionError> {
+    fn check_permissions(&mut self, view: &View, permissions: &Permissions) -> Result<(), PartitionError> {
         if self.may_read.is_none()
             && let Some(topic) = self.topic_name(view)
         {
-            self.may_read = Some(rights.allow(AclOperation::Read, AclResourceType::Topic, &topic));
+            self.may_read = Some(permissions.allow(AclOperation::Read, AclResourceType::Topic, &topic));
         }
         if self.may_read == Some(false) { Err(PartitionError::unauthorized(self.index)) } else { Ok(()) }
     }
@@ -172,14 +172,14 @@ impl Entry {
     pub(super) fn read(
         &mut self,
         view: &View,
-        asking: &FetchParams,
+        params: &FetchParams,
         limits: ReadLimits,
         watch: Option<Watch<'_>>,
     ) -> Outcome {
-        self.check_rights(view, &asking.rights)?;
+        self.check_permissions(view, &params.permissions)?;
         let replica = self.watched_replica(view, watch)?;
-        let from = self.from(asking);
-        if let Some(nearby) = &asking.nearby
+        let from = self.from(params);
+        if let Some(nearby) = &params.nearby
             && let Some(nearer) = nearby.refer(view, &replica, from.offset)?
         {
             return Ok(Fetched { nearer: Some(nearer), ..replica.check_fetch(from)? });
@@ -188,8 +188,8 @@ impl Entry {
         if replica.may_be_ingress() {
             replica.check_in_sync()?;
         }
-        let found = convert::fetch(asking.version, &replica, from, limits)?;
-        if let Some(nearby) = &asking.nearby {
+        let found = convert::fetch(params.version, &replica, from, limits)?;
+        if let Some(nearby) = &params.nearby {
             nearby.count(&replica, found.records.len());
         }
         let aborted = replica.aborted(from, &found)?;
@@ -200,14 +200,14 @@ impl Entry {
     pub(super) fn available(
         &mut self,
         view: &View,
-        asking: &FetchParams,
+        params: &FetchParams,
         exact: bool,
         watch: Option<Watch<'_>>,
     ) -> Result<Available, PartitionError> {
-        self.check_rights(view, &asking.rights)?;
+        self.check_permissions(view, &params.permissions)?;
         let replica = self.watched_replica(view, watch)?;
-        let from = self.from(asking);
-        if let Some(nearby) = &asking.nearby {
+        let from = self.from(params);
+        if let Some(nearby) = &params.nearby {
             nearby.check_in_sync(&replica)?;
         }
         let found = replica.check_fetch(from)?;
@@ -252,7 +252,7 @@ impl Entry {
         let Ok(found) = outcome else {
             // Forget which offsets the client was sent, so that the first response after this error includes
             // them again.
-            self.told = SentOffsets::NOTHING;
+            self.sent_offsets = SentOffsets::NOTHING;
             return true;
         };
         let now = SentOffsets {
@@ -261,12 +261,12 @@ impl Entry {
             log_start_offset: found.log_start_offset,
         };
         if found.diverging.is_some() {
-            self.told = SentOffsets::NOTHING;
+            self.sent_offsets = SentOffsets::NOTHING;
             return true;
         }
-        let news = self.told != now;
-        self.told = now;
-        news || !found.records.is_empty() || found.nearer.is_some()
+        let changed = self.sent_offsets != now;
+        self.sent_offsets = now;
+        changed || !found.records.is_empty() || found.nearer.is_some()
     }
 
     /// Returns whether the next fetch may have data to return even if the partition does not change.

@@ -51,7 +51,7 @@ pub struct Nearby {
     is_here: bool,
     /// The consumer's connection, set only if the consumer sent no `client.rack` and its zone was derived
     /// from its IP address. Such a consumer may ignore redirects to a follower.
-    unasked: Option<Arc<Peer>>,
+    implicit_peer: Option<Arc<Peer>>,
     /// Whether the consumer opted in to follower fetching in Kafka's way: it sent `client.rack`, and the
     /// broker has `replica.selector.class` set. Any other consumer is redirected to a follower only if that
     /// follower's broker declares that it can serve such consumers (the `NEARBY_READS` feature).
@@ -72,13 +72,19 @@ impl Nearby {
             Some(ReplicaSelector::RackAware) | None => knows_clients,
         };
         let library = Library::of(peer);
-        let (zone, unasked) = match rack {
+        let (zone, implicit_peer) = match rack {
             "" if !by_address || peer.is_broker() || library == Library::Own => return None,
             "" => (geography.clients.zone_of(peer.remote.ip())?.clone(), Some(peer.clone())),
             rack => (Arc::from(rack), None),
         };
-        let is_chosen = unasked.is_none() && selector.is_some();
-        Some(Nearby { is_here: geography.own.as_ref() == Some(&zone), zone, unasked, is_chosen, library })
+        let is_chosen = implicit_peer.is_none() && selector.is_some();
+        Some(Nearby {
+            is_here: geography.own.as_ref() == Some(&zone),
+            zone,
+            implicit_peer,
+            is_chosen,
+            library,
+        })
     }
 
     /// Returns whether every fetch response must name this broker as the preferred read replica. kafka-python
@@ -120,7 +126,7 @@ impl Nearby {
                 || view.image.live_broker(*id).is_some_and(|broker| broker.features.level(NEARBY_READS) > 0)
         };
         let nearer = || replica.nearer_replica(&view.image, &self.zone, offset).filter(is_fit);
-        let Some(peer) = &self.unasked else { return nearer() };
+        let Some(peer) = &self.implicit_peer else { return nearer() };
         let (partition, now) = ((replica.topic_id.as_u128(), replica.index), Instant::now());
         let mut referrals = peer.referrals.lock();
         if referrals.are_ignored(partition, now) {
@@ -177,7 +183,7 @@ mod tests {
             let consumer = Nearby {
                 zone: "b".into(),
                 is_here: false,
-                unasked: None,
+                implicit_peer: None,
                 is_chosen,
                 library: Library::Other,
             };

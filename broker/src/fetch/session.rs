@@ -172,8 +172,8 @@ impl Session {
     }
 
     /// Returns the session's topics for which the client's Read permission still has to be checked.
-    pub fn undecided_topics(&self, view: &View, rights: &Permissions) -> Vec<Arc<str>> {
-        let all = self.decided != rights.stamp();
+    pub fn undecided_topics(&self, view: &View, permissions: &Permissions) -> Vec<Arc<str>> {
+        let all = self.decided != permissions.stamp();
         let entries = self.slots.iter().filter_map(|slot| slot.entry.as_ref());
         let mut topics: Vec<Arc<str>> = entries
             .filter(|entry| all || entry.is_undecided())
@@ -185,8 +185,8 @@ impl Session {
 
     /// If the client's permissions changed, queues all partitions to be authorized again, including idle
     /// ones.
-    fn reauthorize_if_changed(&mut self, rights: &Permissions) {
-        let stamp = rights.stamp();
+    fn reauthorize_if_changed(&mut self, permissions: &Permissions) {
+        let stamp = permissions.stamp();
         if std::mem::replace(&mut self.decided, stamp) == stamp {
             return;
         }
@@ -199,8 +199,8 @@ impl Session {
     }
 
     /// Brings the queue up to date. Call this before reading or measuring the queued partitions.
-    pub fn refresh(&mut self, rights: &Permissions) {
-        self.reauthorize_if_changed(rights);
+    pub fn refresh(&mut self, permissions: &Permissions) {
+        self.reauthorize_if_changed(permissions);
         self.collect();
         self.sweep();
     }
@@ -213,9 +213,9 @@ impl Session {
 
     /// Reads the partitions that are queued as possibly changed. If `all` is true, visits every partition
     /// even after the byte limit is reached.
-    pub fn read(&mut self, view: &View, asking: &FetchParams, all: bool) -> Round {
+    pub fn read(&mut self, view: &View, params: &FetchParams, all: bool) -> Round {
         let mut round = Round::default();
-        let mut left = asking.max_bytes;
+        let mut left = params.max_bytes;
         let mut in_memory = 0;
         for number in self.queue.iter().copied() {
             if left == 0 && round.bytes > 0 && !all {
@@ -226,23 +226,23 @@ impl Session {
             // raise its own limit to read it. Raising it would not help if the broker's limit is the lower
             // one, so send the whole batch in that case.
             let takes_whole =
-                asking.version >= FIRST_BATCH_WHOLE || entry.wanted.max_bytes > asking.max_bytes;
+                params.version >= FIRST_BATCH_WHOLE || entry.wanted.max_bytes > params.max_bytes;
             let limits = ReadLimits {
                 max_bytes: entry.wanted.max_bytes.min(left),
                 whole_batch: round.bytes == 0 && takes_whole,
-                in_memory: MOST_IN_MEMORY.min(asking.memory_bytes).saturating_sub(in_memory),
+                in_memory: MOST_IN_MEMORY.min(params.memory_bytes).saturating_sub(in_memory),
             };
             let watch = Watch { mailbox: &self.mailbox, slot: number };
-            let outcome = entry.read(view, asking, limits, self.watching.then_some(watch));
+            let outcome = entry.read(view, params, limits, self.watching.then_some(watch));
             let bytes = outcome.as_ref().map_or(0, |found| found.records.len());
             if outcome.as_ref().is_ok_and(|found| !matches!(found.records, Records::File(_))) {
                 in_memory += bytes;
             }
             round.bytes += bytes;
-            left = if in_memory < asking.memory_bytes { left.saturating_sub(bytes) } else { 0 };
+            left = if in_memory < params.memory_bytes { left.saturating_sub(bytes) } else { 0 };
             // If the records read so far fill the memory that one response may use, respond without waiting
             // for more.
-            round.is_urgent |= in_memory >= asking.memory_bytes;
+            round.is_urgent |= in_memory >= params.memory_bytes;
             match outcome.as_ref().map_err(|error| error.code) {
                 Ok(found) => round.is_urgent |= found.is_urgent(),
                 Err(UnknownTopicId | UnknownTopicOrPartition | TopicAuthorizationFailed) => {
@@ -257,13 +257,13 @@ impl Session {
     }
 
     /// Measures the queued partitions without reading their records. Stops once it has found `max_bytes`.
-    pub fn measure_queued(&mut self, view: &View, asking: &FetchParams, max_bytes: usize) -> Backlog {
+    pub fn measure_queued(&mut self, view: &View, params: &FetchParams, max_bytes: usize) -> Backlog {
         let mut backlog = Backlog::default();
         for number in self.queue.iter().copied() {
             let Some(entry) = entry_of(&mut self.slots, number) else { continue };
             let watch = self.watching.then_some(Watch { mailbox: &self.mailbox, slot: number });
             // The read that follows reports errors.
-            backlog.set(number, entry.available(view, asking, true, watch).unwrap_or(Available::Complete(0)));
+            backlog.set(number, entry.available(view, params, true, watch).unwrap_or(Available::Complete(0)));
             if backlog.bytes() >= max_bytes.max(1) {
                 break;
             }
@@ -272,26 +272,26 @@ impl Session {
     }
 
     /// Updates `backlog` for the partitions that have changed, and returns whether the fetch should read.
-    pub fn measure_changed(&mut self, view: &View, asking: &FetchParams, backlog: &mut Backlog) -> bool {
-        if self.decided != asking.rights.stamp() {
+    pub fn measure_changed(&mut self, view: &View, params: &FetchParams, backlog: &mut Backlog) -> bool {
+        if self.decided != params.permissions.stamp() {
             return true;
         }
         self.collect();
         for number in std::mem::take(&mut self.marked) {
             let Some(entry) = entry_of(&mut self.slots, number) else { continue };
             let watch = self.watching.then_some(Watch { mailbox: &self.mailbox, slot: number });
-            let Ok(available) = entry.available(view, asking, asking.min_bytes > 1, watch) else {
+            let Ok(available) = entry.available(view, params, params.min_bytes > 1, watch) else {
                 return true;
             };
             backlog.set(number, available);
         }
-        backlog.is_enough(asking.min_bytes, self.live)
+        backlog.is_enough(params.min_bytes, self.live)
     }
 
     /// Records the read results in `round` as sent, and returns the partitions for the response. If `all` is
     /// true, returns every partition. Otherwise returns only those that changed.
     pub fn commit(&mut self, round: Round, all: bool) -> Vec<PartitionResponse> {
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         // The partitions that got no records because the response was full. They go back to the front of the
         // queue, so that the next fetch reads them first.
         let mut starved = Vec::new();
@@ -300,7 +300,7 @@ impl Session {
             let Some(slot) = self.slot_mut(number) else { continue };
             slot.queued = false;
             let Some(entry) = &mut slot.entry else { continue };
-            let news = entry.record_response(&outcome);
+            let changed = entry.record_response(&outcome);
             if entry.has_more(&outcome) {
                 slot.queued = true;
                 match &outcome {
@@ -310,10 +310,10 @@ impl Session {
                     _ => self.queue.push_back(number),
                 }
             }
-            if (news || all)
+            if (changed || all)
                 && let Some(entry) = entry_of(&mut self.slots, number)
             {
-                answers.push(PartitionResponse {
+                responses.push(PartitionResponse {
                     topic: entry.topic.clone(),
                     index: entry.index,
                     offset: entry.wanted.offset,
@@ -322,7 +322,7 @@ impl Session {
             }
         }
         starved.into_iter().rev().for_each(|number| self.queue.push_front(number));
-        answers
+        responses
     }
 
     /// Adds the partitions that have changed since the last call to the read queue.

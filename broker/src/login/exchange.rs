@@ -77,13 +77,13 @@ impl Exchange {
             Exchange::ScramFirst(mechanism) => {
                 let find = |user: &str| mechanism.of_user(credentials(logins, user)?.as_ref()).cloned();
                 let nonce = salt_from(rand::random());
-                let (challenged, answer) =
+                let (challenged, response) =
                     Challenged::begin(mechanism, message, &nonce, &decoys(logins), find)?;
-                Ok(Step::Next(Exchange::ScramLast(Box::new(challenged)), answer))
+                Ok(Step::Next(Exchange::ScramLast(Box::new(challenged)), response))
             }
             Exchange::ScramLast(challenged) => {
-                let (user, answer) = challenged.finish(message)?;
-                Ok(Step::Done(Proven { principal: Principal::user(user), lifetime: None }, answer))
+                let (user, response) = challenged.finish(message)?;
+                Ok(Step::Done(Proven { principal: Principal::user(user), lifetime: None }, response))
             }
             Exchange::Bearer => {
                 let login = BearerLogin::parse(message)?;
@@ -104,8 +104,8 @@ impl Exchange {
 }
 
 /// Checks that the authorization ID, if any, is the token's principal.
-fn check_authorization_id(asked: Option<&str>, user: &str) -> Result<(), Denied> {
-    match asked {
+fn check_authorization_id(requested: Option<&str>, user: &str) -> Result<(), Denied> {
+    match requested {
         Some(other) if other != user => Err(Denied::openly(format!(
             "Authentication failed: Client requested an authorization id ({other}) that is different from the token's \
              principal name ({user})"

@@ -45,12 +45,12 @@ impl Logins {
     pub async fn log_in_by_http<'a>(
         self: &Arc<Self>,
         listeners: &[&'a ServedListener],
-        shown: Shown<'a>,
+        presented: Shown<'a>,
     ) -> Result<Admitted<'a>, Denied> {
         let mut refusal = None;
-        for secret in shown.authorization.map(read_credentials).unwrap_or_default() {
+        for secret in presented.authorization.map(read_credentials).unwrap_or_default() {
             for listener in listeners {
-                match self.check_secret(listener, &secret, shown.is_private).await {
+                match self.check_secret(listener, &secret, presented.is_private).await {
                     Some(Ok(Proven { principal, lifetime })) => {
                         return Ok(Admitted { listener, principal, lifetime });
                     }
@@ -62,10 +62,10 @@ impl Logins {
         if let Some(refusal) = refusal {
             return Err(refusal);
         }
-        if let Some(listener) = shown.certified_by
+        if let Some(listener) = presented.certified_by
             && let Some(way) = &listener.authentication
         {
-            let principal = certificate_principal(self, shown.peer, way)?;
+            let principal = certificate_principal(self, presented.peer, way)?;
             return Ok(Admitted { listener, principal, lifetime: None });
         }
         match listeners.iter().find(|listener| listener.authentication.is_none()) {

@@ -34,12 +34,12 @@ impl Https {
         let uri: Uri = place.parse().map_err(|error: InvalidUri| error.to_string())?;
         // Keep user info, which may include a password, out of error messages.
         let place = format!("{}{}", uri.host().unwrap_or_default(), uri.path());
-        let answer = self.0.get(uri).await.map_err(|error| format!("{place}: {}", error_chain(&error)))?;
-        let status = answer.status();
+        let response = self.0.get(uri).await.map_err(|error| format!("{place}: {}", error_chain(&error)))?;
+        let status = response.status();
         if !status.is_success() {
             return Err(format!("{place}: {status}"));
         }
-        let body = read_body(answer.into_body(), MAX_DOCUMENT).await;
+        let body = read_body(response.into_body(), MAX_DOCUMENT).await;
         body.map(Vec::from).map_err(|error| format!("{place}: {error}"))
     }
 }
@@ -72,8 +72,8 @@ mod tests {
                 let (socket, _) = listener.accept().await.unwrap();
                 let Ok(mut stream) = TlsAcceptor::from(config.clone()).accept(socket).await else { continue };
                 let _ = stream.read(&mut [0; 1024]).await;
-                let answer = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\n{}";
-                stream.write_all(answer).await.unwrap();
+                let response = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\n{}";
+                stream.write_all(response).await.unwrap();
             }
         });
         assert_eq!(Https::new(Some(&own)).unwrap().get(&place).await.unwrap(), b"{}");

@@ -56,7 +56,7 @@ pub struct Issuer {
     source: Source,
     keys: ArcSwap<Jwks>,
     /// Time of the last JWKS fetch.
-    asked: Mutex<Option<Instant>>,
+    last_fetch: Mutex<Option<Instant>>,
 }
 
 /// Source of an issuer's keys.
@@ -102,7 +102,7 @@ impl Issuer {
     }
 
     fn new(source: Source, known: Jwks) -> Issuer {
-        Issuer { source, keys: ArcSwap::from_pointee(known), asked: Mutex::default() }
+        Issuer { source, keys: ArcSwap::from_pointee(known), last_fetch: Mutex::default() }
     }
 
     /// Checks that the issuer has signed a token.
@@ -117,7 +117,7 @@ impl Issuer {
                 return known.map_err(VerifyError::Refused);
             }
         }
-        self.ask(MIN_FETCH_INTERVAL).await.map_err(VerifyError::NoKeys)?;
+        self.refresh_keys(MIN_FETCH_INTERVAL).await.map_err(VerifyError::NoKeys)?;
         let keys = self.keys.load();
         if keys.is_empty() {
             return Err(VerifyError::NoKeys(
@@ -130,13 +130,14 @@ impl Issuer {
     /// Starts a background fetch of the issuer's signing keys if the last fetch is older than
     /// `REFRESH_INTERVAL`.
     pub fn keep_fresh(self: &Arc<Self>) {
-        let is_fresh =
-            |asked: &Option<Instant>| asked.is_some_and(|asked| asked.elapsed() < REFRESH_INTERVAL);
+        let is_fresh = |last_fetch: &Option<Instant>| {
+            last_fetch.is_some_and(|last_fetch| last_fetch.elapsed() < REFRESH_INTERVAL)
+        };
         // If the lock is held, the keys are already being fetched, so do not start another fetch.
-        if self.asked.try_lock().is_ok_and(|asked| !is_fresh(&asked)) {
+        if self.last_fetch.try_lock().is_ok_and(|last_fetch| !is_fresh(&last_fetch)) {
             let issuer = self.clone();
             tokio::spawn(async move {
-                if let Err(error) = issuer.ask(REFRESH_INTERVAL).await {
+                if let Err(error) = issuer.refresh_keys(REFRESH_INTERVAL).await {
                     warn!(%error, "JWKS refresh failed; using cached keys");
                 }
             });
@@ -144,15 +145,15 @@ impl Issuer {
     }
 
     /// Fetches the issuer's signing keys, unless the last fetch was less than `pause` ago.
-    async fn ask(&self, pause: Duration) -> Result<(), String> {
-        let mut asked = self.asked.lock().await;
-        if asked.is_some_and(|asked| asked.elapsed() < pause) {
+    async fn refresh_keys(&self, pause: Duration) -> Result<(), String> {
+        let mut last_fetch = self.last_fetch.lock().await;
+        if last_fetch.is_some_and(|last_fetch| last_fetch.elapsed() < pause) {
             return Ok(());
         }
-        *asked = Some(Instant::now());
-        let answer = timeout(ISSUER_KEYS_TIMEOUT, self.source.keys()).await;
+        *last_fetch = Some(Instant::now());
+        let response = timeout(ISSUER_KEYS_TIMEOUT, self.source.keys()).await;
         let document =
-            answer.unwrap_or_else(|_| Err(format!("no response within {ISSUER_KEYS_TIMEOUT:?}")))?;
+            response.unwrap_or_else(|_| Err(format!("no response within {ISSUER_KEYS_TIMEOUT:?}")))?;
         let keys = Jwks::parse(&document).map_err(|error| format!("invalid JWKS: {error}"))?;
         if keys.is_empty() {
             return Err("the JWKS has no usable key".to_owned());

@@ -105,10 +105,10 @@ impl ApiServer {
         let spec =
             TokenReviewSpec { audiences: Some(vec![audience.to_owned()]), token: Some(token.to_owned()) };
         let review = TokenReview { spec, ..TokenReview::default() };
-        let answer = timeout(TOKEN_REVIEW_TIMEOUT, self.client.review(&review))
+        let response = timeout(TOKEN_REVIEW_TIMEOUT, self.client.review(&review))
             .await
             .unwrap_or_else(|_| Err("the request timed out".to_owned()));
-        let (answer, error) = match answer {
+        let (response, error) = match response {
             Ok(review) => (Some(review.status.unwrap_or_default()), None),
             Err(error) => (None, Some(error)),
         };
@@ -121,7 +121,7 @@ impl ApiServer {
             _ => {}
         }
         *skip_until = error.map(|_| Instant::now() + TOKEN_REVIEW_RETRY_DELAY);
-        answer
+        response
     }
 }
 

@@ -41,10 +41,10 @@ pub async fn serve(
     logins: Arc<Logins>,
     peer: Arc<Peer>,
 ) -> Result<(), hyper::Error> {
-    HTTP.serve(connection, |request| answer(&logins, &peer, request)).await
+    HTTP.serve(connection, |request| respond(&logins, &peer, request)).await
 }
 
-async fn answer(logins: &Logins, peer: &Peer, request: Request<Incoming>) -> Response<Full<Bytes>> {
+async fn respond(logins: &Logins, peer: &Peer, request: Request<Incoming>) -> Response<Full<Bytes>> {
     if request.uri().path() != PATH {
         return refused(StatusCode::NOT_FOUND, "invalid_request", "the token endpoint is /token");
     }
@@ -62,7 +62,7 @@ async fn answer(logins: &Logins, peer: &Peer, request: Request<Incoming>) -> Res
         Ok(Proven { lifetime, .. }) => {
             let seconds = lifetime.unwrap_or(Duration::MAX).as_secs();
             let body = json!({"access_token": token, "token_type": "Bearer", "expires_in": seconds});
-            json_answer(StatusCode::OK, &body)
+            json_response(StatusCode::OK, &body)
         }
         Err(reason) => {
             logins.refuse(peer, "the token endpoint", &reason);
@@ -90,10 +90,10 @@ fn asserted(form: &[u8]) -> Result<String, (&'static str, &'static str)> {
 }
 
 fn refused(status: StatusCode, error: &str, why: &str) -> Response<Full<Bytes>> {
-    json_answer(status, &json!({"error": error, "error_description": why}))
+    json_response(status, &json!({"error": error, "error_description": why}))
 }
 
-fn json_answer(status: StatusCode, body: &serde_json::Value) -> Response<Full<Bytes>> {
+fn json_response(status: StatusCode, body: &serde_json::Value) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::new(Bytes::from(body.to_string())));
     *response.status_mut() = status;
     let headers = response.headers_mut();

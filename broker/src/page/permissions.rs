@@ -45,14 +45,14 @@ pub fn explain(
         applicable.0.values().flatten().map(|acl| (acl.kind, &acl.name, acl.pattern, &acl.host)).collect();
     let resources = patterns.into_iter().map(|(kind, name, pattern, host)| {
         let address: IpAddr = host.parse().unwrap_or(Ipv4Addr::UNSPECIFIED.into());
-        let rights = match pattern {
+        let permissions = match pattern {
             AclPatternType::Prefix => acls.rights_for_prefix(address.to_canonical(), kind, name),
             AclPatternType::Literal => acls.rights(address.to_canonical(), kind, name),
         };
         let with = |verdict| {
             Operations::known_to(kind)
                 .iter()
-                .filter(|operation| rights.verdict(*operation) == verdict)
+                .filter(|operation| permissions.verdict(*operation) == verdict)
                 .collect::<Vec<_>>()
         };
         let matching = applicable.matching(kind, name, pattern, address);
@@ -63,7 +63,7 @@ pub fn explain(
             "host": host,
             "allowed": with(Verdict::Allowed),
             "denied": with(Verdict::Denied),
-            "rules": deciding_rules(&matching, kind, rights),
+            "rules": deciding_rules(&matching, kind, permissions),
         })
     });
     Ok(json!({
@@ -118,13 +118,14 @@ impl Applicable {
 }
 
 /// Attributes each allowed or denied operation to the first ACL that has the same verdict by itself.
-fn deciding_rules(matching: &[&Binding], kind: AclResourceType, rights: Rights) -> Vec<Value> {
+fn deciding_rules(matching: &[&Binding], kind: AclResourceType, permissions: Rights) -> Vec<Value> {
     let mut decided = BTreeMap::<_, Vec<_>>::new();
-    for operation in
-        Operations::known_to(kind).iter().filter(|operation| rights.verdict(*operation) != Verdict::Unsaid)
+    for operation in Operations::known_to(kind)
+        .iter()
+        .filter(|operation| permissions.verdict(*operation) != Verdict::Unsaid)
     {
         let verdict_of = |acl: &Binding| Rights::of_rule(acl.permission, &[acl.operation]).verdict(operation);
-        if let Some(acl) = matching.iter().find(|acl| verdict_of(acl) == rights.verdict(operation)) {
+        if let Some(acl) = matching.iter().find(|acl| verdict_of(acl) == permissions.verdict(operation)) {
             decided.entry(*acl).or_default().push(operation);
         }
     }

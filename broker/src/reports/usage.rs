@@ -10,9 +10,9 @@ use milena_storage::LogDirs;
 
 /// Returns current sizes, and the traffic since the last call. Blocks on file system calls.
 pub fn measure(node: &Node) -> Response {
-    let mut answer = Response { broker: node.id, epoch: node.epoch(), ..Response::default() };
+    let mut response = Response { broker: node.id, epoch: node.epoch(), ..Response::default() };
     if !node.is_ready() {
-        return answer;
+        return response;
     }
     // With the rack-aware replica selector, consumers read from a replica in their own rack, no matter which
     // broker is the leader. Moving the leadership would not move their traffic, so do not count it as leader
@@ -23,8 +23,8 @@ pub fn measure(node: &Node) -> Response {
     for replica in view.hosted.replicas() {
         let (size, rates) = (replica.reader().size_in_bytes(), replica.traffic.take_rates(now));
         let all = rates.produced.saturating_add(rates.fetched);
-        answer.logs = answer.logs.saturating_add(size);
-        answer.traffic = answer.traffic.saturating_add(all);
+        response.logs = response.logs.saturating_add(size);
+        response.traffic = response.traffic.saturating_add(all);
         let traffic = match (replica.is_leader(), readers_stay) {
             (false, _) => 0,
             (true, true) => rates.produced,
@@ -35,19 +35,19 @@ pub fn measure(node: &Node) -> Response {
             }
             (true, false) => all,
         };
-        answer.origins.extend(origin(replica, size, &rates, &geography));
-        answer.partitions.push(PartitionUsage {
+        response.origins.extend(origin(replica, size, &rates, &geography));
+        response.partitions.push(PartitionUsage {
             topic: replica.topic_id,
             partition: replica.index,
             size,
             traffic,
         });
     }
-    answer.partitions = heaviest(answer.partitions);
-    answer.origins = notable(answer.origins, &answer.partitions);
-    answer.full = node.dirs.in_service().any(|dir| dir.is_full());
-    answer.disks = file_systems(&node.dirs).unwrap_or_default();
-    answer
+    response.partitions = heaviest(response.partitions);
+    response.origins = notable(response.origins, &response.partitions);
+    response.full = node.dirs.in_service().any(|dir| dir.is_full());
+    response.disks = file_systems(&node.dirs).unwrap_or_default();
+    response
 }
 
 /// Returns the zone that produces more than half of a leader's inbound bytes, if any.

@@ -52,7 +52,7 @@ impl ControlCommand {
 /// A command and the channel for its result.
 pub struct Request {
     pub order: ControlCommand,
-    pub answer: oneshot::Sender<Result<String, String>>,
+    pub reply: oneshot::Sender<Result<String, String>>,
 }
 
 /// Accepts commands for the life of the process. Failing to bind the socket is not fatal.
@@ -104,9 +104,9 @@ async fn serve(stream: UnixStream, orders: &mpsc::Sender<Request>) -> std::io::R
     let said = match ControlCommand::parse(&line) {
         None => Err("unknown command; expected one of: stop BROKER, start BROKER, brokers".to_owned()),
         Some(order) => {
-            let (answer, answered) = oneshot::channel();
-            let _ = orders.send(Request { order, answer }).await;
-            answered.await.unwrap_or_else(|_| Err("the broker process is stopping".to_owned()))
+            let (reply, receiver) = oneshot::channel();
+            let _ = orders.send(Request { order, reply }).await;
+            receiver.await.unwrap_or_else(|_| Err("the broker process is stopping".to_owned()))
         }
     };
     let text = match said {

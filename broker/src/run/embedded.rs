@@ -125,8 +125,8 @@ pub async fn serve(
             "spec.objectStorage, restoreFrom and copyOf are ignored in standalone mode; use --object-storage instead"
         );
     }
-    if let (None, Some(asked)) = (cli.zookeeper_listen, &embedded.cluster().spec.zookeeper) {
-        cli.zookeeper_listen = Some((cli.listen.ip(), asked.port).into());
+    if let (None, Some(requested)) = (cli.zookeeper_listen, &embedded.cluster().spec.zookeeper) {
+        cli.zookeeper_listen = Some((cli.listen.ip(), requested.port).into());
     }
     if cli.zookeeper_listen.is_some() && embedded.cluster().spec.authorization.is_some() {
         return Err("--zookeeper-listen (or spec.zookeeper) cannot be combined with spec.authorization of the KafkaCluster: \
@@ -207,7 +207,7 @@ pub async fn serve(
             },
             Some(request) = orders.recv() => {
                 // A failed send is ignored, because the process that sent the command may have exited.
-                let _ = request.answer.send(fleet.execute(request.order).await);
+                let _ = request.reply.send(fleet.execute(request.order).await);
             }
             () = embedded.until_due() => fleet.decide(),
         }

@@ -212,9 +212,9 @@ mod tests {
             let started = started(&[(RESTART, "60")], &[]).in_cluster(image);
             started.layers(1, image).in_force().text(RESTART).to_owned()
         };
-        let shown = image(&[(RESTART, "70")], &[]);
-        assert_eq!(start(&shown), "70", "somebody has written another ConfigMap");
-        assert_eq!(start(&ClusterImage { from_memory: true, ..shown }), "60");
+        let published = image(&[(RESTART, "70")], &[]);
+        assert_eq!(start(&published), "70", "somebody has written another ConfigMap");
+        assert_eq!(start(&ClusterImage { from_memory: true, ..published }), "60");
         assert_eq!(start(&ClusterImage::default()), "60");
     }
 

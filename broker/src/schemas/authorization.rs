@@ -15,47 +15,47 @@ const MAX_ROUNDS: usize = 5;
 
 type Need = (AclOperation, AclResourceType, String);
 
-/// Handles a schema registry request by calling `answer`, which gets a function that checks the requester's
+/// Handles a schema registry request by calling `response`, which gets a function that checks the requester's
 /// permissions. If `requester` is `None`, everything is allowed.
 pub async fn decide(
     node: &Node,
     requester: Option<&Requester>,
     request: &Request,
-    answer: &(dyn Fn(Rights<'_>) -> Outcome + Sync),
+    response: &(dyn Fn(Rights<'_>) -> Outcome + Sync),
 ) -> Outcome {
-    let rights = requester.map(|requester| requester.rights(&node.authorizer)).unwrap_or_default();
-    if rights.is_unrestricted() {
+    let permissions = requester.map(|requester| requester.rights(&node.authorizer)).unwrap_or_default();
+    if permissions.is_unrestricted() {
         let _turn = lock_for_parsing(request).await;
-        return answer(&|_, _| true);
+        return response(&|_, _| true);
     }
     let mut round = 0;
     loop {
         let (outcome, mut denied) = {
             let _turn = lock_for_parsing(request).await;
             let denied = RefCell::<Vec<Need>>::default();
-            let outcome = answer(&|access, subject| {
+            let outcome = response(&|access, subject| {
                 let (operation, kind, name) = need(access, subject);
-                let is_allowed = rights.would_allow(operation, kind, name);
+                let is_allowed = permissions.would_allow(operation, kind, name);
                 denied.borrow_mut().extend((!is_allowed).then(|| (operation, kind, name.to_owned())));
                 is_allowed
             });
             (outcome, denied.into_inner())
         };
         let last = denied.last().cloned();
-        denied.retain(|(operation, kind, name)| rights.needs_review(*operation, *kind, [name.as_str()]));
+        denied.retain(|(operation, kind, name)| permissions.needs_review(*operation, *kind, [name.as_str()]));
         round += 1;
         if denied.is_empty() || round == MAX_ROUNDS {
             if let Some((operation, kind, name)) = last.filter(|_| outcome.reply.status == 403) {
                 // Repeat the check that was denied, this time with `allow`, which writes the denial to the
                 // audit log.
-                rights.allow(operation, kind, &name);
+                permissions.allow(operation, kind, &name);
             }
             return outcome;
         }
         while let Some(&(operation, kind, _)) = denied.first() {
             let alike = denied.iter().filter(|other| (other.0, other.1) == (operation, kind));
             let names: Vec<&str> = alike.map(|other| other.2.as_str()).collect();
-            rights.review_access(operation, kind, names).await;
+            permissions.review_access(operation, kind, names).await;
             denied.retain(|other| (other.0, other.1) != (operation, kind));
         }
     }

@@ -67,7 +67,7 @@ impl Source {
 
     /// Returns the high watermark. Fails while a new leader does not know it yet (safety rule 4).
     pub async fn committed_end(&self, peers: &Peers) -> Result<i64, Error> {
-        let Some(replica) = &self.replica else { return self.ask_offset(peers, LATEST).await };
+        let Some(replica) = &self.replica else { return self.fetch_offset(peers, LATEST).await };
         let end = replica.latest_offset(Reach::HighWatermark).map_err(unavailable)?;
         replica.check_epoch(self.leader_epoch).map_err(unavailable)?;
         Ok(end.offset)
@@ -77,13 +77,13 @@ impl Source {
     pub async fn start(&self, peers: &Peers) -> Result<i64, Error> {
         match &self.replica {
             Some(replica) => Ok(replica.earliest_offset().map_err(unavailable)?.offset),
-            None => self.ask_offset(peers, EARLIEST).await,
+            None => self.fetch_offset(peers, EARLIEST).await,
         }
     }
 
     /// Reads committed batches, starting with the one that contains `offset`.
     pub async fn read(&self, peers: &Peers, offset: i64) -> Result<Bytes, Error> {
-        let Some(replica) = &self.replica else { return self.ask_records(peers, offset).await };
+        let Some(replica) = &self.replica else { return self.fetch_records(peers, offset).await };
         let (leader_epoch, reach) = (self.leader_epoch, Reach::HighWatermark);
         let from = FetchFrom { offset, leader_epoch, last_fetched_epoch: -1, reach, any_replica: false };
         let max_bytes = usize::try_from(READ_BYTES).unwrap_or(0);
@@ -91,29 +91,29 @@ impl Source {
         Ok(replica.fetch_in_memory(from, limits).map_err(unavailable)?.1)
     }
 
-    async fn ask_offset(&self, peers: &Peers, timestamp: i64) -> Result<i64, Error> {
+    async fn fetch_offset(&self, peers: &Peers, timestamp: i64) -> Result<i64, Error> {
         let partition = ListOffsetsPartition::default()
             .with_current_leader_epoch(self.leader_epoch)
             .with_timestamp(timestamp);
         let topic = ListOffsetsTopic::default().with_name(topic_name()).with_partitions(vec![partition]);
         let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
-        let answer = peers.ask(self.leader, LIST_OFFSETS_VERSION, &request, LEADER_TIMEOUT).await;
-        let answer = answer.map_err(|why| self.failed(&why))?;
-        let found = answer.topics.first().and_then(|topic| topic.partitions.first());
+        let response = peers.ask(self.leader, LIST_OFFSETS_VERSION, &request, LEADER_TIMEOUT).await;
+        let response = response.map_err(|why| self.failed(&why))?;
+        let found = response.topics.first().and_then(|topic| topic.partitions.first());
         let found = found.ok_or_else(|| self.failed(&"empty response"))?;
         self.check_code(found.error_code).map(|()| found.offset)
     }
 
-    async fn ask_records(&self, peers: &Peers, offset: i64) -> Result<Bytes, Error> {
+    async fn fetch_records(&self, peers: &Peers, offset: i64) -> Result<Bytes, Error> {
         let partition = FetchPartition::default()
             .with_current_leader_epoch(self.leader_epoch)
             .with_fetch_offset(offset)
             .with_partition_max_bytes(READ_BYTES);
         let topic = FetchTopic::default().with_topic(topic_name()).with_partitions(vec![partition]);
         let request = FetchRequest::default().with_max_bytes(READ_BYTES).with_topics(vec![topic]);
-        let answer = peers.ask(self.leader, FETCH_VERSION, &request, LEADER_TIMEOUT).await;
-        let answer = answer.map_err(|why| self.failed(&why))?;
-        let found = answer.responses.first().and_then(|topic| topic.partitions.first());
+        let response = peers.ask(self.leader, FETCH_VERSION, &request, LEADER_TIMEOUT).await;
+        let response = response.map_err(|why| self.failed(&why))?;
+        let found = response.responses.first().and_then(|topic| topic.partitions.first());
         let found = found.ok_or_else(|| self.failed(&"empty response"))?;
         self.check_code(found.error_code).map(|()| found.records.clone().unwrap_or_default())
     }

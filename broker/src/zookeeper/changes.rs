@@ -56,9 +56,9 @@ impl Caller<'_> {
 ///
 /// # Errors
 /// The closest ZooKeeper error code. The details are logged, because the protocol cannot carry them.
-pub async fn apply_change(node: &Node, wish: &ClusterChange, from: SocketAddr) -> Result<(), Code> {
+pub async fn apply_change(node: &Node, change: &ClusterChange, from: SocketAddr) -> Result<(), Code> {
     let by = Caller { node, from };
-    let done = match wish {
+    let done = match change {
         ClusterChange::CreateTopic(name, assignment, config) => {
             create_topic(by, name, assignment, config).await
         }
@@ -103,13 +103,13 @@ async fn create_topic(
     assignment: &Assignment,
     config: &Config,
 ) -> Result<(), Refusal> {
-    let asked = TopicRequest {
+    let request = TopicRequest {
         name: name.to_owned(),
         assignment: assignment.iter().map(|(index, replicas)| (*index, replicas.clone())).collect(),
         config: to_settings(config),
         ..TopicRequest::default()
     };
-    let made = topics::create(by.node, topics::check_new(by.node, asked)?, WAIT).await.map(drop);
+    let made = topics::create(by.node, topics::check_new(by.node, request)?, WAIT).await.map(drop);
     by.changed_topic(made, AclOperation::Create, name, Some(assignment))
 }
 

@@ -123,9 +123,9 @@ mod tests {
 
     /// Returns the endpoints that broker 1 advertises to a client at the address `remote`, as
     /// `PROTOCOL://HOST:PORT`.
-    fn told(picture: &ClusterView, remote: &str) -> Vec<String> {
+    fn advertised_endpoints(view: &ClusterView, remote: &str) -> Vec<String> {
         let client = Client { remote: remote.parse().unwrap(), local: "127.0.0.1:2181".parse().unwrap() };
-        let broker = picture.broker(1, &client).unwrap();
+        let broker = view.broker(1, &client).unwrap();
         broker.endpoints.iter().map(|one| format!("{}://{}:{}", one.protocol, one.host, one.port)).collect()
     }
 
@@ -138,10 +138,13 @@ mod tests {
         image.brokers.insert(1, BrokerInfo { host, ..broker_info(true) });
         image.brokers.insert(2, broker_info(false));
         let advertised = Advertised::ForwardedOnLoopback;
-        let picture = ClusterView { image: Arc::new(image), advertised, control: control.clone() };
-        assert_eq!(picture.brokers(), [1]);
-        assert_eq!(told(&picture, "127.0.0.1:40000"), ["PLAINTEXT://localhost:9093"]);
-        assert_eq!(told(&picture, "10.98.1.7:40000"), ["PLAINTEXT://demo-broker-1.default.svc:9092"]);
+        let view = ClusterView { image: Arc::new(image), advertised, control: control.clone() };
+        assert_eq!(view.brokers(), [1]);
+        assert_eq!(advertised_endpoints(&view, "127.0.0.1:40000"), ["PLAINTEXT://localhost:9093"]);
+        assert_eq!(
+            advertised_endpoints(&view, "10.98.1.7:40000"),
+            ["PLAINTEXT://demo-broker-1.default.svc:9092"]
+        );
 
         let address = HostPort { host: "demo-broker-1.default.svc".to_owned(), port: 9200 };
         let tls =
@@ -156,7 +159,10 @@ mod tests {
         let listeners = vec![secure.clone(), ServedListener { port: 9300, ..secure }];
         let served = Some(Arc::new(ServedListeners { listeners }));
         control.set_listeners(1, WantedListeners { served, refused: None });
-        assert_eq!(told(&picture, "127.0.0.1:40000"), ["SASL_SSL://localhost:9201"]);
-        assert_eq!(told(&picture, "10.98.1.7:40000"), ["SASL_SSL://demo-broker-1.default.svc:9200"]);
+        assert_eq!(advertised_endpoints(&view, "127.0.0.1:40000"), ["SASL_SSL://localhost:9201"]);
+        assert_eq!(
+            advertised_endpoints(&view, "10.98.1.7:40000"),
+            ["SASL_SSL://demo-broker-1.default.svc:9200"]
+        );
     }
 }

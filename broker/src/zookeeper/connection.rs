@@ -69,16 +69,16 @@ impl Shared {
             if (pending.is_none() || is_ping(&received))
                 && let Some(frame) = take_frame(&mut received)?
             {
-                let asked = self.with(|server, now| server.receive(id, &frame, now));
-                if let Some(asked) = asked.map_err(invalid)? {
-                    pending = Some(self.start_change(asked, from));
+                let request = self.with(|server, now| server.receive(id, &frame, now));
+                if let Some(request) = request.map_err(invalid)? {
+                    pending = Some(self.start_change(request, from));
                 }
                 continue;
             }
             let _buffer = self.reserve_buffer(&mut received)?;
             let done = async {
                 match &mut pending {
-                    Some(wish) => wish.await,
+                    Some(change) => change.await,
                     None => std::future::pending().await,
                 }
             };
@@ -87,9 +87,9 @@ impl Shared {
                     Some(frame) => send(&connection, &frame).await?,
                     None => return connection.shutdown().await,
                 },
-                (asked, outcome) = done => {
+                (request, outcome) = done => {
                     pending = None;
-                    self.with(|server, now| server.answer(asked, outcome, now));
+                    self.with(|server, now| server.answer(request, outcome, now));
                 }
                 read = connection.read_buf(&mut received), if received.len() <= HEAD + MAX_FRAME => if read? == 0 {
                     return Ok(());
@@ -108,9 +108,9 @@ impl Shared {
     ) -> io::Result<bool> {
         loop {
             if let Some(word) = received.first_chunk()
-                && let Some(answer) = self.with(|server, _| server.word(*word))
+                && let Some(response) = self.with(|server, _| server.word(*word))
             {
-                send(connection, answer.as_bytes()).await?;
+                send(connection, response.as_bytes()).await?;
                 connection.shutdown().await?;
                 return Ok(false);
             }
@@ -138,14 +138,14 @@ impl Shared {
     }
 
     /// Starts the change that a ZooKeeper client requested, such as creating a topic or altering a config.
-    fn start_change(&self, asked: PendingRequest, from: SocketAddr) -> Pending {
+    fn start_change(&self, request: PendingRequest, from: SocketAddr) -> Pending {
         let broker = (self.serving)();
         Box::pin(async move {
             let outcome = match broker {
-                Some(broker) => apply_change(&broker, &asked.wish, from).await,
+                Some(broker) => apply_change(&broker, &request.wish, from).await,
                 None => Err(Code::SystemError),
             };
-            (asked, outcome)
+            (request, outcome)
         })
     }
 }

@@ -68,11 +68,11 @@ impl Scene {
         let [next_one, third_one] = others;
         drop(third_one);
         let (mut writer, mut reader) = (old.connect(), old.connect());
-        let asked = || (old.asked("Produce"), old.asked("Fetch"));
-        let before = asked();
+        let request_counts = || (old.asked("Produce"), old.asked("Fetch"));
+        let before = request_counts();
         let writes = thread::spawn(move || produce(&mut writer, topic));
         let reads = thread::spawn(move || fetch(&mut reader, topic));
-        wait_for("both requests have arrived", async || match asked() {
+        wait_for("both requests have arrived", async || match request_counts() {
             now if now == (before.0 + 1, before.1 + 1) => Ok(()),
             now => Err(now),
         })
@@ -150,8 +150,8 @@ pub fn produce(client: &mut Client, topic: Uuid) -> (i16, i32, i32) {
     let topic = TopicProduceData::default().with_topic_id(topic).with_partition_data(vec![data]);
     let request =
         ProduceRequest::default().with_acks(-1).with_timeout_ms(LONG_TIMEOUT_MS).with_topic_data(vec![topic]);
-    let answer: ProduceResponse = client.ask(13, &request);
-    let partition = &answer.responses[0].partition_responses[0];
+    let response: ProduceResponse = client.ask(13, &request);
+    let partition = &response.responses[0].partition_responses[0];
     let leader = &partition.current_leader;
     (partition.error_code, leader.leader_id.0, leader.leader_epoch)
 }
@@ -169,8 +169,8 @@ fn fetch(client: &mut Client, topic: Uuid) -> (i16, i32, i32) {
         .with_min_bytes(1)
         .with_session_epoch(-1)
         .with_topics(vec![topic]);
-    let answer: FetchResponse = client.ask(16, &request);
-    let partition = &answer.responses[0].partitions[0];
+    let response: FetchResponse = client.ask(16, &request);
+    let partition = &response.responses[0].partitions[0];
     let leader = &partition.current_leader;
     (partition.error_code, leader.leader_id.0, leader.leader_epoch)
 }
@@ -178,7 +178,7 @@ fn fetch(client: &mut Client, topic: Uuid) -> (i16, i32, i32) {
 /// Returns the leader and leader epoch in this broker's metadata.
 fn leader_by(client: &mut Client) -> (i32, i32) {
     let wanted = MetadataRequestTopic::default().with_name(Some(name("moved")));
-    let answer = client.ask(9, &MetadataRequest::default().with_topics(Some(vec![wanted])));
-    let partition = &answer.topics[0].partitions[0];
+    let response = client.ask(9, &MetadataRequest::default().with_topics(Some(vec![wanted])));
+    let partition = &response.topics[0].partitions[0];
     (partition.leader_id.0, partition.leader_epoch)
 }

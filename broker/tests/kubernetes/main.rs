@@ -168,9 +168,9 @@ async fn restart_without_the_kafka_cluster_keeps_authorization_and_listeners() {
 /// Submits ISR changes and returns their outcomes in order.
 async fn change_isr(broker: &Kubernetes, changes: Vec<IsrChange>) -> Vec<Outcome> {
     let mut outcomes = vec![None; changes.len()];
-    let answered =
+    let assert_outcome =
         |index: usize, outcome| assert_eq!(outcomes[index].replace(outcome), None, "{index} twice");
-    broker.change_isr(changes, Box::new(answered)).await;
+    broker.change_isr(changes, Box::new(assert_outcome)).await;
     outcomes.into_iter().map(|outcome| outcome.expect("an outcome of each")).collect()
 }
 

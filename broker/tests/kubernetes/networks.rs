@@ -43,11 +43,11 @@ impl Scene {
             for port in first..first + 4 {
                 wait_for("the port is open", async || TcpStream::connect((host, port))).await;
             }
-            let told = wait_for("it is served", async || {
-                told(&mut Client::over(TcpStream::connect((host, port)).unwrap()))
+            let advertised = wait_for("it is served", async || {
+                advertised_host(&mut Client::over(TcpStream::connect((host, port)).unwrap()))
             })
             .await;
-            assert_eq!(told, "localhost", "a port-forward from {host}");
+            assert_eq!(advertised, "localhost", "a port-forward from {host}");
         }
 
         let through_sidecar = |_| {
@@ -58,13 +58,13 @@ impl Scene {
         };
         let mut clients: Vec<Client> = (0..5).map(through_sidecar).collect();
         for client in &mut clients {
-            assert_eq!(told(client), Ok(format!("demo-broker-{BROKER}.default.svc")));
+            assert_eq!(advertised_host(client), Ok(format!("demo-broker-{BROKER}.default.svc")));
         }
     }
 }
 
 /// Returns the host that the broker advertises to this client.
-fn told(client: &mut Client) -> Result<String, &'static str> {
+fn advertised_host(client: &mut Client) -> Result<String, &'static str> {
     let request = MetadataRequest::default().with_topics(Some(Vec::new()));
     client.ask_raw(9, &request).ok_or("the connection is refused")?;
     let brokers = client.ask(9, &request).brokers;

@@ -93,15 +93,15 @@ impl Scene {
         self.api::<KafkaCluster>().delete("demo", &gone).await.unwrap();
         self.make_cluster().await;
         process.kill_change_restart(|_| {});
-        let answer = wait_for("it knows its cluster", async || {
-            let answer = self.disk_topics(port).await?;
-            if answer.topics.is_some() { Ok(answer) } else { Err(format!("{answer:?}")) }
+        let response = wait_for("it knows its cluster", async || {
+            let response = self.disk_topics(port).await?;
+            if response.topics.is_some() { Ok(response) } else { Err(format!("{response:?}")) }
         })
         .await;
-        let topics = answer.topics.unwrap();
+        let topics = response.topics.unwrap();
         let served = &topics[&id];
         assert_eq!((served.name.as_str(), served.partitions, &served.logs), ("served", 1, &[0].into()));
-        assert_eq!((answer.broker, served.in_sync.keys().copied().collect()), (1, vec![1]));
+        assert_eq!((response.broker, served.in_sync.keys().copied().collect()), (1, vec![1]));
         assert!(topics[&later].logs.is_empty() && topics[&later].in_sync.contains_key(&0), "{topics:?}");
         // If the KafkaTopic is re-created with the topic's old ID, the broker serves the log that is on its
         // disk.
@@ -120,19 +120,19 @@ impl Scene {
 
     /// Returns the topics that are in the broker's log directories but not served.
     pub async fn disk_topics(&self, port: u16) -> Result<disk_topics::Response, String> {
-        let frame = self.ask_as_operator(port, &disk_topics::Request::default().encode()).await?;
+        let frame = self.call_as_operator(port, &disk_topics::Request::default().encode()).await?;
         Ok(disk_topics::Response::decode(&frame).unwrap())
     }
 
     /// Sends a request to broker 1 as the operator, and returns the response. First puts a new operator key
     /// into the broker's Lease, so that the broker accepts the connection.
-    pub async fn ask_as_operator(&self, port: u16, question: &[u8]) -> Result<Vec<u8>, String> {
+    pub async fn call_as_operator(&self, port: u16, question: &[u8]) -> Result<Vec<u8>, String> {
         let lease = self.api::<Lease>().get_opt("demo-1").await.unwrap().ok_or("no Lease")?;
         let (key, epoch) = (KeyPair::generate().unwrap(), lease.spec.unwrap().lease_transitions.unwrap());
         let note = json!({ names::OPERATOR_KEY: operator_annotation(key.public(), epoch) });
         let note = Patch::Merge(json!({ "metadata": { "annotations": note } }));
         self.api::<Lease>().patch("demo-1", &PatchParams::default(), &note).await.unwrap();
-        let asked = async {
+        let pending = async {
             let tcp = TcpStream::connect(("127.0.0.1", port)).await?;
             let connector = TlsConnector::from(Tls::new(&key).unwrap().client);
             let mut stream = connector.connect(Tls::server_name().unwrap(), tcp).await?;
@@ -141,7 +141,7 @@ impl Scene {
             stream.flush().await?;
             read_frame(&mut stream, MAX_FRAME).await
         };
-        asked.await.map_err(|error: std::io::Error| error.to_string())
+        pending.await.map_err(|error: std::io::Error| error.to_string())
     }
 
     /// The volume is backed up between two runs of the broker, and restored after the second run.
@@ -227,8 +227,8 @@ fn leader_epoch(process: &Process, topic: &'static str) -> Option<i32> {
     let wanted = MetadataRequestTopic::default().with_name(Some(TopicName(StrBytes::from_static_str(topic))));
     let request =
         MetadataRequest::default().with_topics(Some(vec![wanted])).with_allow_auto_topic_creation(false);
-    let answer = process.connect().ask(9, &request);
-    answer.topics[0].partitions.first().map(|partition| partition.leader_epoch)
+    let response = process.connect().ask(9, &request);
+    response.topics[0].partitions.first().map(|partition| partition.leader_epoch)
 }
 
 /// Returns the error code and latest offset of the topic `served`.
@@ -237,7 +237,7 @@ fn list_offset(client: &mut Client) -> (i16, i64) {
     let name = TopicName(StrBytes::from_static_str("served"));
     let topic = ListOffsetsTopic::default().with_name(name).with_partitions(vec![partition]);
     let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
-    let answer = client.ask(5, &request);
-    let partition = &answer.topics[0].partitions[0];
+    let response = client.ask(5, &request);
+    let partition = &response.topics[0].partitions[0];
     (partition.error_code, partition.offset)
 }

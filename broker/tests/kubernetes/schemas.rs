@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// Returns the response's status and JSON body. The body is null if the registry does not respond yet.
-fn ask(port: u16, token: &str, line: &str, body: &str) -> (u16, Value) {
+fn send_request(port: u16, token: &str, line: &str, body: &str) -> (u16, Value) {
     let exchange = || {
         let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
         let length = body.len();
@@ -33,9 +33,9 @@ fn ask(port: u16, token: &str, line: &str, body: &str) -> (u16, Value) {
             "{line} HTTP/1.0\r\nAuthorization: Bearer {token}\r\nContent-Length: {length}\r\n\r\n{body}"
         )
         .ok()?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).ok()?;
-        let (head, body) = answer.split_once("\r\n\r\n")?;
+        let mut response = String::new();
+        stream.read_to_string(&mut response).ok()?;
+        let (head, body) = response.split_once("\r\n\r\n")?;
         Some((head.split(' ').nth(1)?.parse().ok()?, serde_json::from_str(body).ok()?))
     };
     exchange().unwrap_or_default()
@@ -91,12 +91,12 @@ async fn subject_access_follows_topic_permissions() {
     let target = "/subjects/salaries-value/versions".to_owned();
     let question = Request { method: "POST".to_owned(), target, body: schema("long") }.encode();
     wait_for("the operator has registered a schema", async || {
-        let answer = Response::decode(&scene.ask_as_operator(internal_port, &question).await?).unwrap();
-        if answer.status == 200 { Ok(()) } else { Err(answer.body) }
+        let response = Response::decode(&scene.call_as_operator(internal_port, &question).await?).unwrap();
+        if response.status == 200 { Ok(()) } else { Err(response.body) }
     })
     .await;
 
-    wait_for("another token is refused", async || match ask(port, "other", "GET /subjects", "") {
+    wait_for("another token is refused", async || match send_request(port, "other", "GET /subjects", "") {
         (401, _) => Ok(()),
         got => Err(got),
     })
@@ -110,7 +110,7 @@ async fn subject_access_follows_topic_permissions() {
         ("DELETE /subjects/orders-value?permanent=true", String::new(), 403, None),
     ] {
         wait_for(line, async || {
-            let got = ask(port, &token, line, &body);
+            let got = send_request(port, &token, line, &body);
             if got.0 == status && expected.as_ref().is_none_or(|json| *json == got.1) {
                 Ok(())
             } else {

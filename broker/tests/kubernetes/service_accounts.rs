@@ -29,8 +29,8 @@ pub async fn token(plane: &ControlPlane, audience: &str) -> String {
     let accounts: Api<ServiceAccount> = Api::namespaced(plane.client.clone(), "default");
     let spec = TokenRequestSpec { audiences: vec![audience.to_owned()], ..TokenRequestSpec::default() };
     let request = TokenRequest { spec, ..TokenRequest::default() };
-    let answer = accounts.create_token_request("orders", &PostParams::default(), &request).await.unwrap();
-    answer.status.unwrap().token
+    let response = accounts.create_token_request("orders", &PostParams::default(), &request).await.unwrap();
+    response.status.unwrap().token
 }
 
 pub async fn make_account(plane: &ControlPlane) {

@@ -23,9 +23,9 @@ use crate::scene::{Scene, wait_for};
 fn latest(client: &mut Client, topic: &str) -> (i16, i64) {
     let partition = ListOffsetsPartition::default().with_partition_index(0).with_timestamp(-1);
     let topic = ListOffsetsTopic::default().with_name(name(topic)).with_partitions(vec![partition]);
-    let answer =
+    let response =
         client.ask(5, &ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]));
-    let partition = &answer.topics[0].partitions[0];
+    let partition = &response.topics[0].partitions[0];
     (partition.error_code, partition.offset)
 }
 
@@ -38,14 +38,15 @@ async fn ends(process: &Process, topic: &str, wanted: (i16, i64)) {
 }
 
 /// Returns the broker's list of soft-deleted topics.
-fn told(process: &Process) -> Value {
+fn deleted_topics(process: &Process) -> Value {
     let key = "milena.deleted.topics";
     let resource = DescribeConfigsResource::default()
         .with_resource_type(4)
         .with_resource_name("1".to_owned().into())
         .with_configuration_keys(Some(vec![key.to_owned().into()]));
-    let answer = process.connect().ask(4, &DescribeConfigsRequest::default().with_resources(vec![resource]));
-    let setting = &answer.results[0].configs[0];
+    let response =
+        process.connect().ask(4, &DescribeConfigsRequest::default().with_resources(vec![resource]));
+    let setting = &response.results[0].configs[0];
     assert_eq!((&*setting.name, setting.read_only), (key, true));
     serde_json::from_str(setting.value.as_deref().unwrap()).unwrap()
 }
@@ -126,7 +127,7 @@ async fn soft_deleted_topic_keeps_its_log_when_its_name_is_reused() {
     let new = topics.get("orders").await.unwrap().topic_id().unwrap();
     partitions.write(&[away.clone(), partitions.led(new, 1)], &[]).await;
     ends(&process, "orders", (0, 0)).await;
-    let all = told(&process);
+    let all = deleted_topics(&process);
     assert_eq!((&all[0]["name"], &all[0]["id"]), (&json!("orders"), &json!(id)));
     assert!(all[0]["bytes"].as_u64().unwrap() > 0 && all.as_array().unwrap().len() == 1, "{all}");
 
@@ -142,7 +143,7 @@ async fn soft_deleted_topic_keeps_its_log_when_its_name_is_reused() {
     process.kill_and_restart();
     ends(&process, "back", (0, 4)).await;
     ends(&process, "orders", (0, 0)).await;
-    assert_eq!(told(&process), json!([]));
+    assert_eq!(deleted_topics(&process), json!([]));
 
     // Permanently deleting the topic `back` removes its log, but not the log of `orders`.
     let again = topics.get("back").await.unwrap();
@@ -177,7 +178,8 @@ async fn a_deleted_topic_is_not_offered_by_name_after_its_deletion_record_is_los
     ends(&process, "missing", (0, 0)).await;
     topics.delete("deleted", &DeleteParams::default()).await.unwrap();
     partitions.write(&[partitions.away(&deleted), partitions.led(ids[1], 1)], &[]).await;
-    wait_for("the deletion is seen", async || told(&process).get(0).cloned().ok_or("not yet")).await;
+    wait_for("the deletion is seen", async || deleted_topics(&process).get(0).cloned().ok_or("not yet"))
+        .await;
 
     topics.delete("missing", &DeleteParams::default()).await.unwrap();
     partitions.write(&[], &[]).await;

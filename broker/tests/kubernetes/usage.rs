@@ -27,8 +27,8 @@ impl Scene {
         let read = |client: &mut Client, index: i32| {
             let partition = FetchPartition::default().with_partition(index).with_partition_max_bytes(1 << 20);
             let topic = FetchTopic::default().with_topic_id(id).with_partitions(vec![partition]);
-            let answer = client.ask(13, &FetchRequest::default().with_topics(vec![topic]));
-            answer.responses[0].partitions[0].error_code
+            let response = client.ask(13, &FetchRequest::default().with_topics(vec![topic]));
+            response.responses[0].partitions[0].error_code
         };
         wait_for("it leads", async || match [0, 1].map(|index| read(&mut client, index)) {
             [0, 0] => Ok(()),
@@ -36,29 +36,30 @@ impl Scene {
         })
         .await;
         // Returns the partitions with traffic since the last request, and the response.
-        let ask = async || {
+        let send = async || {
             let frame =
-                wait_for("it answers", async || self.ask_as_operator(port, &Request {}.encode()).await).await;
-            let answer = Response::decode(&frame).unwrap();
-            let busy = answer.partitions.iter().filter(|one| one.traffic > 0);
-            assert_eq!(busy.clone().map(|one| one.traffic).sum::<u64>(), answer.traffic);
-            (busy.map(|one| one.partition).collect::<Vec<_>>(), answer)
+                wait_for("it answers", async || self.call_as_operator(port, &Request {}.encode()).await)
+                    .await;
+            let response = Response::decode(&frame).unwrap();
+            let busy = response.partitions.iter().filter(|one| one.traffic > 0);
+            assert_eq!(busy.clone().map(|one| one.traffic).sum::<u64>(), response.traffic);
+            (busy.map(|one| one.partition).collect::<Vec<_>>(), response)
         };
         let (large, small) = (batch(500_000), batch(100_000));
         produce(&mut client, id, 0, large.clone());
         produce(&mut client, id, 1, small.clone());
-        let (busy, answer) = ask().await;
-        assert_eq!((answer.broker, answer.epoch, busy), (1, 1, vec![0, 1]));
-        let sizes: Vec<usize> = answer.partitions.iter().map(|one| one.size.try_into().unwrap()).collect();
+        let (busy, response) = send().await;
+        assert_eq!((response.broker, response.epoch, busy), (1, 1, vec![0, 1]));
+        let sizes: Vec<usize> = response.partitions.iter().map(|one| one.size.try_into().unwrap()).collect();
         assert_eq!(sizes, [large.len(), small.len()]);
-        assert_eq!(usize::try_from(answer.logs), Ok(large.len() + small.len()));
+        assert_eq!(usize::try_from(response.logs), Ok(large.len() + small.len()));
         assert!(
-            matches!(answer.disks[..], [disk] if answer.logs <= disk.used && disk.used <= disk.size),
-            "{answer:?}"
+            matches!(response.disks[..], [disk] if response.logs <= disk.used && disk.used <= disk.size),
+            "{response:?}"
         );
-        assert!(ask().await.0.is_empty());
+        assert!(send().await.0.is_empty());
         assert_eq!(read(&mut client, 1), 0);
-        assert_eq!(ask().await.0, [1]);
+        assert_eq!(send().await.0, [1]);
         self.reports_producer_zones(&mut client, port, id).await;
     }
 }

@@ -13,7 +13,7 @@ use milena_auth::{
     Principal,
     acl::{AclOperation, AclPatternType, AclPermission, AclResourceType, Binding, Verdict},
 };
-use milena_broker::auth::{Requester, rights, rights::Authorizer};
+use milena_broker::auth::{Requester, topic_permissions, topic_permissions::Authorizer};
 use milena_control::{
     ControlPlane as _,
     cluster::{ClusterImage, Users},
@@ -45,8 +45,8 @@ fn binding() -> Binding {
 }
 
 fn may_read(image: &ClusterImage) -> bool {
-    let rights = image.users.acls.of_user("Alice").rights([127, 0, 0, 1].into(), TOPIC, "orders-1");
-    rights.verdict(READ) == Verdict::Allowed
+    let permissions = image.users.acls.of_user("Alice").rights([127, 0, 0, 1].into(), TOPIC, "orders-1");
+    permissions.verdict(READ) == Verdict::Allowed
 }
 
 impl Scene {
@@ -134,12 +134,15 @@ impl Scene {
             let authorizer = Authorizer::default();
             authorizer.follow(&users, false);
             let folder = tempfile::tempdir().unwrap();
-            let kubernetes =
-                rights::RbacAuthorizer::new(self.plane.client.clone().into(), "default", folder.path());
+            let kubernetes = topic_permissions::RbacAuthorizer::new(
+                self.plane.client.clone().into(),
+                "default",
+                folder.path(),
+            );
             authorizer.ask_kubernetes(kubernetes.clone());
             let peer = Peer::new(([127, 0, 0, 1], 1000).into(), ([127, 0, 0, 1], 9092).into());
             peer.principal.store(Arc::new(billing.clone()));
-            let rights = Requester::new(Arc::new(peer)).rights(&authorizer);
+            let permissions = Requester::new(Arc::new(peer)).rights(&authorizer);
             let mut allowed = Vec::new();
             for (operation, topic) in [
                 (READ, "orders"),
@@ -147,8 +150,8 @@ impl Scene {
                 (AclOperation::Write, "orders"),
                 (READ, "bills"),
             ] {
-                rights.review_access(operation, TOPIC, [topic]).await;
-                allowed.push(rights.allow(operation, TOPIC, topic));
+                permissions.review_access(operation, TOPIC, [topic]).await;
+                allowed.push(permissions.allow(operation, TOPIC, topic));
             }
             if allowed == [true, true, false, false] { Ok(()) } else { Err(allowed) }
         })
@@ -178,8 +181,8 @@ async fn starting_broker_enforces_deny_rules_of_an_unparsable_user() {
 
     let broker = scene.start_broker().await;
     sees(&broker, |image| {
-        let rights = image.users.acls.of_user("bob").rights([127, 0, 0, 1].into(), TOPIC, "salaries");
-        rights.verdict(READ) == Verdict::Denied
+        let permissions = image.users.acls.of_user("bob").rights([127, 0, 0, 1].into(), TOPIC, "salaries");
+        permissions.verdict(READ) == Verdict::Denied
     })
     .await;
 }

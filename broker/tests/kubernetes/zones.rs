@@ -29,9 +29,9 @@ impl Scene {
         self.api::<KafkaPartitions>().create(&PostParams::default(), &members).await.unwrap();
         let origin = wait_for("the broker knows the producer's zone", async || {
             produce(client, topic, 1, batch(100_000));
-            let frame = self.ask_as_operator(port, &Request {}.encode()).await;
-            let answer = frame.map(|frame| Response::decode(&frame).unwrap());
-            answer.as_ref().ok().and_then(|answer| answer.origins.first().cloned()).ok_or(answer)
+            let frame = self.call_as_operator(port, &Request {}.encode()).await;
+            let response = frame.map(|frame| Response::decode(&frame).unwrap());
+            response.as_ref().ok().and_then(|response| response.origins.first().cloned()).ok_or(response)
         })
         .await;
         assert_eq!((origin.topic, origin.partition, origin.zone.as_str()), (topic, 1, "a"));

@@ -19,7 +19,7 @@ use milena_test_support::{
 };
 use uuid::Uuid;
 
-use super::{everything, fill, legacy_fetch, read_answer};
+use super::{everything, fill, legacy_fetch, read_response};
 
 pub const LIMIT_KIB: u64 = 128 * 1024;
 
@@ -35,13 +35,15 @@ fn create_with(client: &mut Client, topic: &str, settings: &[(&'static str, &'st
             .with_name(StrBytes::from_static_str(name))
             .with_value(Some(StrBytes::from_static_str(value)))
     };
-    let asked =
+    let requested =
         CreatableTopic::default().with_name(name(topic)).with_num_partitions(1).with_replication_factor(1);
-    let asked = asked.with_configs(settings.iter().map(setting).collect());
-    let answer = client
-        .ask(7, &CreateTopicsRequest::default().with_topics(vec![asked]).with_timeout_ms(TEST_TIMEOUT_MS));
-    assert_eq!(answer.topics[0].error_code, 0);
-    answer.topics[0].topic_id
+    let requested = requested.with_configs(settings.iter().map(setting).collect());
+    let response = client.ask(
+        7,
+        &CreateTopicsRequest::default().with_topics(vec![requested]).with_timeout_ms(TEST_TIMEOUT_MS),
+    );
+    assert_eq!(response.topics[0].error_code, 0);
+    response.topics[0].topic_id
 }
 
 /// Builds a small batch that decompresses to `megabytes` MB.
@@ -68,8 +70,8 @@ fn request(topic: Uuid, batch: &Bytes, times: usize) -> Vec<u8> {
 fn send(broker: &Process, request: &[u8]) -> Option<(i16, String)> {
     let mut client = broker.connect();
     client.stream.write_all(request).ok()?;
-    let answer = ProduceResponse::decode(&mut client.receive()?.slice(5..), 13).unwrap();
-    let first = &answer.responses[0].partition_responses[0];
+    let response = ProduceResponse::decode(&mut client.receive()?.slice(5..), 13).unwrap();
+    let first = &response.responses[0].partition_responses[0];
     Some((first.error_code, first.error_message.as_deref().unwrap_or_default().to_owned()))
 }
 
@@ -119,7 +121,7 @@ fn producers_fetchers_conversions_and_the_cleaner_fit_together() {
                 until("records arrive", || {
                     let mut stream = broker.connect().stream;
                     stream.write_all(request).is_ok()
-                        && read_answer(&mut stream).is_ok_and(|bytes| bytes > 1_000_000)
+                        && read_response(&mut stream).is_ok_and(|bytes| bytes > 1_000_000)
                 });
             });
         }

@@ -36,7 +36,7 @@ fn takes_at_most(broker: &Process, before: u64, kib: u64, what: &str) {
 }
 
 /// Sends a request without reading the response.
-fn ask_and_read_nothing(broker: &Process, request: &[u8]) -> TcpStream {
+fn send_without_reading(broker: &Process, request: &[u8]) -> TcpStream {
     let mut stream = broker.connect().stream;
     stream.write_all(request).unwrap();
     stream
@@ -48,7 +48,7 @@ fn begins_to_arrive(stream: &TcpStream) {
 }
 
 /// Reads a whole response and returns its length.
-fn read_answer(stream: &mut TcpStream) -> io::Result<u64> {
+fn read_response(stream: &mut TcpStream) -> io::Result<u64> {
     let mut length = [0; 4];
     stream.read_exact(&mut length)?;
     let length = u64::try_from(i32::from_be_bytes(length)).unwrap();
@@ -66,7 +66,7 @@ fn fill(client: &mut Client, topic: Uuid, mib: usize) {
 
 /// Builds a request that fetches the whole log in one response.
 fn everything(topic: Uuid, by_name: Option<&str>) -> FetchRequest {
-    let asked = FetchPartition::default().with_partition_max_bytes(i32::MAX);
+    let requested = FetchPartition::default().with_partition_max_bytes(i32::MAX);
     let topic = match by_name {
         Some(text) => FetchTopic::default().with_topic(name(text)),
         None => FetchTopic::default().with_topic_id(topic),
@@ -74,7 +74,7 @@ fn everything(topic: Uuid, by_name: Option<&str>) -> FetchRequest {
     FetchRequest::default()
         .with_max_bytes(i32::MAX)
         .with_session_epoch(-1)
-        .with_topics(vec![topic.with_partitions(vec![asked])])
+        .with_topics(vec![topic.with_partitions(vec![requested])])
 }
 
 #[test]
@@ -165,11 +165,11 @@ fn unread_fetch_responses_stay_on_disk() {
     fill(&mut client, topic, 60);
     let before = broker.resident_kib();
     let request = frame(16, 1, &everything(topic, None));
-    let mut held: Vec<TcpStream> = (0..50).map(|_| ask_and_read_nothing(&broker, &request)).collect();
+    let mut held: Vec<TcpStream> = (0..50).map(|_| send_without_reading(&broker, &request)).collect();
     held.iter().for_each(begins_to_arrive);
     takes_at_most(&broker, before, 16 * MIB, "50 answers of 55 MiB");
     // A client that does read receives the whole response.
-    assert!(read_answer(&mut held[49]).unwrap() > 50_000_000);
+    assert!(read_response(&mut held[49]).unwrap() > 50_000_000);
 }
 
 /// While queued responses exceed their memory budget, large responses wait and small responses are still
@@ -183,15 +183,15 @@ fn queued_responses_have_a_memory_budget() {
     fill(&mut client, topic, 8);
     let mut unread = wait_for("a response uses up the budget", || {
         // Old clients get message sets, which are converted in memory.
-        let stream = ask_and_read_nothing(&broker, &legacy_fetch());
+        let stream = send_without_reading(&broker, &legacy_fetch());
         begins_to_arrive(&stream);
         let queued = broker.metric("milena_queued_response_bytes");
         if queued >= BUDGET { Ok(stream) } else { Err(queued) }
     });
-    let mut next = ask_and_read_nothing(&broker, &legacy_fetch());
+    let mut next = send_without_reading(&broker, &legacy_fetch());
     produce(&mut client, topic, 0, batch(10));
-    assert!(read_answer(&mut next).is_ok());
-    assert!(read_answer(&mut unread).is_err(), "the stalled client must be disconnected first");
+    assert!(read_response(&mut next).is_ok());
+    assert!(read_response(&mut unread).is_err(), "the stalled client must be disconnected first");
     until("the memory is free again", || broker.metric("milena_queued_response_bytes") == 0);
 }
 
@@ -227,7 +227,7 @@ fn pipelined_requests_wait_in_the_socket() {
     fill(&mut client, topic, 4);
     let before = broker.asked("Fetch");
     let requests = frame(16, 1, &everything(topic, None)).repeat(100);
-    let held: Vec<TcpStream> = (0..CLIENTS).map(|_| ask_and_read_nothing(&broker, &requests)).collect();
+    let held: Vec<TcpStream> = (0..CLIENTS).map(|_| send_without_reading(&broker, &requests)).collect();
     held.iter().for_each(begins_to_arrive);
     produce(&mut client, topic, 0, batch(10));
     assert_eq!(broker.asked("Fetch"), before + CLIENTS, "only one request per client is handled");

@@ -115,8 +115,8 @@ fn unfinished_zookeeper_frames_have_a_budget() {
         |stream: &&TcpStream| stream.peek(&mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
     until("the connections beyond the budget are closed", || held.iter().filter(is_open).count() < 20);
     assert!(peak_kib(&broker) < LIMIT_KIB);
-    let (mut stream, mut answer) = (connect(port), String::new());
+    let (mut stream, mut response) = (connect(port), String::new());
     stream.write_all(b"ruok").unwrap();
-    stream.read_to_string(&mut answer).unwrap();
-    assert_eq!(answer, "imok");
+    stream.read_to_string(&mut response).unwrap();
+    assert_eq!(response, "imok");
 }

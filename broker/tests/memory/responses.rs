@@ -19,7 +19,7 @@ pub fn text(text: impl Into<String>) -> StrBytes {
 }
 
 /// Repeats a group request until the coordinator is loaded.
-fn ask_coordinator<R: Request>(
+fn call_coordinator<R: Request>(
     client: &mut Client,
     version: i16,
     request: &R,
@@ -63,7 +63,7 @@ fn a_large_streams_group_named_many_times_is_refused() {
         client_tags: Some((0..200).map(tag).collect()),
         ..Default::default()
     };
-    ask_coordinator(&mut client, 0, &join, |response| response.error_code);
+    call_coordinator(&mut client, 0, &join, |response| response.error_code);
     let describe =
         |times| StreamsGroupDescribeRequest { group_ids: vec![text("g"); times], ..Default::default() };
 
@@ -92,7 +92,7 @@ fn large_groups_of_other_kinds_named_many_times_are_refused() {
         .with_rebalance_timeout_ms(60_000)
         .with_subscribed_topic_names(Some(topics().map(TopicName).collect()))
         .with_topic_partitions(Some(Vec::new()));
-    ask_coordinator(&mut client, 1, &join, |response| response.error_code);
+    call_coordinator(&mut client, 1, &join, |response| response.error_code);
     let request = ConsumerGroupDescribeRequest::default().with_group_ids(repeated("n"));
     assert_eq!(client.ask(1, &request).groups[0].error_code, TOO_LARGE);
 
@@ -102,7 +102,7 @@ fn large_groups_of_other_kinds_named_many_times_are_refused() {
         subscribed_topic_names: Some(topics().collect()),
         ..Default::default()
     };
-    ask_coordinator(&mut client, 1, &join, |response| response.error_code);
+    call_coordinator(&mut client, 1, &join, |response| response.error_code);
     let request = ShareGroupDescribeRequest { group_ids: vec![text("s"); REPEATS], ..Default::default() };
     assert_eq!(client.ask(1, &request).groups[0].error_code, TOO_LARGE);
 
@@ -115,7 +115,7 @@ fn large_groups_of_other_kinds_named_many_times_are_refused() {
         .with_rebalance_timeout_ms(300_000)
         .with_protocol_type(text("test"))
         .with_protocols(vec![protocol]);
-    let joined = ask_coordinator(&mut client, 3, &join, |response| response.error_code);
+    let joined = call_coordinator(&mut client, 3, &join, |response| response.error_code);
     let sync = SyncGroupRequest::default()
         .with_group_id(GroupId(text("c")))
         .with_generation_id(joined.generation_id)
@@ -142,7 +142,7 @@ fn repeated_offsets_are_bounded() {
         OffsetCommitRequestPartition::default().with_committed_metadata(Some(text("m".repeat(4_000))));
     let topic = OffsetCommitRequestTopic::default().with_name(name("t")).with_partitions(vec![offset]);
     let commit = OffsetCommitRequest::default().with_group_id(GroupId(text("g"))).with_topics(vec![topic]);
-    ask_coordinator(&mut client, 8, &commit, |response| response.topics[0].partitions[0].error_code);
+    call_coordinator(&mut client, 8, &commit, |response| response.topics[0].partitions[0].error_code);
     let group = OffsetFetchRequestGroup::default().with_group_id(GroupId(text("g")));
 
     let request = OffsetFetchRequest::default().with_groups(vec![group.clone().with_topics(None); REPEATS]);

@@ -88,8 +88,8 @@ impl Guarded {
 
     fn allow(&self, acls: &[AclCreation]) {
         let request = CreateAclsRequest::default().with_creations(acls.to_vec());
-        let answer = self.connect(ADMIN_HOST).ask(3, &request);
-        assert!(answer.results.iter().all(|result| result.error_code == 0), "{answer:?}");
+        let response = self.connect(ADMIN_HOST).ask(3, &request);
+        assert!(response.results.iter().all(|result| result.error_code == 0), "{response:?}");
     }
 }
 
@@ -137,9 +137,9 @@ fn commit(client: &mut Client, group: &str, topic: &str) -> i16 {
 
 /// Returns a topic's error code and partition count.
 fn metadata(client: &mut Client, topic: &str) -> (i16, usize) {
-    let asked = metadata_request::MetadataRequestTopic::default().with_name(Some(name(topic)));
-    let answer = client.ask(12, &MetadataRequest::default().with_topics(Some(vec![asked])));
-    (answer.topics[0].error_code, answer.topics[0].partitions.len())
+    let requested = metadata_request::MetadataRequestTopic::default().with_name(Some(name(topic)));
+    let response = client.ask(12, &MetadataRequest::default().with_topics(Some(vec![requested])));
+    (response.topics[0].error_code, response.topics[0].partitions.len())
 }
 
 #[test]
@@ -160,9 +160,9 @@ fn unauthorized_requests_get_the_same_errors_as_in_kafka() {
     });
     let mut wrong = Vec::new();
     for case in refused::CASES {
-        let answer = (case.ask)(&mut client, &topics);
-        if answer != case.kafka {
-            wrong.push(format!("{}: {answer:?}, and Kafka says {:?}", case.asks, case.kafka));
+        let response = (case.send)(&mut client, &topics);
+        if response != case.kafka {
+            wrong.push(format!("{}: {response:?}, and Kafka says {:?}", case.requires, case.kafka));
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
@@ -195,10 +195,10 @@ fn streams_internal_topics_are_created_with_the_members_acls() {
     }
     let mut client = broker.connect(RESTRICTED_HOST);
     let mut missing = || {
-        let answer = client.ask(1, &joining);
-        let status = answer.status.iter().flatten().find(|status| status.status_code == 3);
+        let response = client.ask(1, &joining);
+        let status = response.status.iter().flatten().find(|status| status.status_code == 3);
         let detail = status.map(|status| status.status_detail.to_string());
-        if answer.error_code == 0 { Ok(detail) } else { Err(answer.error_code) }
+        if response.error_code == 0 { Ok(detail) } else { Err(response.error_code) }
     };
     let refusal =
         format!("Internal topics are missing: {changelog}; Unauthorized to CREATE on topics {changelog}.");
@@ -226,10 +226,10 @@ fn regex_subscription_matches_only_authorized_topics() {
     };
     let found = |client: &mut Client, request: &ConsumerGroupHeartbeatRequest| {
         wait_for("there are topics", || {
-            let answer = beat(client, request);
-            let topics = answer.assignment.iter().flat_map(|assignment| &assignment.topic_partitions);
+            let response = beat(client, request);
+            let topics = response.assignment.iter().flat_map(|assignment| &assignment.topic_partitions);
             let topics: Vec<Uuid> = topics.map(|topic| topic.topic_id).collect();
-            if topics.is_empty() { Err((answer.error_code, answer.error_message)) } else { Ok(topics) }
+            if topics.is_empty() { Err((response.error_code, response.error_message)) } else { Ok(topics) }
         })
     };
     assert_eq!(found(&mut broker.connect(RESTRICTED_HOST), &joining("a")), [seen]);
@@ -249,10 +249,10 @@ fn fetch(client: &mut Client, topic: Uuid, session: &mut (i32, i32), offset: i64
         .with_session_id(id)
         .with_session_epoch(epoch)
         .with_topics(if epoch == 0 || offset > 0 { vec![topic] } else { Vec::new() });
-    let answer = client.ask(13, &request);
-    assert_eq!(answer.error_code, 0);
-    *session = (answer.session_id, epoch + 1);
-    let partition = answer.responses.first().and_then(|topic| topic.partitions.first());
+    let response = client.ask(13, &request);
+    assert_eq!(response.error_code, 0);
+    *session = (response.session_id, epoch + 1);
+    let partition = response.responses.first().and_then(|topic| topic.partitions.first());
     partition
         .map_or((0, 0), |found| (found.error_code, found.records.as_ref().map_or(0, |bytes| bytes.len())))
 }
@@ -281,8 +281,8 @@ fn revoked_acl_applies_to_an_open_session() {
         .with_host_filter(Some(text(&host)))
         .with_operation(1)
         .with_permission_type(1);
-    let answer = admin.ask(3, &DeleteAclsRequest::default().with_filters(vec![filter]));
-    assert_eq!(answer.filter_results[0].matching_acls.len(), 1, "{answer:?}");
+    let response = admin.ask(3, &DeleteAclsRequest::default().with_filters(vec![filter]));
+    assert_eq!(response.filter_results[0].matching_acls.len(), 1, "{response:?}");
     wait_for("the consumer is refused", || match fetch(&mut consumer, id, &mut session, 0) {
         (code, 0) if code == ResponseError::TopicAuthorizationFailed.code() => Ok(()),
         other => Err(other),

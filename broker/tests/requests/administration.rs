@@ -18,25 +18,25 @@ fn without_an_authorizer_acls_are_refused_in_every_version() {
         message.as_ref().unwrap().to_string()
     };
     for version in 1..=3 {
-        let answer = client.ask(version, &DescribeAclsRequest::default().with_pattern_type_filter(3));
-        let message = said(answer.error_code, &answer.error_message);
+        let response = client.ask(version, &DescribeAclsRequest::default().with_pattern_type_filter(3));
+        let message = said(response.error_code, &response.error_message);
         assert_eq!(message, "No Authorizer is configured on the broker", "version {version}");
-        let asked = create_acls_request::AclCreation::default().with_resource_pattern_type(3);
-        let answer = client.ask(version, &CreateAclsRequest::default().with_creations(vec![asked; 2]));
+        let requested = create_acls_request::AclCreation::default().with_resource_pattern_type(3);
+        let response = client.ask(version, &CreateAclsRequest::default().with_creations(vec![requested; 2]));
         let messages: Vec<_> =
-            answer.results.iter().map(|one| said(one.error_code, &one.error_message)).collect();
+            response.results.iter().map(|one| said(one.error_code, &one.error_message)).collect();
         assert_eq!(messages, ["No Authorizer is configured."; 2], "version {version}");
-        let asked = delete_acls_request::DeleteAclsFilter::default().with_pattern_type_filter(3);
-        let answer = client.ask(version, &DeleteAclsRequest::default().with_filters(vec![asked; 2]));
+        let requested = delete_acls_request::DeleteAclsFilter::default().with_pattern_type_filter(3);
+        let response = client.ask(version, &DeleteAclsRequest::default().with_filters(vec![requested; 2]));
         let messages: Vec<_> =
-            answer.filter_results.iter().map(|one| said(one.error_code, &one.error_message)).collect();
+            response.filter_results.iter().map(|one| said(one.error_code, &one.error_message)).collect();
         assert_eq!(messages, ["No Authorizer is configured."; 2], "version {version}");
     }
     // Version 0 has no pattern type. Match any topic, principal, host, and operation.
-    let mut answer =
+    let mut response =
         client.exchange(ApiKey::DescribeAcls as i16, 0, b"\x02\xff\xff\xff\xff\xff\xff\x01\x01").unwrap();
-    let answer: DescribeAclsResponse = Decodable::decode(&mut answer, 1).unwrap();
-    said(answer.error_code, &answer.error_message);
+    let response: DescribeAclsResponse = Decodable::decode(&mut response, 1).unwrap();
+    said(response.error_code, &response.error_message);
 }
 
 #[test]
@@ -49,9 +49,9 @@ fn quorum_leader_is_the_advertised_controller() {
             let partition = describe_quorum_request::PartitionData::default().with_partition_index(index);
             let topic = describe_quorum_request::TopicData::default().with_topic_name(name(topic));
             let topics = vec![topic.with_partitions(vec![partition])];
-            let answer = client.ask(version, &DescribeQuorumRequest::default().with_topics(topics));
-            assert_eq!((answer.error_code, answer.nodes.len()), (0, if version >= 2 { 3 } else { 0 }));
-            answer.topics[0].partitions[0].clone()
+            let response = client.ask(version, &DescribeQuorumRequest::default().with_topics(topics));
+            assert_eq!((response.error_code, response.nodes.len()), (0, if version >= 2 { 3 } else { 0 }));
+            response.topics[0].partitions[0].clone()
         };
         let found = describe("__cluster_metadata", 0);
         assert_eq!((found.error_code, found.leader_id), (0, controller), "version {version}");
@@ -93,8 +93,8 @@ fn offset_delete_applies_to_existing_partitions() {
             .with_partitions(indexes.iter().map(partition).collect())
     });
     let request = OffsetDeleteRequest::default().with_group_id(group.clone()).with_topics(topics.to_vec());
-    let answer = client.ask(0, &request);
-    let told: Vec<(&str, i32, i16)> = answer
+    let response = client.ask(0, &request);
+    let reported: Vec<(&str, i32, i16)> = response
         .topics
         .iter()
         .flat_map(|topic| {
@@ -103,7 +103,7 @@ fn offset_delete_applies_to_existing_partitions() {
         .collect();
     let unknown = ResponseError::UnknownTopicOrPartition.code();
     assert_eq!(
-        told,
+        reported,
         [("missing", 0, unknown), ("sample", 1, unknown), ("sample", 0, 0), ("sample", -1, unknown)]
     );
     let fetched = client.ask(7, &OffsetFetchRequest::default().with_group_id(group).with_topics(None));

@@ -39,8 +39,8 @@ pub fn alter(client: &mut Client, kind: i8, name: &str, edits: &[(&str, i8, &str
         .with_resource_name(text(name))
         .with_configs(configs.collect());
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let answer = client.ask(1, &request).responses.remove(0);
-    (answer.error_code, answer.error_message.map(|message| message.to_string()).unwrap_or_default())
+    let response = client.ask(1, &request).responses.remove(0);
+    (response.error_code, response.error_message.map(|message| message.to_string()).unwrap_or_default())
 }
 
 pub fn done(client: &mut Client, kind: i8, name: &str, edits: &[(&str, i8, &str)]) {
@@ -55,26 +55,27 @@ pub fn replace(client: &mut Client, kind: i8, name: &str, settings: &[(&str, &st
         .with_resource_type(kind)
         .with_resource_name(text(name))
         .with_configs(configs.collect());
-    let answer = client.ask(2, &AlterConfigsRequest::default().with_resources(vec![resource]));
-    assert_eq!(answer.responses[0].error_code, 0, "{:?}", answer.responses[0].error_message);
+    let response = client.ask(2, &AlterConfigsRequest::default().with_resources(vec![resource]));
+    assert_eq!(response.responses[0].error_code, 0, "{:?}", response.responses[0].error_message);
 }
 
 /// Returns each config's value and its synonyms in order of precedence, formatted as `source:name=value`.
 pub fn describe(client: &mut Client, kind: i8, name: &str) -> BTreeMap<String, (String, Vec<String>)> {
-    let asked = DescribeConfigsResource::default()
+    let requested = DescribeConfigsResource::default()
         .with_resource_type(kind)
         .with_resource_name(text(name))
         .with_configuration_keys(None);
-    let request = DescribeConfigsRequest::default().with_resources(vec![asked]).with_include_synonyms(true);
-    let answer = client.ask(4, &request).results.remove(0);
-    assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
+    let request =
+        DescribeConfigsRequest::default().with_resources(vec![requested]).with_include_synonyms(true);
+    let response = client.ask(4, &request).results.remove(0);
+    assert_eq!(response.error_code, 0, "{:?}", response.error_message);
     let value = |value: Option<StrBytes>| value.map(|value| value.to_string()).unwrap_or_default();
     let row = |config: kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult| {
         let synonyms = config.synonyms.into_iter();
         let synonyms = synonyms.map(|one| format!("{}:{}={}", one.source, &*one.name, value(one.value)));
         (config.name.to_string(), (value(config.value), synonyms.collect()))
     };
-    answer.configs.into_iter().map(row).collect()
+    response.configs.into_iter().map(row).collect()
 }
 
 /// MirrorMaker 2 deletes every config that has its default value in the source cluster.

@@ -76,9 +76,9 @@ fn manual_assignment_is_applied() {
         assert_eq!(create(&three, wrong, (-1, -1), false).error_code, 39, "{wrong:?}");
     }
     for only in [true, false] {
-        let answer = create(&three, wanted, (-1, -1), only);
-        assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
-        assert_eq!((answer.num_partitions, answer.replication_factor), (2, 2));
+        let response = create(&three, wanted, (-1, -1), only);
+        assert_eq!(response.error_code, 0, "{:?}", response.error_message);
+        assert_eq!((response.num_partitions, response.replication_factor), (2, 2));
     }
     assert_eq!(replicas(&three), [[2, 0], [1, 2]]);
     assert_eq!((three.leader(0), three.leader(1)), (2, 1));

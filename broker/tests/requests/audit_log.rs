@@ -43,18 +43,18 @@ impl Scene {
         Scene { process: Process::start(&args), folder }
     }
 
-    fn trail(&self) -> PathBuf {
+    fn log_path(&self) -> PathBuf {
         self.folder.path().join("trail")
     }
 
     /// Waits for `count` entries with the given message and returns them.
-    fn told(&self, message: &str, count: usize) -> Vec<Value> {
+    fn wait_for_entries(&self, message: &str, count: usize) -> Vec<Value> {
         wait_for("the audit log has the entries", || {
-            let all = fs::read_to_string(self.trail()).unwrap();
+            let all = fs::read_to_string(self.log_path()).unwrap();
             // Skip lines that do not parse, because the broker may still be writing the last line.
             let lines = all.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-            let told: Vec<Value> = lines.filter(|line| line["message"] == message).collect();
-            if told.len() >= count { Ok(told) } else { Err(all) }
+            let entries: Vec<Value> = lines.filter(|line| line["message"] == message).collect();
+            if entries.len() >= count { Ok(entries) } else { Err(all) }
         })
     }
 }
@@ -80,8 +80,8 @@ fn give_to_bob(client: &mut Client, topic: &str) {
         .with_host(text("*"))
         .with_operation(3)
         .with_permission_type(3);
-    let answer = client.ask(3, &CreateAclsRequest::default().with_creations(vec![rule]));
-    assert_eq!(answer.results[0].error_code, 0);
+    let response = client.ask(3, &CreateAclsRequest::default().with_creations(vec![rule]));
+    assert_eq!(response.results[0].error_code, 0);
 }
 
 #[test]
@@ -91,26 +91,26 @@ fn changes_and_denials_are_audited_with_a_rate_limit() {
     create(&mut client, "orders", 3);
     set_retention(&mut client, "orders");
     give_to_bob(&mut client, "orders");
-    let asked = MetadataRequestTopic::default().with_name(Some(name("orders")));
-    let request = MetadataRequest::default().with_topics(Some(vec![asked]));
+    let requested = MetadataRequestTopic::default().with_name(Some(name("orders")));
+    let request = MetadataRequest::default().with_topics(Some(vec![requested]));
     for _ in 0..REFUSALS {
         let refused = client.ask(12, &request).topics[0].error_code;
         assert_eq!(refused, ResponseError::TopicAuthorizationFailed.code());
     }
 
     let address = client.stream.local_addr().unwrap().to_string();
-    let changes = scene.told("changed", 3);
-    let told =
+    let changes = scene.wait_for_entries("changed", 3);
+    let fields =
         |line: &Value| ["operation", "object", "change"].map(|key| line[key].as_str().unwrap().to_owned());
     assert_eq!(
-        changes.iter().map(told).collect::<Vec<_>>(),
+        changes.iter().map(fields).collect::<Vec<_>>(),
         [
             ["Create", "topic/orders", "3 partitions"],
             ["AlterConfigs", "topic/orders", "retention.ms=5000"],
             ["Create", "user/bob", "Allow Read on Literal Topic \"orders\" from *"],
         ]
     );
-    let refusals = scene.told("refused", 100);
+    let refusals = scene.wait_for_entries("refused", 100);
     assert_eq!(
         (&refusals[0]["operation"], &refusals[0]["object"]),
         (&"Describe".into(), &"topic/orders".into())
@@ -121,9 +121,9 @@ fn changes_and_denials_are_audited_with_a_rate_limit() {
     }
     // The number of suppressed entries is logged a few seconds later.
     wait_for("each denial is logged or counted", || {
-        let left_out = scene.told("logins and refusals left out", 1);
+        let left_out = scene.wait_for_entries("logins and refusals left out", 1);
         let left_out: u64 = left_out.iter().map(|line| line["left_out"].as_u64().unwrap()).sum();
-        let all = left_out + u64::try_from(scene.told("refused", 100).len()).unwrap();
+        let all = left_out + u64::try_from(scene.wait_for_entries("refused", 100).len()).unwrap();
         if all == REFUSALS { Ok(()) } else { Err(all) }
     });
     assert_eq!(scene.process.metric("milena_refused_operations_total"), REFUSALS);

@@ -30,8 +30,8 @@ fn try_create(client: &mut Client, topics: &[&str]) -> Vec<(i16, String)> {
         CreatableTopic::default().with_name(name(topic)).with_num_partitions(1).with_replication_factor(1)
     };
     let request = CreateTopicsRequest::default().with_topics(topics.iter().map(topic).collect());
-    let answers = client.ask(7, &request.with_timeout_ms(TEST_TIMEOUT_MS)).topics.into_iter();
-    answers.map(|one| (one.error_code, one.error_message.unwrap_or_default().to_string())).collect()
+    let responses = client.ask(7, &request.with_timeout_ms(TEST_TIMEOUT_MS)).topics.into_iter();
+    responses.map(|one| (one.error_code, one.error_message.unwrap_or_default().to_string())).collect()
 }
 
 #[test]

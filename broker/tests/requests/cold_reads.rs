@@ -37,12 +37,12 @@ fn make_cold(file: &File) -> bool {
 }
 
 fn from(topic: Uuid, offset: u32) -> FetchRequest {
-    let asked =
+    let requested =
         FetchPartition::default().with_fetch_offset(i64::from(offset)).with_partition_max_bytes(i32::MAX);
     FetchRequest::default()
         .with_max_bytes(i32::MAX)
         .with_session_epoch(-1)
-        .with_topics(vec![FetchTopic::default().with_topic_id(topic).with_partitions(vec![asked])])
+        .with_topics(vec![FetchTopic::default().with_topic_id(topic).with_partitions(vec![requested])])
 }
 
 #[test]
@@ -62,8 +62,8 @@ fn cold_records_come_from_the_disk() {
     for first in [0, BATCHES / 2, BATCHES - 1, 0] {
         let is_cold = make_cold(&file);
         println!("from batch {first}: cold {is_cold}");
-        let answer = client.ask(16, &from(topic, first));
-        let records = answer.responses[0].partitions[0].records.clone().unwrap();
+        let response = client.ask(16, &from(topic, first));
+        let records = response.responses[0].partitions[0].records.clone().unwrap();
         assert!(records == expected[usize::try_from(first).unwrap()..].concat(), "from batch {first}");
     }
 }

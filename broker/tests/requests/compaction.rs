@@ -36,8 +36,8 @@ fn create(client: &mut Client) {
         .with_replication_factor(1)
         .with_configs(configs.map(config).to_vec());
     let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TEST_TIMEOUT_MS);
-    let answer = client.ask(7, &request);
-    assert_eq!(answer.topics[0].error_code, 0, "{:?}", answer.topics[0].error_message);
+    let response = client.ask(7, &request);
+    assert_eq!(response.topics[0].error_code, 0, "{:?}", response.topics[0].error_message);
 }
 
 fn produce(client: &mut Client, round: usize) {
@@ -58,12 +58,12 @@ fn produce(client: &mut Client, round: usize) {
 fn read(client: &mut Client) -> (BTreeMap<String, usize>, usize) {
     let (mut newest, mut count, mut offset) = (BTreeMap::new(), 0, 0);
     loop {
-        let asked = FetchPartition::default().with_fetch_offset(offset).with_partition_max_bytes(1 << 20);
-        let topic = FetchTopic::default().with_topic(name()).with_partitions(vec![asked]);
+        let requested = FetchPartition::default().with_fetch_offset(offset).with_partition_max_bytes(1 << 20);
+        let topic = FetchTopic::default().with_topic(name()).with_partitions(vec![requested]);
         let request =
             FetchRequest::default().with_max_wait_ms(1).with_max_bytes(1 << 20).with_topics(vec![topic]);
-        let answer = client.ask(12, &request);
-        let partition = &answer.responses[0].partitions[0];
+        let response = client.ask(12, &request);
+        let partition = &response.responses[0].partitions[0];
         assert_eq!(partition.error_code, 0);
         let records = partition.records.clone().unwrap_or_default();
         if records.is_empty() {

@@ -35,14 +35,14 @@ pub fn beat(client: &mut Client, request: &ConsumerGroupHeartbeatRequest) -> Con
     wait_for("the group has a coordinator", || {
         let key = FindCoordinatorRequest::default().with_key(group().0);
         client.ask(3, &key);
-        let answer = client.ask(1, request);
-        match ResponseError::try_from_code(answer.error_code) {
+        let response = client.ask(1, request);
+        match ResponseError::try_from_code(response.error_code) {
             Some(
                 ResponseError::NotCoordinator
                 | ResponseError::CoordinatorNotAvailable
                 | ResponseError::CoordinatorLoadInProgress,
-            ) => Err(answer.error_code),
-            _ => Ok(answer),
+            ) => Err(response.error_code),
+            _ => Ok(response),
         }
     })
 }
@@ -50,13 +50,13 @@ pub fn beat(client: &mut Client, request: &ConsumerGroupHeartbeatRequest) -> Con
 /// Lists groups, retrying until all of the broker's coordinators are loaded.
 pub fn list_groups(client: &mut Client, version: i16, request: &ListGroupsRequest) -> ListGroupsResponse {
     wait_for("all coordinators are loaded", || match client.ask(version, request) {
-        answer if answer.error_code == ResponseError::CoordinatorLoadInProgress.code() => Err("loading"),
-        answer => Ok(answer),
+        response if response.error_code == ResponseError::CoordinatorLoadInProgress.code() => Err("loading"),
+        response => Ok(response),
     })
 }
 
-fn partitions(answer: &ConsumerGroupHeartbeatResponse) -> Vec<i32> {
-    let topics = &answer.assignment.as_ref().expect("an assignment").topic_partitions;
+fn partitions(response: &ConsumerGroupHeartbeatResponse) -> Vec<i32> {
+    let topics = &response.assignment.as_ref().expect("an assignment").topic_partitions;
     topics.iter().flat_map(|topic| topic.partitions.clone()).collect()
 }
 
@@ -74,14 +74,15 @@ fn commit(client: &mut Client, version: i16, member: &str, epoch: i32) -> i16 {
 
 fn fetch(client: &mut Client, member: Option<&str>, epoch: i32) -> (i16, i64) {
     let topic = OffsetFetchRequestTopics::default().with_name(name("sample")).with_partition_indexes(vec![0]);
-    let asked = OffsetFetchRequestGroup::default()
+    let requested = OffsetFetchRequestGroup::default()
         .with_group_id(group())
         .with_member_id(member.map(text))
         .with_member_epoch(epoch)
         .with_topics(Some(vec![topic]));
-    let answer = client.ask(9, &OffsetFetchRequest::default().with_groups(vec![asked])).groups[0].clone();
-    let offset = answer.topics.first().map_or(-1, |topic| topic.partitions[0].committed_offset);
-    (answer.error_code, offset)
+    let response =
+        client.ask(9, &OffsetFetchRequest::default().with_groups(vec![requested])).groups[0].clone();
+    let offset = response.topics.first().map_or(-1, |topic| topic.partitions[0].committed_offset);
+    (response.error_code, offset)
 }
 
 fn describe(client: &mut Client) -> consumer_group_describe_response::DescribedGroup {
@@ -118,8 +119,8 @@ fn a_member_joins_commits_and_leaves() {
         .with_member_id(text("a"))
         .with_member_epoch(epoch)
         .with_topic_partitions(Some(vec![owned]));
-    let answer = beat(&mut client, &next);
-    assert_eq!((answer.error_code, answer.assignment), (0, None), "it knows its assignment");
+    let response = beat(&mut client, &next);
+    assert_eq!((response.error_code, response.assignment), (0, None), "it knows its assignment");
 
     let code = |error: ResponseError| error.code();
     assert_eq!(commit(&mut client, 9, "a", epoch), 0);
@@ -188,9 +189,9 @@ fn invalid_heartbeats_return_specific_errors() {
         (joining("a").with_server_assignor(Some(text("sticky"))), UnsupportedAssignor),
         (regex("sample("), InvalidRegularExpression),
     ] {
-        let answer = beat(&mut client, &request);
-        assert_eq!(ResponseError::try_from_code(answer.error_code), Some(error), "{request:?}");
-        assert!(answer.error_message.is_some_and(|message| !message.is_empty()), "{request:?}");
+        let response = beat(&mut client, &request);
+        assert_eq!(ResponseError::try_from_code(response.error_code), Some(error), "{request:?}");
+        assert!(response.error_message.is_some_and(|message| !message.is_empty()), "{request:?}");
     }
     let joined = beat(&mut client, &regex("sam.*").with_instance_id(Some(text("i"))));
     assert_eq!(partitions(&joined), [0], "the first response already has the assignment");
@@ -201,8 +202,8 @@ fn invalid_heartbeats_return_specific_errors() {
         (joining("b").with_member_epoch(1), UnknownMemberId),
         (joining("a").with_member_epoch(9), FencedMemberEpoch),
     ] {
-        let answer = beat(&mut client, &request);
-        assert_eq!(ResponseError::try_from_code(answer.error_code), Some(error), "{request:?}");
+        let response = beat(&mut client, &request);
+        assert_eq!(ResponseError::try_from_code(response.error_code), Some(error), "{request:?}");
     }
     assert_eq!(describe(&mut client).members.len(), 1);
 }
@@ -223,7 +224,8 @@ fn group_state_survives_a_kill() {
     });
     assert_eq!(after, before);
     // The first member keeps its epoch until it has revoked its partitions.
-    let answer = beat(&mut broker.connect(), &joining("a").with_member_epoch(1).with_topic_partitions(None));
-    assert_eq!((answer.error_code, answer.member_epoch, partitions(&answer).len()), (0, 1, 2));
-    assert_ne!(Uuid::nil(), answer.assignment.unwrap().topic_partitions[0].topic_id);
+    let response =
+        beat(&mut broker.connect(), &joining("a").with_member_epoch(1).with_topic_partitions(None));
+    assert_eq!((response.error_code, response.member_epoch, partitions(&response).len()), (0, 1, 2));
+    assert_ne!(Uuid::nil(), response.assignment.unwrap().topic_partitions[0].topic_id);
 }

@@ -10,14 +10,15 @@ use kafka_protocol::{
 };
 
 fn describe(client: &mut Client, broker: &str) -> BTreeMap<String, DescribeConfigsResourceResult> {
-    let asked = DescribeConfigsResource::default()
+    let requested = DescribeConfigsResource::default()
         .with_resource_type(4)
         .with_resource_name(StrBytes::from_string(broker.to_owned()))
         .with_configuration_keys(None);
-    let request = DescribeConfigsRequest::default().with_resources(vec![asked]).with_include_synonyms(true);
-    let answer = client.ask(4, &request).results.remove(0);
-    assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
-    answer.configs.into_iter().map(|config| (config.name.to_string(), config)).collect()
+    let request =
+        DescribeConfigsRequest::default().with_resources(vec![requested]).with_include_synonyms(true);
+    let response = client.ask(4, &request).results.remove(0);
+    assert_eq!(response.error_code, 0, "{:?}", response.error_message);
+    response.configs.into_iter().map(|config| (config.name.to_string(), config)).collect()
 }
 
 #[test]

@@ -57,27 +57,27 @@ impl Three {
         let config = config.iter().map(|(name, value)| {
             CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
         });
-        let asked = CreatableTopic::default()
+        let requested = CreatableTopic::default()
             .with_name(name(topic))
             .with_num_partitions(partitions)
             .with_replication_factor(replicas)
             .with_configs(config.collect());
         let request =
-            CreateTopicsRequest::default().with_topics(vec![asked]).with_timeout_ms(TEST_TIMEOUT_MS);
-        let answer = self.any().ask(7, &request);
-        assert_eq!(answer.topics[0].error_code, 0, "{:?}", answer.topics[0].error_message);
-        answer.topics[0].topic_id
+            CreateTopicsRequest::default().with_topics(vec![requested]).with_timeout_ms(TEST_TIMEOUT_MS);
+        let response = self.any().ask(7, &request);
+        assert_eq!(response.topics[0].error_code, 0, "{:?}", response.topics[0].error_message);
+        response.topics[0].topic_id
     }
 
     fn partitions(&self, topic: &str) -> Vec<MetadataResponsePartition> {
-        let asked = MetadataRequestTopic::default().with_name(Some(name(topic)));
-        let request = MetadataRequest::default().with_topics(Some(vec![asked]));
+        let requested = MetadataRequestTopic::default().with_name(Some(name(topic)));
+        let request = MetadataRequest::default().with_topics(Some(vec![requested]));
         // A stopping broker closes connections with requests in flight, so retry.
-        let answer = || self.any().ask_raw(9, &request).ok_or("no broker responds");
-        let mut body = wait_for("metadata is returned", answer);
-        let mut answer =
+        let response = || self.any().ask_raw(9, &request).ok_or("no broker responds");
+        let mut body = wait_for("metadata is returned", response);
+        let mut response =
             <MetadataResponse as kafka_protocol::protocol::Decodable>::decode(&mut body, 9).unwrap();
-        let mut partitions = answer.topics.remove(0).partitions;
+        let mut partitions = response.topics.remove(0).partitions;
         partitions.sort_by_key(|partition| partition.partition_index);
         partitions
     }
@@ -98,9 +98,9 @@ impl Three {
             .with_election_type(kind)
             .with_topic_partitions(named)
             .with_timeout_ms(TEST_TIMEOUT_MS);
-        let answer = self.any().ask(2, &request);
-        assert_eq!(answer.error_code, 0);
-        let results = answer.replica_election_results.into_iter().flat_map(|topic| topic.partition_result);
+        let response = self.any().ask(2, &request);
+        assert_eq!(response.error_code, 0);
+        let results = response.replica_election_results.into_iter().flat_map(|topic| topic.partition_result);
         results.map(|result| (result.partition_id, ResponseError::try_from_code(result.error_code))).collect()
     }
 }
@@ -229,13 +229,13 @@ fn lose_bytes(dir: &Path, partition: &str, bytes: u64) {
 
 fn log_end(three: &Three, leader: i32, topic: &str) -> i64 {
     let partition = list_offsets_request::ListOffsetsPartition::default().with_timestamp(-1);
-    let asked = list_offsets_request::ListOffsetsTopic::default()
+    let requested = list_offsets_request::ListOffsetsTopic::default()
         .with_name(name(topic))
         .with_partitions(vec![partition]);
-    let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![asked]);
+    let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![requested]);
     wait_for("the latest offset is known", || {
-        let answer = three.connect(leader).ask(6, &request);
-        let partition = &answer.topics[0].partitions[0];
+        let response = three.connect(leader).ask(6, &request);
+        let partition = &response.topics[0].partitions[0];
         if partition.error_code == 0 { Ok(partition.offset) } else { Err(partition.error_code) }
     })
 }

@@ -42,7 +42,7 @@ fn fill(client: &mut Client, topic: Uuid, random: &mut StdRng) -> Vec<Expected> 
 fn check_one_fetch(client: &mut Client, topic: Uuid, expected: &[Expected], random: &mut StdRng) {
     let version = random.random_range(4..=18);
     let max_bytes = random.random_range(1..3_000_000);
-    let asked: Vec<FetchPartition> = (0..PARTITIONS)
+    let requested: Vec<FetchPartition> = (0..PARTITIONS)
         .zip(expected)
         .map(|(partition, batches)| {
             FetchPartition::default()
@@ -58,22 +58,27 @@ fn check_one_fetch(client: &mut Client, topic: Uuid, expected: &[Expected], rand
     let request = FetchRequest::default()
         .with_max_bytes(max_bytes)
         .with_session_epoch(-1)
-        .with_topics(vec![named.with_partitions(asked.clone())]);
-    let answer = client.ask(version, &request);
+        .with_topics(vec![named.with_partitions(requested.clone())]);
+    let response = client.ask(version, &request);
     let mut left = usize::try_from(max_bytes).unwrap();
     let mut is_first = true;
-    for ((asked, told), batches) in asked.iter().zip(&answer.responses[0].partitions).zip(expected) {
-        assert_eq!((told.error_code, told.high_watermark), (0, i64::try_from(batches.0.len()).unwrap()));
-        let limit = left.min(usize::try_from(asked.partition_max_bytes).unwrap());
+    for ((requested, source_response), batches) in
+        requested.iter().zip(&response.responses[0].partitions).zip(expected)
+    {
+        assert_eq!(
+            (source_response.error_code, source_response.high_watermark),
+            (0, i64::try_from(batches.0.len()).unwrap())
+        );
+        let limit = left.min(usize::try_from(requested.partition_max_bytes).unwrap());
         let mut wanted: Vec<u8> = Vec::new();
-        for batch in &batches.0[usize::try_from(asked.fetch_offset).unwrap()..] {
+        for batch in &batches.0[usize::try_from(requested.fetch_offset).unwrap()..] {
             if wanted.len() + batch.len() > limit && !(is_first && wanted.is_empty()) {
                 break;
             }
             wanted.extend_from_slice(batch);
         }
-        let records = told.records.clone().unwrap();
-        assert_eq!(records.len(), wanted.len(), "{asked:?} in version {version}, {left} bytes left");
+        let records = source_response.records.clone().unwrap();
+        assert_eq!(records.len(), wanted.len(), "{requested:?} in version {version}, {left} bytes left");
         assert!(records == wanted);
         is_first &= wanted.is_empty();
         left = left.saturating_sub(wanted.len());
@@ -118,11 +123,11 @@ fn an_offset_within_a_batch_gives_the_whole_batch() {
         }
         produce(&mut client, topic, 0, builder.build().unwrap());
     }
-    let asked = FetchPartition::default().with_fetch_offset(15).with_partition_max_bytes(1);
+    let requested = FetchPartition::default().with_fetch_offset(15).with_partition_max_bytes(1);
     let request = FetchRequest::default()
         .with_max_bytes(1 << 20)
         .with_session_epoch(-1)
-        .with_topics(vec![FetchTopic::default().with_topic_id(topic).with_partitions(vec![asked])]);
+        .with_topics(vec![FetchTopic::default().with_topic_id(topic).with_partitions(vec![requested])]);
     let records = client.ask(16, &request).responses[0].partitions[0].records.clone().unwrap();
     assert_eq!(i64::from_be_bytes(records[..8].try_into().unwrap()), 10);
     assert!(records.len() > 50_000 && records.len() < 60_000, "one batch: {} bytes", records.len());
@@ -143,7 +148,7 @@ fn recent_appends_are_returned_as_stored() {
             produce(&mut producer, topic, 0, sent);
         }
         let version = random.random_range(4..=18);
-        let asked = FetchPartition::default()
+        let requested = FetchPartition::default()
             .with_fetch_offset(i64::try_from(from).unwrap())
             .with_partition_max_bytes(i32::MAX);
         let named = match version {
@@ -153,9 +158,9 @@ fn recent_appends_are_returned_as_stored() {
         let request = FetchRequest::default()
             .with_max_bytes(i32::MAX)
             .with_session_epoch(-1)
-            .with_topics(vec![named.with_partitions(vec![asked])]);
-        let answer = consumer.ask(version, &request);
-        let records = answer.responses[0].partitions[0].records.clone().unwrap();
+            .with_topics(vec![named.with_partitions(vec![requested])]);
+        let response = consumer.ask(version, &request);
+        let records = response.responses[0].partitions[0].records.clone().unwrap();
         assert!(records == expected.0[from..].concat(), "round {round}, version {version}");
     }
 }

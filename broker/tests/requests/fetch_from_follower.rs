@@ -11,7 +11,7 @@ const RACK_AWARE: &str = "replica.selector.class=org.apache.kafka.common.replica
 
 /// Fetches partition 0 from one broker. Returns the error code, high watermark, and byte count.
 fn fetch_at(port: u16, version: i16, topic: Uuid, wait_ms: i32, offset: i64) -> (i16, i64, usize) {
-    let asked = FetchPartition::default().with_fetch_offset(offset).with_partition_max_bytes(1 << 20);
+    let requested = FetchPartition::default().with_fetch_offset(offset).with_partition_max_bytes(1 << 20);
     let topic = match version {
         13.. => FetchTopic::default().with_topic_id(topic),
         _ => FetchTopic::default().with_topic(name("copied")),
@@ -21,7 +21,7 @@ fn fetch_at(port: u16, version: i16, topic: Uuid, wait_ms: i32, offset: i64) -> 
         .with_min_bytes(1)
         .with_max_wait_ms(wait_ms)
         .with_session_epoch(-1)
-        .with_topics(vec![topic.with_partitions(vec![asked])]);
+        .with_topics(vec![topic.with_partitions(vec![requested])]);
     let mut client = Client::connect(port).unwrap();
     let data = client.ask(version, &request).responses.remove(0).partitions.remove(0);
     (data.error_code, data.high_watermark, data.records.map_or(0, |records| records.len()))
@@ -35,13 +35,13 @@ fn followers_serve_consumers_with_and_without_a_selector() {
     let not_leader = kafka_protocol::ResponseError::NotLeaderOrFollower.code();
     for args in [&["--config", RACK_AWARE][..], &[]] {
         let broker = Process::start_several(3, &[&PATIENT, args].concat());
-        let asked = CreatableTopic::default().with_name(name("copied")).with_num_partitions(1);
+        let requested = CreatableTopic::default().with_name(name("copied")).with_num_partitions(1);
         let request = CreateTopicsRequest::default()
-            .with_topics(vec![asked.with_replication_factor(3)])
+            .with_topics(vec![requested.with_replication_factor(3)])
             .with_timeout_ms(TEST_TIMEOUT_MS);
-        let answer = broker.connect().ask(7, &request);
-        assert_eq!(answer.topics[0].error_code, 0);
-        let topic = answer.topics[0].topic_id;
+        let response = broker.connect().ask(7, &request);
+        assert_eq!(response.topics[0].error_code, 0);
+        let topic = response.topics[0].topic_id;
         let leader = leader_of(&broker);
         let port = |broker_id: i32| broker.port + u16::try_from(broker_id).unwrap();
         produce(&mut Client::connect(port(leader)).unwrap(), topic, 0, batch(1_000));
@@ -65,9 +65,10 @@ fn followers_serve_consumers_with_and_without_a_selector() {
 fn leader_of(broker: &Process) -> i32 {
     use kafka_protocol::messages::{MetadataRequest, metadata_request::MetadataRequestTopic};
     wait_for("a leader", || {
-        let asked = MetadataRequestTopic::default().with_name(Some(name("copied")));
-        let answer = broker.connect().ask(12, &MetadataRequest::default().with_topics(Some(vec![asked])));
-        let partition = answer.topics.first().and_then(|topic| topic.partitions.first());
+        let requested = MetadataRequestTopic::default().with_name(Some(name("copied")));
+        let response =
+            broker.connect().ask(12, &MetadataRequest::default().with_topics(Some(vec![requested])));
+        let partition = response.topics.first().and_then(|topic| topic.partitions.first());
         partition.map(|partition| partition.leader_id.0).filter(|leader| *leader >= 0).ok_or("none")
     })
 }

@@ -62,17 +62,17 @@ impl Session {
     /// Sends the session's next request and returns the partitions in the response.
     fn fetch(&mut self, topic: Uuid, offsets: &[(i32, i64)], forgotten: &[i32]) -> Vec<PartitionData> {
         let request = self.request(topic, offsets, forgotten);
-        let answer = self.client.ask(VERSION, &request);
-        assert_eq!(answer.error_code, 0);
-        self.id = answer.session_id;
+        let response = self.client.ask(VERSION, &request);
+        assert_eq!(response.error_code, 0);
+        self.id = response.session_id;
         self.epoch += 1;
-        answer.responses.into_iter().flat_map(|topic| topic.partitions).collect()
+        response.responses.into_iter().flat_map(|topic| topic.partitions).collect()
     }
 
     fn fails_with(&mut self, request: &FetchRequest, error: ResponseError) {
-        let answer = self.client.ask(VERSION, request);
-        assert_eq!((answer.error_code, answer.session_id), (error.code(), 0));
-        assert!(answer.responses.is_empty());
+        let response = self.client.ask(VERSION, request);
+        assert_eq!((response.error_code, response.session_id), (error.code(), 0));
+        assert!(response.responses.is_empty());
     }
 }
 
@@ -87,7 +87,7 @@ fn while_it_waits<T: Send>(broker: &Process, fetch: impl FnOnce() -> T + Send, a
     })
 }
 
-fn told(partitions: &[PartitionData]) -> Vec<i32> {
+fn partition_indexes(partitions: &[PartitionData]) -> Vec<i32> {
     partitions.iter().map(|data| data.partition_index).collect()
 }
 
@@ -102,15 +102,19 @@ fn incremental_response_has_only_changes() {
     let topic = create(&mut other, "t", 5);
     let mut session = Session::new(broker.connect());
     let all: Vec<(i32, i64)> = (0..5).map(|partition| (partition, 0)).collect();
-    assert_eq!(told(&session.fetch(topic, &all, &[])), [0, 1, 2, 3, 4], "a full response has all partitions");
+    assert_eq!(
+        partition_indexes(&session.fetch(topic, &all, &[])),
+        [0, 1, 2, 3, 4],
+        "a full response has all partitions"
+    );
     assert!(session.id > 0);
     assert!(session.fetch(topic, &[], &[]).is_empty());
     produce(&mut other, topic, 3, batch(100));
-    let news = session.fetch(topic, &[], &[]);
-    assert_eq!(told(&news), [3]);
-    assert!(bytes(&news[0]) > 100 && news[0].high_watermark == 1);
+    let changed = session.fetch(topic, &[], &[]);
+    assert_eq!(partition_indexes(&changed), [3]);
+    assert!(bytes(&changed[0]) > 100 && changed[0].high_watermark == 1);
     // The client did not advance its offset, so it gets the records again.
-    assert_eq!(told(&session.fetch(topic, &[], &[])), [3]);
+    assert_eq!(partition_indexes(&session.fetch(topic, &[], &[])), [3]);
     assert!(session.fetch(topic, &[(3, 1)], &[]).is_empty());
     // A new log start offset also counts as a change.
     let partition =
@@ -119,14 +123,14 @@ fn incremental_response_has_only_changes() {
         .with_name(name("t"))
         .with_partitions(vec![partition]);
     other.ask(2, &DeleteRecordsRequest::default().with_topics(vec![delete]).with_timeout_ms(TEST_TIMEOUT_MS));
-    let news = session.fetch(topic, &[], &[]);
-    assert_eq!((told(&news), news[0].log_start_offset), (vec![3], 1));
+    let changed = session.fetch(topic, &[], &[]);
+    assert_eq!((partition_indexes(&changed), changed[0].log_start_offset), (vec![3], 1));
     // A forgotten partition is omitted. When it is added again, it is returned in full.
     produce(&mut other, topic, 2, batch(100));
     assert!(session.fetch(topic, &[], &[2]).is_empty());
     produce(&mut other, topic, 2, batch(100));
     assert!(session.fetch(topic, &[], &[]).is_empty());
-    assert_eq!(told(&session.fetch(topic, &[(2, 0)], &[])), [2]);
+    assert_eq!(partition_indexes(&session.fetch(topic, &[(2, 0)], &[])), [2]);
 }
 
 #[test]
@@ -140,17 +144,17 @@ fn a_waiting_fetch_is_woken_by_the_partition_that_changed() {
     session.wait = UNTIL_WOKEN;
     for round in 0..3 {
         let fetch = || session.fetch(topic, &[(57, round)], &[]);
-        let news = while_it_waits(&broker, fetch, || produce(&mut other, topic, 57, batch(10)));
-        assert_eq!(told(&news), [57]);
+        let changed = while_it_waits(&broker, fetch, || produce(&mut other, topic, 57, batch(10)));
+        assert_eq!(partition_indexes(&changed), [57]);
     }
     // The fetch wakes only once `min_bytes` are available.
     session.min_bytes = 3_000;
-    let news = while_it_waits(
+    let changed = while_it_waits(
         &broker,
         || session.fetch(topic, &[(57, 3)], &[]),
         || [1, 2, 1, 57].iter().for_each(|partition| produce(&mut other, topic, *partition, batch(900))),
     );
-    assert_eq!(news.iter().map(bytes).sum::<usize>() / 900, 4);
+    assert_eq!(changed.iter().map(bytes).sum::<usize>() / 900, 4);
 }
 
 #[test]
@@ -168,8 +172,8 @@ fn each_partition_has_its_turn() {
     let mut served = vec![];
     let mut offsets = all;
     for _ in 0..8 {
-        let news = session.fetch(topic, &offsets, &[]);
-        let with_records: Vec<&PartitionData> = news.iter().filter(|data| bytes(data) > 0).collect();
+        let changed = session.fetch(topic, &offsets, &[]);
+        let with_records: Vec<&PartitionData> = changed.iter().filter(|data| bytes(data) > 0).collect();
         assert_eq!(with_records.len(), 1);
         let partition = with_records[0].partition_index;
         served.push(partition);
@@ -198,8 +202,8 @@ fn session_lifecycle_and_epochs() {
     // The final epoch closes the session.
     let (id, mut last) = (session.id, session.request(topic, &[(0, 0)], &[]));
     last.session_epoch = -1;
-    let answer = session.client.ask(VERSION, &last);
-    assert_eq!((answer.error_code, answer.session_id), (0, 0));
+    let response = session.client.ask(VERSION, &last);
+    assert_eq!((response.error_code, response.session_id), (0, 0));
     let mut gone = session.request(topic, &[], &[]);
     gone.session_id = id;
     session.fails_with(&gone, ResponseError::FetchSessionIdNotFound);
@@ -238,15 +242,18 @@ fn a_newer_request_takes_over() {
                 // before that fetch advances the session's epoch. The second fetch fails until the epoch has
                 // advanced, so retry it.
                 wait_for("the first is in the session", || match second.client.ask(VERSION, &request) {
-                    answer if answer.error_code == 0 => Ok(answer.responses),
-                    answer => Err(answer.error_code),
+                    response if response.error_code == 0 => Ok(response.responses),
+                    response => Err(response.error_code),
                 })
             }));
         });
         assert_eq!(superseded, ResponseError::InvalidFetchSessionEpoch.code());
         produce(&mut other, topic, 1, batch(10));
         let topics = newer.unwrap().join().unwrap();
-        assert_eq!(topics.iter().map(|topic| told(&topic.partitions)).collect::<Vec<_>>(), [[1]]);
+        assert_eq!(
+            topics.iter().map(|topic| partition_indexes(&topic.partitions)).collect::<Vec<_>>(),
+            [[1]]
+        );
     });
 }
 
@@ -261,13 +268,13 @@ fn deleted_topic_is_reported_immediately_and_repeatedly() {
     let state = DeleteTopicState::default().with_name(Some(name("t")));
     let delete = DeleteTopicsRequest::default().with_topics(vec![state]).with_timeout_ms(TEST_TIMEOUT_MS);
     let fetch = || session.fetch(topic, &[], &[]);
-    let mut news = while_it_waits(&broker, fetch, || drop(other.ask(6, &delete)));
+    let mut changed = while_it_waits(&broker, fetch, || drop(other.ask(6, &delete)));
     until("all three partitions are reported", || {
-        let codes: Vec<i16> = news.iter().map(|data| data.error_code).collect();
+        let codes: Vec<i16> = changed.iter().map(|data| data.error_code).collect();
         assert!(codes.iter().all(|code| *code == ResponseError::UnknownTopicId.code()), "{codes:?}");
-        let is_whole = news.len() == 3;
+        let is_whole = changed.len() == 3;
         if !is_whole {
-            news = session.fetch(topic, &[], &[]);
+            changed = session.fetch(topic, &[], &[]);
         }
         is_whole
     });
@@ -281,7 +288,7 @@ fn full_session_cache_falls_back_to_sessionless_fetches() {
     let ids: Vec<i32> = (0..4)
         .map(|_| {
             let mut session = Session::new(broker.connect());
-            assert_eq!(told(&session.fetch(topic, &[(0, 0)], &[])), [0]);
+            assert_eq!(partition_indexes(&session.fetch(topic, &[(0, 0)], &[])), [0]);
             session.id
         })
         .collect();

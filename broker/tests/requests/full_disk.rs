@@ -45,7 +45,6 @@ impl Disk {
         while file.write_all(&[0; 4096]).is_ok() {}
     }
 
-    /// Uses up all inodes.
     fn use_up_inodes(&self) {
         (0..).find(|number| File::create(self.0.join(format!("filler.{number}"))).is_err());
     }

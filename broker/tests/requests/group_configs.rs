@@ -47,15 +47,15 @@ fn group_config_overrides_broker_config_and_persists() {
     let mut broker = Process::start(&["--config", "group.consumer.session.timeout.ms=46000"]);
     let mut client = broker.connect();
     let brokers = ["4:group.consumer.session.timeout.ms=46000", "5:group.consumer.session.timeout.ms=45000"];
-    let shown = |values: &[&str]| values.iter().map(|value| (*value).to_owned()).collect::<Vec<_>>();
-    assert_eq!(describe(&mut client, GROUP, ID)[SESSION], ("46000".to_owned(), shown(&brokers)));
+    let described = |values: &[&str]| values.iter().map(|value| (*value).to_owned()).collect::<Vec<_>>();
+    assert_eq!(describe(&mut client, GROUP, ID)[SESSION], ("46000".to_owned(), described(&brokers)));
     done(&mut client, GROUP, ID, &[(SESSION, SET, " 50000"), (HEARTBEAT, SET, "6000")]);
     done(&mut client, GROUP, "other", &[(SESSION, SET, "51000")]);
 
     broker.kill_and_restart();
     client = broker.connect();
     let own = ["8:consumer.session.timeout.ms=50000", brokers[0], brokers[1]];
-    assert_eq!(describe(&mut client, GROUP, ID)[SESSION], ("50000".to_owned(), shown(&own)));
+    assert_eq!(describe(&mut client, GROUP, ID)[SESSION], ("50000".to_owned(), described(&own)));
     assert_eq!(describe(&mut client, GROUP, "other")[SESSION].0, "51000");
     assert_eq!(listed(&mut client), [ID, "other"]);
 

@@ -36,8 +36,8 @@ struct PartitionInfo {
 
 fn known(three: &Three) -> PartitionInfo {
     let topic = MetadataRequestTopic::default().with_name(Some(name()));
-    let mut answer = three.any().ask(12, &MetadataRequest::default().with_topics(Some(vec![topic])));
-    let mut topic = answer.topics.remove(0);
+    let mut response = three.any().ask(12, &MetadataRequest::default().with_topics(Some(vec![topic])));
+    let mut topic = response.topics.remove(0);
     let partition = topic.partitions.remove(0);
     PartitionInfo { topic: topic.topic_id, leader: partition.leader_id.0, epoch: partition.leader_epoch }
 }
@@ -58,21 +58,21 @@ fn follower_leaves(partition: &PartitionInfo, follower: i32) -> Vec<u8> {
     hello.put_i32(follower);
     hello.put_u64(0);
     hello.put_i32(partition.leader);
-    let mut asks = Vec::new();
-    asks.put_u32(2);
-    asks.put_u32(0);
-    asks.put_u8(1);
-    asks.put_slice(partition.topic.as_bytes());
-    asks.put_i32(0);
-    asks.put_i32(partition.epoch);
-    asks.put_i64(0);
-    asks.put_i32(-1);
-    asks.put_i64(0);
-    asks.put_u32(0);
-    asks.put_u8(4);
-    asks.put_i32(follower);
-    asks.put_i32(partition.epoch + 1);
-    [frame(&hello), frame(&asks)].concat()
+    let mut requests = Vec::new();
+    requests.put_u32(2);
+    requests.put_u32(0);
+    requests.put_u8(1);
+    requests.put_slice(partition.topic.as_bytes());
+    requests.put_i32(0);
+    requests.put_i32(partition.epoch);
+    requests.put_i64(0);
+    requests.put_i32(-1);
+    requests.put_i64(0);
+    requests.put_u32(0);
+    requests.put_u8(4);
+    requests.put_i32(follower);
+    requests.put_i32(partition.epoch + 1);
+    [frame(&hello), frame(&requests)].concat()
 }
 
 /// Returns the ports that the process listens on. Omits the HTTP port for probes and metrics. Also omits the
@@ -117,11 +117,11 @@ fn internal_requests_are_rejected_on_every_port() {
     writer.write(&three);
     let partition = known(&three);
     let key = PartitionKey { topic_id: partition.topic, partition: 0 };
-    let asked = known_states::PartitionRequest { leader_epoch: partition.epoch + 5, refuse: true };
+    let request = known_states::PartitionRequest { leader_epoch: partition.epoch + 5, refuse: true };
     let messages = [
         follower_leaves(&partition, (partition.leader + 1) % 3),
         log_ends::Request { partitions: [(key, partition.epoch + 5)].into() }.encode(),
-        known_states::Request { partitions: [(key, asked)].into() }.encode(),
+        known_states::Request { partitions: [(key, request)].into() }.encode(),
         disk_topics::Request::default().encode(),
         Introduction { from: Member::Operator, to: partition.leader, encrypt: false }.encode(),
     ];
@@ -180,6 +180,6 @@ fn assert_broker_only_apis_are_denied(three: &Three, leader: i32) {
         .with_producer_id(ProducerId(1))
         .with_transaction_result(true)
         .with_topics(vec![topic]);
-    let answer = client.ask(1, &WriteTxnMarkersRequest::default().with_markers(vec![marker]));
-    assert_eq!(answer.markers[0].topics[0].partitions[0].error_code, refused);
+    let response = client.ask(1, &WriteTxnMarkersRequest::default().with_markers(vec![marker]));
+    assert_eq!(response.markers[0].topics[0].partitions[0].error_code, refused);
 }

@@ -41,16 +41,16 @@ fn list(
     isolation: i8,
     times: &[i64],
 ) -> Vec<ListOffsetsPartitionResponse> {
-    let ask = |time: &i64| {
-        let asked = ListOffsetsPartition::default().with_timestamp(*time);
-        let topic = ListOffsetsTopic::default().with_name(name("t")).with_partitions(vec![asked]);
+    let query = |time: &i64| {
+        let requested = ListOffsetsPartition::default().with_timestamp(*time);
+        let topic = ListOffsetsTopic::default().with_name(name("t")).with_partitions(vec![requested]);
         let request = ListOffsetsRequest::default()
             .with_replica_id(BrokerId(-1))
             .with_isolation_level(isolation)
             .with_topics(vec![topic]);
         client.ask(version, &request).topics.remove(0).partitions.remove(0)
     };
-    times.iter().map(ask).collect()
+    times.iter().map(query).collect()
 }
 
 fn offsets(found: &[ListOffsetsPartitionResponse]) -> Vec<(i64, i64, i32)> {
@@ -98,31 +98,31 @@ fn special_timestamps_require_their_api_version() {
 #[test]
 fn duplicate_and_unknown_partitions() {
     let (_broker, mut client, _) = broker_with_records();
-    let asked = |index| ListOffsetsPartition::default().with_partition_index(index).with_timestamp(-1);
+    let requested = |index| ListOffsetsPartition::default().with_partition_index(index).with_timestamp(-1);
     let topic = ListOffsetsTopic::default().with_name(name("t"));
     let request = ListOffsetsRequest::default()
         .with_replica_id(BrokerId(-1))
-        .with_topics(vec![topic.with_partitions(vec![asked(0), asked(1), asked(0)])]);
+        .with_topics(vec![topic.with_partitions(vec![requested(0), requested(1), requested(0)])]);
     let codes: Vec<i16> =
         client.ask(NEWEST, &request).topics[0].partitions.iter().map(|p| p.error_code).collect();
     let (twice, missing) =
         (ResponseError::InvalidRequest.code(), ResponseError::UnknownTopicOrPartition.code());
     assert_eq!(codes, [twice, missing, twice]);
-    let stale = asked(0).with_current_leader_epoch(7);
+    let stale = requested(0).with_current_leader_epoch(7);
     let topic = ListOffsetsTopic::default().with_name(name("t")).with_partitions(vec![stale]);
     let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
-    let answer = client.ask(NEWEST, &request);
-    assert_eq!(answer.topics[0].partitions[0].error_code, ResponseError::UnknownLeaderEpoch.code());
+    let response = client.ask(NEWEST, &request);
+    assert_eq!(response.topics[0].partitions[0].error_code, ResponseError::UnknownLeaderEpoch.code());
 }
 
 /// Sends ListOffsets to one of three brokers and returns the error code and offset.
 fn list_at(three: &Three, broker: i32, replica_id: i32, epoch: i32, time: i64) -> (i16, i64) {
-    let asked = ListOffsetsPartition::default().with_timestamp(time).with_current_leader_epoch(epoch);
-    let topic = ListOffsetsTopic::default().with_name(three::name()).with_partitions(vec![asked]);
+    let requested = ListOffsetsPartition::default().with_timestamp(time).with_current_leader_epoch(epoch);
+    let topic = ListOffsetsTopic::default().with_name(three::name()).with_partitions(vec![requested]);
     let request =
         ListOffsetsRequest::default().with_replica_id(BrokerId(replica_id)).with_topics(vec![topic]);
-    let answer = three.connect(broker).unwrap().ask(NEWEST, &request);
-    let found = &answer.topics[0].partitions[0];
+    let response = three.connect(broker).unwrap().ask(NEWEST, &request);
+    let found = &response.topics[0].partitions[0];
     (found.error_code, found.offset)
 }
 
@@ -164,14 +164,14 @@ fn an_open_transaction_hides_what_follows() {
     for (isolation, end, newest) in [(0, 7, (6, 9_500, 0)), (1, 5, NONE)] {
         let found = list(&mut client, NEWEST, isolation, &[-1, 9_500]);
         assert_eq!(offsets(&found), [(end, -1, 0), newest], "isolation {isolation}");
-        let asked = FetchPartition::default().with_fetch_offset(2).with_partition_max_bytes(1 << 20);
+        let requested = FetchPartition::default().with_fetch_offset(2).with_partition_max_bytes(1 << 20);
         let request = FetchRequest::default()
             .with_max_bytes(1 << 20)
             .with_session_epoch(-1)
             .with_isolation_level(isolation)
-            .with_topics(vec![FetchTopic::default().with_topic_id(topic).with_partitions(vec![asked])]);
-        let answer = client.ask(16, &request);
-        let data = &answer.responses[0].partitions[0];
+            .with_topics(vec![FetchTopic::default().with_topic_id(topic).with_partitions(vec![requested])]);
+        let response = client.ask(16, &request);
+        let data = &response.responses[0].partitions[0];
         assert_eq!((data.high_watermark, data.last_stable_offset), (7, 5));
         let batches = milena_records::Batches::new(data.records.as_ref().unwrap());
         let last = batches.map(|batch| batch.unwrap().header.last_offset()).last();
@@ -188,20 +188,21 @@ fn leader_epoch_end_offsets() {
     let current = list(&mut client, NEWEST, 0, &[-1])[0].leader_epoch;
     assert!(current > 0, "a broker that restarts leads in a new epoch");
     for version in 2..=4 {
-        let mut ask = |epoch, known| {
-            let asked =
+        let mut send = |epoch, known| {
+            let requested =
                 OffsetForLeaderPartition::default().with_leader_epoch(epoch).with_current_leader_epoch(known);
-            let topic = OffsetForLeaderTopic::default().with_topic(name("t")).with_partitions(vec![asked]);
-            let answer =
+            let topic =
+                OffsetForLeaderTopic::default().with_topic(name("t")).with_partitions(vec![requested]);
+            let response =
                 client.ask(version, &OffsetForLeaderEpochRequest::default().with_topics(vec![topic]));
-            let answer = &answer.topics[0].partitions[0];
-            (answer.error_code, answer.leader_epoch, answer.end_offset)
+            let response = &response.topics[0].partitions[0];
+            (response.error_code, response.leader_epoch, response.end_offset)
         };
-        assert_eq!(ask(0, -1), (0, 0, 5));
-        assert_eq!(ask(current, current), (0, current, 5));
-        assert_eq!(ask(current + 1, -1), (0, -1, -1), "not known here");
-        assert_eq!(ask(0, 0).0, ResponseError::FencedLeaderEpoch.code());
-        assert_eq!(ask(0, current + 1).0, ResponseError::UnknownLeaderEpoch.code());
+        assert_eq!(send(0, -1), (0, 0, 5));
+        assert_eq!(send(current, current), (0, current, 5));
+        assert_eq!(send(current + 1, -1), (0, -1, -1), "not known here");
+        assert_eq!(send(0, 0).0, ResponseError::FencedLeaderEpoch.code());
+        assert_eq!(send(0, current + 1).0, ResponseError::UnknownLeaderEpoch.code());
     }
 }
 
@@ -211,12 +212,12 @@ fn list_before(client: &mut Client, time: i64, most: i32) -> (i16, Vec<i64>) {
     let mut body = vec![0xff, 0xff, 0xff, 0xff, 0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 1, 0, 0, 0, 0];
     body.put_i64(time);
     body.put_i32(most);
-    let mut answer =
+    let mut response =
         client.exchange(ApiKey::ListOffsets as i16, 0, &body).expect("the connection was closed");
-    assert_eq!(answer.split_to(15), body[4..19], "the same topic and partition");
-    let (code, count) = (answer.get_i16(), answer.get_i32());
-    let offsets = (0..count).map(|_| answer.get_i64()).collect();
-    assert!(answer.is_empty());
+    assert_eq!(response.split_to(15), body[4..19], "the same topic and partition");
+    let (code, count) = (response.get_i16(), response.get_i32());
+    let offsets = (0..count).map(|_| response.get_i64()).collect();
+    assert!(response.is_empty());
     (code, offsets)
 }
 
@@ -239,20 +240,20 @@ fn version_0_returns_segment_base_offsets() {
     for times in [&[1_000, 1_001][..], &[2_000, 2_001], &[3_000]] {
         produce(&mut client, topic, 0, batch_at(times));
     }
-    let mut told = |time, most| {
+    let mut reported = |time, most| {
         let (code, offsets) = list_before(&mut client, time, most);
         assert_eq!(code, 0, "{time}");
         offsets
     };
-    assert_eq!(told(-1, 9), [5, 4, 2, 0]);
-    assert_eq!(told(-1, 2), [5, 4]);
-    assert_eq!(told(-2, 9), [0]);
-    assert_eq!(told(i64::MAX, 9), [5, 4, 2, 0], "a time that is still to come");
-    assert_eq!(told(3_000, 9), [4, 2, 0]);
-    assert_eq!(told(2_999, 1), [2]);
-    assert_eq!(told(2_000, 9), [0], "a part of the second segment is newer");
-    assert!(told(1_000, 9).is_empty());
-    assert!(told(-1, 0).is_empty() && told(-1, -1).is_empty());
+    assert_eq!(reported(-1, 9), [5, 4, 2, 0]);
+    assert_eq!(reported(-1, 2), [5, 4]);
+    assert_eq!(reported(-2, 9), [0]);
+    assert_eq!(reported(i64::MAX, 9), [5, 4, 2, 0], "a time that is still to come");
+    assert_eq!(reported(3_000, 9), [4, 2, 0]);
+    assert_eq!(reported(2_999, 1), [2]);
+    assert_eq!(reported(2_000, 9), [0], "a part of the second segment is newer");
+    assert!(reported(1_000, 9).is_empty());
+    assert!(reported(-1, 0).is_empty() && reported(-1, -1).is_empty());
     assert_eq!(list_before(&mut client, -3, 1).0, ResponseError::UnsupportedVersion.code());
 }
 
@@ -264,21 +265,21 @@ fn stale_leader_epoch_gets_the_current_epoch() {
     let mut client = broker.connect();
     let current = list(&mut client, NEWEST, 0, &[-1])[0].leader_epoch;
     for version in 12..=18 {
-        let asked = FetchPartition::default().with_fetch_offset(2).with_current_leader_epoch(0);
-        let asked_of = if version >= 13 {
+        let requested = FetchPartition::default().with_fetch_offset(2).with_current_leader_epoch(0);
+        let fetch_topic = if version >= 13 {
             FetchTopic::default().with_topic_id(topic)
         } else {
             FetchTopic::default().with_topic(name("t"))
         };
         let request = FetchRequest::default()
             .with_session_epoch(-1)
-            .with_topics(vec![asked_of.with_partitions(vec![asked])]);
-        let answer = client.ask(version, &request);
-        let found = &answer.responses[0].partitions[0];
+            .with_topics(vec![fetch_topic.with_partitions(vec![requested])]);
+        let response = client.ask(version, &request);
+        let found = &response.responses[0].partitions[0];
         assert_eq!(found.error_code, ResponseError::FencedLeaderEpoch.code(), "version {version}");
-        let told = (found.current_leader.leader_id.0, found.current_leader.leader_epoch);
-        let nodes: Vec<i32> = answer.node_endpoints.iter().map(|node| node.node_id.0).collect();
+        let reported = (found.current_leader.leader_id.0, found.current_leader.leader_epoch);
+        let nodes: Vec<i32> = response.node_endpoints.iter().map(|node| node.node_id.0).collect();
         let expected = if version >= 16 { ((0, current), vec![0]) } else { ((-1, -1), vec![]) };
-        assert_eq!((told, nodes), expected, "version {version}");
+        assert_eq!((reported, nodes), expected, "version {version}");
     }
 }

@@ -25,8 +25,8 @@ fn alter_dir(client: &mut Client, dir: &Path) -> i16 {
     let dir = AlterReplicaLogDir::default()
         .with_path(StrBytes::from_string(dir.display().to_string()))
         .with_topics(vec![topic]);
-    let answer = client.ask(2, &AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]));
-    answer.results[0].partitions[0].error_code
+    let response = client.ask(2, &AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]));
+    response.results[0].partitions[0].error_code
 }
 
 fn move_to(client: &mut Client, broker: i32) {
@@ -35,8 +35,8 @@ fn move_to(client: &mut Client, broker: i32) {
     let request = AlterPartitionReassignmentsRequest::default()
         .with_timeout_ms(TEST_TIMEOUT_MS)
         .with_topics(vec![topic]);
-    let answer = client.ask(0, &request);
-    assert_eq!(answer.responses[0].partitions[0].error_code, 0, "{answer:?}");
+    let response = client.ask(0, &request);
+    assert_eq!(response.responses[0].partitions[0].error_code, 0, "{response:?}");
 }
 
 /// `kafka-reassign-partitions` sends AlterReplicaLogDirs before it starts the reassignment, so the broker
@@ -101,26 +101,26 @@ fn describe_and_alter_log_dirs_in_every_version() {
     let mut client = broker.connect();
     create(&mut client, "t", 1);
     for version in 0..=4 {
-        let answer = client.ask(version, &DescribeLogDirsRequest::default().with_topics(None));
-        assert_eq!(answer.results[0].topics.len(), 1, "version {version}");
+        let response = client.ask(version, &DescribeLogDirsRequest::default().with_topics(None));
+        assert_eq!(response.results[0].topics.len(), 1, "version {version}");
     }
     for version in 0..=2 {
         let topic = AlterReplicaLogDirTopic::default().with_name(name("t")).with_partitions(vec![0]);
         let dir = AlterReplicaLogDir::default().with_path(StrBytes::from_static_str("/nowhere"));
         let dirs = vec![dir.with_topics(vec![topic])];
-        let answer = client.ask(version, &AlterReplicaLogDirsRequest::default().with_dirs(dirs));
-        let code = answer.results[0].partitions[0].error_code;
+        let response = client.ask(version, &AlterReplicaLogDirsRequest::default().with_dirs(dirs));
+        let code = response.results[0].partitions[0].error_code;
         assert_eq!(code, ResponseError::LogDirNotFound.code(), "version {version}");
     }
 }
 
 /// Returns each partition's offline replicas, as reported by Metadata and by DescribeTopicPartitions.
 fn offline(client: &mut Client) -> [Vec<Vec<BrokerId>>; 2] {
-    let asked = MetadataRequestTopic::default().with_name(Some(name("t")));
-    let mut by_metadata = client.ask(9, &MetadataRequest::default().with_topics(Some(vec![asked])));
+    let requested = MetadataRequestTopic::default().with_name(Some(name("t")));
+    let mut by_metadata = client.ask(9, &MetadataRequest::default().with_topics(Some(vec![requested])));
     by_metadata.topics[0].partitions.sort_by_key(|partition| partition.partition_index);
-    let asked = TopicRequest::default().with_name(name("t"));
-    let described = client.ask(0, &DescribeTopicPartitionsRequest::default().with_topics(vec![asked]));
+    let requested = TopicRequest::default().with_name(name("t"));
+    let described = client.ask(0, &DescribeTopicPartitionsRequest::default().with_topics(vec![requested]));
     [
         by_metadata.topics[0].partitions.iter().map(|one| one.offline_replicas.clone()).collect(),
         described.topics[0].partitions.iter().map(|one| one.offline_replicas.clone()).collect(),
@@ -154,8 +154,8 @@ fn replicas_in_a_failed_directory_are_offline() {
         std::fs::write(&lost, "the disk is away").unwrap();
     });
     wait_for("one broker has offline replicas", || {
-        let told = offline(&mut process.connect());
-        if told.iter().all(|told| *told == expected) { Ok(()) } else { Err(told) }
+        let reported = offline(&mut process.connect());
+        if reported.iter().all(|reported| *reported == expected) { Ok(()) } else { Err(reported) }
     });
 }
 

@@ -15,12 +15,12 @@ const SEEDS: std::ops::Range<u64> = 0..200;
 
 fn still_serves(broker: &mut Process) {
     assert!(broker.is_running(), "the broker has died");
-    let answer = broker.connect().ask(12, &MetadataRequest::default().with_topics(None));
-    assert_eq!(answer.brokers.len(), 1);
+    let response = broker.connect().ask(12, &MetadataRequest::default().with_topics(None));
+    assert_eq!(response.brokers.len(), 1);
 }
 
 /// Asserts that the broker either responds or closes the connection, and does not hang.
-fn ends_or_answers(stream: &mut std::net::TcpStream, what: &str) {
+fn assert_responds_or_closes(stream: &mut std::net::TcpStream, what: &str) {
     stream.shutdown(std::net::Shutdown::Write).unwrap();
     let mut rest = Vec::new();
     stream.read_to_end(&mut rest).unwrap_or_else(|error| panic!("{what}: {error}"));
@@ -67,7 +67,7 @@ fn invalid_frames() {
     for (what, bytes) in cases {
         let mut client = broker.connect();
         client.stream.write_all(bytes).unwrap();
-        ends_or_answers(&mut client.stream, what);
+        assert_responds_or_closes(&mut client.stream, what);
     }
     still_serves(&mut broker);
 }

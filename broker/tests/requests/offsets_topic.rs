@@ -58,13 +58,13 @@ fn commit(process: &Process, offset: i64) {
 fn partition_count_cannot_change() {
     let broker = Process::start(&["--config", "offsets.topic.num.partitions=2"]);
     coordinator(&broker);
-    let asked = CreatePartitionsTopic::default().with_name(name(OFFSETS)).with_count(4);
+    let requested = CreatePartitionsTopic::default().with_name(name(OFFSETS)).with_count(4);
     let request =
-        CreatePartitionsRequest::default().with_topics(vec![asked]).with_timeout_ms(TEST_TIMEOUT_MS);
+        CreatePartitionsRequest::default().with_topics(vec![requested]).with_timeout_ms(TEST_TIMEOUT_MS);
     let mut client = broker.connect();
-    let answer = client.ask(3, &request).results[0].clone();
-    assert_eq!(answer.error_code, ResponseError::InvalidPartitions.code());
-    assert!(answer.error_message.unwrap().contains("cannot be changed"));
+    let response = client.ask(3, &request).results[0].clone();
+    assert_eq!(response.error_code, ResponseError::InvalidPartitions.code());
+    assert!(response.error_message.unwrap().contains("cannot be changed"));
     assert_eq!(partitions(&mut client, OFFSETS).len(), 2);
 }
 
@@ -136,9 +136,9 @@ fn groups_fail_over_from_a_corrupt_leader() {
     let fetch = OffsetFetchRequest::default().with_group_id(group()).with_topics(None);
     let found = wait_for("the offset is there", || {
         let now = coordinator(&process);
-        let answer = connect(&process, now).ask(7, &fetch);
-        let offset = answer.topics.first().map(|topic| topic.partitions[0].committed_offset);
-        if offset == Some(5) { Ok(now) } else { Err((now, answer.error_code)) }
+        let response = connect(&process, now).ask(7, &fetch);
+        let offset = response.topics.first().map(|topic| topic.partitions[0].committed_offset);
+        if offset == Some(5) { Ok(now) } else { Err((now, response.error_code)) }
     });
     assert_ne!(found, leader, "another replica must take over");
     let listed = connect(&process, leader).ask(4, &ListGroupsRequest::default());

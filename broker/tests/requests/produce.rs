@@ -80,8 +80,8 @@ fn partitions_in_one_request_get_independent_results() {
     let topics = vec![topic("a", &[0, 7]), topic("none", &[1]), topic("a", &[]), topic("b", &[2, 0, 1])];
     let request =
         ProduceRequest::default().with_acks(1).with_timeout_ms(TEST_TIMEOUT_MS).with_topic_data(topics);
-    let answer = client.ask(VERSION, &request);
-    let told = |topic: &TopicProduceResponse| {
+    let response = client.ask(VERSION, &request);
+    let reported = |topic: &TopicProduceResponse| {
         let partitions = topic.partition_responses.iter().map(|one| (one.index, one.error_code));
         (topic.name.to_string(), partitions.collect::<Vec<_>>())
     };
@@ -93,7 +93,7 @@ fn partitions_in_one_request_get_independent_results() {
         ("b", vec![(2, 0), (0, 0), (1, 0)]),
     ];
     let expected = expected.map(|(topic, partitions)| (topic.to_owned(), partitions));
-    assert_eq!(answer.responses.iter().map(told).collect::<Vec<_>>(), expected);
+    assert_eq!(response.responses.iter().map(reported).collect::<Vec<_>>(), expected);
 }
 
 fn create_with(client: &mut Client, topic: &str, setting: &str, value: &str) {
@@ -105,9 +105,9 @@ fn create_with(client: &mut Client, topic: &str, setting: &str, value: &str) {
         .with_num_partitions(1)
         .with_replication_factor(1)
         .with_configs(vec![config]);
-    let answer = client
+    let response = client
         .ask(7, &CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TEST_TIMEOUT_MS));
-    assert_eq!(answer.topics[0].error_code, 0, "{:?}", answer.topics[0].error_message);
+    assert_eq!(response.topics[0].error_code, 0, "{:?}", response.topics[0].error_message);
 }
 
 /// Builds records with the given timestamps. Records with timestamp 0 have no key.
@@ -140,12 +140,12 @@ fn invalid_records_are_identified() {
             ("timed", [1_000, now, 2_000], time, [0, 2]),
             ("plain", [now, future, future], time, [1, 2]),
         ] {
-            let answer = refusal(&mut client, 8, topic, records(codec, &times));
-            assert_eq!(answer.error_code, code, "{topic} {codec}");
-            let named: Vec<i32> = answer.record_errors.iter().map(|error| error.batch_index).collect();
+            let response = refusal(&mut client, 8, topic, records(codec, &times));
+            assert_eq!(response.error_code, code, "{topic} {codec}");
+            let named: Vec<i32> = response.record_errors.iter().map(|error| error.batch_index).collect();
             assert_eq!(named, at_fault, "{topic} {codec}");
-            assert!(answer.record_errors.iter().all(|error| error.batch_index_error_message.is_some()));
-            assert!(answer.error_message.unwrap().starts_with("One or more records have been rejected"));
+            assert!(response.record_errors.iter().all(|error| error.batch_index_error_message.is_some()));
+            assert!(response.error_message.unwrap().starts_with("One or more records have been rejected"));
             let old = refusal(&mut client, 7, topic, records(codec, &times));
             assert_eq!((old.error_code, old.record_errors.len()), (code, 0));
         }

@@ -22,8 +22,8 @@ pub fn limit(client: &mut Client, quotas: &[(&str, f64)]) {
     let entity = EntityData::default().with_entity_type(text("user")).with_entity_name(None);
     let ops = quotas.iter().map(op).collect();
     let entry = EntryData::default().with_entity(vec![entity]).with_ops(ops);
-    let answer = client.ask(1, &AlterClientQuotasRequest::default().with_entries(vec![entry]));
-    assert_eq!(answer.entries[0].error_code, 0, "{answer:?}");
+    let response = client.ask(1, &AlterClientQuotasRequest::default().with_entries(vec![entry]));
+    assert_eq!(response.entries[0].error_code, 0, "{response:?}");
 }
 
 fn produce(client: &mut Client, topic: Uuid, records: Bytes) -> i32 {
@@ -31,12 +31,12 @@ fn produce(client: &mut Client, topic: Uuid, records: Bytes) -> i32 {
     let topic = TopicProduceData::default().with_topic_id(topic).with_partition_data(vec![data]);
     let request =
         ProduceRequest::default().with_acks(1).with_timeout_ms(TEST_TIMEOUT_MS).with_topic_data(vec![topic]);
-    let answer = client.ask(13, &request);
+    let response = client.ask(13, &request);
     assert_eq!(
-        answer.responses[0].partition_responses[0].error_code, 0,
+        response.responses[0].partition_responses[0].error_code, 0,
         "a throttled request still succeeds"
     );
-    answer.throttle_time_ms
+    response.throttle_time_ms
 }
 
 fn fetch(client: &mut Client, topic: Uuid) -> i32 {
@@ -44,9 +44,9 @@ fn fetch(client: &mut Client, topic: Uuid) -> i32 {
     let topic = FetchTopic::default().with_topic_id(topic).with_partitions(vec![partition]);
     let request =
         FetchRequest::default().with_max_bytes(1 << 20).with_session_epoch(-1).with_topics(vec![topic]);
-    let answer = client.ask(16, &request);
-    assert!(answer.responses[0].partitions[0].records.as_ref().is_some_and(|records| !records.is_empty()));
-    answer.throttle_time_ms
+    let response = client.ask(16, &request);
+    assert!(response.responses[0].partitions[0].records.as_ref().is_some_and(|records| !records.is_empty()));
+    response.throttle_time_ms
 }
 
 #[test]

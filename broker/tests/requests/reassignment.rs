@@ -29,15 +29,15 @@ fn move_to(three: &Three, partition: i32, replicas: Option<&[i32]>) -> i16 {
     let request = AlterPartitionReassignmentsRequest::default()
         .with_timeout_ms(TEST_TIMEOUT_MS)
         .with_topics(vec![topic]);
-    let answer = three.any().ask(0, &request);
-    assert_eq!(answer.error_code, 0);
-    answer.responses[0].partitions[0].error_code
+    let response = three.any().ask(0, &request);
+    assert_eq!(response.error_code, 0);
+    response.responses[0].partitions[0].error_code
 }
 
 /// Returns the number of ongoing reassignments.
 fn moving(three: &Three) -> usize {
-    let answer = three.any().ask(0, &ListPartitionReassignmentsRequest::default());
-    answer.topics.iter().map(|topic| topic.partitions.len()).sum()
+    let response = three.any().ask(0, &ListPartitionReassignmentsRequest::default());
+    response.topics.iter().map(|topic| topic.partitions.len()).sum()
 }
 
 fn ids(nodes: &[BrokerId]) -> Vec<i32> {
@@ -130,8 +130,8 @@ fn reassignment_to_a_stopped_broker_waits_and_can_be_canceled() {
     three.done(&["stop", &other.to_string()]);
     let target = [before[0], other];
     assert_eq!(move_to(&three, 0, Some(&target)), 0);
-    let answer = three.any().ask(0, &ListPartitionReassignmentsRequest::default());
-    let listed = &answer.topics[0].partitions[0];
+    let response = three.any().ask(0, &ListPartitionReassignmentsRequest::default());
+    let listed = &response.topics[0].partitions[0];
     assert_eq!(ids(&listed.replicas), [before[0], other, before[1]]);
     assert_eq!(
         (ids(&listed.adding_replicas), ids(&listed.removing_replicas)),
@@ -174,13 +174,13 @@ fn one_replica_becomes_three_and_then_two() {
         let request = AlterPartitionReassignmentsRequest::default()
             .with_timeout_ms(TEST_TIMEOUT_MS)
             .with_topics(vec![topic]);
-        let answer = three.any().ask(1, &request.clone().with_allow_replication_factor_change(false));
+        let response = three.any().ask(1, &request.clone().with_allow_replication_factor_change(false));
         // INVALID_REPLICATION_FACTOR
-        assert!(answer.responses[0].partitions.iter().all(|partition| partition.error_code == 38));
-        let answer = three.any().ask(1, &request.with_allow_replication_factor_change(true));
+        assert!(response.responses[0].partitions.iter().all(|partition| partition.error_code == 38));
+        let response = three.any().ask(1, &request.with_allow_replication_factor_change(true));
         assert!(
-            answer.responses[0].partitions.iter().all(|partition| partition.error_code == 0),
-            "{answer:?}"
+            response.responses[0].partitions.iter().all(|partition| partition.error_code == 0),
+            "{response:?}"
         );
     };
     let all =

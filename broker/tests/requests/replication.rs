@@ -189,13 +189,14 @@ fn deleted_records_do_not_come_back_with_another_leader() {
 const ANY_REPLICA: i32 = -2;
 
 /// Returns the log start offset of partition 0 on this broker.
-fn earliest_at(client: &mut Client, asking: i32) -> i64 {
+fn earliest_at(client: &mut Client, replica_id: i32) -> i64 {
     use list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
     let partition = ListOffsetsPartition::default().with_partition_index(0).with_timestamp(-2);
     let topic = ListOffsetsTopic::default().with_name(name()).with_partitions(vec![partition]);
-    let request = ListOffsetsRequest::default().with_replica_id(BrokerId(asking)).with_topics(vec![topic]);
-    let mut answer = client.ask(5, &request);
-    let partition = answer.topics.remove(0).partitions.remove(0);
+    let request =
+        ListOffsetsRequest::default().with_replica_id(BrokerId(replica_id)).with_topics(vec![topic]);
+    let mut response = client.ask(5, &request);
+    let partition = response.topics.remove(0).partitions.remove(0);
     assert_eq!(partition.error_code, 0);
     partition.offset
 }
@@ -267,15 +268,15 @@ fn committed(three: &Three, group: &str) -> Option<i64> {
     let request = OffsetFetchRequest::default()
         .with_group_id(GroupId(StrBytes::from_string(group.to_owned())))
         .with_topics(Some(vec![topic]));
-    let answer = client.ask(5, &request);
-    let partition = answer.topics.first()?.partitions.first()?;
-    (answer.error_code == 0 && partition.error_code == 0).then_some(partition.committed_offset)
+    let response = client.ask(5, &request);
+    let partition = response.topics.first()?.partitions.first()?;
+    (response.error_code == 0 && partition.error_code == 0).then_some(partition.committed_offset)
 }
 
 fn coordinator(three: &Three, group: &str) -> Option<i32> {
     let request = FindCoordinatorRequest::default().with_key(StrBytes::from_string(group.to_owned()));
-    let answer = three.any().ask(2, &request);
-    (answer.error_code == 0).then_some(answer.node_id.0)
+    let response = three.any().ask(2, &request);
+    (response.error_code == 0).then_some(response.node_id.0)
 }
 
 #[test]

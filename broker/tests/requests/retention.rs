@@ -30,12 +30,13 @@ pub fn create(client: &mut Client, topic: &str, config: &[(&str, &str)]) -> Uuid
             CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
         })
         .collect();
-    let asked = CreatableTopic::default().with_name(name(topic)).with_num_partitions(1);
-    let asked = asked.with_replication_factor(1).with_configs(configs);
-    let request = CreateTopicsRequest::default().with_topics(vec![asked]).with_timeout_ms(TEST_TIMEOUT_MS);
-    let answer = client.ask(7, &request);
-    assert_eq!(answer.topics[0].error_code, 0, "{:?}", answer.topics[0].error_message);
-    answer.topics[0].topic_id
+    let requested = CreatableTopic::default().with_name(name(topic)).with_num_partitions(1);
+    let requested = requested.with_replication_factor(1).with_configs(configs);
+    let request =
+        CreateTopicsRequest::default().with_topics(vec![requested]).with_timeout_ms(TEST_TIMEOUT_MS);
+    let response = client.ask(7, &request);
+    assert_eq!(response.topics[0].error_code, 0, "{:?}", response.topics[0].error_message);
+    response.topics[0].topic_id
 }
 
 /// Builds a single-record batch with the given timestamp and size.
@@ -48,8 +49,8 @@ pub fn record(time_ms: i64, bytes: usize) -> Bytes {
 /// Returns a topic's log start and end offsets.
 pub fn span(client: &mut Client, topic: &str) -> (i64, i64) {
     let mut offset = |time| {
-        let asked = ListOffsetsPartition::default().with_timestamp(time);
-        let topic = ListOffsetsTopic::default().with_name(name(topic)).with_partitions(vec![asked]);
+        let requested = ListOffsetsPartition::default().with_timestamp(time);
+        let topic = ListOffsetsTopic::default().with_name(name(topic)).with_partitions(vec![requested]);
         let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
         client.ask(10, &request).topics[0].partitions[0].offset
     };
@@ -114,8 +115,8 @@ fn deleted_records_stay_deleted() {
         let topic = DeleteRecordsTopic::default().with_name(name(topic)).with_partitions(vec![partition]);
         let request =
             DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(TEST_TIMEOUT_MS);
-        let answer = client.ask(2, &request);
-        let found = &answer.topics[0].partitions[0];
+        let response = client.ask(2, &request);
+        let found = &response.topics[0].partitions[0];
         (found.error_code, found.low_watermark)
     };
     assert_eq!(delete("t", 3), (0, 3));
@@ -136,9 +137,9 @@ fn log_dirs_report_size_and_free_space() {
     let batch = record(now_ms(), 5_000);
     produce(&mut client, topic, 0, batch.clone());
     let disk = rustix::fs::statvfs(broker.data.path()).unwrap();
-    let answer = client.ask(4, &DescribeLogDirsRequest::default().with_topics(None));
-    assert_eq!((answer.error_code, answer.results.len()), (0, 1));
-    let dir = &answer.results[0];
+    let response = client.ask(4, &DescribeLogDirsRequest::default().with_topics(None));
+    assert_eq!((response.error_code, response.results.len()), (0, 1));
+    let dir = &response.results[0];
     assert_eq!(dir.log_dir.as_str(), broker.data.path().to_str().unwrap());
     assert_eq!(dir.total_bytes, i64::try_from(disk.f_blocks * disk.f_frsize).unwrap());
     // Other processes use the same file system, so only check the range.

@@ -26,10 +26,11 @@ fn topics_are_described_by_id() {
     let id = create(&mut client, "sample", 2);
     for version in 10..=13 {
         for beside in names_sent_with_id() {
-            let asked = [id, UNKNOWN]
+            let requested = [id, UNKNOWN]
                 .map(|id| MetadataRequestTopic::default().with_topic_id(id).with_name(beside.clone()));
-            let answer = client.ask(version, &MetadataRequest::default().with_topics(Some(asked.to_vec())));
-            let [found, unknown] = answer.topics.as_slice() else { panic!("{answer:?}") };
+            let response =
+                client.ask(version, &MetadataRequest::default().with_topics(Some(requested.to_vec())));
+            let [found, unknown] = response.topics.as_slice() else { panic!("{response:?}") };
             let context = format!("version {version}, beside the id {beside:?}");
             assert_eq!(
                 (found.error_code, found.topic_id, &found.name),

@@ -253,9 +253,9 @@ fn transactions_are_listed_by_pattern_and_duration() {
         let request = ListTransactionsRequest::default()
             .with_transactional_id_pattern(pattern)
             .with_duration_filter(duration);
-        let answer = process.connect().ask(2, &request);
-        let ids = answer.transaction_states.iter().map(|one| one.transactional_id.to_string());
-        (answer.error_code, ids.collect::<BTreeSet<_>>())
+        let response = process.connect().ask(2, &request);
+        let ids = response.transaction_states.iter().map(|one| one.transactional_id.to_string());
+        (response.error_code, ids.collect::<BTreeSet<_>>())
     };
     let all = |ids: &[&str]| (0, ids.iter().map(|id| (*id).to_owned()).collect());
     assert_eq!(list("", -1), all(&["orders-1", "orders-2", "payments"]));
@@ -304,11 +304,11 @@ fn init_in_two_phases<'a>(
     body.extend_from_slice(&[1, u8::from(keeps_transaction), 0]);
     wait_for("the producer is initialized", || {
         let mut client = cluster.coordinator(TRANSACTION, id);
-        let mut answer = client.exchange(InitProducerIdRequest::KEY, 6, &body).ok_or(0_i16)?;
-        let answer = InitProducerIdResponse::decode(&mut answer, 6).unwrap();
-        match answer.error_code {
+        let mut response = client.exchange(InitProducerIdRequest::KEY, 6, &body).ok_or(0_i16)?;
+        let response = InitProducerIdResponse::decode(&mut response, 6).unwrap();
+        match response.error_code {
             0 => {
-                let (producer_id, epoch) = (answer.producer_id.0, answer.producer_epoch);
+                let (producer_id, epoch) = (response.producer_id.0, response.producer_epoch);
                 let cluster = Cluster(process);
                 Ok(Ok(Producer { cluster, is_newer: true, id, producer_id, epoch, sequences: [0; 2] }))
             }
@@ -326,8 +326,8 @@ fn two_phase_transaction_has_no_timeout() {
     create(&mut process.connect(), "sample", 1);
     let mut producer = init_in_two_phases(&process, "one", false).unwrap();
     producer.write("sample", 0, "a").unwrap();
-    let asked = DescribeTransactionsRequest::default().with_transactional_ids(vec![transactional("one")]);
-    let described = producer.coordinator().ask(0, &asked).transaction_states[0].clone();
+    let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![transactional("one")]);
+    let described = producer.coordinator().ask(0, &request).transaction_states[0].clone();
     assert_eq!((&*described.transaction_state, described.transaction_timeout_ms), ("Ongoing", i32::MAX));
     let kept = init_in_two_phases(&process, "one", true).err();
     assert_eq!(kept, Some(ResponseError::UnsupportedVersion.code()), "as Kafka 4.3 answers");
@@ -361,7 +361,7 @@ fn admin_aborts_a_hanging_transaction() {
         .with_producer_id(ProducerId(lost.producer_id))
         .with_producer_epoch(lost.epoch)
         .with_topics(vec![topic]);
-    let answer = process.connect().ask(1, &WriteTxnMarkersRequest::default().with_markers(vec![marker]));
-    assert_eq!(answer.markers[0].topics[0].partitions[0].error_code, 0);
+    let response = process.connect().ask(1, &WriteTxnMarkersRequest::default().with_markers(vec![marker]));
+    assert_eq!(response.markers[0].topics[0].partitions[0].error_code, 0);
     until_committed(&cluster, "sample", 0, &["a"]);
 }

@@ -23,9 +23,9 @@ fn served(client: &mut Client) -> Vec<(i16, i16, i16)> {
     let request = ApiVersionsRequest::default()
         .with_client_software_name(StrBytes::from_static_str("test"))
         .with_client_software_version(StrBytes::from_static_str("1"));
-    let answer = client.ask(4, &request);
-    assert_eq!(answer.error_code, 0);
-    answer.api_keys.iter().map(|row| (row.api_key, row.min_version, row.max_version)).collect()
+    let response = client.ask(4, &request);
+    assert_eq!(response.error_code, 0);
+    response.api_keys.iter().map(|row| (row.api_key, row.min_version, row.max_version)).collect()
 }
 
 /// Runs `check` for every API version that both the broker and the `kafka-protocol` crate support. The broker
@@ -38,12 +38,13 @@ fn each_version<R: Request + Message + Encodable>(served: &[(i16, i16, i16)], mu
 }
 
 fn create(client: &mut Client, topic: &'static str) -> Uuid {
-    let asked =
+    let requested =
         CreatableTopic::default().with_name(name(topic)).with_num_partitions(1).with_replication_factor(1);
-    let request = CreateTopicsRequest::default().with_topics(vec![asked]).with_timeout_ms(TEST_TIMEOUT_MS);
-    let answer = client.ask(7, &request);
-    assert_eq!(answer.topics[0].error_code, 0, "{:?}", answer.topics[0].error_message);
-    answer.topics[0].topic_id
+    let request =
+        CreateTopicsRequest::default().with_topics(vec![requested]).with_timeout_ms(TEST_TIMEOUT_MS);
+    let response = client.ask(7, &request);
+    assert_eq!(response.topics[0].error_code, 0, "{:?}", response.topics[0].error_message);
+    response.topics[0].topic_id
 }
 
 fn batch() -> bytes::Bytes {
@@ -69,13 +70,13 @@ fn data_apis_respond_in_every_version() {
                 .with_acks(-1)
                 .with_timeout_ms(TEST_TIMEOUT_MS)
                 .with_topic_data(vec![topic.with_partition_data(vec![data])]);
-            let answer = client.ask(version, &request);
-            let code = answer.responses[0].partition_responses[0].error_code;
+            let response = client.ask(version, &request);
+            let code = response.responses[0].partition_responses[0].error_code;
             assert_eq!(code == 0, exists, "version {version}: {code}");
         });
         each_version::<FetchRequest>(&served, |version| {
             for offset in [0, 1_000_000] {
-                let asked =
+                let requested =
                     FetchPartition::default().with_fetch_offset(offset).with_partition_max_bytes(1 << 20);
                 let topic = match version {
                     13.. => FetchTopic::default().with_topic_id(id),
@@ -84,24 +85,26 @@ fn data_apis_respond_in_every_version() {
                 let request = FetchRequest::default()
                     .with_max_wait_ms(1)
                     .with_max_bytes(1 << 20)
-                    .with_topics(vec![topic.with_partitions(vec![asked])]);
-                let answer = client.ask(version, &request);
-                let code = answer.responses[0].partitions[0].error_code;
+                    .with_topics(vec![topic.with_partitions(vec![requested])]);
+                let response = client.ask(version, &request);
+                let code = response.responses[0].partitions[0].error_code;
                 assert_eq!(code == 0, exists && offset == 0, "version {version}: {code}");
             }
         });
         each_version::<ListOffsetsRequest>(&served, |version| {
             for time in [-1, -2, 500] {
-                let asked = ListOffsetsPartition::default().with_timestamp(time);
-                let topic = ListOffsetsTopic::default().with_name(name(topic)).with_partitions(vec![asked]);
+                let requested = ListOffsetsPartition::default().with_timestamp(time);
+                let topic =
+                    ListOffsetsTopic::default().with_name(name(topic)).with_partitions(vec![requested]);
                 let request = ListOffsetsRequest::default().with_topics(vec![topic]);
                 let code = client.ask(version, &request).topics[0].partitions[0].error_code;
                 assert_eq!(code == 0, exists, "version {version}: {code}");
             }
         });
         each_version::<OffsetForLeaderEpochRequest>(&served, |version| {
-            let asked = OffsetForLeaderPartition::default();
-            let topic = OffsetForLeaderTopic::default().with_topic(name(topic)).with_partitions(vec![asked]);
+            let requested = OffsetForLeaderPartition::default();
+            let topic =
+                OffsetForLeaderTopic::default().with_topic(name(topic)).with_partitions(vec![requested]);
             let request = OffsetForLeaderEpochRequest::default().with_topics(vec![topic]);
             let code = client.ask(version, &request).topics[0].partitions[0].error_code;
             assert_eq!(code == 0, exists, "version {version}: {code}");
@@ -117,10 +120,11 @@ fn supported_features_require_api_versions_4() {
     let request = ApiVersionsRequest::default()
         .with_client_software_name(StrBytes::from_static_str("test"))
         .with_client_software_version(StrBytes::from_static_str("1"));
-    let answers = [3, 4].map(|version| broker.connect().ask(version, &request));
-    let levels = answers.each_ref().map(|answer| answer.supported_features.iter().map(|one| one.min_version));
+    let responses = [3, 4].map(|version| broker.connect().ask(version, &request));
+    let levels =
+        responses.each_ref().map(|response| response.supported_features.iter().map(|one| one.min_version));
     assert_eq!(levels.map(Iterator::collect::<Vec<i16>>), [vec![30], vec![0, 0, 0, 0, 30]]);
-    assert!(answers.iter().all(|answer| answer.finalized_features.len() == 5));
+    assert!(responses.iter().all(|response| response.finalized_features.len() == 5));
 }
 
 #[test]
@@ -131,36 +135,36 @@ fn admin_apis_respond_in_every_version() {
     create(&mut client, "sample");
     each_version::<MetadataRequest>(&served, |version| {
         for topic in ["sample", "missing", "not/legal"] {
-            let asked = metadata_request::MetadataRequestTopic::default().with_name(Some(name(topic)));
+            let requested = metadata_request::MetadataRequestTopic::default().with_name(Some(name(topic)));
             let request = MetadataRequest::default()
-                .with_topics(Some(vec![asked]))
+                .with_topics(Some(vec![requested]))
                 .with_allow_auto_topic_creation(version < 4);
-            let answer = client.ask(version, &request);
-            assert_eq!(answer.brokers.len(), 1);
-            assert_eq!(answer.topics[0].error_code == 0, topic == "sample", "version {version}");
+            let response = client.ask(version, &request);
+            assert_eq!(response.brokers.len(), 1);
+            assert_eq!(response.topics[0].error_code == 0, topic == "sample", "version {version}");
             if version >= 8 {
                 assert_eq!(
-                    answer.topics[0].topic_authorized_operations,
+                    response.topics[0].topic_authorized_operations,
                     i32::MIN,
                     "authorized operations were not requested"
                 );
-                let asking = request.with_include_topic_authorized_operations(true);
-                let told = client.ask(version, &asking).topics[0].topic_authorized_operations;
-                assert_eq!(told, 0b1101_1111_1000, "version {version}");
+                let with_operations = request.with_include_topic_authorized_operations(true);
+                let reported = client.ask(version, &with_operations).topics[0].topic_authorized_operations;
+                assert_eq!(reported, 0b1101_1111_1000, "version {version}");
             }
         }
     });
     each_version::<CreateTopicsRequest>(&served, |version| {
         let replicas = |replicas| {
-            let asked = CreatableTopic::default().with_name(name("other")).with_num_partitions(1);
-            vec![asked.with_replication_factor(replicas)]
+            let requested = CreatableTopic::default().with_name(name("other")).with_num_partitions(1);
+            vec![requested.with_replication_factor(replicas)]
         };
         let twice = CreateTopicsRequest::default().with_topics(replicas(3)).with_timeout_ms(TEST_TIMEOUT_MS);
         let code = client.ask(version, &twice).topics[0].error_code;
         assert_eq!(code, ResponseError::InvalidReplicationFactor.code(), "version {version}");
         let valid = twice.with_topics(replicas(1)).with_validate_only(true);
-        let answer = &client.ask(version, &valid).topics[0];
-        assert_eq!((answer.error_code, &answer.error_message), (0, &None), "version {version}");
+        let response = &client.ask(version, &valid).topics[0];
+        assert_eq!((response.error_code, &response.error_message), (0, &None), "version {version}");
     });
     each_version::<CreatePartitionsRequest>(&served, |version| {
         let topic = create_partitions_request::CreatePartitionsTopic::default().with_name(name("sample"));
@@ -177,12 +181,12 @@ fn admin_apis_respond_in_every_version() {
         assert_eq!(code, ResponseError::OffsetOutOfRange.code(), "version {version}");
     });
     each_version::<InitProducerIdRequest>(&served, |version| {
-        let answer = client.ask(version, &InitProducerIdRequest::default().with_transactional_id(None));
-        assert!(answer.error_code == 0 && answer.producer_id.0 >= 0, "version {version}");
+        let response = client.ask(version, &InitProducerIdRequest::default().with_transactional_id(None));
+        assert!(response.error_code == 0 && response.producer_id.0 >= 0, "version {version}");
     });
     each_version::<DescribeLogDirsRequest>(&served, |version| {
-        let answer = client.ask(version, &DescribeLogDirsRequest::default().with_topics(None));
-        assert_eq!(answer.results[0].topics.len(), 1, "version {version}");
+        let response = client.ask(version, &DescribeLogDirsRequest::default().with_topics(None));
+        assert_eq!(response.results[0].topics.len(), 1, "version {version}");
     });
     each_version::<AlterReplicaLogDirsRequest>(&served, |version| {
         let topic = alter_replica_log_dirs_request::AlterReplicaLogDirTopic::default()
@@ -191,27 +195,28 @@ fn admin_apis_respond_in_every_version() {
         let dir = alter_replica_log_dirs_request::AlterReplicaLogDir::default()
             .with_path(StrBytes::from_static_str("/nowhere"))
             .with_topics(vec![topic]);
-        let answer = client.ask(version, &AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]));
-        assert_eq!(answer.results[0].partitions[0].error_code, 57, "version {version}");
+        let response = client.ask(version, &AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]));
+        assert_eq!(response.results[0].partitions[0].error_code, 57, "version {version}");
     });
     each_version::<DescribeClusterRequest>(&served, |version| {
-        let answer = client.ask(version, &DescribeClusterRequest::default());
-        assert_eq!((answer.error_code, answer.brokers.len()), (0, 1), "version {version}");
-        assert_eq!(answer.cluster_authorized_operations, i32::MIN, "version {version}");
-        let asking = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
-        assert_eq!(client.ask(version, &asking).cluster_authorized_operations, 0b1_1111_1010_0000);
+        let response = client.ask(version, &DescribeClusterRequest::default());
+        assert_eq!((response.error_code, response.brokers.len()), (0, 1), "version {version}");
+        assert_eq!(response.cluster_authorized_operations, i32::MIN, "version {version}");
+        let with_operations =
+            DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
+        assert_eq!(client.ask(version, &with_operations).cluster_authorized_operations, 0b1_1111_1010_0000);
     });
     each_version::<DescribeTopicPartitionsRequest>(&served, |version| {
         let topics = ["sample", "missing"]
             .map(|topic| describe_topic_partitions_request::TopicRequest::default().with_name(name(topic)));
         let request = DescribeTopicPartitionsRequest::default().with_topics(topics.to_vec());
-        let answer = client.ask(version, &request.with_response_partition_limit(10));
-        let codes: Vec<i16> = answer.topics.iter().map(|topic| topic.error_code).collect();
+        let response = client.ask(version, &request.with_response_partition_limit(10));
+        let codes: Vec<i16> = response.topics.iter().map(|topic| topic.error_code).collect();
         assert_eq!(codes, [ResponseError::UnknownTopicOrPartition.code(), 0], "version {version}");
     });
     each_version::<ListPartitionReassignmentsRequest>(&served, |version| {
-        let answer = client.ask(version, &ListPartitionReassignmentsRequest::default());
-        assert_eq!(answer.error_code, 0, "version {version}");
+        let response = client.ask(version, &ListPartitionReassignmentsRequest::default());
+        assert_eq!(response.error_code, 0, "version {version}");
     });
     each_version::<DeleteTopicsRequest>(&served, |version| {
         let missing = name("missing");
@@ -242,12 +247,12 @@ fn config_apis_respond_in_every_version() {
             (8, "", false),
             (32, "group", true),
         ] {
-            let asked = describe_configs_request::DescribeConfigsResource::default()
+            let requested = describe_configs_request::DescribeConfigsResource::default()
                 .with_resource_type(kind)
                 .with_resource_name(text(resource))
                 .with_configuration_keys(None);
             let request = DescribeConfigsRequest::default()
-                .with_resources(vec![asked])
+                .with_resources(vec![requested])
                 .with_include_synonyms(true)
                 .with_include_documentation(version >= 3);
             let result = &client.ask(version, &request).results[0];
@@ -260,13 +265,16 @@ fn config_apis_respond_in_every_version() {
         for (kinds, found) in [(vec![], all), (vec![4, 8], &all[1..]), (vec![16], &[]), (vec![99], &[])] {
             let kinds = if version == 0 { Vec::new() } else { kinds };
             let unknown = kinds == [99];
-            let answer =
+            let response =
                 client.ask(version, &ListConfigResourcesRequest::default().with_resource_types(kinds));
-            let listed: Vec<_> =
-                answer.config_resources.iter().map(|one| (one.resource_type, &*one.resource_name)).collect();
+            let listed: Vec<_> = response
+                .config_resources
+                .iter()
+                .map(|one| (one.resource_type, &*one.resource_name))
+                .collect();
             // Version 0 of the request lists only client metrics subscriptions, and Milena has none.
             assert_eq!(listed, if version == 0 { &[] } else { found }, "version {version}");
-            assert_eq!(answer.error_code != 0, unknown, "version {version}");
+            assert_eq!(response.error_code != 0, unknown, "version {version}");
         }
     });
     each_version::<IncrementalAlterConfigsRequest>(&served, |version| {
@@ -281,21 +289,21 @@ fn config_apis_respond_in_every_version() {
                 .with_resource_name(text("sample"))
                 .with_configs(vec![config]);
             let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-            let answer = client.ask(version, &request);
-            assert_eq!(answer.responses[0].error_code == 0, legal, "version {version}: {answer:?}");
+            let response = client.ask(version, &request);
+            assert_eq!(response.responses[0].error_code == 0, legal, "version {version}: {response:?}");
         }
     });
     each_version::<DescribeClientQuotasRequest>(&served, |version| {
-        let answer = client.ask(version, &DescribeClientQuotasRequest::default());
-        assert_eq!((answer.error_code, answer.entries), (0, Some(Vec::new())), "version {version}");
+        let response = client.ask(version, &DescribeClientQuotasRequest::default());
+        assert_eq!((response.error_code, response.entries), (0, Some(Vec::new())), "version {version}");
     });
     each_version::<DescribeUserScramCredentialsRequest>(&served, |version| {
         let user = describe_user_scram_credentials_request::UserName::default().with_name(text("me"));
         let named = DescribeUserScramCredentialsRequest::default().with_users(Some(vec![user]));
-        let answer = client.ask(version, &named);
-        assert_eq!(answer.results[0].error_code, ResponseError::ResourceNotFound.code());
+        let response = client.ask(version, &named);
+        assert_eq!(response.results[0].error_code, ResponseError::ResourceNotFound.code());
         let all = DescribeUserScramCredentialsRequest::default().with_users(None);
-        assert_eq!((client.ask(version, &all).results, answer.error_code), (Vec::new(), 0));
+        assert_eq!((client.ask(version, &all).results, response.error_code), (Vec::new(), 0));
     });
     each_version::<AlterConfigsRequest>(&served, |version| {
         let resource = alter_configs_request::AlterConfigsResource::default()
@@ -311,13 +319,13 @@ fn config_apis_respond_in_every_version() {
 fn unknown_api_versions_version_gets_a_version_0_response() {
     let broker = Process::start(&[]);
     let mut client = broker.connect();
-    let answer = client.exchange(18, 4, &[]);
-    assert!(answer.is_none(), "a body that does not follow the schema ends the connection");
+    let response = client.exchange(18, 4, &[]);
+    assert!(response.is_none(), "a body that does not follow the schema ends the connection");
     let mut client = broker.connect();
     let mut body = client.exchange(ApiKey::ApiVersions as i16, 99, &[1, 2, 3]).unwrap();
-    let answer: ApiVersionsResponse = kafka_protocol::protocol::Decodable::decode(&mut body, 0).unwrap();
-    assert_eq!(answer.error_code, ResponseError::UnsupportedVersion.code());
-    assert!(answer.api_keys.iter().any(|row| row.api_key == 18 && row.max_version == 5));
+    let response: ApiVersionsResponse = kafka_protocol::protocol::Decodable::decode(&mut body, 0).unwrap();
+    assert_eq!(response.error_code, ResponseError::UnsupportedVersion.code());
+    assert!(response.api_keys.iter().any(|row| row.api_key == 18 && row.max_version == 5));
     assert!(!served(&mut client).is_empty(), "the connection stays open");
 }
 
@@ -339,22 +347,22 @@ fn groups_are_found_and_described_in_every_version() {
             4.. => FindCoordinatorRequest::default().with_coordinator_keys(vec![group.clone()]),
             _ => FindCoordinatorRequest::default().with_key(group.clone()),
         };
-        let answer = client.ask(version, &request);
-        let found = answer.coordinators.first().map_or(answer.node_id, |one| one.node_id);
-        assert_eq!((answer.error_code, found.0), (0, 0), "version {version}");
+        let response = client.ask(version, &request);
+        let found = response.coordinators.first().map_or(response.node_id, |one| one.node_id);
+        assert_eq!((response.error_code, found.0), (0, 0), "version {version}");
         if (1..=3).contains(&version) {
-            assert_eq!(answer.error_message.as_deref(), Some("NONE"), "version {version}");
+            assert_eq!(response.error_message.as_deref(), Some("NONE"), "version {version}");
         }
     });
     each_version::<DescribeGroupsRequest>(&served, |version| {
         let request = DescribeGroupsRequest::default().with_groups(vec![GroupId(group.clone())]);
-        let answer = client.ask(version, &request.with_include_authorized_operations(version >= 3));
-        assert_eq!(&*answer.groups[0].group_state, "Dead", "version {version}");
+        let response = client.ask(version, &request.with_include_authorized_operations(version >= 3));
+        assert_eq!(&*response.groups[0].group_state, "Dead", "version {version}");
         // From version 6, describing an unknown group returns an error, so `authorized_operations` is left
         // unset (`i32::MIN`).
-        let told = if version >= 6 { i32::MIN } else { 0b1101_0100_1000 };
+        let expected = if version >= 6 { i32::MIN } else { 0b1101_0100_1000 };
         if version >= 3 {
-            assert_eq!(answer.groups[0].authorized_operations, told, "version {version}");
+            assert_eq!(response.groups[0].authorized_operations, expected, "version {version}");
         }
     });
 }

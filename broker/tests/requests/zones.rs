@@ -135,8 +135,8 @@ fn a_follower_that_is_not_in_sync_sends_consumers_back() {
         let partition = ReassignablePartition::default().with_replicas(Some(replicas));
         let topic = ReassignableTopic::default().with_name(name("orders")).with_partitions(vec![partition]);
         let request = AlterPartitionReassignmentsRequest::default().with_timeout_ms(TEST_TIMEOUT_MS);
-        let answer = process.connect().ask(0, &request.with_topics(vec![topic]));
-        assert_eq!(answer.responses[0].partitions[0].error_code, 0);
+        let response = process.connect().ask(0, &request.with_topics(vec![topic]));
+        assert_eq!(response.responses[0].partitions[0].error_code, 0);
     };
     let error_for = |zone: u8| fetch_partition(&mut connect(&process, 2, zone), 12, "").error_code;
     move_to(&[0, 1]);
@@ -167,14 +167,14 @@ fn follower_lists_offsets_only_for_old_librdkafka_in_its_zone() {
         let partition = ListOffsetsPartition::default().with_timestamp(time);
         let topic = ListOffsetsTopic::default().with_name(name("orders")).with_partitions(vec![partition]);
         let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
-        let told = running(software, connect(&process, 1, zone))
+        let response = running(software, connect(&process, 1, zone))
             .ask(2, &request)
             .topics
             .remove(0)
             .partitions
             .remove(0);
         assert_eq!(
-            if told.error_code == 0 { Ok(told.offset) } else { Err(told.error_code) },
+            if response.error_code == 0 { Ok(response.offset) } else { Err(response.error_code) },
             expected,
             "{software}"
         );
@@ -208,7 +208,7 @@ fn traffic_report_is_filtered_by_acls() {
     let mut owner = connect(&process, 0, 1);
     let topic = create(&mut owner, "salaries", 1);
     produce(&mut owner, topic, 0, batch(10));
-    let told = |zone: u8| {
+    let reported = |zone: u8| {
         let resource =
             DescribeConfigsResource::default().with_resource_type(4).with_resource_name("0".into());
         let resource = resource.with_configuration_keys(Some(vec!["milena.traffic".into()]));
@@ -219,7 +219,7 @@ fn traffic_report_is_filtered_by_acls() {
     };
     let bytes = |within: usize| json!({ "withinZone": within, "acrossZones": 0, "unknown": 0 });
     let rows = |topic: &str| json!([{ "application": "test", "topic": topic, "in": bytes(batch(10).len()), "out": bytes(0) }]);
-    assert_eq!(told(1), Ok(rows("salaries")));
-    assert_eq!(told(2), Ok(rows("(others)")));
-    assert_eq!(told(3), Err(ResponseError::ClusterAuthorizationFailed.code()));
+    assert_eq!(reported(1), Ok(rows("salaries")));
+    assert_eq!(reported(2), Ok(rows("(others)")));
+    assert_eq!(reported(3), Err(ResponseError::ClusterAuthorizationFailed.code()));
 }

@@ -165,7 +165,7 @@ impl Cluster {
                 Error::check(response.error_code, message, || "ACLs".to_owned()).map(|()| response)
             })
             .await?;
-        let mut rights = Vec::new();
+        let mut permissions = Vec::new();
         for resource in &response.resources {
             for acl in &resource.acls {
                 // Skip ACLs whose resource type, pattern type or operation is unknown because it comes from a
@@ -176,7 +176,7 @@ impl Cluster {
                 let (Some(kind), Some(pattern), Some(operation)) = (kind, pattern, operation) else {
                     continue;
                 };
-                rights.push(Acl {
+                permissions.push(Acl {
                     principal: acl.principal.to_string(),
                     kind,
                     pattern,
@@ -187,15 +187,15 @@ impl Cluster {
                 });
             }
         }
-        rights.sort_unstable();
-        Ok(rights)
+        permissions.sort_unstable();
+        Ok(permissions)
     }
 
     /// Creates ACLs.
     ///
     /// # Errors
     /// Fails if the cluster rejects any of them.
-    pub async fn create_acls(&self, rights: &[Acl]) -> Result<()> {
+    pub async fn create_acls(&self, permissions: &[Acl]) -> Result<()> {
         let text = |text: &String| StrBytes::from_string(text.clone());
         let creation = |right: &Acl| {
             AclCreation::default()
@@ -207,7 +207,7 @@ impl Cluster {
                 .with_operation(right.operation.code())
                 .with_permission_type(if right.allowed { ACL_ALLOW } else { ACL_DENY })
         };
-        let request = CreateAclsRequest::default().with_creations(rights.iter().map(creation).collect());
+        let request = CreateAclsRequest::default().with_creations(permissions.iter().map(creation).collect());
         self.retry(async || {
             for result in self.ask_controller(&request, i16::MAX).await?.results {
                 Error::check(result.error_code, result.error_message.as_deref(), || "ACLs".to_owned())?;
@@ -221,7 +221,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if the cluster rejects the request.
-    pub async fn delete_acls(&self, rights: &[Acl]) -> Result<()> {
+    pub async fn delete_acls(&self, permissions: &[Acl]) -> Result<()> {
         let text = |text: &String| Some(StrBytes::from_string(text.clone()));
         let filter = |right: &Acl| {
             DeleteAclsFilter::default()
@@ -233,7 +233,7 @@ impl Cluster {
                 .with_operation(right.operation.code())
                 .with_permission_type(if right.allowed { ACL_ALLOW } else { ACL_DENY })
         };
-        let request = DeleteAclsRequest::default().with_filters(rights.iter().map(filter).collect());
+        let request = DeleteAclsRequest::default().with_filters(permissions.iter().map(filter).collect());
         self.retry(async || {
             for result in self.ask_controller(&request, i16::MAX).await?.filter_results {
                 Error::check(result.error_code, result.error_message.as_deref(), || "ACLs".to_owned())?;

@@ -34,10 +34,10 @@ impl Cluster {
     /// Fails if a broker does not respond, or the user may not describe broker configs.
     pub async fn connected_clients(&self) -> Result<Option<Vec<ConnectedClient>>> {
         let brokers: Vec<i32> = self.brokers().await?.iter().map(|broker| broker.id).collect();
-        let ask = |id| self.json_lists(id, vec![Resource::Broker(id)], CONNECTIONS_CONFIG);
+        let query = |id| self.json_lists(id, vec![Resource::Broker(id)], CONNECTIONS_CONFIG);
         let mut lists: Vec<Vec<ConnectedClient>> = Vec::new();
-        for answer in join_all(brokers.into_iter().map(ask)).await {
-            lists.extend(answer?.into_values());
+        for response in join_all(brokers.into_iter().map(query)).await {
+            lists.extend(response?.into_values());
         }
         let mut clients = lists.concat();
         clients.sort_by_key(|client| client.since);

@@ -144,8 +144,8 @@ impl Cluster {
     ) -> Result<Vec<(i32, Result<R::Response>)>> {
         self.metadata(&Topics::None).await?;
         let brokers: Vec<i32> = self.with_brokers(|known| known.brokers.keys().copied().collect());
-        let ask = |broker| async move { (broker, self.ask(broker, request, newest).await) };
-        Ok(join_all(brokers.into_iter().map(ask)).await)
+        let send = |broker| async move { (broker, self.ask(broker, request, newest).await) };
+        Ok(join_all(brokers.into_iter().map(send)).await)
     }
 
     /// Fetches metadata from any broker, and updates the cached broker list.

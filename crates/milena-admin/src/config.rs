@@ -87,9 +87,9 @@ impl fmt::Debug for Tls {
     /// Omits the private key.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Tls { authorities, identity, any_host } = self;
-        let mut shown = f.debug_struct("Tls");
-        shown.field("authorities", &authorities.is_some()).field("identity", &identity.is_some());
-        shown.field("any_host", any_host).finish()
+        let mut debug = f.debug_struct("Tls");
+        debug.field("authorities", &authorities.is_some()).field("identity", &identity.is_some());
+        debug.field("any_host", any_host).finish()
     }
 }
 
@@ -263,15 +263,15 @@ fn pem_file(properties: &Properties, setting: &str, advice: &str) -> Result<Opti
 fn endpoint(address: &str) -> Result<Endpoint> {
     let place = address.trim();
     // Text before an `@` may be a password, so keep it out of errors.
-    let shown = place.rsplit_once('@').map_or(place, |(_, place)| place);
-    let wrong = || Error::Setting(format!("invalid broker address {shown:?}: expected HOST:PORT"));
+    let visible = place.rsplit_once('@').map_or(place, |(_, place)| place);
+    let wrong = || Error::Setting(format!("invalid broker address {visible:?}: expected HOST:PORT"));
     let place = place.split_once("://").map_or(place, |(_, place)| place);
     let (host, port) = match place.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
         Some((host, "")) => (host, None),
         Some((host, port)) => (host, Some(port.strip_prefix(':').ok_or_else(wrong)?)),
         None if place.matches(':').count() > 1 && !place.contains('@') => {
             let text = format!(
-                "invalid broker address {shown:?}: put an IPv6 address in brackets, as in [fd00::1]:9092"
+                "invalid broker address {visible:?}: put an IPv6 address in brackets, as in [fd00::1]:9092"
             );
             return Err(Error::Setting(text));
         }

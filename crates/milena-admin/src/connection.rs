@@ -41,7 +41,7 @@ struct Inner {
 /// An in-flight request.
 pub struct Pending<R> {
     connection: Connection,
-    answered: oneshot::Receiver<Bytes>,
+    receiver: oneshot::Receiver<Bytes>,
     version: i16,
     request: PhantomData<fn() -> R>,
 }
@@ -59,7 +59,7 @@ impl<R: Request> Pending<R> {
     async fn response_within(self, patience: Duration) -> Result<R::Response> {
         let inner = &self.connection.0;
         let header_version = R::Response::header_version(self.version);
-        inner.decode(inner.receive(self.answered, header_version, patience).await?, self.version)
+        inner.decode(inner.receive(self.receiver, header_version, patience).await?, self.version)
     }
 }
 
@@ -167,8 +167,8 @@ impl Connection {
     /// Fails if there is no common version, or the connection is closed. In both cases nothing was sent.
     pub async fn send<R: Request>(&self, request: &R, newest: i16) -> Result<Pending<R>> {
         let version = self.0.version::<R>(newest)?;
-        let answered = self.0.send(request, version).await?;
-        Ok(Pending { connection: self.clone(), answered, version, request: PhantomData })
+        let receiver = self.0.send(request, version).await?;
+        Ok(Pending { connection: self.clone(), receiver, version, request: PhantomData })
     }
 
     /// Queues a request to which the broker sends no response: Produce with `acks=0`.
@@ -210,8 +210,8 @@ impl Inner {
 
     /// Sends a request, and returns the response body.
     async fn exchange<R: Request>(&self, request: &R, version: i16) -> Result<Bytes> {
-        let answered = self.send(request, version).await?;
-        self.receive(answered, R::Response::header_version(version), self.patience).await
+        let receiver = self.send(request, version).await?;
+        self.receive(receiver, R::Response::header_version(version), self.patience).await
     }
 
     /// Encodes a request with the next correlation id. Returns that id and the encoded frame.
@@ -245,17 +245,17 @@ impl Inner {
 
     async fn receive(
         &self,
-        answered: oneshot::Receiver<Bytes>,
+        receiver: oneshot::Receiver<Bytes>,
         header_version: i16,
         patience: Duration,
     ) -> Result<Bytes> {
-        let answer = timeout(patience, answered).await.map_err(|_| self.close_on_timeout(patience))?;
-        let mut answer = answer.map_err(|_| self.connection_lost(self.pipe.close_reason()))?;
-        ResponseHeader::decode(&mut answer, header_version).map_err(|error| Error::Malformed {
+        let response = timeout(patience, receiver).await.map_err(|_| self.close_on_timeout(patience))?;
+        let mut response = response.map_err(|_| self.connection_lost(self.pipe.close_reason()))?;
+        ResponseHeader::decode(&mut response, header_version).map_err(|error| Error::Malformed {
             what: format!("the response from {}", self.address),
             reason: error.to_string(),
         })?;
-        Ok(answer)
+        Ok(response)
     }
 
     fn frame<R: Request>(
@@ -311,8 +311,8 @@ impl Inner {
             return Err(refused(format!("{error}; supported mechanisms: {}", has.join(", "))));
         }
         let version = self.version::<SaslAuthenticateRequest>(i16::MAX)?;
-        let mut answer = Bytes::new();
-        while let Some(message) = proof.next(&answer).map_err(refused)? {
+        let mut reply = Bytes::new();
+        while let Some(message) = proof.next(&reply).map_err(refused)? {
             let request = SaslAuthenticateRequest::default().with_auth_bytes(message);
             let response = self.ask(&request, version).await?;
             if let Some(error) = KafkaError::new(response.error_code, response.error_message.as_deref()) {
@@ -324,7 +324,7 @@ impl Inner {
                 let usable = Duration::from_millis(lifetime_ms - lifetime_ms / 8);
                 let _ = Instant::now().checked_add(usable).map(|end| self.login_ends.set(end));
             }
-            answer = response.auth_bytes;
+            reply = response.auth_bytes;
         }
         Ok(())
     }

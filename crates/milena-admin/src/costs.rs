@@ -221,11 +221,11 @@ impl Cluster {
             "milena.replication.transport.linger.ms",
         ];
         let brokers: Vec<i32> = self.brokers().await?.iter().map(|broker| broker.id).collect();
-        let ask = |id: &i32| {
+        let query = |id: &i32| {
             self.json_lists::<TopicTraffic>(*id, vec![Resource::Broker(*id)], TOPIC_TRAFFIC_CONFIG)
         };
         let (mut topics, mut supporting) = (BTreeMap::<_, BTreeMap<_, _>>::new(), None);
-        for (id, lists) in brokers.iter().zip(try_join_all(brokers.iter().map(ask)).await?) {
+        for (id, lists) in brokers.iter().zip(try_join_all(brokers.iter().map(query)).await?) {
             supporting = supporting.or((!lists.is_empty()).then_some(Resource::Broker(*id)));
             for traffic in lists.into_values().flatten() {
                 topics.entry(traffic.topic.clone()).or_default().insert(*id, traffic);

@@ -215,13 +215,13 @@ mod tests {
     #[test]
     fn display_includes_description_and_protocol_name() {
         assert!(KafkaError::new(0, Some("all is well")).is_none());
-        let told = |code, message| KafkaError::new(code, message).unwrap().to_string();
-        assert_eq!(told(3, None), "there is no such topic or partition (UNKNOWN_TOPIC_OR_PARTITION)");
+        let error = |code, message| KafkaError::new(code, message).unwrap().to_string();
+        assert_eq!(error(3, None), "there is no such topic or partition (UNKNOWN_TOPIC_OR_PARTITION)");
         assert_eq!(
-            told(40, Some("retention.ms is no number.")),
+            error(40, Some("retention.ms is no number.")),
             "retention.ms is no number (INVALID_CONFIG)"
         );
-        assert_eq!(told(9999, None), "error 9999");
+        assert_eq!(error(9999, None), "error 9999");
         assert!(KafkaError::new(6, None).unwrap().is_retriable());
         assert!(!KafkaError::new(29, None).unwrap().is_retriable());
     }

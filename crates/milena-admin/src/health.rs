@@ -314,9 +314,9 @@ mod tests {
             isr: vec![0],
             offline: vec![1, 2],
         };
-        let told = reasons(&partition, &BTreeSet::from([0, 2, 3, 4]), &[4]);
+        let reported = reasons(&partition, &BTreeSet::from([0, 2, 3, 4]), &[4]);
         assert_eq!(
-            told,
+            reported,
             [
                 "broker 1 is down",
                 "the log directory of broker 2 is offline",

@@ -63,9 +63,9 @@ impl Cluster {
                     shares.entry(*leader).or_default().push((topic, partition, place));
                 }
             }
-            let ask = |(leader, share)| self.list_offsets(leader, share, committed);
+            let query = |(leader, share)| self.list_offsets(leader, share, committed);
             let mut failed = None;
-            for (place, outcome) in join_all(shares.into_iter().map(ask)).await.into_iter().flatten() {
+            for (place, outcome) in join_all(shares.into_iter().map(query)).await.into_iter().flatten() {
                 match outcome {
                     // No record is at or after the requested timestamp, so look up the latest offset instead.
                     Ok(offset) if offset < 0 => wanted.push((place.0, place.1, OffsetSpec::Latest)),
@@ -120,16 +120,16 @@ impl Cluster {
             Ok(response) => response,
             Err(error) => return wanted.into_iter().map(|place| (place, Err(error.clone()))).collect(),
         };
-        let mut answers = HashMap::new();
+        let mut responses = HashMap::new();
         for topic in &response.topics {
             for partition in &topic.partitions {
-                answers.insert((topic.name.as_str(), partition.partition_index), partition);
+                responses.insert((topic.name.as_str(), partition.partition_index), partition);
             }
         }
         let outcome = |place: OffsetLookup| {
             let what = || format!("partition {} of topic {}", place.1, place.0);
-            let outcome = match answers.get(&(place.0.as_str(), place.1)) {
-                Some(answer) => Error::check(answer.error_code, None, what).map(|()| answer.offset),
+            let outcome = match responses.get(&(place.0.as_str(), place.1)) {
+                Some(reply) => Error::check(reply.error_code, None, what).map(|()| reply.offset),
                 None => Err(Error::Missing(what())),
             };
             (place, outcome)

@@ -37,7 +37,7 @@ struct Request {
 
 struct Waiter {
     correlation_id: i32,
-    answer: oneshot::Sender<Bytes>,
+    reply: oneshot::Sender<Bytes>,
 }
 
 impl Pipe {
@@ -54,9 +54,9 @@ impl Pipe {
     /// # Errors
     /// Returns the reason if the connection is closed.
     pub async fn send(&self, correlation_id: i32, frame: Bytes) -> Result<oneshot::Receiver<Bytes>, String> {
-        let (answer, answered) = oneshot::channel();
-        let request = Request { frame, waiter: Some(Waiter { correlation_id, answer }) };
-        self.requests.send(request).await.map(|()| answered).map_err(|_| self.close_reason())
+        let (reply, receiver) = oneshot::channel();
+        let request = Request { frame, waiter: Some(Waiter { correlation_id, reply }) };
+        self.requests.send(request).await.map(|()| receiver).map_err(|_| self.close_reason())
     }
 
     /// Queues a frame to which the broker sends no response.
@@ -129,7 +129,7 @@ async fn read_responses(
             return Err(invalid("the response has the wrong correlation id"));
         }
         // The caller may have stopped waiting.
-        let _ = waiter.answer.send(frame);
+        let _ = waiter.reply.send(frame);
     }
 }
 
@@ -196,18 +196,18 @@ mod tests {
     async fn responses_match_requests_in_order() {
         let (here, mut there) = tokio::io::duplex(64);
         let pipe = Pipe::new(Box::new(here));
-        let ask = |id| pipe.exchange(id, frame(id, "q").into());
-        let answer = async {
-            let mut asked = [0; 18];
-            there.read_exact(&mut asked).await.unwrap();
+        let send = |id| pipe.exchange(id, frame(id, "q").into());
+        let response = async {
+            let mut received = [0; 18];
+            there.read_exact(&mut received).await.unwrap();
             let large = "b".repeat(1_000);
             there.write_all(&[frame(1, "a"), frame(2, &large)].concat()).await.unwrap();
             drop(there);
         };
-        let (first, second, ()) = tokio::join!(ask(1), ask(2), answer);
+        let (first, second, ()) = tokio::join!(send(1), send(2), response);
         assert_eq!(first.unwrap()[4..], *b"a");
         assert_eq!(second.unwrap().len(), 1_004);
-        assert_eq!(ask(3).await.unwrap_err(), "the peer closed the connection");
+        assert_eq!(send(3).await.unwrap_err(), "the peer closed the connection");
         assert!(pipe.is_closed());
     }
 

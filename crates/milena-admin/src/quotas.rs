@@ -42,7 +42,7 @@ impl FromStr for QuotaEntity {
 
 impl fmt::Display for QuotaEntity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let known = ENTITY_TYPES.iter().filter_map(|(kind, shown)| Some((shown, self.0.get(*kind)?)));
+        let known = ENTITY_TYPES.iter().filter_map(|(kind, label)| Some((label, self.0.get(*kind)?)));
         let parts = known.map(|(kind, name)| format!("{kind}/{}", name.as_deref().unwrap_or("*")));
         f.write_str(&parts.collect::<Vec<_>>().join(","))
     }

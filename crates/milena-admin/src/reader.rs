@@ -96,7 +96,7 @@ pub struct Reader {
     idle: HashMap<i32, Connection>,
     /// The broker ids of the leaders that have a fetch in flight.
     busy: BTreeSet<i32>,
-    answers: FuturesUnordered<BoxFuture<'static, FetchOutcome>>,
+    responses: FuturesUnordered<BoxFuture<'static, FetchOutcome>>,
     /// The last fetch error, which the next iteration of [`Reader::next`] handles.
     trouble: Option<Error>,
     /// The time when records last arrived.
@@ -242,7 +242,7 @@ impl Reader {
             whole,
             idle: HashMap::new(),
             busy: BTreeSet::new(),
-            answers: FuturesUnordered::new(),
+            responses: FuturesUnordered::new(),
             trouble: None,
             progress: Instant::now(),
         })
@@ -262,7 +262,7 @@ impl Reader {
                 return Ok(None);
             }
             self.send_fetches();
-            let Some(FetchOutcome { leader, outcome }) = self.answers.next().await else { continue };
+            let Some(FetchOutcome { leader, outcome }) = self.responses.next().await else { continue };
             self.busy.remove(&leader);
             let records = match outcome {
                 Ok((connection, response)) => {
@@ -408,8 +408,8 @@ impl Reader {
                 .with_session_epoch(-1)
                 .with_topics(vec![topic]);
             let cluster = self.cluster.clone();
-            self.answers.push(Box::pin(async move {
-                let ask = async {
+            self.responses.push(Box::pin(async move {
+                let query = async {
                     let connection = match connection.filter(|connection| !connection.is_closed()) {
                         Some(connection) => connection,
                         None => cluster.dedicated_connection(leader).await?,
@@ -417,7 +417,7 @@ impl Reader {
                     let response = connection.ask(&request, READER_FETCH_VERSION).await?;
                     Ok((connection, response))
                 };
-                FetchOutcome { leader, outcome: ask.await }
+                FetchOutcome { leader, outcome: query.await }
             }));
         }
     }

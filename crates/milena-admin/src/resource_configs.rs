@@ -162,7 +162,7 @@ impl Cluster {
         }
         let keys =
             names.map(|names| names.iter().map(|name| StrBytes::from_string((*name).to_owned())).collect());
-        let ask = async |broker: Option<i32>, share: &[&Resource]| {
+        let query = async |broker: Option<i32>, share: &[&Resource]| {
             let wanted = |resource: &&Resource| {
                 DescribeConfigsResource::default()
                     .with_resource_type(resource.kind())
@@ -180,17 +180,17 @@ impl Cluster {
                 .with_include_documentation(documented);
             Ok::<_, Error>(connection.ask(&request, i16::MAX).await?.results)
         };
-        let answers = shares.iter().map(|(broker, share)| self.retry(|| ask(*broker, share)));
-        let mut told = HashMap::new();
-        for answer in join_all(answers).await {
-            for result in answer? {
-                told.insert((result.resource_type, result.resource_name.clone()), result);
+        let responses = shares.iter().map(|(broker, share)| self.retry(|| query(*broker, share)));
+        let mut reported = HashMap::new();
+        for response in join_all(responses).await {
+            for result in response? {
+                reported.insert((result.resource_type, result.resource_name.clone()), result);
             }
         }
         let mut found = BTreeMap::new();
         for resource in resources {
             let missing = || Error::Missing(resource.to_string());
-            let result = told.remove(&(resource.kind(), resource.name())).ok_or_else(missing)?;
+            let result = reported.remove(&(resource.kind(), resource.name())).ok_or_else(missing)?;
             let checked =
                 Error::check(result.error_code, result.error_message.as_deref(), || resource.to_string());
             match checked {
@@ -238,12 +238,12 @@ impl Cluster {
             .with_resources(resources.into_iter().map(wanted).collect())
             .with_include_synonyms(true);
         let mut lists = BTreeMap::new();
-        let (connection, asked) = match broker.into() {
+        let (connection, requested) = match broker.into() {
             Some(broker) => (self.broker(broker).await?, Resource::Broker(broker)),
             None => (self.any_broker().await?, Resource::Brokers),
         };
         for result in connection.ask(&request, i16::MAX).await?.results {
-            Error::check(result.error_code, result.error_message.as_deref(), || asked.to_string())?;
+            Error::check(result.error_code, result.error_message.as_deref(), || requested.to_string())?;
             let config = result.configs.into_iter().find(|config| config.name.as_str() == setting);
             let Some(json) = config.and_then(|config| config.value) else { continue };
             let list = serde_json::from_str(&json)
@@ -297,8 +297,8 @@ impl Cluster {
                 Resource::Broker(id) | Resource::LogLevels(id) => self.ask(*id, &request, i16::MAX).await?,
                 _ => self.ask_controller(&request, i16::MAX).await?,
             };
-            for answer in response.responses {
-                Error::check(answer.error_code, answer.error_message.as_deref(), || resource.to_string())?;
+            for reply in response.responses {
+                Error::check(reply.error_code, reply.error_message.as_deref(), || resource.to_string())?;
             }
             Ok(())
         })

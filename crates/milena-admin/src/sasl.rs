@@ -56,23 +56,23 @@ impl SaslExchange {
         })
     }
 
-    /// Returns the next message, or `None` when the exchange is complete. `answer` is the broker's last
+    /// Returns the next message, or `None` when the exchange is complete. `response` is the broker's last
     /// response, and is empty on the first call.
     ///
     /// # Errors
     /// Fails if the broker's response is invalid or reports an error.
-    pub fn next(&mut self, answer: &[u8]) -> Result<Option<Bytes>, String> {
+    pub fn next(&mut self, response: &[u8]) -> Result<Option<Bytes>, String> {
         match self {
             SaslExchange::Single { message, sent: sent @ false } => {
                 *sent = true;
                 Ok(Some(message.clone()))
             }
             // A broker that rejects a token sends the reason as JSON (RFC 7628).
-            SaslExchange::Single { .. } if !answer.is_empty() => {
-                Err(String::from_utf8_lossy(answer).into_owned())
+            SaslExchange::Single { .. } if !response.is_empty() => {
+                Err(String::from_utf8_lossy(response).into_owned())
             }
             SaslExchange::Single { .. } => Ok(None),
-            SaslExchange::Scram(scram) => scram.next(answer),
+            SaslExchange::Scram(scram) => scram.next(response),
         }
     }
 }

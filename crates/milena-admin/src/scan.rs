@@ -109,23 +109,23 @@ impl Cluster {
                 let leader = leader.ok_or_else(|| {
                     Error::Missing(format!("leader of partition {} of topic {}", span.partition, topic.name))
                 })?;
-                let asked = FetchPartition::default()
+                let requested = FetchPartition::default()
                     .with_partition(span.partition)
                     .with_fetch_offset(span.from)
                     .with_partition_max_bytes(partition_bytes);
-                leaders.entry(leader).or_default().push(asked);
+                leaders.entry(leader).or_default().push(requested);
             }
-            let asks = leaders.into_iter().map(|(leader, partitions)| async move {
-                let asked: Vec<i32> = partitions.iter().map(|partition| partition.partition).collect();
-                (asked, self.fetch(leader, &topic.name, partitions, committed).await)
+            let pending = leaders.into_iter().map(|(leader, partitions)| async move {
+                let requested: Vec<i32> = partitions.iter().map(|partition| partition.partition).collect();
+                (requested, self.fetch(leader, &topic.name, partitions, committed).await)
             });
-            for (asked, response) in join_all(asks).await {
+            for (requested, response) in join_all(pending).await {
                 let mut response = response?;
                 self.add_log_starts(topic, &mut response).await?;
                 if !take(response, &topic.name, committed, &mut left, &mut see)? {
                     // The log was truncated after its end offset was looked up, so these spans have no more
                     // records.
-                    left.retain(|span| !asked.contains(&span.partition));
+                    left.retain(|span| !requested.contains(&span.partition));
                 }
             }
         }
@@ -133,8 +133,8 @@ impl Cluster {
 
     /// Adds the log start offset to `OFFSET_OUT_OF_RANGE` errors, because leaders omit it.
     async fn add_log_starts(&self, topic: &Topic, response: &mut FetchResponse) -> Result<()> {
-        for answer in &mut response.responses {
-            for data in &mut answer.partitions {
+        for reply in &mut response.responses {
+            for data in &mut reply.partitions {
                 if data.error_code == ResponseError::OffsetOutOfRange.code() {
                     let wanted = vec![(topic.name.clone(), data.partition_index, OffsetSpec::Earliest)];
                     let starts = self.offsets_at(std::slice::from_ref(topic), wanted, false).await?;

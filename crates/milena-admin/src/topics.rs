@@ -139,9 +139,9 @@ impl Cluster {
     pub async fn hides_topics(&self) -> bool {
         // Request metadata for a made-up topic name. Brokers check authorization before existence, so a user
         // who may not describe all topics gets an authorization error instead of "unknown topic".
-        let answer = self.metadata(&Topics::Named(&["milena-any-topic"])).await;
+        let response = self.metadata(&Topics::Named(&["milena-any-topic"])).await;
         let refused = ResponseError::TopicAuthorizationFailed.code();
-        answer.is_ok_and(|answer| answer.topics.iter().any(|topic| topic.error_code == refused))
+        response.is_ok_and(|response| response.topics.iter().any(|topic| topic.error_code == refused))
     }
 
     /// Returns the topics in `names` that exist.

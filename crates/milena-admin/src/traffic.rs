@@ -137,10 +137,10 @@ impl Cluster {
     /// Fails if a broker does not respond, or the user may not describe broker configs.
     pub async fn traffic(&self) -> Result<Option<TrafficCounts>> {
         let brokers: Vec<i32> = self.brokers().await?.iter().map(|broker| broker.id).collect();
-        let ask = |id: &i32| self.json_lists(*id, vec![Resource::Broker(*id)], TRAFFIC_CONFIG);
+        let query = |id: &i32| self.json_lists(*id, vec![Resource::Broker(*id)], TRAFFIC_CONFIG);
         let mut counts = BTreeMap::new();
-        for (id, answer) in brokers.iter().zip(join_all(brokers.iter().map(ask)).await) {
-            let lists: BTreeMap<String, Vec<TrafficRow>> = answer?;
+        for (id, response) in brokers.iter().zip(join_all(brokers.iter().map(query)).await) {
+            let lists: BTreeMap<String, Vec<TrafficRow>> = response?;
             // Topics that the user may not describe share one placeholder name, so merge their rows.
             counts.extend(lists.into_values().map(|rows| (*id, add_up(rows.iter(), TrafficBy::Both))));
         }

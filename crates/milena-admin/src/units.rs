@@ -193,8 +193,8 @@ mod tests {
 
     #[test]
     fn durations_have_two_units_at_most() {
-        let shown = [-5_000, 999, 61_500, 3_601_000, 9 * DAY_MS + 3_660_000].map(duration);
-        assert_eq!(shown, ["0s", "0s", "1m 1s", "1h", "9d 1h"]);
+        let formatted = [-5_000, 999, 61_500, 3_601_000, 9 * DAY_MS + 3_660_000].map(duration);
+        assert_eq!(formatted, ["0s", "0s", "1m 1s", "1h", "9d 1h"]);
     }
 
     #[test]

@@ -396,30 +396,30 @@ impl Writer {
             .with_acks(if self.options.leader_only { 1 } else { -1 })
             .with_timeout_ms(PRODUCE_TIMEOUT_MS)
             .with_topic_data(vec![topic]);
-        let answered = match leader {
+        let receiver = match leader {
             Some(leader) => self.cluster.ask(leader, &request, PRODUCE_VERSION).await,
             None => Err(Error::leaderless(&format!("topic {}", self.topic))),
         };
-        let response = match answered {
+        let response = match receiver {
             Ok(response) => response,
             Err(error) => {
                 return (batches.into_iter().map(|batch| (batch, Err(error.clone()))).collect(), None);
             }
         };
-        let answers = response.responses.iter().flat_map(|topic| &topic.partition_responses);
-        let answers: BTreeMap<i32, _> = answers.map(|answer| (answer.index, answer)).collect();
+        let responses = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+        let responses: BTreeMap<i32, _> = responses.map(|reply| (reply.index, reply)).collect();
         let outcome = |batch: Batch<'a>| {
             let what = format!("partition {} of topic {}", batch.partition, self.topic);
-            let outcome = match answers.get(&batch.partition) {
+            let outcome = match responses.get(&batch.partition) {
                 None => Err(Error::Missing(format!("response for {what}"))),
-                Some(answer) => match KafkaError::new(answer.error_code, answer.error_message.as_deref()) {
+                Some(reply) => match KafkaError::new(reply.error_code, reply.error_message.as_deref()) {
                     Some(error) if !error.is(ResponseError::DuplicateSequenceNumber) => {
                         Err(Error::Refused { what, error })
                     }
                     _ => Ok(Delivery {
                         partition: batch.partition,
-                        offset: answer.base_offset,
-                        log_append_time: Some(answer.log_append_time_ms).filter(|time| *time >= 0),
+                        offset: reply.base_offset,
+                        log_append_time: Some(reply.log_append_time_ms).filter(|time| *time >= 0),
                     }),
                 },
             };

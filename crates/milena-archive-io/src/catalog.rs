@@ -179,8 +179,8 @@ impl Cluster for Brokers<'_> {
         }
         let timeout = if matches!(question, Request::Save(_)) { SAVE_TIMEOUT } else { STEP_TIMEOUT };
         let frame = Bytes::from(question.encode()).split_off(size_of::<u32>());
-        let answer = tokio::select! {
-            answer = self.0.peers.ask_frame(broker, frame, timeout) => answer.map_err(|error| error.to_string()),
+        let response = tokio::select! {
+            response = self.0.peers.ask_frame(broker, frame, timeout) => response.map_err(|error| error.to_string()),
             // Stop waiting once the metadata image shows the other broker as down. If its machine fails
             // without closing the connection, the request would otherwise delay restore points for the whole
             // timeout.
@@ -188,7 +188,7 @@ impl Cluster for Brokers<'_> {
                 Err("it is down".to_owned())
             }
         };
-        answer
+        response
             .and_then(|frame| Response::decode(&frame).map_err(|error| error.to_string()))
             .unwrap_or_else(Response::Failed)
     }

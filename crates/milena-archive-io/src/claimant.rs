@@ -79,8 +79,8 @@ impl Claimant {
         tokens: &[Token],
     ) -> Result<(), String> {
         control.share_owner_tokens(tokens.iter().map(|token| token.nonce).collect());
-        let is_shown = |lineage: &Lineage| tokens.iter().all(|token| lineage.has_owner_token(token.nonce));
-        match self.wait_for(SHARE_TIMEOUT, is_shown).await {
+        let is_visible = |lineage: &Lineage| tokens.iter().all(|token| lineage.has_owner_token(token.nonce));
+        match self.wait_for(SHARE_TIMEOUT, is_visible).await {
             true => Ok(()),
             false => {
                 Err("cannot write the bucket's ownership token to this broker's Lease: check the API server"
@@ -94,7 +94,7 @@ impl Claimant {
     ///
     /// A cluster restored from an etcd backup fails this check, because its volumes and Leases have only old
     /// tokens. Comparing resource UIDs would not detect such a cluster, because it has the original's UIDs.
-    pub(super) async fn standing(&self, token: Token, is_saved: bool, url: &Location) -> Standing {
+    pub(super) async fn check_token(&self, token: Token, is_saved: bool, url: &Location) -> Standing {
         let series = token.series.to_string();
         if self.lineage.borrow().takes_over.as_ref() == Some(&series) {
             return Standing::TakeoverRequested;

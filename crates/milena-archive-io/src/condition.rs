@@ -53,7 +53,7 @@ pub(super) struct BucketHealth {
 /// Logs each change of the bucket's health, and reports it to the Kubernetes operator for the `ObjectStorage`
 /// condition.
 pub(super) async fn report(storage: &Storage, node: &Node) {
-    let (mut told, mut told_at) = ("", Instant::now());
+    let (mut reported, mut reported_at) = ("", Instant::now());
     let mut free_before: Option<(Instant, Vec<u64>)> = None;
     let (mut missing_since, mut failing_since) = (None, None);
     let mut had_fallback = false;
@@ -76,21 +76,21 @@ pub(super) async fn report(storage: &Storage, node: &Node) {
         let fallback = node.transport.fallback_reason();
         let state = add_fallback(state, fallback.as_deref());
         let is_due = std::mem::replace(&mut had_fallback, fallback.is_some()) != had_fallback
-            || told_at.elapsed() >= RENEW_INTERVAL;
+            || reported_at.elapsed() >= RENEW_INTERVAL;
         if state.is_none() && !storage.was_open.load(Ordering::Relaxed) {
             sleep(CHECK_INTERVAL).await;
             continue;
         }
         let reason = state.as_ref().map_or(READY, |(reason, _)| reason);
         match state {
-            None if reason != told => {
+            None if reason != reported => {
                 if free_before.take().is_some() {
                     info!(url = %storage.bucket.location(), "object storage is healthy again");
                 }
                 *storage.outlook.lock() = BucketHealth::default();
                 node.control.report_object_storage(READY.to_owned());
             }
-            Some((_, mut message)) if reason != told || is_due => {
+            Some((_, mut message)) if reason != reported || is_due => {
                 let mut until_full_ms = None;
                 if reason != RESTORING && reason != TRANSPORT_FALLBACK {
                     let free = block_in_place(|| free_space(node));
@@ -103,11 +103,11 @@ pub(super) async fn report(storage: &Storage, node: &Node) {
                 let (kind, reason) = ("ObjectStorage".to_owned(), reason.to_owned());
                 let condition = Some(BrokerCondition { broker: node.id, kind, reason, message });
                 *storage.outlook.lock() = BucketHealth { condition, until_full_ms };
-                told_at = Instant::now();
+                reported_at = Instant::now();
             }
             _ => {}
         }
-        told = reason;
+        reported = reason;
         sleep(CHECK_INTERVAL).await;
     }
 }

@@ -95,10 +95,10 @@ async fn list(broker: &Services, id: i32) -> Result<Vec<String>, String> {
             broker.coordinators.groups.each(|shard| groups.extend(shard.list().map(|group| group.group_id)));
         return listed.map_or_else(|error| check(error.code()), Ok).map(|()| groups);
     }
-    let answer = broker.peers.ask(id, LIST_GROUPS_VERSION, &ListGroupsRequest::default(), TIMEOUT).await;
-    let answer = answer.map_err(|error| error.to_string())?;
-    check(answer.error_code)?;
-    Ok(answer.groups.iter().map(|group| group.group_id.to_string()).collect())
+    let response = broker.peers.ask(id, LIST_GROUPS_VERSION, &ListGroupsRequest::default(), TIMEOUT).await;
+    let response = response.map_err(|error| error.to_string())?;
+    check(response.error_code)?;
+    Ok(response.groups.iter().map(|group| group.group_id.to_string()).collect())
 }
 
 async fn fetch(
@@ -127,12 +127,12 @@ async fn fetch(
         return Ok(all);
     }
     for some in groups.chunks(MAX_GROUPS_PER_FETCH) {
-        let ask = |group: &String| {
+        let query = |group: &String| {
             OffsetFetchRequestGroup::default().with_group_id(GroupId(text(group))).with_topics(None)
         };
-        let request = OffsetFetchRequest::default().with_groups(some.iter().map(ask).collect());
-        let answer = broker.peers.ask(id, OFFSET_FETCH_VERSION, &request, TIMEOUT).await;
-        for group in answer.map_err(|error| error.to_string())?.groups {
+        let request = OffsetFetchRequest::default().with_groups(some.iter().map(query).collect());
+        let response = broker.peers.ask(id, OFFSET_FETCH_VERSION, &request, TIMEOUT).await;
+        for group in response.map_err(|error| error.to_string())?.groups {
             check(group.error_code)?;
             for (topic, one) in
                 group.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |one| (topic, one)))
@@ -170,8 +170,8 @@ pub(super) async fn commit(broker: &Services, group: &str, offsets: &GroupOffset
         });
         let request =
             OffsetCommitRequest::default().with_group_id(GroupId(text(group))).with_topics(topics.collect());
-        let answer = broker.peers.ask(leader, OFFSET_COMMIT_VERSION, &request, TIMEOUT).await;
-        let topics = answer.map_err(|error| error.to_string())?.topics;
+        let response = broker.peers.ask(leader, OFFSET_COMMIT_VERSION, &request, TIMEOUT).await;
+        let topics = response.map_err(|error| error.to_string())?.topics;
         return topics.iter().flat_map(|topic| &topic.partitions).try_for_each(|one| check(one.error_code));
     }
     let partition = |(index, one): (&i32, &Committed)| CommitPartition {

@@ -99,7 +99,7 @@ impl ClusterTokens {
         copies.map(|file| file.directory.path).find(is_original)
     }
 
-    fn standalone_standing(&self, token: Token, is_saved: bool) -> Standing {
+    fn check_standalone_token(&self, token: Token, is_saved: bool) -> Standing {
         let url = &self.url;
         let cause = match is_saved.then(|| block_in_place(|| self.find_original(token))) {
             Some(None) => return Standing::Owner,
@@ -163,11 +163,11 @@ impl TokenStore for ClusterTokens {
 
     fn standing(&self, token: Token, is_saved: bool) -> BoxFuture<'_, Standing> {
         Box::pin(async move {
-            let standing = match &self.claimant {
-                Some(claimant) => claimant.standing(token, is_saved, &self.url).await,
-                None => self.standalone_standing(token, is_saved),
+            let decision = match &self.claimant {
+                Some(claimant) => claimant.check_token(token, is_saved, &self.url).await,
+                None => self.check_standalone_token(token, is_saved),
             };
-            if standing == Standing::Owner && self.not_before.is_some_and(|time| Instant::now() < time) {
+            if decision == Standing::Owner && self.not_before.is_some_and(|time| Instant::now() < time) {
                 return Standing::Fenced(format!(
                     "this data directory was copied from a broker that had not stopped: waiting {} s to see whether that \
                      broker still uses {}",
@@ -175,7 +175,7 @@ impl TokenStore for ClusterTokens {
                     self.url
                 ));
             }
-            standing
+            decision
         })
     }
 }

@@ -10,7 +10,7 @@ use thiserror::Error;
 pub struct Denied {
     reason: Cow<'static, str>,
     /// The message for the client, or `None` for the generic message.
-    told: Option<Cow<'static, str>>,
+    client_message: Option<Cow<'static, str>>,
     /// The user name that the client sent.
     user: Option<String>,
 }
@@ -19,20 +19,20 @@ impl Denied {
     /// Creates a failure whose reason is hidden from the client, because it could reveal which users exist.
     #[must_use]
     pub fn silently(reason: impl Into<Cow<'static, str>>) -> Denied {
-        Denied { reason: reason.into(), told: None, user: None }
+        Denied { reason: reason.into(), client_message: None, user: None }
     }
 
     /// Creates a failure whose reason is sent to the client. Use Kafka's wording where Kafka has one.
     #[must_use]
     pub fn openly(reason: impl Into<Cow<'static, str>>) -> Denied {
         let reason = reason.into();
-        Denied { told: Some(reason.clone()), reason, user: None }
+        Denied { client_message: Some(reason.clone()), reason, user: None }
     }
 
     /// Sets a message for the client that differs from the logged reason.
     #[must_use]
     pub fn with_client_message(self, message: &'static str) -> Denied {
-        Denied { told: Some(message.into()), ..self }
+        Denied { client_message: Some(message.into()), ..self }
     }
 
     /// The former name of [`Self::with_client_message`].
@@ -57,6 +57,6 @@ impl Denied {
     /// Returns the message for the client, or `None` if it gets the generic message.
     #[must_use]
     pub fn told(&self) -> Option<&str> {
-        self.told.as_deref()
+        self.client_message.as_deref()
     }
 }

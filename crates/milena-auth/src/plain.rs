@@ -53,7 +53,7 @@ mod tests {
         let alice = || ("alice".to_owned(), "pass word".to_owned());
         assert_eq!(read(b"\0alice\0pass word"), Ok(alice()));
         assert_eq!(read(b"alice\0alice\0pass word"), Ok(alice()));
-        for (message, told) in [
+        for (message, expected) in [
             (&b""[..], "expected 3 tokens, got 1"),
             (b"alice\0secret", "expected 3 tokens, got 2"),
             (b"\0alice\0se\0cret", "expected 3 tokens, got 4"),
@@ -61,7 +61,7 @@ mod tests {
             (b"\0alice\0", "password not specified"),
             (b"bob\0alice\0secret", "authorization id"),
         ] {
-            assert!(read(message).unwrap_err().told().unwrap().contains(told), "{told}");
+            assert!(read(message).unwrap_err().told().unwrap().contains(expected), "{expected}");
         }
     }
 }

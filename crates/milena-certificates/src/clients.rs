@@ -35,8 +35,8 @@ impl ClientVerifier {
 
     /// Returns the client's common name if its certificate chain is trusted and valid at `now`.
     #[must_use]
-    pub fn name_of(&self, shown: &[CertificateDer<'_>], now: i64) -> Option<String> {
-        let (own, between) = shown.split_first()?;
+    pub fn name_of(&self, chain: &[CertificateDer<'_>], now: i64) -> Option<String> {
+        let (own, between) = chain.split_first()?;
         let time = UnixTime::since_unix_epoch(Duration::from_secs(now.try_into().ok()?));
         if self.webpki.verify_client_cert(own, between, time).is_err() {
             check_client(own, &self.trusted, now).ok()?;
@@ -79,19 +79,19 @@ impl ClientCertVerifier for AnyClient {
     fn verify_tls12_signature(
         &self,
         message: &[u8],
-        shown: &CertificateDer<'_>,
+        certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        check_signature_12(message, shown, signature, &self.0)
+        check_signature_12(message, certificate, signature, &self.0)
     }
 
     fn verify_tls13_signature(
         &self,
         message: &[u8],
-        shown: &CertificateDer<'_>,
+        certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        check_signature_13(message, shown, signature, &self.0)
+        check_signature_13(message, certificate, signature, &self.0)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

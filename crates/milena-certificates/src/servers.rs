@@ -45,11 +45,11 @@ impl ServerVerifier {
         ServerVerifier { any_host: true, ..self }
     }
 
-    fn check_name(&self, shown: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
-        if self.any_host || is_common_name(shown, name) {
+    fn check_name(&self, certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
+        if self.any_host || is_common_name(certificate, name) {
             return Ok(());
         }
-        match ParsedCertificate::try_from(shown) {
+        match ParsedCertificate::try_from(certificate) {
             Ok(parsed) => verify_server_name(&parsed, name),
             // This is an X.509 v1 certificate, which cannot have subject alternative names.
             Err(_) => {
@@ -63,43 +63,43 @@ impl ServerVerifier {
 impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
         &self,
-        shown: &CertificateDer<'_>,
+        certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         name: &ServerName<'_>,
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         use CertificateError::{NotValidForName, NotValidForNameContext};
-        let refused = match self.webpki.verify_server_cert(shown, intermediates, name, ocsp, now) {
+        let refused = match self.webpki.verify_server_cert(certificate, intermediates, name, ocsp, now) {
             Ok(verified) => return Ok(verified),
             Err(refused) => refused,
         };
         // webpki checks the name last, so a name error means that all other checks passed.
         if !matches!(refused, Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. })) {
             let seconds = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-            if let Err(why) = check_client(shown, &self.trusted, seconds) {
+            if let Err(why) = check_client(certificate, &self.trusted, seconds) {
                 return Err(clearer_error(Some(refused), why));
             }
         }
-        self.check_name(shown, name).map(|()| ServerCertVerified::assertion())
+        self.check_name(certificate, name).map(|()| ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
         &self,
         message: &[u8],
-        shown: &CertificateDer<'_>,
+        certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        check_signature_12(message, shown, signature, &self.algorithms)
+        check_signature_12(message, certificate, signature, &self.algorithms)
     }
 
     fn verify_tls13_signature(
         &self,
         message: &[u8],
-        shown: &CertificateDer<'_>,
+        certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        check_signature_13(message, shown, signature, &self.algorithms)
+        check_signature_13(message, certificate, signature, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -109,8 +109,9 @@ impl ServerCertVerifier for ServerVerifier {
 
 /// Returns whether the certificate has no DNS subject alternative name and its common name matches the host.
 /// X.509 v1 certificates cannot have alternative names, and `keytool` adds none by default.
-fn is_common_name(shown: &CertificateDer<'_>, name: &ServerName<'_>) -> bool {
-    let (ServerName::DnsName(host), Ok((_, certificate))) = (name, X509Certificate::from_der(shown)) else {
+fn is_common_name(presented: &CertificateDer<'_>, name: &ServerName<'_>) -> bool {
+    let (ServerName::DnsName(host), Ok((_, certificate))) = (name, X509Certificate::from_der(presented))
+    else {
         return false;
     };
     let is_host = |name: &GeneralName<'_>| matches!(name, GeneralName::DNSName(_));
@@ -137,9 +138,9 @@ mod tests {
     /// A day in 2026.
     const NOW: u64 = 1_798_000_000;
 
-    fn verify(servers: &ServerVerifier, shown: &CertificateDer<'_>, name: &str) -> Result<(), Error> {
+    fn verify(servers: &ServerVerifier, certificate: &CertificateDer<'_>, name: &str) -> Result<(), Error> {
         let (name, now) = (name.to_owned().try_into().unwrap(), std::time::Duration::from_secs(NOW));
-        servers.verify_server_cert(shown, &[], &name, &[], UnixTime::since_unix_epoch(now)).map(|_| ())
+        servers.verify_server_cert(certificate, &[], &name, &[], UnixTime::since_unix_epoch(now)).map(|_| ())
     }
 
     fn servers(trusted: &[&CertificateDer<'static>]) -> ServerVerifier {
@@ -188,8 +189,8 @@ mod tests {
             let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
             let mut params = CertificateParams::new(names).unwrap();
             params.distinguished_name.push(DnType::CommonName, common);
-            let shown = params.signed_by(&own, &issuer).unwrap().der().clone();
-            verify(&servers(&[&root]), &shown, host).is_ok()
+            let certificate = params.signed_by(&own, &issuer).unwrap().der().clone();
+            verify(&servers(&[&root]), &certificate, host).is_ok()
         };
         assert!(takes("kafka-0.example.org", &[], "Kafka-0.example.org"));
         assert!(takes("*.example.org", &[], "kafka-0.example.org"));

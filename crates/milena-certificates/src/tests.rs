@@ -38,19 +38,19 @@ fn at(now: i64) -> UnixTime {
 }
 
 /// Verifies a server certificate for `name` like a client that trusts `authorities`.
-fn verify_server(authorities: &str, shown: &Issued, name: &str, now: i64) -> Result<(), rustls::Error> {
+fn verify_server(authorities: &str, certificate: &Issued, name: &str, now: i64) -> Result<(), rustls::Error> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let verifier = WebPkiServerVerifier::builder_with_provider(roots(authorities), provider).build().unwrap();
-    let der = CertificateDer::from_pem_slice(shown.certificate.as_bytes()).unwrap();
+    let der = CertificateDer::from_pem_slice(certificate.certificate.as_bytes()).unwrap();
     let name = ServerName::try_from(name.to_owned()).unwrap();
     verifier.verify_server_cert(&der, &[], &name, &[], at(now)).map(|_| ())
 }
 
 /// Verifies a client certificate like a broker that trusts `authorities`.
-fn verify_client(authorities: &str, shown: &Issued) -> Result<(), rustls::Error> {
+fn verify_client(authorities: &str, certificate: &Issued) -> Result<(), rustls::Error> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let verifier = WebPkiClientVerifier::builder_with_provider(roots(authorities), provider).build().unwrap();
-    let der = CertificateDer::from_pem_slice(shown.certificate.as_bytes()).unwrap();
+    let der = CertificateDer::from_pem_slice(certificate.certificate.as_bytes()).unwrap();
     verifier.verify_client_cert(&der, &[], at(NOW)).map(|_| ())
 }
 
@@ -58,22 +58,22 @@ fn verify_client(authorities: &str, shown: &Issued) -> Result<(), rustls::Error>
 fn server_certificate_is_valid_only_for_its_names() {
     let authority = Authority::generate("demo", NOW).unwrap();
     let hosts = names(&["demo-bootstrap", "*.demo.ns.svc", "203.0.113.7", "2001:db8::1"]);
-    let shown = authority.sign_server(&hosts, NOW).unwrap();
+    let certificate = authority.sign_server(&hosts, NOW).unwrap();
     for name in ["demo-bootstrap", "demo-0.demo.ns.svc", "203.0.113.7", "2001:db8::1"] {
-        verify_server(authority.certificates(), &shown, name, NOW)
+        verify_server(authority.certificates(), &certificate, name, NOW)
             .unwrap_or_else(|error| panic!("{name}: {error}"));
     }
     for name in ["demo", "a.b.demo.ns.svc", "203.0.113.8"] {
-        assert!(verify_server(authority.certificates(), &shown, name, NOW).is_err(), "{name}");
+        assert!(verify_server(authority.certificates(), &certificate, name, NOW).is_err(), "{name}");
     }
     let other = Authority::generate("demo", NOW).unwrap();
     assert!(
-        verify_server(other.certificates(), &shown, "demo-bootstrap", NOW).is_err(),
+        verify_server(other.certificates(), &certificate, "demo-bootstrap", NOW).is_err(),
         "a different CA with the same name is not trusted"
     );
-    let given = validate_server_certificate(&shown.certificate, &shown.key, NOW).unwrap();
+    let given = validate_server_certificate(&certificate.certificate, &certificate.key, NOW).unwrap();
     assert!(authority.has_signed(&given) && !other.has_signed(&given));
-    assert_eq!((given.names, given.validity), (hosts, shown.validity));
+    assert_eq!((given.names, given.validity), (hosts, certificate.validity));
     for wrong in ["", "a b", "*", "a.*.b", "a..b", "ü.example"] {
         assert!(authority.sign_server(&names(&[wrong]), NOW).is_err(), "{wrong}");
     }
@@ -103,8 +103,8 @@ fn an_authority_is_renewed_and_both_certificates_are_trusted() {
     let (before, after) =
         (old.sign_server(&names(&["a"]), later).unwrap(), new.sign_server(&names(&["a"]), later).unwrap());
     for trusted in [old.certificates(), new.certificates()] {
-        for shown in [&before, &after] {
-            verify_server(trusted, shown, "a", later).unwrap();
+        for certificate in [&before, &after] {
+            verify_server(trusted, certificate, "a", later).unwrap();
         }
     }
     // A CA that was read back from its PEM text can be renewed again. This second renewal drops the CA's
@@ -112,8 +112,8 @@ fn an_authority_is_renewed_and_both_certificates_are_trusted() {
     let read = Authority::read(new.certificates(), new.key()).unwrap();
     let last = read.renew(later + 8 * YEAR).unwrap().unwrap();
     assert_eq!(read_all(last.certificates()).unwrap().len(), 2);
-    let shown = last.sign_server(&names(&["a"]), later + 8 * YEAR).unwrap();
-    verify_server(last.certificates(), &shown, "a", later + 8 * YEAR).unwrap();
+    let certificate = last.sign_server(&names(&["a"]), later + 8 * YEAR).unwrap();
+    verify_server(last.certificates(), &certificate, "a", later + 8 * YEAR).unwrap();
     let strange = Authority::generate("demo", NOW).unwrap();
     assert!(Authority::read(new.certificates(), strange.key()).is_err());
 }
@@ -140,37 +140,41 @@ fn certificates_from_a_parent_ca_do_not_authenticate() {
     assert_eq!((ours.certificates(), ours.anchors()), (&*chain, &*own));
     verify_client(ours.anchors(), &alice).unwrap();
     assert!(verify_client(ours.anchors(), &others).is_err());
-    let shown = ours.sign_server(&names(&["demo"]), NOW).unwrap();
-    verify_server(ours.certificates(), &shown, "demo", NOW).unwrap();
+    let certificate = ours.sign_server(&names(&["demo"]), NOW).unwrap();
+    verify_server(ours.certificates(), &certificate, "demo", NOW).unwrap();
 }
 
 #[test]
 fn unusable_certificates_report_the_reason() {
     let authority = Authority::generate("demo", NOW).unwrap();
-    let shown = authority.sign_server(&names(&["demo"]), NOW).unwrap();
-    let ended = validate_server_certificate(&shown.certificate, &shown.key, NOW + YEAR).unwrap_err();
+    let certificate = authority.sign_server(&names(&["demo"]), NOW).unwrap();
+    let ended =
+        validate_server_certificate(&certificate.certificate, &certificate.key, NOW + YEAR).unwrap_err();
     assert!(matches!(ended, Unusable::Ended(..)), "{ended}");
     assert!(matches!(
-        validate_server_certificate(&shown.certificate, &shown.key, NOW - DAY),
+        validate_server_certificate(&certificate.certificate, &certificate.key, NOW - DAY),
         Err(Unusable::TooEarly(..))
     ));
-    assert_eq!(validate_server_certificate("", &shown.key, NOW).unwrap_err(), Unusable::Missing);
-    assert_eq!(validate_server_certificate(&shown.key, &shown.key, NOW).unwrap_err(), Unusable::Missing);
-    assert_eq!(validate_server_certificate(&shown.certificate, "", NOW).unwrap_err(), Unusable::Key);
+    assert_eq!(validate_server_certificate("", &certificate.key, NOW).unwrap_err(), Unusable::Missing);
     assert_eq!(
-        validate_server_certificate(&shown.certificate, authority.key(), NOW).unwrap_err(),
+        validate_server_certificate(&certificate.key, &certificate.key, NOW).unwrap_err(),
+        Unusable::Missing
+    );
+    assert_eq!(validate_server_certificate(&certificate.certificate, "", NOW).unwrap_err(), Unusable::Key);
+    assert_eq!(
+        validate_server_certificate(&certificate.certificate, authority.key(), NOW).unwrap_err(),
         Unusable::OtherKey
     );
-    let turned = format!("{}{}", authority.certificates(), shown.certificate);
-    assert_eq!(validate_server_certificate(&turned, &shown.key, NOW).unwrap_err(), Unusable::OtherKey);
-    let late = verify_server(authority.certificates(), &shown, "demo", NOW + YEAR + 1).unwrap_err();
+    let turned = format!("{}{}", authority.certificates(), certificate.certificate);
+    assert_eq!(validate_server_certificate(&turned, &certificate.key, NOW).unwrap_err(), Unusable::OtherKey);
+    let late = verify_server(authority.certificates(), &certificate, "demo", NOW + YEAR + 1).unwrap_err();
     assert!(matches!(
         late,
         rustls::Error::InvalidCertificate(
             CertificateError::ExpiredContext { .. } | CertificateError::Expired
         )
     ));
-    assert_eq!(shown.validity.renewal(), shown.validity.begin + (YEAR + 3600) / 3 * 2);
+    assert_eq!(certificate.validity.renewal(), certificate.validity.begin + (YEAR + 3600) / 3 * 2);
 }
 
 /// X.509 v1 test data, from `openssl x509 -req -CA … -CAkey …` in OpenSSL 3.0 without `-extfile`. Valid for
@@ -182,8 +186,9 @@ fn v1_and_directly_trusted_client_certificates_are_accepted() {
     let pem =
         |text: &str| CertificateDer::pem_slice_iter(text.as_bytes()).map(Result::unwrap).collect::<Vec<_>>();
     let [alice, authority, other] = pem(OF_VERSION_1).try_into().unwrap();
-    let check =
-        |shown: &CertificateDer<'_>, trusted: &[CertificateDer<'_>], now| check_client(shown, trusted, now);
+    let check = |certificate: &CertificateDer<'_>, trusted: &[CertificateDer<'_>], now| {
+        check_client(certificate, trusted, now)
+    };
     let trusted = [other.clone(), authority.clone()];
     assert_eq!(check(&alice, &trusted, NOW), Ok(()));
     assert_eq!(check(&alice, &trusted, NOW - YEAR), Err(CertificateError::NotValidYet));
@@ -206,14 +211,14 @@ proptest! {
     #[test]
     fn damage_is_refused_without_a_panic(at in 0usize..2000, byte: u8, cut in 0usize..2000) {
         let authority = Authority::generate("demo", NOW).unwrap();
-        let shown = authority.sign_server(&names(&["demo", "10.0.0.1"]), NOW).unwrap();
-        let mut der = CertificateDer::from_pem_slice(shown.certificate.as_bytes()).unwrap().to_vec();
+        let certificate = authority.sign_server(&names(&["demo", "10.0.0.1"]), NOW).unwrap();
+        let mut der = CertificateDer::from_pem_slice(certificate.certificate.as_bytes()).unwrap().to_vec();
         let length = der.len();
         der[at % length] = byte;
         der.truncate(length - (cut % length) / 2);
         let text = crate::validation::pem(&der.into());
-        let _ = validate_server_certificate(&text, &shown.key, NOW);
-        let _ = Authority::read(&text, &shown.key);
+        let _ = validate_server_certificate(&text, &certificate.key, NOW);
+        let _ = Authority::read(&text, &certificate.key);
     }
 
     #[test]

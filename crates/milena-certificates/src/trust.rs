@@ -63,12 +63,12 @@ pub(crate) fn has_signed(signer: &[u8], signed: &[u8]) -> bool {
 /// # Errors
 /// Returns the reason the certificate is rejected.
 pub fn check_client(
-    shown: &CertificateDer<'_>,
+    presented: &CertificateDer<'_>,
     trusted: &[CertificateDer<'_>],
     now: i64,
 ) -> Result<(), CertificateError> {
     let unreadable = |_| CertificateError::BadEncoding;
-    let (_, certificate) = X509Certificate::from_der(shown).map_err(unreadable)?;
+    let (_, certificate) = X509Certificate::from_der(presented).map_err(unreadable)?;
     let is_good = |certificate: &X509Certificate<'_>| {
         let validity = certificate.validity();
         if now < validity.not_before.timestamp() {
@@ -80,12 +80,12 @@ pub fn check_client(
         }
     };
     is_good(&certificate)?;
-    if trusted.contains(shown) {
+    if trusted.contains(presented) {
         return Ok(());
     }
     let is_signer = |one: &CertificateDer<'_>| {
         let is_now = X509Certificate::from_der(one).is_ok_and(|(_, authority)| is_good(&authority).is_ok());
-        is_now && is_authority(one) && has_signed(one, shown)
+        is_now && is_authority(one) && has_signed(one, presented)
     };
     let algorithm = &certificate.signature_algorithm.algorithm;
     let is_weak = *algorithm == OID_PKCS1_SHA1WITHRSA || *algorithm == OID_SHA1_WITH_RSA;
@@ -115,12 +115,12 @@ pub fn clearer_error(webpki: Option<Error>, own: CertificateError) -> Error {
 /// Fails if the signature is invalid.
 pub fn check_signature_12(
     message: &[u8],
-    shown: &CertificateDer<'_>,
+    certificate: &CertificateDer<'_>,
     signature: &DigitallySignedStruct,
     algorithms: &WebPkiSupportedAlgorithms,
 ) -> Result<HandshakeSignatureValid, Error> {
-    verify_tls12_signature(message, shown, signature, algorithms)
-        .or_else(|refused| check_by_key(message, shown, signature, algorithms, refused))
+    verify_tls12_signature(message, certificate, signature, algorithms)
+        .or_else(|refused| check_by_key(message, certificate, signature, algorithms, refused))
 }
 
 /// Verifies a TLS 1.3 handshake signature, which proves that the peer holds the key of its certificate.
@@ -129,22 +129,22 @@ pub fn check_signature_12(
 /// Fails if the signature is invalid.
 pub fn check_signature_13(
     message: &[u8],
-    shown: &CertificateDer<'_>,
+    certificate: &CertificateDer<'_>,
     signature: &DigitallySignedStruct,
     algorithms: &WebPkiSupportedAlgorithms,
 ) -> Result<HandshakeSignatureValid, Error> {
-    verify_tls13_signature(message, shown, signature, algorithms)
-        .or_else(|refused| check_by_key(message, shown, signature, algorithms, refused))
+    verify_tls13_signature(message, certificate, signature, algorithms)
+        .or_else(|refused| check_by_key(message, certificate, signature, algorithms, refused))
 }
 
 /// Verifies a signature with the raw public key, for certificates that webpki cannot parse.
 fn check_by_key(
     message: &[u8],
-    shown: &CertificateDer<'_>,
+    certificate: &CertificateDer<'_>,
     signature: &DigitallySignedStruct,
     algorithms: &WebPkiSupportedAlgorithms,
     refused: Error,
 ) -> Result<HandshakeSignatureValid, Error> {
-    let key = public_key(shown).ok_or(refused)?;
+    let key = public_key(certificate).ok_or(refused)?;
     verify_tls13_signature_with_raw_key(message, &key, signature, algorithms)
 }

@@ -72,11 +72,11 @@ pub fn check_remote_deletion(
     (before, wanted): (&Config, &Config),
     has_remote_data: bool,
 ) -> Result<(), String> {
-    let asks_to_delete = |config: &Config| {
+    let deletes_objects = |config: &Config| {
         let TopicConfig { tier, log, .. } = TopicConfig::resolve(broker, config);
         !tier.enabled && tier.delete_on_disable && log.cleanup_compact
     };
-    if has_remote_data && asks_to_delete(wanted) && !asks_to_delete(before) {
+    if has_remote_data && deletes_objects(wanted) && !deletes_objects(before) {
         return Err(compacted_deletion_refusal(topic));
     }
     Ok(())

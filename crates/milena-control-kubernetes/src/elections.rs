@@ -18,9 +18,9 @@ impl Topics {
     ///
     /// # Errors
     /// `POLICY_VIOLATION` if too many are pending, otherwise as for [`Topics::create`].
-    pub async fn elect(&self, id: Uuid, wishes: &[ElectionRequest]) -> Result<(), Refusal> {
+    pub async fn elect(&self, id: Uuid, requests: &[ElectionRequest]) -> Result<(), Refusal> {
         self.change(id, |topic| {
-            let all = merge_with_pending(topic, wishes);
+            let all = merge_with_pending(topic, requests);
             if all.len() > MAX_ELECTIONS {
                 let message = format!(
                     "{} elections are requested for one topic; the limit is {MAX_ELECTIONS}",
@@ -34,17 +34,19 @@ impl Topics {
     }
 }
 
-/// Returns the new entries of the KafkaTopic's leader election annotation: the elections in `wishes`,
+/// Returns the new entries of the KafkaTopic's leader election annotation: the elections in `requests`,
 /// followed by the existing entries for other partitions. Existing entries are copied verbatim, so that the
 /// operator recognizes the elections that it has already run.
-fn merge_with_pending(topic: &KafkaTopic, wishes: &[ElectionRequest]) -> Vec<String> {
+fn merge_with_pending(topic: &KafkaTopic, requests: &[ElectionRequest]) -> Vec<String> {
     let annotations = topic.metadata.annotations.as_ref();
     let before = annotations.and_then(|all| all.get(names::ELECT_LEADERS));
-    let asked: std::collections::HashSet<i32> = wishes.iter().map(|wish| wish.partition).collect();
-    let is_other =
-        |one: &&str| one.parse::<ElectionRequest>().is_ok_and(|wish| !asked.contains(&wish.partition));
+    let requested: std::collections::HashSet<i32> =
+        requests.iter().map(|request| request.partition).collect();
+    let is_other = |one: &&str| {
+        one.parse::<ElectionRequest>().is_ok_and(|request| !requested.contains(&request.partition))
+    };
     let others = before.into_iter().flat_map(|text| text.split(',')).filter(is_other).map(str::to_owned);
-    wishes.iter().map(ElectionRequest::to_string).chain(others).collect()
+    requests.iter().map(ElectionRequest::to_string).chain(others).collect()
 }
 
 #[cfg(test)]
@@ -63,11 +65,11 @@ mod tests {
             config: Default::default(),
         };
         let mut topic = KafkaTopic::new("t", spec);
-        let wishes = elections::parse("unclean:1@4").unwrap();
-        assert_eq!(merge_with_pending(&topic, &wishes), ["unclean:1@4"]);
+        let requests = elections::parse("unclean:1@4").unwrap();
+        assert_eq!(merge_with_pending(&topic, &requests), ["unclean:1@4"]);
         let before =
             [(names::ELECT_LEADERS.to_owned(), "preferred:1@3,preferred:2@3,unclean:0#2".to_owned())];
         topic.metadata.annotations = Some(before.into());
-        assert_eq!(merge_with_pending(&topic, &wishes), ["unclean:1@4", "preferred:2@3", "unclean:0#2"]);
+        assert_eq!(merge_with_pending(&topic, &requests), ["unclean:1@4", "preferred:2@3", "unclean:0#2"]);
     }
 }

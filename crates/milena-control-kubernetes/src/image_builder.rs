@@ -422,36 +422,36 @@ impl ImageBuilder {
         let stays = |id: &i32, broker: &BrokerInfo| {
             broker.alive || self.wanted.as_ref().is_none_or(|wanted| wanted.contains(id))
         };
-        let mut shown: BTreeMap<i32, BrokerInfo> = self
+        let mut published: BTreeMap<i32, BrokerInfo> = self
             .brokers
             .iter()
             .filter(|(id, broker)| stays(id, broker))
             .map(|(id, info)| (*id, info.clone()))
             .collect();
-        shown.insert(self.place.broker, self.own_broker_info());
+        published.insert(self.place.broker, self.own_broker_info());
         for id in self.assembler.brokers() {
-            if !shown.contains_key(&id) {
+            if !published.contains_key(&id) {
                 self.assembler.remove_broker(id);
             }
         }
-        for (id, broker) in shown {
+        for (id, broker) in published {
             self.assembler.set_broker(id, broker);
         }
     }
 
     fn own_broker_info(&self) -> BrokerInfo {
-        let told = self.brokers.get(&self.place.broker);
-        let zone = || told?.rack.clone();
+        let reported = self.brokers.get(&self.place.broker);
+        let zone = || reported?.rack.clone();
         BrokerInfo {
             host: Some(Arc::from(self.place.host())),
             port: names::KAFKA_PORT,
             pod_ip: self.place.pod_ip.as_deref().map(Arc::from),
             rack: self.place.rack.as_deref().map(Arc::from).or_else(zone),
             alive: true,
-            offline: told.map(|told| told.offline.clone()).unwrap_or_default(),
+            offline: reported.map(|reported| reported.offline.clone()).unwrap_or_default(),
             features: Features::own(),
             internal: Some(self.endpoint),
-            operator: told.and_then(|told| told.operator),
+            operator: reported.and_then(|reported| reported.operator),
         }
     }
 }

@@ -85,8 +85,8 @@ impl Isr {
         Isr { broker: place.broker, api, objects, patience: WriteTimeout::new(ISR_REQUEST_TIMEOUT) }
     }
 
-    /// Writes the changes, and reports their outcomes to `answered` as each object completes.
-    pub async fn change(&self, changes: &[IsrChange], mut answered: OutcomeCallback<'_>) {
+    /// Writes the changes, and reports their outcomes to `on_outcome` as each object completes.
+    pub async fn change(&self, changes: &[IsrChange], mut on_outcome: OutcomeCallback<'_>) {
         // The changes to partitions that are in no known KafkaPartitions object. Such a partition was
         // deleted, or the watch has not delivered its object yet.
         let mut unknown = Vec::new();
@@ -100,7 +100,7 @@ impl Isr {
                 }
             }
         }
-        unknown.into_iter().for_each(|index| answered(index, Outcome::Unknown));
+        unknown.into_iter().for_each(|index| on_outcome(index, Outcome::Unknown));
         let mut by_object: Vec<_> = by_object.into_iter().collect();
         let first = first_object_index(self.broker, by_object.len());
         by_object.rotate_left(first);
@@ -108,7 +108,7 @@ impl Isr {
             .map(|(object, indexes)| async move { self.change_object(&object, changes, indexes).await })
             .buffer_unordered(MAX_CONCURRENT_WRITES);
         while let Some(outcomes) = written.next().await {
-            outcomes.into_iter().for_each(|(index, outcome)| answered(index, outcome));
+            outcomes.into_iter().for_each(|(index, outcome)| on_outcome(index, outcome));
         }
     }
 
@@ -192,12 +192,12 @@ impl Isr {
         let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
         // Request only metadata in the response, because the watch delivers the updated KafkaPartitions
         // object anyway.
-        let answer = match self.patience.wait_for(self.api.patch_metadata(object, &parameters, &patch)).await
-        {
-            Some(answer) => answer.map(|_| ()).map_err(Failure::from),
-            None => Err(Failure::Unknown("the request timed out".to_owned())),
-        };
-        match answer {
+        let response =
+            match self.patience.wait_for(self.api.patch_metadata(object, &parameters, &patch)).await {
+                Some(response) => response.map(|_| ()).map_err(Failure::from),
+                None => Err(Failure::Unknown("the request timed out".to_owned())),
+            };
+        match response {
             Ok(()) => Outcome::Succeeded,
             Err(Failure::Refused(status)) => {
                 if matches!(status.code, 401 | 403) {
@@ -294,7 +294,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_server_that_vanishes_leaves_changes_unknown() {
         use kube::client::Body;
-        let answer = |request: hyper::Request<Body>| async move {
+        let response = |request: hyper::Request<Body>| async move {
             if request.method() == hyper::Method::GET {
                 std::future::pending::<()>().await;
             }
@@ -304,14 +304,16 @@ mod tests {
         };
         let objects = Arc::new(RwLock::new(Objects::default()));
         objects.write().apply(&object("demo-0", &["0", "1"]));
-        let api = Api::namespaced(Client::new(tower::service_fn(answer), "default"), "default");
+        let api = Api::namespaced(Client::new(tower::service_fn(response), "default"), "default");
         let isr = Isr { broker: 0, api, objects, patience: WriteTimeout::new(ISR_REQUEST_TIMEOUT) };
         let old = "replicas=0,1 leader=0 leaderEpoch=3 partitionEpoch=5 isr=0.0000000a-1 elr=";
         let change = Change { old: old.parse().unwrap(), new: old.parse().unwrap() };
         let changes = [0, 1].map(|partition| IsrChange { key: key(partition), change: change.clone() });
         let mut ended = Vec::new();
-        let answered = Box::new(|_, outcome| ended.push(outcome));
-        timeout(3 * ISR_REQUEST_TIMEOUT, isr.change(&changes, answered)).await.expect("the change times out");
+        let on_outcome = Box::new(|_, outcome| ended.push(outcome));
+        timeout(3 * ISR_REQUEST_TIMEOUT, isr.change(&changes, on_outcome))
+            .await
+            .expect("the change times out");
         assert_eq!(ended, [Outcome::Unknown; 2]);
     }
 

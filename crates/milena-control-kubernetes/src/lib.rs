@@ -252,21 +252,21 @@ impl Kubernetes {
             Topics::new(client.clone(), &place.namespace, &place.cluster, &place.pod, Arc::clone(&index))
                 .owned_by(owner.clone());
         let settings = Settings::new(client.clone(), &place);
-        let (images, shown) = watch::channel(Arc::default());
-        let users = Users::new(client.clone(), &place, shown.clone(), owner.clone());
+        let (images, receiver) = watch::channel(Arc::default());
+        let users = Users::new(client.clone(), &place, receiver.clone(), owner.clone());
         let known_users = dirs.opened().first().map(|dir| UserCache::of(dir.path()));
         let (first, seen) = oneshot::channel();
         let objects = Arc::new(RwLock::default());
         let isr = Isr::new(patient.clone(), &place, Arc::clone(&objects));
         let (versions, applied) = watch::channel(catch_up::Versions::default());
         let (catch_up, reader) =
-            CatchUp::new(client.clone(), &place, applied, shown.clone(), Arc::clone(&index));
+            CatchUp::new(client.clone(), &place, applied, receiver.clone(), Arc::clone(&index));
         let builder = ImageBuilder::new(place.clone(), endpoint, index, objects);
         let (lineage, reporter) = (builder.lineage(), registration.reporter());
         let mut tasks = JoinSet::new();
         tasks.spawn(reader.run());
         if let Some(known_users) = known_users.clone() {
-            tasks.spawn(known_users.follow(shown.clone()));
+            tasks.spawn(known_users.follow(receiver.clone()));
         }
         let plans = MirrorPlanCache::remembered(main.path());
         let needs_users = Arc::new(AtomicBool::new(false));
@@ -274,7 +274,7 @@ impl Kubernetes {
         let mut report = RollbackReport::default();
         report.clean_generations.extend(saved.clean_generation);
         let rollback = Arc::new(ArcSwap::from_pointee(report));
-        tasks.spawn(position_file.clone().follow(shown.clone(), registration.position()));
+        tasks.spawn(position_file.clone().follow(receiver.clone(), registration.position()));
         let publisher = ImagePublisher {
             guard: RetentionGuard::new(memory.history().clone()),
             lost_writes,
@@ -300,7 +300,7 @@ impl Kubernetes {
             client: api_client,
             namespace,
             cluster: place.cluster.clone(),
-            images: shown,
+            images: receiver,
             catch_up,
             listeners: wanted,
             topics,
@@ -475,8 +475,12 @@ impl ControlPlane for Kubernetes {
         async move { self.topics.reassign(id?, &moves, replicas).await }.boxed()
     }
 
-    fn change_isr<'a>(&'a self, changes: Vec<IsrChange>, answered: OutcomeCallback<'a>) -> BoxFuture<'a, ()> {
-        async move { self.isr.change(&changes, answered).await }.boxed()
+    fn change_isr<'a>(
+        &'a self,
+        changes: Vec<IsrChange>,
+        on_outcome: OutcomeCallback<'a>,
+    ) -> BoxFuture<'a, ()> {
+        async move { self.isr.change(&changes, on_outcome).await }.boxed()
     }
 
     fn change_remote(&self, changes: Vec<RemoteChange>) -> BoxFuture<'_, Result<(), Refusal>> {
@@ -503,11 +507,15 @@ impl ControlPlane for Kubernetes {
         self.registration.lacks(bytes);
     }
 
-    fn elect_leaders(&self, topic: Uuid, wishes: Vec<ElectionRequest>) -> BoxFuture<'_, Result<(), Refusal>> {
+    fn elect_leaders(
+        &self,
+        topic: Uuid,
+        requests: Vec<ElectionRequest>,
+    ) -> BoxFuture<'_, Result<(), Refusal>> {
         let known = self.check_objects_known();
         async move {
             known?;
-            self.topics.elect(topic, &wishes).await
+            self.topics.elect(topic, &requests).await
         }
         .boxed()
     }

@@ -75,7 +75,7 @@ impl Listeners {
             watch_objects::<Secret>(client, &place.namespace, config, registered, Some(needed)).boxed();
         let first = async {
             while let Some(change) = changes.next().await {
-                let is_answer = !matches!(change, ObjectChange::Applied(_));
+                let is_settled = !matches!(change, ObjectChange::Applied(_));
                 if matches!(change, ObjectChange::Listed)
                     && !self.seen
                     && self.wanted.borrow().served.is_some()
@@ -83,7 +83,7 @@ impl Listeners {
                     self.seen = has_custom_listeners(client, place).await;
                 }
                 self.take(change);
-                if is_answer {
+                if is_settled {
                     return;
                 }
             }

@@ -321,7 +321,7 @@ impl MetadataCache {
     ///
     /// Blocks on disk I/O.
     pub fn remember(&mut self, seen: &ClusterImage) -> Arc<ClusterImage> {
-        let mut shown = seen.clone();
+        let mut published = seen.clone();
         let mut own = Vec::new();
         let mut records = Vec::new();
         let mut durable = false;
@@ -394,14 +394,14 @@ impl MetadataCache {
             {
                 newest.origin.clone_from(&old.origin);
                 Arc::make_mut(&mut new).origin.clone_from(&old.origin);
-                shown.put_topic(new.clone());
+                published.put_topic(new.clone());
                 remembered.put_topic(new.clone());
             }
             let newest = Arc::new(newest);
             if newest.partitions == new.partitions {
                 self.refused.retain(|(id, _)| *id != new.id);
             } else {
-                shown.put_topic(Arc::new(self.without_stale_states(&newest, &new)));
+                published.put_topic(Arc::new(self.without_stale_states(&newest, &new)));
                 remembered.put_topic(newest.clone());
             }
             // Write the topic to the cache file if it has changed. Also write it if it was recorded as
@@ -414,21 +414,21 @@ impl MetadataCache {
                 }
             }
         }
-        shown.older = self.refused.len();
+        published.older = self.refused.len();
         self.missed = !self.write(&remembered, &missing, &records, durable);
         self.update_behind_flag();
         if !self.missed {
             (self.image, self.missing) = (remembered, missing);
             self.share();
-            return Arc::new(shown);
+            return Arc::new(published);
         }
-        shown.unkept = true;
+        published.unkept = true;
         for (name, old) in own {
-            if let Some(new) = shown.topic(&name).cloned() {
-                shown.put_topic(Arc::new(self.with_cached_local_states(&new, old.as_deref())));
+            if let Some(new) = published.topic(&name).cloned() {
+                published.put_topic(Arc::new(self.with_cached_local_states(&new, old.as_deref())));
             }
         }
-        Arc::new(shown)
+        Arc::new(published)
     }
 
     /// Returns the topic `new`, except that partitions with a replica on this broker have their cached states
@@ -464,8 +464,10 @@ impl MetadataCache {
 
     /// Returns the topic without its stale partition states, and logs each stale partition once.
     fn without_stale_states(&mut self, newest: &Topic, new: &Topic) -> Topic {
-        let mut shown = new.clone();
-        for (index, (partition, newest)) in shown.partitions.iter_mut().zip(&newest.partitions).enumerate() {
+        let mut published = new.clone();
+        for (index, (partition, newest)) in
+            published.partitions.iter_mut().zip(&newest.partitions).enumerate()
+        {
             if partition == newest {
                 self.refused.remove(&(new.id, index));
             } else if let (Some(older), Some(newest)) = (partition.take(), newest)
@@ -478,7 +480,7 @@ impl MetadataCache {
                 );
             }
         }
-        shown
+        published
     }
 
     fn hosts(&self, topic: &Topic) -> bool {

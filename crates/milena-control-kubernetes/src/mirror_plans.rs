@@ -43,7 +43,7 @@ pub fn read(secret: &Secret) -> Option<MirrorPlans> {
 /// that caches them.
 pub struct MirrorPlanCache {
     file: PathBuf,
-    shown: Arc<MirrorPlans>,
+    published: Arc<MirrorPlans>,
     /// Whether the cache file is out of date, because the last write to it failed.
     is_behind: bool,
 }
@@ -52,11 +52,11 @@ impl MirrorPlanCache {
     /// Starts with the mirror plans that are cached in the given log directory.
     pub fn remembered(dir: &Path) -> MirrorPlanCache {
         let file = dir.join(FILE);
-        let shown = read_file(&file).unwrap_or_else(|error| {
+        let published = read_file(&file).unwrap_or_else(|error| {
             warn!(path = %file.display(), %error, "failed to read the cached mirror plans");
             MirrorPlans::new()
         });
-        MirrorPlanCache { file, shown: Arc::new(shown), is_behind: false }
+        MirrorPlanCache { file, published: Arc::new(published), is_behind: false }
     }
 
     /// Returns whether the last write of the cache file failed. The next call to [`MirrorPlanCache::admit`]
@@ -69,21 +69,23 @@ impl MirrorPlanCache {
     /// the image with the plans that the broker may act on. A mirror keeps its previous plan if the new plan
     /// must not be applied yet. Blocks on disk I/O if the plans changed.
     pub fn admit(&mut self, image: Arc<ClusterImage>) -> Arc<ClusterImage> {
-        if !image.from_memory && (self.is_behind || image.mirrors != self.shown) {
+        if !image.from_memory && (self.is_behind || image.mirrors != self.published) {
             let admit = |(name, plan): (&String, &MirrorPlan)| {
                 let before =
-                    self.shown.get(name).filter(|before| ends_failback_too_early(plan, before, &image));
+                    self.published.get(name).filter(|before| ends_failback_too_early(plan, before, &image));
                 (name.clone(), before.unwrap_or(plan).clone())
             };
             let plans: MirrorPlans = image.mirrors.iter().map(admit).collect();
-            if self.is_behind || plans != *self.shown {
+            if self.is_behind || plans != *self.published {
                 self.remember(plans);
             }
         }
-        if Arc::ptr_eq(&image.mirrors, &self.shown) || image.mirrors.is_empty() && self.shown.is_empty() {
+        if Arc::ptr_eq(&image.mirrors, &self.published)
+            || image.mirrors.is_empty() && self.published.is_empty()
+        {
             return image;
         }
-        Arc::new(ClusterImage { mirrors: self.shown.clone(), ..image.as_ref().clone() })
+        Arc::new(ClusterImage { mirrors: self.published.clone(), ..image.as_ref().clone() })
     }
 
     /// Writes the mirror plans to disk and applies them. If the write fails and any plan is in a cutover or
@@ -100,7 +102,7 @@ impl MirrorPlanCache {
         self.is_behind = written.is_err();
         let is_calm = |plan: &MirrorPlan| matches!(plan.phase, Phase::Following | Phase::Here);
         if written.is_ok() || plans.values().all(is_calm) {
-            self.shown = Arc::new(plans);
+            self.published = Arc::new(plans);
         }
     }
 }

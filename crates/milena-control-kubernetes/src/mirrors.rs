@@ -59,7 +59,7 @@ impl Mirrors {
             // permitted to list KafkaMirrors once the cluster has one. They get 404 if the installed CRDs are
             // from a release without KafkaMirror.
             Err(Failure::Refused(status)) if matches!(status.code, 403 | 404) => return Ok(Vec::new()),
-            answer => answer?,
+            response => response?,
         };
         let list: List = serde_json::from_str(&text).map_err(|error| {
             let message = format!("Cannot parse the list of KafkaMirrors: {}.", json_error::describe(&error));

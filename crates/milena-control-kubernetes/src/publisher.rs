@@ -167,14 +167,14 @@ impl ImagePublisher {
             again |= self.guard.observe(self.builder.resources(), std::mem::take(&mut self.lost_writes));
             let has_changed = again || seen.as_ref().is_none_or(|seen| differ(seen, &image));
             if has_changed {
-                let shown = block_in_place(|| self.remember(&image, &place));
+                let published = block_in_place(|| self.remember(&image, &place));
                 self.reporter.compared(self.memory.older(), restores);
                 self.reporter.forget_deletions(|topic, uid| self.builder.is_leaving(topic, uid));
                 self.needs_lease &= epoch.is_none();
-                if self.waits_for_lease(&shown, place.broker) {
+                if self.waits_for_lease(&published, place.broker) {
                     continue;
                 }
-                self.publish(shown);
+                self.publish(published);
                 seen = Some(image);
             }
             self.versions.send_replace(self.builder.versions());
@@ -188,7 +188,7 @@ impl ImagePublisher {
     fn remember(&mut self, image: &ClusterImage, place: &BrokerIdentity) -> Arc<ClusterImage> {
         self.guard.forget_topics(|id| image.known.contains(&id) || self.memory.has_topic(id));
         self.memory.remember_history(self.guard.history());
-        let shown = self.memory.remember(&self.guard.apply(image, place.broker));
+        let published = self.memory.remember(&self.guard.apply(image, place.broker));
         let (before, mut report) =
             (self.rollback.load(), self.guard.report(|id| self.memory.is_lost(id, image)));
         report.clean_generations.clone_from(&before.clean_generations);
@@ -199,7 +199,7 @@ impl ImagePublisher {
         }
         self.reporter.report_rollback(report.annotation());
         self.rollback.store(Arc::new(report));
-        shown
+        published
     }
 
     /// Returns whether the broker must acquire its Lease before it acts on the metadata image (see

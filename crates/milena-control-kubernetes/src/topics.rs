@@ -185,8 +185,8 @@ impl Topics {
     /// As [`Topics::create`].
     pub async fn reassign(&self, id: Uuid, moves: &Moves, replicas: Option<i32>) -> Result<(), Refusal> {
         self.change(id, |topic| {
-            let asked = replicas.or(topic.spec.replicas);
-            let annotations = json!(partition_requests::reassignment(topic, moves, asked));
+            let requested = replicas.or(topic.spec.replicas);
+            let annotations = json!(partition_requests::reassignment(topic, moves, requested));
             Ok(Some(match replicas {
                 None => Merge::Annotations(annotations),
                 Some(replicas) => Merge::Both { annotations, spec: json!({ "replicas": replicas }) },

@@ -122,12 +122,12 @@ mod tests {
             let user = json!({ "metadata": { "name": "alice" }, "spec": spec, "status": status });
             let mut users = Users::default();
             users.apply(&UnparsedUser::deserialize(user).unwrap().parse());
-            let rights = users.acls.of_user("CN=alice").rights(
+            let permissions = users.acls.of_user("CN=alice").rights(
                 [127, 0, 0, 1].into(),
                 AclResourceType::Topic,
                 "salaries",
             );
-            format!("{:?}", rights.verdict(AclOperation::Read))
+            format!("{:?}", permissions.verdict(AclOperation::Read))
         };
         let in_rule = ["", "/type", "/resource", "/resource/type", "/resource/patternType", "/operations/0"];
         let in_spec = [

@@ -463,7 +463,7 @@ impl ControlPlane for Embedded {
     fn change_isr<'a>(
         &'a self,
         changes: Vec<IsrChange>,
-        mut answered: OutcomeCallback<'a>,
+        mut on_outcome: OutcomeCallback<'a>,
     ) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             let outcomes = block_in_place(|| {
@@ -475,7 +475,7 @@ impl ControlPlane for Embedded {
                 self.images.send_replace(store.image());
                 outcomes
             });
-            outcomes.into_iter().enumerate().for_each(|(index, outcome)| answered(index, outcome));
+            outcomes.into_iter().enumerate().for_each(|(index, outcome)| on_outcome(index, outcome));
         })
     }
 
@@ -483,10 +483,14 @@ impl ControlPlane for Embedded {
         Box::pin(async move { self.change(|store| Ok(store.change_remote(&changes)?)) })
     }
 
-    fn elect_leaders(&self, topic: Uuid, wishes: Vec<ElectionRequest>) -> BoxFuture<'_, Result<(), Refusal>> {
+    fn elect_leaders(
+        &self,
+        topic: Uuid,
+        requests: Vec<ElectionRequest>,
+    ) -> BoxFuture<'_, Result<(), Refusal>> {
         Box::pin(async move {
             self.change(|store| {
-                store.ask_elections(topic, wishes);
+                store.ask_elections(topic, requests);
                 Ok(())
             })
         })

@@ -142,8 +142,12 @@ pub trait ControlPlane: Send + Sync {
     -> BoxFuture<'_, Result<(), Refusal>>;
 
     /// Changes the ISRs of partitions that this broker leads, each by compare-and-swap (safety rule 1). Calls
-    /// `answered` with each change's index and outcome as soon as it is known.
-    fn change_isr<'a>(&'a self, changes: Vec<IsrChange>, answered: OutcomeCallback<'a>) -> BoxFuture<'a, ()>;
+    /// `on_outcome` with each change's index and outcome as soon as it is known.
+    fn change_isr<'a>(
+        &'a self,
+        changes: Vec<IsrChange>,
+        on_outcome: OutcomeCallback<'a>,
+    ) -> BoxFuture<'a, ()>;
 
     /// Records whether partitions that this broker leads have records in the bucket (safety rule 18).
     ///
@@ -157,7 +161,11 @@ pub trait ControlPlane: Send + Sync {
 
     /// Requests leader elections for partitions of a topic. An election is skipped if it is not possible, or
     /// if its request names a leader epoch that is no longer current.
-    fn elect_leaders(&self, topic: Uuid, wishes: Vec<ElectionRequest>) -> BoxFuture<'_, Result<(), Refusal>>;
+    fn elect_leaders(
+        &self,
+        topic: Uuid,
+        requests: Vec<ElectionRequest>,
+    ) -> BoxFuture<'_, Result<(), Refusal>>;
 
     /// Reports the partitions that a broker cannot serve because of an offline log directory or a log that
     /// cannot be opened, so that other brokers can lead them.

@@ -7,7 +7,6 @@ use milena_crds::{KafkaUserSpec, credentials::UserCredentials, names, user::User
 
 use crate::quotas::{self, QuotaChanges, QuotaSubject};
 
-/// The wildcard user.
 const WILDCARD_USER: &str = "*";
 
 /// ACLs to add to and remove from a user.

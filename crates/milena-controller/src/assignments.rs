@@ -13,7 +13,7 @@ use crate::broker::Liveness;
 use crate::chunks::StoredPartition;
 use crate::cluster::Cluster;
 use crate::controller::Controller;
-use crate::moves::answer;
+use crate::moves::handled_annotation;
 use crate::placement::place;
 use crate::plan::{HandledAnnotation, Note, Plan};
 use crate::status::TopicReadiness;
@@ -69,16 +69,17 @@ impl Controller {
                 new.end
             )));
         }
-        let asked = object.spec.replicas;
-        let own = asked.map(|asked| OwnReplicas::of(annotations, asked).partitions).unwrap_or_default();
+        let requested = object.spec.replicas;
+        let own =
+            requested.map(|requested| OwnReplicas::of(annotations, requested).partitions).unwrap_or_default();
         let mut assigned = moves.0;
         assigned.retain(|partition, _| new.contains(partition));
         for (partition, replicas) in &assigned {
             let named = replicas.len();
-            let other = asked.filter(|asked| i32::try_from(named) != Ok(*asked));
-            if let Some(asked) = other.filter(|_| !own.contains(partition)) {
+            let other = requested.filter(|requested| i32::try_from(named) != Ok(*requested));
+            if let Some(requested) = other.filter(|_| !own.contains(partition)) {
                 let why = format!(
-                    "lists {named} broker(s) for partition {partition}, but spec.replicas is {asked}"
+                    "lists {named} broker(s) for partition {partition}, but spec.replicas is {requested}"
                 );
                 return Err(wrong(why));
             }
@@ -133,6 +134,7 @@ impl Controller {
                 .is_some_and(|(named, state)| state.target() == *named)
         };
         let placed = found.iter().filter(is_placed).map(|found| found.partition).collect();
-        plan.answers.push(HandledAnnotation { placed, ..answer(name, object, names::ASSIGN, text) });
+        plan.answers
+            .push(HandledAnnotation { placed, ..handled_annotation(name, object, names::ASSIGN, text) });
     }
 }

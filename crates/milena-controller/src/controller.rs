@@ -72,7 +72,7 @@ pub struct Controller {
     /// KafkaTopics whose annotation requests elections.
     pub(crate) election_topics: BTreeSet<String>,
     /// Elections requested through [`Controller::ask_elections`].
-    pub(crate) asked: BTreeMap<PartitionKey, ElectionRequest>,
+    pub(crate) requested_elections: BTreeMap<PartitionKey, ElectionRequest>,
     /// Delays the first topics of a new cluster while brokers are still starting.
     pub(crate) startup_wait: StartupWait,
     /// Pending recovery elections, for partitions in which every ISR and ELR member may have lost data.
@@ -155,7 +155,7 @@ impl Controller {
             absent: BTreeSet::new(),
             waiting: BTreeSet::new(),
             election_topics: BTreeSet::new(),
-            asked: BTreeMap::new(),
+            requested_elections: BTreeMap::new(),
             startup_wait: StartupWait::default(),
             recoveries: Recoveries::new(),
             restores: Restores::new(),

@@ -37,7 +37,6 @@ pub(crate) struct SoftDeletedTopics {
     touched: BTreeSet<String>,
 }
 
-/// A soft-deleted topic.
 #[derive(Clone, Debug)]
 pub(crate) struct SoftDeletedTopic {
     /// The soft-deletion record from one of the topic's KafkaPartitions objects, without the partition

@@ -71,12 +71,12 @@ impl Controller {
         if known.liveness == Liveness::Dead || known.generation != generation {
             return None;
         }
-        let asked = state.needed_in_sync(self.min_in_sync(key, state));
+        let required = state.needed_in_sync(self.min_in_sync(key, state));
         // Cap the required number of in-sync replicas at the number of replicas on other brokers. If
         // `min.insync.replicas` equals the replication factor, any restart blocks writes, and without the cap
         // the restart would wait forever.
         let most = state.replicas.len().saturating_sub(state.adding.len()).saturating_sub(1);
-        let (others, least) = (self.others_in_sync(broker, state), asked.min(most));
+        let (others, least) = (self.others_in_sync(broker, state), required.min(most));
         if others >= least {
             return None;
         }
@@ -89,7 +89,7 @@ impl Controller {
             others,
             least,
             missing,
-            is_writable: others.saturating_add(1) >= asked,
+            is_writable: others.saturating_add(1) >= required,
         })
     }
 

@@ -44,10 +44,10 @@ impl ElectionRequests {
     /// Runs the election that was requested for a partition, or else an automatic preferred leader election.
     /// Returns the new partition state and the reason, or `None` if no election is possible.
     pub(crate) fn hold(&self, ballot: &Election<'_>) -> Option<(PartitionState, ElectionReason)> {
-        let wish = self.wishes.get(&ballot.key);
-        let wish =
-            wish.filter(|wish| wish.leader_epoch.is_none_or(|epoch| epoch == ballot.state.leader_epoch));
-        if let Some(held) = wish.and_then(|wish| ballot.hold(wish.kind)) {
+        let request = self.wishes.get(&ballot.key);
+        let request = request
+            .filter(|request| request.leader_epoch.is_none_or(|epoch| epoch == ballot.state.leader_epoch));
+        if let Some(held) = request.and_then(|request| ballot.hold(request.kind)) {
             return Some(held);
         }
         let left = self.preferred_elections_left.get().checked_sub(1)?;
@@ -58,7 +58,7 @@ impl ElectionRequests {
 
     /// Returns the type of election that was explicitly requested for a partition, if any.
     pub(crate) fn kind(&self, key: PartitionKey) -> Option<ElectionType> {
-        self.wishes.get(&key).map(|wish| wish.kind)
+        self.wishes.get(&key).map(|request| request.kind)
     }
 
     /// Returns whether the limit of automatic preferred leader elections was reached, so that more may be
@@ -76,11 +76,11 @@ impl ElectionRequests {
 impl Controller {
     /// Requests leader elections in one topic. The next call to [`Controller::plan`] runs the elections that
     /// are possible.
-    pub fn ask_elections(&mut self, topic: Uuid, wishes: impl IntoIterator<Item = ElectionRequest>) {
-        self.asked.extend(
-            wishes
+    pub fn ask_elections(&mut self, topic: Uuid, requests: impl IntoIterator<Item = ElectionRequest>) {
+        self.requested_elections.extend(
+            requests
                 .into_iter()
-                .map(|wish| (PartitionKey { topic_id: topic, partition: wish.partition }, wish)),
+                .map(|request| (PartitionKey { topic_id: topic, partition: request.partition }, request)),
         );
         self.dirty_chunks.extend(self.chunks.chunks_of(topic));
     }
@@ -96,10 +96,10 @@ impl Controller {
 
     /// Collects all pending election requests.
     pub(crate) fn collect_election_requests(&mut self) -> ElectionRequests {
-        let wishes = std::mem::take(&mut self.asked).into_iter().collect();
-        let mut asked = ElectionRequests { wishes, ..ElectionRequests::default() };
+        let requests = std::mem::take(&mut self.requested_elections).into_iter().collect();
+        let mut pending = ElectionRequests { wishes: requests, ..ElectionRequests::default() };
         if self.cluster.is_none() {
-            return asked;
+            return pending;
         }
         for name in &self.election_topics {
             let Some(entry) = self.topics.get(name) else { continue };
@@ -110,17 +110,19 @@ impl Controller {
                 continue;
             }
             match parse(text) {
-                Ok(wishes) => {
-                    let key =
-                        |wish: &ElectionRequest| PartitionKey { topic_id: id, partition: wish.partition };
-                    asked.wishes.extend(wishes.into_iter().map(|wish| (key(&wish), wish)));
-                    asked.topics.push((name.clone(), id, None));
+                Ok(requests) => {
+                    let key = |request: &ElectionRequest| PartitionKey {
+                        topic_id: id,
+                        partition: request.partition,
+                    };
+                    pending.wishes.extend(requests.into_iter().map(|request| (key(&request), request)));
+                    pending.topics.push((name.clone(), id, None));
                     self.dirty_chunks.extend(self.chunks.chunks_of(id));
                 }
-                Err(error) => asked.topics.push((name.clone(), id, Some(error.to_string()))),
+                Err(error) => pending.topics.push((name.clone(), id, Some(error.to_string()))),
             }
         }
-        asked
+        pending
     }
 
     /// Schedules the removal of the KafkaTopic annotations whose requested elections are finished. They are
@@ -128,23 +130,23 @@ impl Controller {
     /// names, because each election is then either complete or impossible.
     pub(crate) fn finish_election_requests(
         &mut self,
-        asked: &ElectionRequests,
+        requests: &ElectionRequests,
         changed: &[PartitionKey],
         chunks: &Chunks,
         plan: &mut Plan,
     ) {
-        if asked.topics.is_empty() {
+        if requests.topics.is_empty() {
             return;
         }
         let changed: HashSet<&PartitionKey> = changed.iter().collect();
-        for (name, id, unread) in &asked.topics {
-            let wishes = || asked.wishes.iter().filter(|(key, _)| key.topic_id == *id);
-            if wishes().any(|(key, _)| changed.contains(key)) {
+        for (name, id, unread) in &requests.topics {
+            let election_requests = || requests.wishes.iter().filter(|(key, _)| key.topic_id == *id);
+            if election_requests().any(|(key, _)| changed.contains(key)) {
                 continue;
             }
             let (refused, failed) = match unread {
                 Some(error) => (Vec::new(), Some(format!("annotation {}: {error}", names::ELECT_LEADERS))),
-                None => refused(wishes(), chunks, *id),
+                None => refused(election_requests(), chunks, *id),
             };
             if let Some(message) = failed {
                 plan.notes.push(Note {
@@ -171,17 +173,19 @@ pub(crate) fn election_annotation(entry: &CachedTopic) -> Option<&str> {
 
 /// Returns the partitions whose elections failed, and a message that explains the first failure.
 fn refused<'a>(
-    wishes: impl Iterator<Item = (&'a PartitionKey, &'a ElectionRequest)>,
+    requests: impl Iterator<Item = (&'a PartitionKey, &'a ElectionRequest)>,
     chunks: &Chunks,
     id: Uuid,
 ) -> (Vec<i32>, Option<String>) {
     let states: HashMap<i32, PartitionState> =
         chunks.partitions(id).into_iter().filter_map(|found| Some((found.partition, found.state?))).collect();
-    let mut partitions: Vec<i32> = wishes
-        .filter(|(key, wish)| match (states.get(&key.partition), wish.kind) {
+    let mut partitions: Vec<i32> = requests
+        .filter(|(key, request)| match (states.get(&key.partition), request.kind) {
             (None, _) => true,
             // The request is obsolete because the leader epoch has changed.
-            (Some(state), _) if wish.leader_epoch.is_some_and(|epoch| epoch != state.leader_epoch) => false,
+            (Some(state), _) if request.leader_epoch.is_some_and(|epoch| epoch != state.leader_epoch) => {
+                false
+            }
             (Some(state), ElectionType::Preferred) => state.leader != state.replicas.first().copied(),
             (Some(state), ElectionType::Unclean) => state.leader.is_none(),
         })

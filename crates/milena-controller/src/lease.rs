@@ -29,7 +29,7 @@ struct LeaseState {
     /// Time of the last Lease renewal that was late (see [`LATE`]).
     renewed_late: Option<Instant>,
     /// When the operator first probed the broker after its last Lease renewal or probe response.
-    asked: Option<Instant>,
+    probed_at: Option<Instant>,
     /// Whether a renewal of the Lease has been observed since the watch started or last failed. Until then,
     /// the broker's liveness is unknown.
     changed: bool,
@@ -90,7 +90,7 @@ impl Leases {
             since: now,
             renewed: now,
             renewed_late,
-            asked: None,
+            probed_at: None,
             changed,
             gone,
         };
@@ -116,7 +116,7 @@ impl Leases {
     /// Records that the watch failed. The cached Leases may be stale, so all timers restart.
     pub fn watch_broken(&mut self, now: Instant) {
         for seen in self.seen.values_mut() {
-            (seen.since, seen.renewed, seen.asked) = (now, now, None);
+            (seen.since, seen.renewed, seen.probed_at) = (now, now, None);
             seen.changed = false;
         }
     }
@@ -135,7 +135,7 @@ impl Leases {
     /// Records that a broker responded to a probe, so it is running even though it cannot renew its Lease.
     pub fn answered(&mut self, broker: i32, now: Instant) {
         if let Some(seen) = self.seen.get_mut(&broker) {
-            (seen.since, seen.asked) = (now, None);
+            (seen.since, seen.probed_at) = (now, None);
             seen.changed = true;
         }
     }
@@ -143,14 +143,14 @@ impl Leases {
     /// Returns the brokers whose Lease renewal is overdue, and records `now` as the time of their probe. The
     /// caller must then probe each of these brokers directly, and call [`Leases::runs`] if it responds.
     pub fn begin_asking(&mut self, now: Instant) -> Vec<i32> {
-        let ask = |(id, seen): (&i32, &mut LeaseState)| {
+        let begin_probe = |(id, seen): (&i32, &mut LeaseState)| {
             let is_overdue = seen.counts(now) && now.saturating_sub(seen.since) >= OVERDUE;
             is_overdue.then(|| {
-                seen.asked.get_or_insert(now);
+                seen.probed_at.get_or_insert(now);
                 *id
             })
         };
-        self.seen.iter_mut().filter_map(ask).collect()
+        self.seen.iter_mut().filter_map(begin_probe).collect()
     }
 
     /// Returns when the next renewal becomes overdue.
@@ -165,8 +165,8 @@ impl Leases {
     #[must_use]
     pub fn has_expired_unasked(&self, broker: i32, now: Instant) -> bool {
         self.seen.get(&broker).is_some_and(|seen| {
-            let was_asked = seen.asked.is_some_and(|at| now.saturating_sub(at) >= PROBE_TIMEOUT);
-            seen.gone.is_none() && seen.expired(now) && !was_asked
+            let was_probed = seen.probed_at.is_some_and(|at| now.saturating_sub(at) >= PROBE_TIMEOUT);
+            seen.gone.is_none() && seen.expired(now) && !was_probed
         })
     }
 
@@ -187,7 +187,7 @@ impl Leases {
         if others_are_on_time && seen.unrenewed(now) >= CUT_OFF {
             return;
         }
-        (seen.since, seen.asked) = (now, None);
+        (seen.since, seen.probed_at) = (now, None);
         // Setting `changed` allows the broker to be elected leader. Normally only a real Lease renewal sets
         // it, because the first renewal shows that the broker has checked the API server for outdated
         // partition states (safety rule 13). Accept a probe response instead only if most other brokers

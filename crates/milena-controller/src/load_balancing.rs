@@ -71,7 +71,7 @@ pub(crate) struct LoadBalancer {
     /// Used to enforce [`NO_RETURN`].
     departures: VecDeque<(Timestamp, PartitionKey, i32)>,
     /// The current balancing status and the time at which it was set.
-    standing: Option<(BalanceStatus, Timestamp)>,
+    status: Option<(BalanceStatus, Timestamp)>,
 }
 
 /// The state of the next or current poll of the brokers' disk usage and traffic.
@@ -116,18 +116,18 @@ impl LoadBalancer {
     }
 
     pub(crate) fn balance_status(&self) -> Option<BalanceStatus> {
-        self.standing.as_ref().map(|(standing, _)| standing.clone())
+        self.status.as_ref().map(|(status, _)| status.clone())
     }
 
     /// Updates the status. Changes that affect only the numbers are rate limited, because the numbers change
     /// with every sample.
-    fn set_status(&mut self, standing: BalanceStatus, now: Timestamp) {
+    fn set_status(&mut self, status: BalanceStatus, now: Timestamp) {
         let is_known = |(known, since): &(BalanceStatus, Timestamp)| {
-            known.differs_only_in_numbers(&standing)
+            known.differs_only_in_numbers(&status)
                 && now.duration_since(*since).abs() < STATUS_REFRESH_INTERVAL
         };
-        if !self.standing.as_ref().is_some_and(is_known) {
-            self.standing = Some((standing, now));
+        if !self.status.as_ref().is_some_and(is_known) {
+            self.status = Some((status, now));
         }
     }
 
@@ -136,9 +136,9 @@ impl LoadBalancer {
         self.samples.forget();
     }
 
-    fn unanswered(&self) -> Vec<i32> {
-        let Poll::Open(_, answers) = &self.poll else { return Vec::new() };
-        self.epochs.keys().filter(|id| !answers.contains_key(id)).copied().collect()
+    fn pending_brokers(&self) -> Vec<i32> {
+        let Poll::Open(_, responses) = &self.poll else { return Vec::new() };
+        self.epochs.keys().filter(|id| !responses.contains_key(id)).copied().collect()
     }
 
     /// Returns the responses of the current poll once all have arrived. Starts a poll that is due, and
@@ -149,15 +149,15 @@ impl LoadBalancer {
         is_calm: bool,
         now: Timestamp,
     ) -> Option<BTreeMap<i32, Response>> {
-        let (unanswered, timeout) = (self.unanswered(), after(now, POLL_TIMEOUT));
+        let (pending, timeout) = (self.pending_brokers(), after(now, POLL_TIMEOUT));
         // If the clock has jumped backward, the stored times lie too far in the future and would delay
         // polling the brokers. The `min` calls cap them.
         self.poll = match std::mem::replace(&mut self.poll, Poll::At(next)) {
-            Poll::Open(_, answers) if unanswered.is_empty() => return Some(answers),
-            Poll::Open(until, answers) if now < until => Poll::Open(until.min(timeout), answers),
+            Poll::Open(_, responses) if pending.is_empty() => return Some(responses),
+            Poll::Open(until, responses) if now < until => Poll::Open(until.min(timeout), responses),
             Poll::Open(..) => {
                 self.samples.forget();
-                self.set_status(Blocker::Silent(unanswered).into(), now);
+                self.set_status(Blocker::Silent(pending).into(), now);
                 Poll::At(next)
             }
             Poll::At(time) if now < time => Poll::At(time.min(next)),
@@ -179,15 +179,15 @@ impl Controller {
     /// Returns the brokers whose disk usage and traffic the caller should request.
     #[must_use]
     pub fn wanted_usage(&self) -> Vec<i32> {
-        self.load_balancer.unanswered()
+        self.load_balancer.pending_brokers()
     }
 
     /// Applies a broker's response to a usage request.
-    pub fn apply_usage(&mut self, answer: Response) {
-        let is_expected = self.load_balancer.epochs.get(&answer.broker) == Some(&answer.epoch);
-        let has_disks = answer.disks.iter().any(|disk| disk.size > 0);
-        if let (Poll::Open(_, answers), true) = (&mut self.load_balancer.poll, is_expected && has_disks) {
-            answers.insert(answer.broker, answer);
+    pub fn apply_usage(&mut self, response: Response) {
+        let is_expected = self.load_balancer.epochs.get(&response.broker) == Some(&response.epoch);
+        let has_disks = response.disks.iter().any(|disk| disk.size > 0);
+        if let (Poll::Open(_, responses), true) = (&mut self.load_balancer.poll, is_expected && has_disks) {
+            responses.insert(response.broker, response);
         }
     }
 
@@ -207,12 +207,12 @@ impl Controller {
                     continue;
                 }
                 one.elections_left -= 1;
-                let wish = ElectionRequest {
+                let request = ElectionRequest {
                     kind: ElectionType::Preferred,
                     partition: key.partition,
                     leader_epoch: None,
                 };
-                self.ask_elections(key.topic_id, [wish]);
+                self.ask_elections(key.topic_id, [request]);
             }
             self.load_balancer.under_way.push(one);
         }
@@ -227,7 +227,7 @@ impl Controller {
         }
         // Even if load balancing is disabled, the brokers' load may be measured in order to move leaders to
         // their producers' zones. The status must still say that load balancing is off.
-        if load_balancer.standing.is_some()
+        if load_balancer.status.is_some()
             && self.cluster.as_ref().is_some_and(|cluster| !cluster.balance.enabled)
         {
             load_balancer.set_status(Blocker::Off.into(), now);
@@ -264,10 +264,10 @@ impl Controller {
         let (interval, sample_count) = sampling_schedule(&cluster.balance);
         let (next, unhealthy_brokers) = (after(now, interval), self.unhealthy_brokers(cluster, chunks));
         let is_calm = unhealthy_brokers.is_empty() && chunks.totals().offline == 0;
-        let Some(mut answers) = load_balancer.take_responses(next, is_calm, now) else { return };
+        let Some(mut responses) = load_balancer.take_responses(next, is_calm, now) else { return };
         // A broker with a full disk leads no partition and drops out of ISRs. That must not block balancing,
         // because such a broker needs balancing most.
-        let is_full = |id: &i32| answers.get(id).is_some_and(|answer| answer.full);
+        let is_full = |id: &i32| responses.get(id).is_some_and(|response| response.full);
         let unhealthy_brokers: Vec<i32> = unhealthy_brokers.into_iter().filter(|id| !is_full(id)).collect();
         if !unhealthy_brokers.is_empty() || chunks.totals().offline > 0 {
             load_balancer.poll = Poll::OnceHealthy(next);
@@ -280,15 +280,15 @@ impl Controller {
             return load_balancer.set_status(blocker.into(), now);
         }
         if is_auto_rebalance_enabled(cluster) {
-            count_for_preferred_leaders(&mut answers, chunks);
+            count_for_preferred_leaders(&mut responses, chunks);
         }
-        load_balancer.samples.add(answers, &cluster.balance, sample_count, now);
+        load_balancer.samples.add(responses, &cluster.balance, sample_count, now);
         if cluster.leads_near_producers {
             self.move_to_producers(load_balancer, &cluster.balance, chunks, writes, now);
         }
         if cluster.balance.enabled {
-            let standing = self.move_for_load(load_balancer, &cluster.balance, chunks, writes, now);
-            load_balancer.set_status(standing, now);
+            let status = self.move_for_load(load_balancer, &cluster.balance, chunks, writes, now);
+            load_balancer.set_status(status, now);
         }
     }
 
@@ -341,7 +341,7 @@ impl Controller {
         if due.is_empty() || !load_balancer.samples.are_settled() {
             let goes_on = load_balancer
                 .balance_status()
-                .filter(|standing| !due.is_empty() && *standing == messages::moving());
+                .filter(|status| !due.is_empty() && *status == messages::moving());
             return goes_on.unwrap_or_else(|| {
                 messages::before_moves(load_balancer.samples.latest(balance).widest(), balance)
             });
@@ -450,8 +450,10 @@ impl Controller {
         let (chunk, state) = chunks.find(key).filter(|_| !stays)?;
         // Do not move a partition whose replica count differs from the topic's, because its replicas must
         // have been assigned manually.
-        let is_usual =
-            object.spec.replicas.is_none_or(|asked| usize::try_from(asked) == Ok(state.replicas.len()));
+        let is_usual = object
+            .spec
+            .replicas
+            .is_none_or(|requested| usize::try_from(requested) == Ok(state.replicas.len()));
         let others_in_sync = state.replicas.iter().all(|id| *id == holder || state.in_isr(*id).is_some());
         let is_free = state.replicas.contains(&holder) && !writes.has_changed(chunk, key);
         (is_usual && others_in_sync && is_free).then_some(state)
@@ -472,19 +474,21 @@ fn after(now: Timestamp, wait: SignedDuration) -> Timestamp {
 /// Counts each partition's traffic toward its preferred leader instead of its current leader.
 /// `auto.leader.rebalance.enable` will move the leadership back anyway, so load balancing must not correct
 /// that imbalance too.
-fn count_for_preferred_leaders(answers: &mut BTreeMap<i32, Response>, chunks: &Chunks) {
-    let willing: BTreeSet<i32> = answers.values().filter(|one| !one.full).map(|one| one.broker).collect();
+fn count_for_preferred_leaders(responses: &mut BTreeMap<i32, Response>, chunks: &Chunks) {
+    let willing: BTreeSet<i32> = responses.values().filter(|one| !one.full).map(|one| one.broker).collect();
     let mut returning = Vec::new();
-    for answer in answers.values_mut() {
-        for partition in answer.partitions.iter_mut().filter(|partition| partition.traffic > 0) {
+    for response in responses.values_mut() {
+        for partition in response.partitions.iter_mut().filter(|partition| partition.traffic > 0) {
             let first = chunks.find(partition.key()).and_then(|(_, state)| state.replicas.first().copied());
-            if let Some(first) = first.filter(|first| *first != answer.broker && willing.contains(first)) {
-                answer.traffic = answer.traffic.saturating_sub(partition.traffic);
+            if let Some(first) = first.filter(|first| *first != response.broker && willing.contains(first)) {
+                response.traffic = response.traffic.saturating_sub(partition.traffic);
                 returning.push((first, std::mem::take(&mut partition.traffic)));
             }
         }
     }
     for (first, traffic) in returning {
-        answers.entry(first).and_modify(|answer| answer.traffic = answer.traffic.saturating_add(traffic));
+        responses
+            .entry(first)
+            .and_modify(|response| response.traffic = response.traffic.saturating_add(traffic));
     }
 }

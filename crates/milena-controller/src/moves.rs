@@ -36,21 +36,21 @@ impl Controller {
             return None;
         }
         let annotations = object.metadata.annotations.as_ref();
-        let mut asked = BTreeSet::new();
+        let mut requested = BTreeSet::new();
         if let Some(text) = annotations.and_then(|all| all.get(names::REASSIGN)) {
-            asked = self.start_requested_moves(name, id, object, text, found, writes, plan);
+            requested = self.start_requested_moves(name, id, object, text, found, writes, plan);
         }
         let wanted = object.spec.replicas;
         let own = wanted.map(|wanted| OwnReplicas::of(annotations, wanted).partitions).unwrap_or_default();
         if let Some(text) =
             annotations.and_then(|all| all.get(names::OWN_REPLICAS)).filter(|_| own.is_empty())
         {
-            plan.answers.push(answer(name, object, names::OWN_REPLICAS, text));
+            plan.answers.push(handled_annotation(name, object, names::OWN_REPLICAS, text));
         }
-        asked.extend(own);
+        requested.extend(own);
         // A topic without `spec.replicas` keeps its current replicas.
         let wanted = wanted?;
-        self.change_replicas(id, wanted, found, &asked, writes).err().map(|error| {
+        self.change_replicas(id, wanted, found, &requested, writes).err().map(|error| {
             let message = format!(
                 "cannot apply spec.replicas: {wanted}, because {error}; use fewer replicas or add brokers"
             );
@@ -71,7 +71,7 @@ impl Controller {
         writes: &mut Writes<'_>,
         plan: &mut Plan,
     ) -> BTreeSet<i32> {
-        let mut asked = BTreeSet::new();
+        let mut requested = BTreeSet::new();
         let (mut done, mut placed) = (true, BTreeSet::new());
         let mut complain = |message: String| {
             let topic = Some(name.to_owned());
@@ -88,14 +88,17 @@ impl Controller {
                             "cannot reassign partition {partition} to brokers {target:?}: {why}"
                         )),
                     }
-                    asked.insert(*partition);
+                    requested.insert(*partition);
                 }
             }
         }
         if done {
-            plan.answers.push(HandledAnnotation { placed, ..answer(name, object, names::REASSIGN, text) });
+            plan.answers.push(HandledAnnotation {
+                placed,
+                ..handled_annotation(name, object, names::REASSIGN, text)
+            });
         }
-        asked
+        requested
     }
 
     /// Starts one reassignment. Returns false if it has already started or completed.
@@ -121,19 +124,19 @@ impl Controller {
     }
 
     /// Adds or removes replicas so that each partition has `wanted` replicas. Skips the partitions in
-    /// `asked`, for which the user has requested specific brokers.
+    /// `requested`, for which the user has requested specific brokers.
     fn change_replicas(
         &self,
         topic_id: Uuid,
         wanted: i32,
         found: &[StoredPartition],
-        asked: &BTreeSet<i32>,
+        requested: &BTreeSet<i32>,
         writes: &mut Writes<'_>,
     ) -> Result<(), TooFew> {
         let Some(cluster) = &self.cluster else { return Ok(()) };
         let wanted = usize::try_from(wanted).unwrap_or_default();
         let brokers = self.placeable_brokers();
-        for there in found.iter().filter(|found| !asked.contains(&found.partition)) {
+        for there in found.iter().filter(|found| !requested.contains(&found.partition)) {
             let Some(state) = &there.state else { continue };
             let target = state.target();
             if target.len() == wanted {
@@ -155,7 +158,7 @@ impl Controller {
 
 /// Returns a note that tells the operator to remove `annotation` from a KafkaTopic, because the controller
 /// has handled the request in it. `text` is the annotation's value.
-pub(crate) fn answer(
+pub(crate) fn handled_annotation(
     name: &str,
     object: &KafkaTopic,
     annotation: &'static str,

@@ -33,15 +33,17 @@ impl Controller {
         }
         let (annotations, spec) = (object.metadata.annotations.as_ref(), &object.spec);
         let mut waiting = Vec::new();
-        if is_paused(object) && usize::try_from(spec.partitions).is_ok_and(|asked| asked > found.len()) {
+        if is_paused(object)
+            && usize::try_from(spec.partitions).is_ok_and(|requested| requested > found.len())
+        {
             waiting.push(format!("spec.partitions: {}", spec.partitions));
         }
-        if let Some(asked) = spec.replicas {
-            let own = OwnReplicas::of(annotations, asked).partitions;
+        if let Some(requested) = spec.replicas {
+            let own = OwnReplicas::of(annotations, requested).partitions;
             let usual = found.iter().filter(|found| !own.contains(&found.partition));
             let mut counts = usual.filter_map(|found| Some(found.state.as_ref()?.target().len()));
-            if counts.any(|count| usize::try_from(asked) != Ok(count)) {
-                waiting.push(format!("spec.replicas: {asked}"));
+            if counts.any(|count| usize::try_from(requested) != Ok(count)) {
+                waiting.push(format!("spec.replicas: {requested}"));
             }
         }
         if annotations.is_some_and(|all| all.contains_key(names::REASSIGN)) {

@@ -200,11 +200,11 @@ impl Controller {
     pub fn plan(&mut self, now: Timestamp) -> Plan {
         let mut plan = Plan::default();
         self.follow_moves_by_load(&mut plan.notes, now);
-        let mut asked = self.collect_election_requests();
+        let mut requests = self.collect_election_requests();
         let is_due;
         (is_due, self.rebalance) = self.rebalance.update(self.cluster.as_ref(), now);
         if is_due {
-            asked.enable_preferred_elections();
+            requests.enable_preferred_elections();
             self.dirty_chunks.extend(self.chunks.objects().keys());
         }
         // Move the KafkaPartitions objects out of `self`, so that the steps below can read them while
@@ -213,11 +213,11 @@ impl Controller {
         let name = self.name.clone();
         let mut writes = Writes::new(&chunks, &name, now);
         if self.cluster.is_some() {
-            let tally = self.hold_elections(&mut writes, &asked);
+            let tally = self.hold_elections(&mut writes, &requests);
             self.confirmed.clear();
-            self.finish_election_requests(&asked, &tally.changed, &chunks, &mut plan);
+            self.finish_election_requests(&requests, &tally.changed, &chunks, &mut plan);
             plan.unclean_elections = tally.unclean();
-            if is_due && asked.reached_preferred_limit() {
+            if is_due && requests.reached_preferred_limit() {
                 self.rebalance = self.rebalance.schedule_now(now);
             }
             plan.elections = tally.elections();
@@ -400,11 +400,11 @@ impl Controller {
     }
 
     /// Runs elections in every KafkaPartitions object that changed or is affected by a broker change.
-    fn hold_elections(&mut self, writes: &mut Writes<'_>, asked: &ElectionRequests) -> ElectionTally {
+    fn hold_elections(&mut self, writes: &mut Writes<'_>, requests: &ElectionRequests) -> ElectionTally {
         let mut tally = ElectionTally::default();
         for chunk in std::mem::take(&mut self.dirty_chunks) {
             let Some(before) = writes.before(chunk) else { continue };
-            self.elect_in(chunk, before, writes, asked, &mut tally);
+            self.elect_in(chunk, before, writes, requests, &mut tally);
         }
         tally
     }
@@ -414,10 +414,10 @@ impl Controller {
         chunk: u32,
         before: &KafkaPartitionsSpec,
         writes: &mut Writes<'_>,
-        asked: &ElectionRequests,
+        requests: &ElectionRequests,
         tally: &mut ElectionTally,
     ) {
-        let Some(held) = self.hold_restored(chunk, before, writes, asked, tally) else { return };
+        let Some(held) = self.hold_restored(chunk, before, writes, requests, tally) else { return };
         let mut leaders = held.leaders;
         let mut heard = self.recoveries.remove(&chunk).unwrap_or_default();
         let mut waiting = BTreeMap::new();
@@ -435,7 +435,7 @@ impl Controller {
             let mut found = ballot
                 .decide()
                 .or_else(|| Self::try_recovery(&ballot, &mut heard, &mut waiting))
-                .or_else(|| asked.hold(&ballot));
+                .or_else(|| requests.hold(&ballot));
             let is_offline = match &found {
                 Some((_, why)) => *why == ElectionReason::Offline,
                 None => state.leader.is_none(),

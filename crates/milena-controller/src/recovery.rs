@@ -122,10 +122,10 @@ impl Controller {
             for member in &recovery.members {
                 let broker = self.brokers.get(&member.broker);
                 let broker = broker.filter(|broker| broker.liveness == Liveness::Alive);
-                let answered = |generation| {
+                let has_reported = |generation| {
                     recovery.reports.get(&member.broker).is_some_and(|report| report.generation == generation)
                 };
-                if broker.is_some_and(|broker| !answered(broker.generation)) {
+                if broker.is_some_and(|broker| !has_reported(broker.generation)) {
                     wanted.entry(member.broker).or_default().push((*key, recovery.epochs.0));
                 }
             }

@@ -137,7 +137,7 @@ impl Controller {
         chunk: u32,
         object: &KafkaPartitionsSpec,
         writes: &mut Writes<'_>,
-        asked: &ElectionRequests,
+        requests: &ElectionRequests,
         tally: &mut ElectionTally,
     ) -> Option<Held> {
         let older = self.find_stale_states(chunk, object)?;
@@ -166,7 +166,7 @@ impl Controller {
                 let has_bucket = self.cluster.as_ref().is_some_and(|cluster| cluster.has_bucket);
                 restore.skipped_epochs = if restore.is_copy && has_bucket { EPOCHS_SINCE_BACKUP } else { 0 };
                 let is_adopted = object.held.get(name).is_some_and(|why| why == ADOPTED);
-                let next = self.recover_state(key, &state, &mut restore, is_adopted, asked);
+                let next = self.recover_state(key, &state, &mut restore, is_adopted, requests);
                 after.insert(key, restore);
                 next
             });
@@ -229,14 +229,14 @@ impl Controller {
         stored: &PartitionState,
         restore: &mut Restore,
         is_adopted: bool,
-        asked: &ElectionRequests,
+        requests: &ElectionRequests,
     ) -> Option<(PartitionState, ElectionReason)> {
         let is_unknown = is_adopted && !restore.is_remembered();
         restore.missing = self.awaited_brokers(restore, restore.newest(stored), is_unknown);
         let is_away = |id: &i32| self.brokers.get(id).is_none_or(|broker| broker.liveness == Liveness::Dead);
         let cluster = self.cluster.as_ref()?;
         let without = cluster.restored.as_ref().map(|declared| &declared.without);
-        let is_unclean = asked.kind(key) == Some(ElectionType::Unclean);
+        let is_unclean = requests.kind(key) == Some(ElectionType::Unclean);
         let is_given_up =
             |id: &i32| is_away(id) && (is_unclean || without.is_some_and(|without| without.contains(id)));
         if !restore.missing.iter().all(is_given_up) {

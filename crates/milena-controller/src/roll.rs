@@ -123,9 +123,9 @@ impl Controller {
         }
         let needs = self.blocking_partitions(&next);
         let spare = next.iter().find(|id| !needs.contains_key(id));
-        let mended =
+        let is_fixed =
             |id: &&i32| pods.stuck && needs.get(id).is_some_and(|need| self.waiting_cannot_help(need));
-        match (spare.or_else(|| next.iter().find(mended)), needs.last_key_value()) {
+        match (spare.or_else(|| next.iter().find(is_fixed)), needs.last_key_value()) {
             (Some(id), _) => Next::Restart(*id),
             (None, Some((id, need))) => Next::Wait(self.explain(*id, pods.name_of(*id), need)),
             (None, None) => Next::Nothing,

@@ -112,13 +112,13 @@ impl<'a> Registration<'a> {
 
     /// Handles the registry's response to the request that [`Self::question`] returned. Returns the final
     /// outcome, or `None` if another request is needed.
-    pub fn on_answer(&mut self, answer: &Response) -> Option<Outcome> {
-        let body: Value = serde_json::from_str(&answer.body).unwrap_or_default();
+    pub fn on_answer(&mut self, response: &Response) -> Option<Outcome> {
+        let body: Value = serde_json::from_str(&response.body).unwrap_or_default();
         let text = |field: &str| body.get(field).and_then(Value::as_str);
         let number = |field: &str| i32::try_from(body.get(field)?.as_i64()?).ok();
-        let said = text("message").map_or_else(|| format!("status {}", answer.status), str::to_owned);
+        let said = text("message").map_or_else(|| format!("status {}", response.status), str::to_owned);
         let wanted = self.object.spec.compatibility;
-        self.stage = match (self.stage, answer.status) {
+        self.stage = match (self.stage, response.status) {
             (_, 408 | 429 | 500..) => return Some(Outcome::Unanswered(said)),
             (Stage::FindReference(SchemaReference { name, subject, .. }), 200) => {
                 self.references

@@ -134,7 +134,7 @@ fn invalid_pin_annotation(object: &KafkaTopic) -> Option<(&'static str, String)>
 pub(crate) fn of_topic(
     object: &KafkaTopic,
     found: &[StoredPartition],
-    standing: &TopicReadiness,
+    readiness: &TopicReadiness,
     there: Option<&KafkaTopicStatus>,
     now: Timestamp,
 ) -> KafkaTopicStatus {
@@ -151,8 +151,8 @@ pub(crate) fn of_topic(
             last_transition_time: before.map_or(Time(now), |before| before.last_transition_time.clone()),
         }
     };
-    let ready = condition(READY, standing.ready, standing.reason, standing.message.clone());
-    let held_back = || standing.held_back.clone().map(|message| (PAUSED, message));
+    let ready = condition(READY, readiness.ready, readiness.reason, readiness.message.clone());
+    let held_back = || readiness.held_back.clone().map(|message| (PAUSED, message));
     let differs = object
         .unapplied_spec(size(found.len()))
         .or_else(held_back)
@@ -168,18 +168,18 @@ pub(crate) fn of_topic(
     // If a partition's state was lost, do not lower `status.partitions`. With a lower count, the lost
     // partition would look as if it had never existed, and the controller would create it again with its
     // initial epochs.
-    let lost = standing.reason == "StateLost";
+    let lost = readiness.reason == "StateLost";
     let known = there.filter(|_| lost).map_or(0, |status| status.partitions);
     KafkaTopicStatus {
         conditions: std::iter::once(ready).chain(differs).chain(paused).collect(),
         observed_generation: object.metadata.generation,
         cluster: (!found.is_empty()).then(|| object.cluster_name().to_owned()),
-        topic_id: standing.new_id.or(object.topic_id()).map(|id| id.as_hyphenated().to_string()),
+        topic_id: readiness.new_id.or(object.topic_id()).map(|id| id.as_hyphenated().to_string()),
         topic_name: Some(object.topic_name().to_owned()),
         partitions: size(found.len()).max(known),
         replicas: size(states().map(|state| state.target().len()).min().unwrap_or_default()),
         offline_partitions: count(|state| state.leader.is_none())
-            .saturating_add(size(standing.held_with_leader)),
+            .saturating_add(size(readiness.held_with_leader)),
         under_replicated_partitions: count(PartitionState::is_under_replicated),
         reassigning_partitions: count(PartitionState::is_reassigning),
         carried_out: there.map(|there| there.carried_out.clone()).unwrap_or_default(),
@@ -188,15 +188,15 @@ pub(crate) fn of_topic(
 
 /// Returns an Event if a topic becomes unready for a topic-specific reason. Offline partitions are reported
 /// in one Event for the whole cluster instead.
-pub(crate) fn note(name: &str, standing: &TopicReadiness, there: Option<&KafkaTopicStatus>) -> Option<Note> {
+pub(crate) fn note(name: &str, readiness: &TopicReadiness, there: Option<&KafkaTopicStatus>) -> Option<Note> {
     let before = there.and_then(|there| condition(there, READY));
-    let same = before.is_some_and(|condition| condition.reason == standing.reason);
+    let same = before.is_some_and(|condition| condition.reason == readiness.reason);
     let quiet = ["PartitionsOffline", "ClusterNotFound", "WaitingForBrokers", PAUSED];
-    if standing.ready || same || quiet.contains(&standing.reason) {
+    if readiness.ready || same || quiet.contains(&readiness.reason) {
         return None;
     }
-    let message = standing.message.clone();
-    Some(Note { topic: Some(name.to_owned()), warning: true, reason: standing.reason, message })
+    let message = readiness.message.clone();
+    Some(Note { topic: Some(name.to_owned()), warning: true, reason: readiness.reason, message })
 }
 
 fn condition<'a>(status: &'a KafkaTopicStatus, type_: &str) -> Option<&'a Condition> {

@@ -50,8 +50,8 @@ impl Controller {
             (None, Some(id)) => self.move_partitions(name, id, &object, &found, writes, plan),
             _ => None,
         };
-        let standing = match (refused, id) {
-            (Some(standing), _) => standing,
+        let readiness = match (refused, id) {
+            (Some(readiness), _) => readiness,
             (None, None) => return,
             (None, Some(id)) => match self.create(id, &object, &found, writes) {
                 Created::Some => return,
@@ -71,18 +71,18 @@ impl Controller {
                             .unwrap_or_else(|| status::of_partitions(id, &found, &self.brokers)),
                     }
                 }
-                Created::Wait(standing) => {
+                Created::Wait(readiness) => {
                     self.waiting.insert(name.to_owned());
-                    standing
+                    readiness
                 }
             },
         };
-        let mut standing = standing.with_held_back(self.deferred_by_pause(&object, &found));
-        standing.held_with_leader = live_id.map_or(0, |id| chunks.held_with_leader(Some(id)));
+        let mut readiness = readiness.with_held_back(self.deferred_by_pause(&object, &found));
+        readiness.held_with_leader = live_id.map_or(0, |id| chunks.held_with_leader(Some(id)));
         let names_ids = self.cluster.as_ref().is_some_and(|cluster| cluster.names_ids);
         let earlier = self.earlier_topic(&object, chunks);
         let Some(entry) = self.topics.get_mut(name) else { return };
-        write_status(name, entry, &found, (standing, earlier), names_ids, plan, now);
+        write_status(name, entry, &found, (readiness, earlier), names_ids, plan, now);
     }
 
     /// Returns the reason why a topic cannot get any new partitions, if there is one.
@@ -185,7 +185,7 @@ impl Controller {
             match self.undelete(id, object, writes) {
                 Some(Undelete::Now) => return Created::Some,
                 Some(Undelete::Paused) => return Created::Nothing,
-                Some(Undelete::Waits(standing)) => return Created::Wait(standing),
+                Some(Undelete::Waits(readiness)) => return Created::Wait(readiness),
                 None => {}
             }
         }
@@ -223,13 +223,14 @@ impl Controller {
             );
             return Created::Wait(TopicReadiness::not_ready("WaitingForBrokers", message));
         }
-        if let Some(standing) = found.is_empty().then(|| self.find_records(cluster, object, writes)).flatten()
+        if let Some(readiness) =
+            found.is_empty().then(|| self.find_records(cluster, object, writes)).flatten()
         {
-            return Created::Wait(standing);
+            return Created::Wait(readiness);
         }
         let placed = match self.place_new(cluster, object, replicas, new.clone(), writes) {
             Ok(placed) => placed,
-            Err(standing) => return Created::Wait(standing),
+            Err(readiness) => return Created::Wait(readiness),
         };
         let last = found.last().map(|last| {
             let together = found.iter().rev().take_while(|other| other.chunk == last.chunk).count();
@@ -374,7 +375,7 @@ fn write_status(
     name: &str,
     entry: &mut CachedTopic,
     found: &[StoredPartition],
-    (standing, earlier): (TopicReadiness, Option<String>),
+    (readiness, earlier): (TopicReadiness, Option<String>),
     names_ids: bool,
     plan: &mut Plan,
     now: Timestamp,
@@ -382,20 +383,20 @@ fn write_status(
     let object = &entry.object;
     // If the KafkaTopic is getting a new topic id, ignore the partitions found under its old id, because they
     // belong to another topic.
-    let found = if standing.new_id.is_some() { &[] } else { found };
+    let found = if readiness.new_id.is_some() { &[] } else { found };
     let there = entry.sent.as_ref().or(object.status.as_ref());
     let has_earlier_records =
         names_ids && !found.is_empty() && object.topic_id() != object.own_id() && object.mirror().is_none();
-    let standing = if has_earlier_records { standing.with_earlier_records(object) } else { standing };
-    let standing = standing.with_earlier_topic(earlier.as_deref());
-    let status = status::of_topic(object, found, &standing, there, now);
+    let readiness = if has_earlier_records { readiness.with_earlier_records(object) } else { readiness };
+    let readiness = readiness.with_earlier_topic(earlier.as_deref());
+    let status = status::of_topic(object, found, &readiness, there, now);
     let is_named = object.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(names::TOPIC_ID));
     let unnamed = object.topic_id().filter(|_| names_ids && !found.is_empty() && !is_named);
-    let id = standing.new_id.or(unnamed);
+    let id = readiness.new_id.or(unnamed);
     if there == Some(&status) && (id.is_none() || entry.sent.is_some()) {
         return;
     }
-    plan.notes.extend(status::note(name, &standing, there));
+    plan.notes.extend(status::note(name, &readiness, there));
     if has_earlier_records && there.is_none_or(|there| there.topic_id != status.topic_id) {
         plan.notes.push(status::note_earlier_records(name, object));
     }

@@ -100,23 +100,27 @@ pub fn of(document: &Document<'_>) -> Vec<Note> {
     notes
 }
 
-fn collect(node: &Node, path: &str, tell: &mut dyn FnMut(&Node, &str, bool, String)) {
+fn collect(node: &Node, path: &str, report: &mut dyn FnMut(&Node, &str, bool, String)) {
     if let Some(why) = node.left_out.get() {
-        return tell(node, path, true, why.clone());
+        return report(node, path, true, why.clone());
     }
     for (is_left_out, remark) in node.remarks.borrow().iter() {
-        tell(node, path, *is_left_out, remark.clone());
+        report(node, path, *is_left_out, remark.clone());
     }
     match (node.visit.get(), &node.content) {
-        (Visit::Unseen, _) if !node.is_null() => tell(node, path, true, reason(path).to_owned()),
+        (Visit::Unseen, _) if !node.is_null() => report(node, path, true, reason(path).to_owned()),
         (Visit::Opened, Content::List(items)) => {
             for (index, item) in items.iter().enumerate() {
-                collect(item, &format!("{path}[{index}]"), tell);
+                collect(item, &format!("{path}[{index}]"), report);
             }
         }
         (Visit::Opened, Content::Map(fields)) => {
             for (name, field) in fields {
-                collect(field, &if path.is_empty() { name.clone() } else { format!("{path}.{name}") }, tell);
+                collect(
+                    field,
+                    &if path.is_empty() { name.clone() } else { format!("{path}.{name}") },
+                    report,
+                );
             }
         }
         _ => {}

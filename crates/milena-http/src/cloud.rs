@@ -38,8 +38,8 @@ impl HttpService for CloudClient {
     {
         request.headers_mut().insert(USER_AGENT, HeaderValue::from_static(AGENT));
         Box::pin(async move {
-            let answer = self.0.request(request).await.map_err(|error| failure(&error))?;
-            Ok(answer.map(|body| HttpResponseBody::new(body.map_err(|error| failure(&error)))))
+            let response = self.0.request(request).await.map_err(|error| failure(&error))?;
+            Ok(response.map(|body| HttpResponseBody::new(body.map_err(|error| failure(&error)))))
         })
     }
 }

@@ -110,8 +110,8 @@ impl KeyPair {
         let public = PublicKey(pair.public_key().as_ref().try_into().map_err(|_| NoKeyPair)?);
         let key = any_eddsa_type(&PrivatePkcs8KeyDer::from(pkcs8)).map_err(|_| NoKeyPair)?;
         // TLS presents the raw public key instead of a certificate (RFC 7250).
-        let shown = CertificateDer::from(public.to_spki());
-        let certified = Arc::new(CertifiedKey::new(vec![shown], key));
+        let certificate = CertificateDer::from(public.to_spki());
+        let certified = Arc::new(CertifiedKey::new(vec![certificate], key));
         Ok(Self { public, pkcs8: pkcs8.into(), certified })
     }
 

@@ -71,7 +71,7 @@ impl Request {
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let texts: BTreeMap<String, PartitionRequest> =
-            self.partitions.iter().map(|(key, asked)| (key.to_string(), *asked)).collect();
+            self.partitions.iter().map(|(key, request)| (key.to_string(), *request)).collect();
         frame::encode(KEY, &texts)
     }
 
@@ -88,7 +88,7 @@ impl Request {
                 texts.len()
             )));
         }
-        let partitions = texts.into_iter().map(|(key, asked)| Ok((frame::partition(&key)?, asked)));
+        let partitions = texts.into_iter().map(|(key, request)| Ok((frame::partition(&key)?, request)));
         Ok(Self { partitions: partitions.collect::<Result<_, DecodeError>>()? })
     }
 }
@@ -168,8 +168,8 @@ mod tests {
 
     #[test]
     fn encoding_round_trips() {
-        let asked = PartitionRequest { leader_epoch: 3, refuse: true };
-        let request = Request { partitions: [(key(0), asked), (key(1), asked)].into() };
+        let requested = PartitionRequest { leader_epoch: 3, refuse: true };
+        let request = Request { partitions: [(key(0), requested), (key(1), requested)].into() };
         let frame = request.encode();
         assert_eq!(Request::decode(&frame[4..]).unwrap(), request);
         let text = "replicas=0,1 leader=0 leaderEpoch=3 partitionEpoch=5 isr=0.0000000a-1 elr=";
@@ -182,13 +182,13 @@ mod tests {
 
     #[test]
     fn malformed_input_is_rejected() {
-        let asked = PartitionRequest { leader_epoch: 3, refuse: false };
-        let frame = Request { partitions: [(key(0), asked)].into() }.encode();
+        let request = PartitionRequest { leader_epoch: 3, refuse: false };
+        let frame = Request { partitions: [(key(0), request)].into() }.encode();
         for cut in 0..frame.len() - 4 {
             assert!(Request::decode(&frame[4..4 + cut]).is_err());
             assert!(Response::decode(&frame[4..4 + cut]).is_err());
         }
-        let many = Request { partitions: (0..251).map(|index| (key(index), asked)).collect() };
+        let many = Request { partitions: (0..251).map(|index| (key(index), request)).collect() };
         assert!(Request::decode(&many.encode()[4..]).is_err());
     }
 

@@ -94,16 +94,16 @@ mod tests {
 
     #[test]
     fn requests_are_dispatched_by_api_key() {
-        let asked = log_ends::Request::default();
-        assert_eq!(Request::decode(&asked.encode()[4..]), Some(Ok(Request::LogEnds(asked))));
-        let asked = known_states::Request::default();
-        assert_eq!(Request::decode(&asked.encode()[4..]), Some(Ok(Request::KnownStates(asked))));
-        let asked = disk_topics::Request::default();
-        assert_eq!(Request::decode(&asked.encode()[4..]), Some(Ok(Request::DiskTopics(asked))));
-        let asked = usage::Request {};
-        assert_eq!(Request::decode(&asked.encode()[4..]), Some(Ok(Request::Usage(asked))));
-        let asked = mirrors::Request {};
-        assert_eq!(Request::decode(&asked.encode()[4..]), Some(Ok(Request::Mirrors(asked))));
+        let requested = log_ends::Request::default();
+        assert_eq!(Request::decode(&requested.encode()[4..]), Some(Ok(Request::LogEnds(requested))));
+        let requested = known_states::Request::default();
+        assert_eq!(Request::decode(&requested.encode()[4..]), Some(Ok(Request::KnownStates(requested))));
+        let requested = disk_topics::Request::default();
+        assert_eq!(Request::decode(&requested.encode()[4..]), Some(Ok(Request::DiskTopics(requested))));
+        let requested = usage::Request {};
+        assert_eq!(Request::decode(&requested.encode()[4..]), Some(Ok(Request::Usage(requested))));
+        let requested = mirrors::Request {};
+        assert_eq!(Request::decode(&requested.encode()[4..]), Some(Ok(Request::Mirrors(requested))));
         for request in [&[][..], &[0], &[0, 18, 0, 4], &[0, 3, 0, 12, 0, 0, 0, 1]] {
             assert_eq!(Request::decode(request), None);
         }

@@ -72,7 +72,7 @@ impl Tls {
 /// Returns the public key that the peer has proven to own, given the peer certificates from rustls.
 #[must_use]
 pub fn proven_key(certificates: &[CertificateDer<'_>]) -> Option<PublicKey> {
-    certificates.first().and_then(|shown| PublicKey::from_spki(shown))
+    certificates.first().and_then(|certificate| PublicKey::from_spki(certificate))
 }
 
 /// A verifier that accepts any public key whose private key the peer proves to have.
@@ -83,10 +83,10 @@ impl AnyKey {
     fn verify(
         &self,
         message: &[u8],
-        shown: &CertificateDer<'_>,
+        certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let key = SubjectPublicKeyInfoDer::from(shown.as_ref());
+        let key = SubjectPublicKeyInfoDer::from(certificate.as_ref());
         verify_tls13_signature_with_raw_key(message, &key, signed, &self.0.signature_verification_algorithms)
     }
 }
@@ -119,10 +119,10 @@ impl ServerCertVerifier for AnyKey {
     fn verify_tls13_signature(
         &self,
         message: &[u8],
-        shown: &CertificateDer<'_>,
+        certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.verify(message, shown, signed)
+        self.verify(message, certificate, signed)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -160,10 +160,10 @@ impl ClientCertVerifier for AnyKey {
     fn verify_tls13_signature(
         &self,
         message: &[u8],
-        shown: &CertificateDer<'_>,
+        certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.verify(message, shown, signed)
+        self.verify(message, certificate, signed)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

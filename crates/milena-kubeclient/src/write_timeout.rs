@@ -33,9 +33,9 @@ impl WriteTimeout {
     /// happened.
     pub async fn wait_for<T>(&self, write: impl Future<Output = T>) -> Option<T> {
         let began = Instant::now();
-        let answer = timeout(self.limit(began), write).await.ok();
+        let response = timeout(self.limit(began), write).await.ok();
         self.note(began, Instant::now());
-        answer
+        response
     }
 
     fn limit(&self, now: Instant) -> Duration {

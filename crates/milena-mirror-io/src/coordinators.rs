@@ -118,7 +118,7 @@ impl From<ResponseError> for NotProxied {
 /// `failed` builds an error response.
 pub fn proxied_response<T>(passed: Result<T, NotProxied>, failed: impl FnOnce(i16) -> T) -> Option<T> {
     match passed {
-        Ok(answer) => Some(answer),
+        Ok(response) => Some(response),
         Err(NotProxied::Failed(code)) => Some(failed(code)),
         Err(NotProxied::Here) => None,
     }

@@ -63,10 +63,10 @@ impl ListenerState {
     pub fn replacing(mut self, before: &ListenerState) -> ListenerState {
         let access = |state: &ListenerState| {
             let listener = &state.listener;
-            let asks = listener.tls.as_ref().map(|tls| tls.client_authorities.is_some());
+            let client_cas = listener.tls.as_ref().map(|tls| tls.client_authorities.is_some());
             (
                 listener.name.clone(),
-                asks,
+                client_cas,
                 listener.authentication.clone(),
                 listener.issuer_authorities.clone(),
             )

@@ -105,7 +105,7 @@ mod tests {
     fn sidecar_is_not_mistaken_for_port_forward() {
         use Advertised::{AsRegistered, ForwardedOnLoopback, ProxiedOnLoopback};
         let demo = broker(Some("demo"));
-        for (way, rule, remote, local, told, is_sidecar) in [
+        for (way, rule, remote, local, expected, is_sidecar) in [
             ("port-forward", ForwardedOnLoopback, "127.0.0.1", "127.0.0.1", "localhost", false),
             ("port-forward", ForwardedOnLoopback, "[::1]", "[::1]", "localhost", false),
             ("Istio", ForwardedOnLoopback, "127.0.0.6", "10.98.1.8", "demo", true),
@@ -120,24 +120,24 @@ mod tests {
         ] {
             let client = peer(&format!("{remote}:40000"), &format!("{local}:9092"));
             let found = (rule.to(&client, 1, &demo).0, rule.is_sidecar(&client));
-            assert_eq!(found, (told.to_owned(), is_sidecar), "{way} from {remote}");
+            assert_eq!(found, (expected.to_owned(), is_sidecar), "{way} from {remote}");
         }
     }
 
     #[test]
     fn current_listener_addresses_are_advertised() {
         let client = peer("10.98.1.7:40000", "10.98.1.8:9094");
-        let told =
+        let advertised =
             |id| Advertised::ForwardedOnLoopback.to(&client, id, &broker(Some("demo-broker.default.svc")));
         let address = |host: &str, port| HostPort { host: host.to_owned(), port };
         client
             .addresses
             .store(Arc::new([(0, address("kafka.example.com", 31000)), (1, address("", 9095))].into()));
-        assert_eq!(told(0), ("kafka.example.com".into(), 31000));
-        assert_eq!(told(1), ("10.98.1.8".into(), 9095));
-        assert_eq!(told(2), ("demo-broker.default.svc".into(), 9094));
+        assert_eq!(advertised(0), ("kafka.example.com".into(), 31000));
+        assert_eq!(advertised(1), ("10.98.1.8".into(), 9095));
+        assert_eq!(advertised(2), ("demo-broker.default.svc".into(), 9094));
         client.addresses.store(Arc::new([(0, address("kafka.example.com", 32000))].into()));
-        assert_eq!(told(0), ("kafka.example.com".into(), 32000));
+        assert_eq!(advertised(0), ("kafka.example.com".into(), 32000));
     }
 
     #[test]

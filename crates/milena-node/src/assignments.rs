@@ -36,10 +36,10 @@ pub fn check_replicas(image: &ClusterImage, replicas: &[i32]) -> Result<(), Stri
 ///
 /// # Errors
 /// INVALID_REPLICA_ASSIGNMENT.
-pub fn of_topic(image: &ClusterImage, asked: &[(i32, Vec<i32>)]) -> Result<(Moves, usize), Refusal> {
-    let count = asked.first().map_or(0, |(_, replicas)| replicas.len());
+pub fn of_topic(image: &ClusterImage, requested: &[(i32, Vec<i32>)]) -> Result<(Moves, usize), Refusal> {
+    let count = requested.first().map_or(0, |(_, replicas)| replicas.len());
     let mut all = BTreeMap::new();
-    for (partition, replicas) in asked {
+    for (partition, replicas) in requested {
         if all.contains_key(partition) {
             return Err(refuse(format!(
                 "Found multiple manual partition assignments for partition {partition}."
@@ -62,18 +62,18 @@ pub fn check_added_partitions(
     image: &ClusterImage,
     topic: &Topic,
     count: i32,
-    asked: Vec<Vec<i32>>,
+    requested: Vec<Vec<i32>>,
 ) -> Result<Moves, Refusal> {
     let new = topic.partition_count()..count;
-    if asked.len() != new.len() {
+    if requested.len() != new.len() {
         return Err(refuse(format!(
             "Attempted to add {} additional partition(s), but {} assignment(s) were specified.",
             new.len(),
-            asked.len()
+            requested.len()
         )));
     }
     let replicas = topic.partition(0).map_or(0, |state| state.target().len());
-    let all: BTreeMap<i32, Vec<i32>> = new.zip(asked).collect();
+    let all: BTreeMap<i32, Vec<i32>> = new.zip(requested).collect();
     all.iter().try_for_each(|(partition, ids)| check(image, *partition, ids, replicas))?;
     Ok(Moves(all))
 }

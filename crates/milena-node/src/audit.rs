@@ -38,7 +38,7 @@ const MAX_FIELD_CHARS: usize = 500;
 pub struct AuditLog {
     refusals: Counter,
     changes: Counter,
-    told: Arc<Mutex<HashMap<Option<IpAddr>, u64>>>,
+    counts: Arc<Mutex<HashMap<Option<IpAddr>, u64>>>,
 }
 
 impl AuditLog {
@@ -100,25 +100,25 @@ impl AuditLog {
     /// Counts an audit line for a client address and returns whether it is within the rate limit. A rejected
     /// client may retry a thousand times a second.
     fn should_log(&self, address: SocketAddr) -> bool {
-        let mut told = self.told.lock();
-        if told.is_empty()
+        let mut counts = self.counts.lock();
+        if counts.is_empty()
             && let Ok(runtime) = Handle::try_current()
         {
-            runtime.spawn(log_suppressed(self.told.clone()));
+            runtime.spawn(log_suppressed(self.counts.clone()));
         }
         let ip = Some(address.ip().to_canonical())
-            .filter(|ip| told.len() < MAX_ADDRESSES || told.contains_key(&Some(*ip)));
-        let lines = told.entry(ip).or_default();
+            .filter(|ip| counts.len() < MAX_ADDRESSES || counts.contains_key(&Some(*ip)));
+        let lines = counts.entry(ip).or_default();
         *lines += 1;
         *lines <= MAX_LINES
     }
 }
 
 /// Resets the rate limits at the end of the window and logs how many lines were suppressed.
-async fn log_suppressed(told: Arc<Mutex<HashMap<Option<IpAddr>, u64>>>) {
+async fn log_suppressed(counts: Arc<Mutex<HashMap<Option<IpAddr>, u64>>>) {
     sleep(WINDOW).await;
-    let told = std::mem::take(&mut *told.lock());
-    for (ip, lines) in told.into_iter().filter(|(_, lines)| *lines > MAX_LINES) {
+    let counts = std::mem::take(&mut *counts.lock());
+    for (ip, lines) in counts.into_iter().filter(|(_, lines)| *lines > MAX_LINES) {
         let address = ip.map_or_else(|| "others".to_owned(), |ip| ip.to_string());
         info!(target: TARGET, address, left_out = lines - MAX_LINES, "logins and refusals left out");
     }
@@ -159,14 +159,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn denials_are_rate_limited_per_address() {
-        let trail = AuditLog::default();
+        let audit_log = AuditLog::default();
         let at = |last: u8| SocketAddr::from(([10, 0, 0, last], 1000));
-        let told = |address| (0..1000).filter(|_| trail.should_log(address)).count();
-        assert_eq!((told(at(1)), told(at(1)), told(at(2))), (100, 0, 100));
-        let others = (0..100_000u32).filter(|ip| trail.should_log((ip.to_be_bytes(), 1).into())).count();
-        assert_eq!((others, trail.told.lock().len()), (MAX_ADDRESSES - 2 + 100, MAX_ADDRESSES + 1));
+        let logged = |address| (0..1000).filter(|_| audit_log.should_log(address)).count();
+        assert_eq!((logged(at(1)), logged(at(1)), logged(at(2))), (100, 0, 100));
+        let others = (0..100_000u32).filter(|ip| audit_log.should_log((ip.to_be_bytes(), 1).into())).count();
+        assert_eq!((others, audit_log.counts.lock().len()), (MAX_ADDRESSES - 2 + 100, MAX_ADDRESSES + 1));
         sleep(2 * WINDOW).await;
-        assert!(trail.told.lock().is_empty());
-        assert!(trail.should_log(at(1)));
+        assert!(audit_log.counts.lock().is_empty());
+        assert!(audit_log.should_log(at(1)));
     }
 }

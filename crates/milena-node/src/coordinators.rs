@@ -212,9 +212,9 @@ impl<M: HostedMachine> Shards<M> {
         if !shard.partition.has_enough_in_sync() {
             return Err(Unavailable::NotAvailable.into());
         }
-        let (token, answer) = oneshot::channel();
+        let (token, response) = oneshot::channel();
         self.act_within_budget(&shard, |machine, now_ms, effects| action(machine, token, now_ms, effects))?;
-        answer.await.map_err(|_| Unavailable::Elsewhere.into())
+        response.await.map_err(|_| Unavailable::Elsewhere.into())
     }
 
     /// Visits every local coordinator, skipping those whose log is unreadable.

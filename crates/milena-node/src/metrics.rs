@@ -309,8 +309,8 @@ impl Metrics {
         coordination_reachable.set(1);
         let cleaner = Arc::<CleanerMetrics>::default();
         cleaner.register(&mut registry);
-        let trail = Arc::<AuditLog>::default();
-        trail.register(&mut registry);
+        let audit_log = Arc::<AuditLog>::default();
+        audit_log.register(&mut registry);
         let throttled_seconds = Counter::default();
         let help = "Seconds that clients had to wait because of their quotas";
         registry.register("throttled_seconds", help, throttled_seconds.clone());
@@ -365,7 +365,7 @@ impl Metrics {
             successful_logins,
             failed_logins,
             expired_connections,
-            trail,
+            trail: audit_log,
             coordination_reachable,
             coordinators,
         }
@@ -391,13 +391,13 @@ impl Metrics {
 
     /// Updates the gauges of damaged replicas and of the bytes that log recovery set aside.
     pub fn update_damage(&self, hosted: &Hosted) {
-        let (mut damaged, mut set_aside) = (0, 0u64);
+        let (mut damaged, mut cut_bytes) = (0, 0u64);
         for replica in hosted.replicas() {
             damaged += i64::from(replica.is_damaged());
-            set_aside = set_aside.saturating_add(replica.reader().set_aside_bytes());
+            cut_bytes = cut_bytes.saturating_add(replica.reader().set_aside_bytes());
         }
         self.damaged_replicas.set(damaged);
-        self.set_aside_bytes.set(i64::try_from(set_aside).unwrap_or(i64::MAX));
+        self.set_aside_bytes.set(i64::try_from(cut_bytes).unwrap_or(i64::MAX));
     }
 
     /// Updates the replication gauges of the partitions that this broker leads.

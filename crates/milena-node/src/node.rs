@@ -109,7 +109,7 @@ impl Node {
         metrics: Metrics,
     ) -> Node {
         let config = fit_to_memory(config);
-        let trail = metrics.trail.clone();
+        let audit_log = metrics.trail.clone();
         let throttles = Throttles::default();
         throttles.follow(&config);
         Node {
@@ -118,10 +118,10 @@ impl Node {
             limits: Limits::new(config.queued_request_bytes, config.queued_response_bytes),
             request_memory: memory::budgets().request_pool(),
             connected: Arc::default(),
-            authorizer: Authorizer::new(trail.clone()),
+            authorizer: Authorizer::new(audit_log.clone()),
             rates: QuotaBuckets::new(metrics.throttled_seconds.clone()),
             metrics,
-            trail,
+            trail: audit_log,
             control,
             dirs,
             throttles,

@@ -42,15 +42,15 @@ pub struct TopicRequest {
 ///
 /// # Errors
 /// Returns a Kafka error code and a message that names the invalid value.
-pub fn check_new(node: &Node, asked: TopicRequest) -> Result<NewTopic, Refusal> {
+pub fn check_new(node: &Node, request: TopicRequest) -> Result<NewTopic, Refusal> {
     let config = node.config();
     let view = node.view();
-    check_name(&asked.name)?;
-    check_free(node, &view, &asked.name)?;
-    let (assignment, asked_count) = check_assignment(&view, &asked)?;
-    let (partitions, replicas) = match asked_count {
+    check_name(&request.name)?;
+    check_free(node, &view, &request.name)?;
+    let (assignment, requested_count) = check_assignment(&view, &request)?;
+    let (partitions, replicas) = match requested_count {
         Some((partitions, replicas)) => (partitions, Some(replicas)),
-        None => (asked.partitions.unwrap_or(config.num_partitions), asked.replicas),
+        None => (request.partitions.unwrap_or(config.num_partitions), request.replicas),
     };
     check_partitions(partitions)?;
     // Check the replication factor against the number of brokers only if the request or the broker config
@@ -60,15 +60,23 @@ pub fn check_new(node: &Node, asked: TopicRequest) -> Result<NewTopic, Refusal> 
     if let Some(replicas) = replicas.or(is_set.then_some(config.default_replication_factor)) {
         check_replicas(&view, replicas)?;
     }
-    settings::check_topic_config(&asked.config)
+    settings::check_topic_config(&request.config)
         .map_err(|error| Refusal::new(ResponseError::InvalidConfig, error.to_string()))?;
-    check_tier_settings(node, None, &asked.config)?;
-    let config = asked
+    check_tier_settings(node, None, &request.config)?;
+    let config = request
         .config
         .iter()
         .map(|(name, value)| (name.clone(), settings::canonical(name, value.as_str()).into()));
     let (replicas, config) = (replicas.map(i32::from), config.collect());
-    Ok(NewTopic { name: asked.name, partitions, replicas, assignment, config, earlier: None, mirrored: None })
+    Ok(NewTopic {
+        name: request.name,
+        partitions,
+        replicas,
+        assignment,
+        config,
+        earlier: None,
+        mirrored: None,
+    })
 }
 
 /// Validates a topic that is to be mirrored from a source cluster.
@@ -122,21 +130,21 @@ pub fn check_remote_deletion(node: &Node, topic: &Topic, wanted: &Config) -> Res
 
 /// Validates a manual assignment, and returns it with its partition count and replication factor, if there is
 /// one.
-fn check_assignment(view: &View, asked: &TopicRequest) -> Result<(Moves, Option<(i32, i16)>), Refusal> {
-    if asked.assignment.is_empty() {
+fn check_assignment(view: &View, request: &TopicRequest) -> Result<(Moves, Option<(i32, i16)>), Refusal> {
+    if request.assignment.is_empty() {
         return Ok((Moves::default(), None));
     }
     let refuse = |what| {
         let message = format!("A manual partition assignment was specified, but {what} was not set to -1.");
         Err(Refusal::new(ResponseError::InvalidRequest, message))
     };
-    if asked.replicas.is_some() {
+    if request.replicas.is_some() {
         return refuse("replication factor");
     }
-    if asked.partitions.is_some() {
+    if request.partitions.is_some() {
         return refuse("numPartitions");
     }
-    let (assignment, replicas) = assignments::of_topic(&view.image, &asked.assignment)?;
+    let (assignment, replicas) = assignments::of_topic(&view.image, &request.assignment)?;
     let partitions = i32::try_from(assignment.0.len()).unwrap_or(i32::MAX);
     Ok((assignment, Some((partitions, i16::try_from(replicas).unwrap_or(i16::MAX)))))
 }

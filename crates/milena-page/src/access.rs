@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::{
-    answer::{self, ApiError, ApiResult},
     call::ApiRequest,
+    response::{self, ApiError, ApiResult},
     sessions::Session,
 };
 
@@ -72,7 +72,7 @@ fn page<T: Serialize>(
     let search = call.get("search").unwrap_or_default().trim().to_lowercase();
     rows.retain(|row| text(row).to_lowercase().contains(&search));
     let page: Vec<&T> = rows.iter().skip(skip).take(count).collect();
-    answer::json(&json!({ "isEnforced": is_enforced, "found": rows.len(), "rows": page }))
+    response::json(&json!({ "isEnforced": is_enforced, "found": rows.len(), "rows": page }))
 }
 
 pub async fn change_acl(session: &Session, ChangeAcl { acl, remove }: ChangeAcl) -> ApiResult {
@@ -85,7 +85,7 @@ pub async fn change_acl(session: &Session, ChangeAcl { acl, remove }: ChangeAcl)
         // Like Kafka, brokers would store such an ACL, but it would never match.
         return Err(ApiError::bad_request("the host must be one IP address, or * for all"));
     }
-    answer::json(&json!({}))
+    response::json(&json!({}))
 }
 
 pub async fn change_password(session: &Session, change: ChangePassword) -> ApiResult {
@@ -97,5 +97,5 @@ pub async fn change_password(session: &Session, change: ChangePassword) -> ApiRe
         ChangePassword::Set { name, password } => cluster.set_password(&name, &password).await?,
         ChangePassword::Remove { name } => cluster.delete_user(&name).await?,
     }
-    answer::json(&json!({}))
+    response::json(&json!({}))
 }

@@ -18,10 +18,10 @@ const MAX_REFRESH_INTERVAL: Duration = Duration::from_secs(20);
 const LIFETIME_PER_LOAD_TIME: u32 = 20;
 
 /// A cached value. Concurrent callers share one load.
-pub struct Cached<T>(Mutex<Option<CachedAnswer<T>>>);
+pub struct Cached<T>(Mutex<Option<CachedResponse<T>>>);
 
-struct CachedAnswer<T> {
-    told: Arc<T>,
+struct CachedResponse<T> {
+    value: Arc<T>,
     until: Instant,
 }
 
@@ -35,18 +35,18 @@ impl<T> Cached<T> {
     /// Returns the cached value, and reloads it first if it has expired.
     pub async fn get<E, F: Future<Output = Result<T, E>>>(
         &self,
-        ask: impl FnOnce() -> F,
+        load: impl FnOnce() -> F,
     ) -> Result<Arc<T>, E> {
         let mut known = self.0.lock().await;
         if let Some(known) = known.as_ref().filter(|known| Instant::now() < known.until) {
-            return Ok(known.told.clone());
+            return Ok(known.value.clone());
         }
         let begun = Instant::now();
-        let told = Arc::new(ask().await?);
+        let value = Arc::new(load().await?);
         let until = Instant::now()
             + (begun.elapsed() * LIFETIME_PER_LOAD_TIME).clamp(MIN_REFRESH_INTERVAL, MAX_REFRESH_INTERVAL);
-        *known = Some(CachedAnswer { told: told.clone(), until });
-        Ok(told)
+        *known = Some(CachedResponse { value: value.clone(), until });
+        Ok(value)
     }
 
     /// Invalidates the cached value.

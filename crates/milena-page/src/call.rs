@@ -8,7 +8,7 @@ use http_body_util::{BodyExt as _, Limited};
 use hyper::{HeaderMap, Method, Request, StatusCode, body::Body, header::AUTHORIZATION};
 use serde::de::DeserializeOwned;
 
-use crate::{Credentials, answer::ApiError};
+use crate::{Credentials, response::ApiError};
 
 /// Maximum body size in bytes. Fits a record of the default `max.message.bytes` with every byte JSON-escaped.
 const MAX_BODY: usize = 8 << 20;

@@ -17,9 +17,9 @@ use tokio::{
 
 use crate::{
     access,
-    answer::{self, ApiError, ApiResult},
     call::ApiRequest,
     records::record_at,
+    response::{self, ApiError, ApiResult},
     sessions::Session,
 };
 
@@ -120,8 +120,8 @@ enum ResetTo {
 }
 
 /// Handles a POST request, then invalidates the session's caches.
-pub async fn answer(session: &Session, route: &str, call: &ApiRequest) -> ApiResult {
-    let answer = match route {
+pub async fn handle(session: &Session, route: &str, call: &ApiRequest) -> ApiResult {
+    let response = match route {
         "topics" => create_topic(session, call.body()?).await,
         "deleted" => restore(session, call.body()?).await,
         "partitions" => add_partitions(session, call.body()?).await,
@@ -136,11 +136,11 @@ pub async fn answer(session: &Session, route: &str, call: &ApiRequest) -> ApiRes
         _ => Err(ApiError::new(StatusCode::NOT_FOUND, format!("there is no POST /api/{route}"))),
     };
     session.forget().await;
-    answer
+    response
 }
 
-async fn create_topic(session: &Session, asked: CreateTopic) -> ApiResult {
-    let CreateTopic { name, partitions, replicas, settings: mut config } = asked;
+async fn create_topic(session: &Session, request: CreateTopic) -> ApiResult {
+    let CreateTopic { name, partitions, replicas, settings: mut config } = request;
     for (name, value) in &mut config {
         *value = plain_value(name, value).map_err(ApiError::bad_request)?;
     }
@@ -150,13 +150,13 @@ async fn create_topic(session: &Session, asked: CreateTopic) -> ApiResult {
         let outcomes = cluster.create_topics(&[topic], false).await?;
         outcomes.into_iter().try_for_each(|(_, outcome)| outcome)
     };
-    aside(make).await?;
-    answer::json(&json!({}))
+    run_blocking(make).await?;
+    response::json(&json!({}))
 }
 
-async fn restore(session: &Session, asked: Restore) -> ApiResult {
+async fn restore(session: &Session, request: Restore) -> ApiResult {
     let deleted = session.deleted().await?;
-    let topic = deleted.iter().find(|topic| topic.id == asked.id).cloned();
+    let topic = deleted.iter().find(|topic| topic.id == request.id).cloned();
     let gone = || {
         ApiError::new(
             StatusCode::NOT_FOUND,
@@ -164,18 +164,18 @@ async fn restore(session: &Session, asked: Restore) -> ApiResult {
         )
     };
     let (topic, cluster) = (topic.ok_or_else(gone)?, session.cluster().await?.clone());
-    aside(async move || cluster.restore_topic(&topic, &asked.name).await).await?;
-    answer::json(&json!({}))
+    run_blocking(async move || cluster.restore_topic(&topic, &request.name).await).await?;
+    response::json(&json!({}))
 }
 
-async fn add_partitions(session: &Session, asked: AddPartitions) -> ApiResult {
+async fn add_partitions(session: &Session, request: AddPartitions) -> ApiResult {
     let cluster = session.cluster().await?.clone();
-    aside(async move || cluster.grow_topic(&asked.topic, asked.partitions).await).await?;
-    answer::json(&json!({}))
+    run_blocking(async move || cluster.grow_topic(&request.topic, request.partitions).await).await?;
+    response::json(&json!({}))
 }
 
 /// Runs a future on a blocking thread, for admin calls whose futures the compiler cannot prove to be `Send`.
-async fn aside<F>(act: impl FnOnce() -> F + Send + 'static) -> Result<(), ApiError>
+async fn run_blocking<F>(act: impl FnOnce() -> F + Send + 'static) -> Result<(), ApiError>
 where
     F: Future<Output = milena_admin::Result<()>>,
 {
@@ -185,52 +185,52 @@ where
     Ok(done.map_err(ended)??)
 }
 
-async fn change_setting(session: &Session, asked: ChangeSetting) -> ApiResult {
-    let value = asked
+async fn change_setting(session: &Session, request: ChangeSetting) -> ApiResult {
+    let value = request
         .value
-        .map(|value| plain_value(&asked.name, &value))
+        .map(|value| plain_value(&request.name, &value))
         .transpose()
         .map_err(ApiError::bad_request)?;
-    let changes = BTreeMap::from([(asked.name, value)]);
-    let (cluster, topic) = (session.cluster().await?, Resource::Topic(asked.topic));
-    if asked.preview {
-        return answer::json(&json!({ "warnings": cluster.durability_warnings(&topic, &changes).await? }));
+    let changes = BTreeMap::from([(request.name, value)]);
+    let (cluster, topic) = (session.cluster().await?, Resource::Topic(request.topic));
+    if request.preview {
+        return response::json(&json!({ "warnings": cluster.durability_warnings(&topic, &changes).await? }));
     }
     cluster.change_settings(&topic, &changes).await?;
-    answer::json(&json!({}))
+    response::json(&json!({}))
 }
 
-async fn produce(session: &Session, asked: Produce) -> ApiResult {
+async fn produce(session: &Session, request: Produce) -> ApiResult {
     let header = |(key, value): (String, String)| Header { key, value: Some(value.into()) };
     let mut record = NewRecord {
-        partition: asked.partition,
+        partition: request.partition,
         timestamp: None,
-        key: asked.key.map(Into::into),
-        value: asked.value.map(Into::into),
-        headers: asked.headers.into_iter().map(header).collect(),
+        key: request.key.map(Into::into),
+        value: request.value.map(Into::into),
+        headers: request.headers.into_iter().map(header).collect(),
     };
     let cluster = session.cluster().await?;
     for (part, typed) in [(Part::Key, &mut record.key), (Part::Value, &mut record.value)] {
-        let Some(typed) = typed.as_mut().filter(|_| !asked.raw) else { continue };
-        if let Some(encoder) = Encoder::find(cluster, &asked.topic, part, &SchemaChoice::OfTopic).await? {
+        let Some(typed) = typed.as_mut().filter(|_| !request.raw) else { continue };
+        if let Some(encoder) = Encoder::find(cluster, &request.topic, part, &SchemaChoice::OfTopic).await? {
             *typed = encoder
                 .encode(typed, None)
                 .map_err(|why| ApiError::bad_request(format!("The {} {why}", part.name())))?;
         }
     }
-    write_record(session, &asked.topic, &record).await
+    write_record(session, &request.topic, &record).await
 }
 
 /// Produces a copy of an existing record, byte for byte. The request names the record by offset and the
 /// console reads it from the topic, because the browser may have only a truncated version.
-async fn send_again(session: &Session, asked: SendAgain) -> ApiResult {
-    let old = record_at(session, &asked.topic, asked.partition, asked.offset).await?;
+async fn send_again(session: &Session, request: SendAgain) -> ApiResult {
+    let old = record_at(session, &request.topic, request.partition, request.offset).await?;
     // A copy to the same topic stays in the original's partition. The console's partitioner might choose a
     // different partition than the original producer's did.
-    let partition = (asked.to == asked.topic).then_some(asked.partition);
+    let partition = (request.to == request.topic).then_some(request.partition);
     let record =
         NewRecord { partition, timestamp: None, key: old.key, value: old.value, headers: old.headers };
-    write_record(session, &asked.to, &record).await
+    write_record(session, &request.to, &record).await
 }
 
 async fn write_record(session: &Session, topic: &str, record: &NewRecord) -> ApiResult {
@@ -239,22 +239,22 @@ async fn write_record(session: &Session, topic: &str, record: &NewRecord) -> Api
     let written = writer.flush().await?;
     let place =
         written.first().map(|written| json!({ "partition": written.partition, "offset": written.offset }));
-    answer::json(&place)
+    response::json(&place)
 }
 
-async fn reset_offsets(session: &Session, asked: ResetOffsets) -> ApiResult {
-    let at = || asked.at.ok_or_else(|| ApiError::bad_request("at is missing"));
-    let destination = match asked.to {
+async fn reset_offsets(session: &Session, request: ResetOffsets) -> ApiResult {
+    let at = || request.at.ok_or_else(|| ApiError::bad_request("at is missing"));
+    let destination = match request.to {
         ResetTo::Earliest => Destination::Place(OffsetSpec::Earliest),
         ResetTo::Latest => Destination::Place(OffsetSpec::Latest),
         ResetTo::Time => Destination::Place(OffsetSpec::Time(at()?)),
         ResetTo::Offset => Destination::Offset(at()?),
     };
     let cluster = session.cluster().await?;
-    let topics: Vec<&str> = asked.topic.as_deref().into_iter().collect();
-    let mut changes = cluster.plan_reset(&asked.group, &topics, destination).await?;
-    if let Some(partition) = asked.partition {
-        let topic = asked
+    let topics: Vec<&str> = request.topic.as_deref().into_iter().collect();
+    let mut changes = cluster.plan_reset(&request.group, &topics, destination).await?;
+    if let Some(partition) = request.partition {
+        let topic = request
             .topic
             .as_ref()
             .ok_or_else(|| ApiError::bad_request("select a topic to reset a single partition"))?;
@@ -265,34 +265,34 @@ async fn reset_offsets(session: &Session, asked: ResetOffsets) -> ApiResult {
             )));
         }
     }
-    if !asked.preview {
-        cluster.reset(&asked.group, &changes).await?;
+    if !request.preview {
+        cluster.reset(&request.group, &changes).await?;
     }
-    answer::json(&json!({ "partitions": changes }))
+    response::json(&json!({ "partitions": changes }))
 }
 
-async fn skip_record(session: &Session, asked: SkipRecord) -> ApiResult {
+async fn skip_record(session: &Session, request: SkipRecord) -> ApiResult {
     let cluster = session.cluster().await?;
-    let behind = Destination::Offset(asked.offset.saturating_add(1));
-    let mut changes = cluster.plan_reset(&asked.group, &[&asked.topic], behind).await?;
-    changes.retain(|change| change.partition == asked.partition && change.from == Some(asked.committed));
+    let behind = Destination::Offset(request.offset.saturating_add(1));
+    let mut changes = cluster.plan_reset(&request.group, &[&request.topic], behind).await?;
+    changes.retain(|change| change.partition == request.partition && change.from == Some(request.committed));
     if changes.is_empty() {
         return Err(ApiError::new(
             StatusCode::CONFLICT,
             "the group's committed offset has changed since it was displayed; nothing was skipped",
         ));
     }
-    cluster.reset(&asked.group, &changes).await?;
-    answer::json(&json!({ "partitions": changes }))
+    cluster.reset(&request.group, &changes).await?;
+    response::json(&json!({ "partitions": changes }))
 }
 
-async fn change_quota(session: &Session, asked: ChangeQuota) -> ApiResult {
-    let owner = asked.of.parse().map_err(ApiError::bad_request)?;
-    let limit = asked
+async fn change_quota(session: &Session, request: ChangeQuota) -> ApiResult {
+    let owner = request.of.parse().map_err(ApiError::bad_request)?;
+    let limit = request
         .value
-        .map(|value| parse_limit(&asked.name, &value))
+        .map(|value| parse_limit(&request.name, &value))
         .transpose()
         .map_err(ApiError::bad_request)?;
-    session.cluster().await?.change_quotas(&owner, &BTreeMap::from([(asked.name, limit)])).await?;
-    answer::json(&json!({}))
+    session.cluster().await?.change_quotas(&owner, &BTreeMap::from([(request.name, limit)])).await?;
+    response::json(&json!({}))
 }

@@ -4,8 +4,8 @@ use milena_admin::ConnectedClient;
 use serde_json::json;
 
 use crate::{
-    answer::{self, ApiResult},
     call::ApiRequest,
+    response::{self, ApiResult},
     sessions::Session,
 };
 
@@ -29,18 +29,18 @@ pub async fn connected(session: &Session, call: &ApiRequest) -> ApiResult {
     if call.get("up") == Some("0") {
         clients.reverse();
     }
-    let shown: Vec<&ConnectedClient> = clients.iter().skip(from).take(count).collect();
-    answer::json(&json!({ "found": clients.len(), "clients": shown }))
+    let visible: Vec<&ConnectedClient> = clients.iter().skip(from).take(count).collect();
+    response::json(&json!({ "found": clients.len(), "clients": visible }))
 }
 
 /// Handles `/api/transactions`: the open transactions.
 pub async fn transactions(session: &Session) -> ApiResult {
     let transactions = session.cluster().await?.open_transactions().await?;
-    answer::json(&json!({ "transactions": transactions }))
+    response::json(&json!({ "transactions": transactions }))
 }
 
 /// Handles `/api/quotas`: the client quotas.
 pub async fn quotas(session: &Session) -> ApiResult {
     let quotas = session.cluster().await?.quotas().await?;
-    answer::json(&json!({ "quotas": quotas }))
+    response::json(&json!({ "quotas": quotas }))
 }

@@ -12,7 +12,7 @@ use hyper::{
     header::{CACHE_CONTROL, ETAG, HeaderValue, IF_NONE_MATCH},
 };
 
-use crate::answer::{ApiError, respond};
+use crate::response::{ApiError, respond};
 
 const HTML: &str = "text/html; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
@@ -59,7 +59,7 @@ const FILES: &[(&str, &str, &[u8])] = &[
 ];
 
 /// Returns a file, or 304 Not Modified if the browser's ETag matches.
-pub fn answer(path: &str, headers: &HeaderMap) -> Response<Full<Bytes>> {
+pub fn handle(path: &str, headers: &HeaderMap) -> Response<Full<Bytes>> {
     let name = match path.trim_start_matches('/') {
         "" => "index.html",
         name => name,
@@ -100,18 +100,18 @@ mod tests {
             // `src="x.js"` or `href="x.css"`.
             for part in text(name).split('"').filter(|part| part.ends_with(".js") || part.ends_with(".css")) {
                 let path = format!("/{}", part.trim_start_matches("./"));
-                assert_eq!(answer(&path, &HeaderMap::new()).status(), StatusCode::OK, "{path} in {name}");
+                assert_eq!(handle(&path, &HeaderMap::new()).status(), StatusCode::OK, "{path} in {name}");
             }
         }
-        assert_eq!(answer("/../Cargo.toml", &HeaderMap::new()).status(), StatusCode::NOT_FOUND);
+        assert_eq!(handle("/../Cargo.toml", &HeaderMap::new()).status(), StatusCode::NOT_FOUND);
     }
 
     #[test]
     fn matching_etag_returns_not_modified() {
-        let first = answer("/", &HeaderMap::new());
+        let first = handle("/", &HeaderMap::new());
         let mut headers = HeaderMap::new();
         headers.insert(IF_NONE_MATCH, first.headers()[ETAG].clone());
-        assert_eq!(answer("/", &headers).status(), StatusCode::NOT_MODIFIED);
+        assert_eq!(handle("/", &headers).status(), StatusCode::NOT_MODIFIED);
         assert!(first.headers()["content-security-policy"].to_str().unwrap().contains("script-src 'self'"));
     }
 }

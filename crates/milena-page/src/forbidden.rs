@@ -3,7 +3,7 @@
 use hyper::Method;
 use milena_admin::ResourceKind::{self, Cluster, Group, Topic};
 
-use crate::answer::ApiError;
+use crate::response::ApiError;
 
 /// Puts the missing permission into the message of an authorization error. Other errors are returned unchanged.
 pub fn explain(error: ApiError, method: &Method, route: &str) -> ApiError {

@@ -7,8 +7,8 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::{
-    answer::{self, ApiResult},
     call::ApiRequest,
+    response::{self, ApiResult},
     sessions::Session,
 };
 
@@ -56,7 +56,7 @@ async fn fetch_lags(session: &Session) -> Result<Lags> {
 }
 
 /// Handles `/api/groups`: one page of the consumer groups.
-pub async fn answer(session: &Session, call: &ApiRequest) -> ApiResult {
+pub async fn handle(session: &Session, call: &ApiRequest) -> ApiResult {
     let (from, count) = call.window()?;
     let groups = lags(session).await?;
     let hidden = groups.is_empty() && session.hides_topics().await?;
@@ -74,8 +74,8 @@ pub async fn answer(session: &Session, call: &ApiRequest) -> ApiResult {
     if call.get("up") != Some("1") {
         found.reverse();
     }
-    let shown: Vec<_> = found.iter().skip(from).take(count).collect();
-    answer::json(&json!({ "all": groups.len(), "found": found.len(), "groups": shown, "hidden": hidden }))
+    let visible: Vec<_> = found.iter().skip(from).take(count).collect();
+    response::json(&json!({ "all": groups.len(), "found": found.len(), "groups": visible, "hidden": hidden }))
 }
 
 /// Handles `/api/lagging`: stalled groups first, then other groups that are not advancing.
@@ -91,7 +91,7 @@ pub async fn lagging(session: &Session) -> ApiResult {
     // stopped on purpose.
     let stuck = rows.iter().filter(|row| row.standing.stands_still && row.members > 0).count();
     rows.truncate(OVERVIEW_GROUPS);
-    answer::json(&json!({ "all": all, "still": still, "stuck": stuck, "groups": rows }))
+    response::json(&json!({ "all": all, "still": still, "stuck": stuck, "groups": rows }))
 }
 
 /// Handles `/api/group`: the group's partitions, consumers and next unconsumed records.
@@ -105,7 +105,7 @@ pub async fn one(session: &Session, call: &ApiRequest) -> ApiResult {
     let (name, cluster) = (call.need("group")?.to_owned(), session.cluster().await?);
     let mut found = cluster.describe_groups(&[name]).await?;
     session.group_watch.lock().await.explain(cluster, &mut found).await?;
-    answer::json(
+    response::json(
         &found.first().map(|details| OneGroup { details, standing: LagSummary::of(&details.progress) }),
     )
 }
@@ -118,5 +118,5 @@ pub async fn readers(session: &Session, call: &ApiRequest) -> ApiResult {
         let read: Vec<Progress> = group.progress.iter().filter(|it| it.topic == topic).cloned().collect();
         (!read.is_empty()).then(|| GroupRow { standing: LagSummary::of(&read), ..GroupRow::of(group) })
     });
-    answer::json(&json!({ "groups": readers.collect::<Vec<_>>() }))
+    response::json(&json!({ "groups": readers.collect::<Vec<_>>() }))
 }

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use hyper::{HeaderMap, Request, StatusCode, header};
 
-use crate::answer::ApiError;
+use crate::response::ApiError;
 
 /// Checks that the `Host` header names this broker. Otherwise a malicious site could resolve its own DNS name
 /// to the broker and read the API (DNS rebinding).

@@ -5,7 +5,6 @@
 //! brokers enforce ACLs on everything it shows or changes.
 
 mod access;
-mod answer;
 mod cache;
 mod call;
 mod changes;
@@ -19,6 +18,7 @@ mod operations;
 mod overview;
 mod rates;
 mod records;
+mod response;
 mod routes;
 mod schemas;
 mod sessions;
@@ -61,14 +61,14 @@ impl Page {
         let path = request.uri().path().to_owned();
         let Some(route) = path.strip_prefix("/api/") else {
             let reads = request.method() == Method::GET || request.method() == Method::HEAD;
-            return if reads { files::answer(&path, request.headers()) } else { answer::wrong_method() };
+            return if reads { files::handle(&path, request.headers()) } else { response::wrong_method() };
         };
         let call = match ApiRequest::read(request, self.host.memory_bytes()).await {
             Ok(call) => call,
             Err(refusal) => return refusal.into(),
         };
         let method = call.method.clone();
-        routes::answer(self, route, call)
+        routes::handle(self, route, call)
             .await
             .unwrap_or_else(|error| forbidden::explain(error, &method, route).into())
     }

@@ -8,8 +8,8 @@ use serde_json::json;
 
 use crate::{
     Host, Operations,
-    answer::{self, ApiError, ApiResult},
     call::ApiRequest,
+    response::{self, ApiError, ApiResult},
     sessions::Session,
 };
 
@@ -24,11 +24,11 @@ pub async fn permissions(host: &dyn Host, session: &Session, call: &ApiRequest) 
     let filter =
         AclFilter { principal: Some(principal.unwrap_or("User:*").to_owned()), ..AclFilter::default() };
     match session.cluster().await?.acls(&filter).await {
-        Err(error) if error.is_security_disabled() => return answer::json(&json!({ "isEnforced": false })),
+        Err(error) if error.is_security_disabled() => return response::json(&json!({ "isEnforced": false })),
         acls => acls?,
     };
     let Some(principal) = principal else {
-        return answer::json(&json!({ "superUsers": operations(host)?.super_users() }));
+        return response::json(&json!({ "superUsers": operations(host)?.super_users() }));
     };
     // `memberOf` has one group per line, because names from LDAP contain commas.
     let groups: Vec<&str> = call
@@ -39,14 +39,14 @@ pub async fn permissions(host: &dyn Host, session: &Session, call: &ApiRequest) 
         .map(str::trim)
         .filter(|group| !group.is_empty())
         .collect();
-    answer::json(&operations(host)?.permissions(principal, &groups).map_err(ApiError::bad_request)?)
+    response::json(&operations(host)?.permissions(principal, &groups).map_err(ApiError::bad_request)?)
 }
 
 /// Lists connectors. Requires DescribeConfigs on the cluster.
 pub async fn connectors(host: &dyn Host, session: &Session) -> ApiResult {
     session.cluster().await?.settings(&[Resource::Brokers], None).await?;
     let connectors = operations(host)?.connectors().await.map_err(bad_gateway)?;
-    answer::json(&json!({ "connectors": connectors }))
+    response::json(&json!({ "connectors": connectors }))
 }
 
 /// Restarts a connector. Requires AlterConfigs on the cluster.
@@ -54,14 +54,14 @@ pub async fn restart_connector(host: &dyn Host, session: &Session, call: &ApiReq
     let Restart { connector } = call.body()?;
     session.cluster().await?.check_may_alter_configs().await?;
     operations(host)?.restart_connector(&connector, call.credentials()).await.map_err(bad_gateway)?;
-    answer::json(&json!({}))
+    response::json(&json!({}))
 }
 
 /// Lists restore points. Requires DescribeConfigs on the cluster.
 pub async fn restore_points(host: &dyn Host, session: &Session, call: &ApiRequest) -> ApiResult {
     let (skip, count) = call.window()?;
     session.cluster().await?.settings(&[Resource::Brokers], None).await?;
-    answer::json(&operations(host)?.restore_points(skip, count).await.map_err(bad_gateway)?)
+    response::json(&operations(host)?.restore_points(skip, count).await.map_err(bad_gateway)?)
 }
 
 fn operations(host: &dyn Host) -> Result<Box<dyn Operations>, ApiError> {

@@ -7,7 +7,7 @@ use milena_admin::{Broker, BrokerCondition, Condition, LogDir, Reassignment, Top
 use serde::Serialize;
 
 use crate::{
-    answer::{self, ApiError, ApiResult},
+    response::{self, ApiError, ApiResult},
     sessions::Session,
 };
 
@@ -81,7 +81,7 @@ struct Cause {
 }
 
 /// Handles `/api/overview`: cluster health and broker load.
-pub async fn answer(session: &Session) -> ApiResult {
+pub async fn handle(session: &Session) -> ApiResult {
     let cluster = session.cluster().await?;
     let (seen, topics, diagnosis) =
         futures::try_join!(cluster.overview(), session.topics(), session.health())?;
@@ -104,7 +104,7 @@ pub async fn answer(session: &Session) -> ApiResult {
         seen.brokers.into_iter().filter(|broker| !health.missing.contains(&broker.id)).map(row).collect();
     let unusable = |disk: &&Disk<'_>| disk.error.is_some() || disk.free == Some(0);
     let internal_topics = topics.iter().filter(|topic| topic.internal).count();
-    answer::json(&Overview {
+    response::json(&Overview {
         cluster_id: seen.cluster_id,
         full: brokers.iter().flat_map(|row| &row.disks).filter(unusable).count(),
         away: health.missing.iter().map(|id| DownBroker { id: *id, load: load(*id) }).collect(),

@@ -18,8 +18,8 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::{
-    answer::{self, ApiError, ApiResult},
     call::ApiRequest,
+    response::{self, ApiError, ApiResult},
     sessions::Session,
     topic::led,
 };
@@ -63,7 +63,7 @@ struct Records {
 }
 
 /// Handles `/api/records`: one page of a topic's records that match the search.
-pub async fn answer(session: &Session, call: &ApiRequest) -> ApiResult {
+pub async fn handle(session: &Session, call: &ApiRequest) -> ApiResult {
     let count = call.count()?;
     let filter = Filter::new(call.get("key"), call.get("value"), call.get("header"))?;
     let cluster = session.cluster().await?;
@@ -91,9 +91,9 @@ pub async fn answer(session: &Session, call: &ApiRequest) -> ApiResult {
             seen.clear();
             let see = |record: Record| {
                 let decoded = decoder.as_mut().and_then(|decoder| decoder.decode_known(&record).readable());
-                let shown = decoded.as_ref().unwrap_or(&record);
+                let visible = decoded.as_ref().unwrap_or(&record);
                 let place = (record.partition, record.offset, record.timestamp.unwrap_or(-1));
-                seen.push((place, size(shown), filter.takes(shown).then(|| RecordRow::new(shown))));
+                seen.push((place, size(visible), filter.takes(visible).then(|| RecordRow::new(visible))));
             };
             cluster.scan(&topic, spans.clone(), see).await?;
             let Some(decoder) = decoder.as_mut().filter(|_| reading < MAX_READ_PASSES) else { break };
@@ -110,7 +110,13 @@ pub async fn answer(session: &Session, call: &ApiRequest) -> ApiResult {
     let reached = walk.reached();
     let (found, past) = walk.end(count, past);
     let records = found.into_iter().map(|found: Found<RecordRow>| found.what).collect();
-    answer::json(&Records { partitions, records, searched, reached, more: past.map(|past| past.to_string()) })
+    response::json(&Records {
+        partitions,
+        records,
+        searched,
+        reached,
+        more: past.map(|past| past.to_string()),
+    })
 }
 
 /// Returns a schema decoder, or `None` if the user asked for raw records.
@@ -218,18 +224,18 @@ pub async fn one(session: &Session, call: &ApiRequest) -> ApiResult {
     let record = find(session, call).await?;
     let decoded = decode(session, call, &record).await?;
     let readable = decoded.readable();
-    let shown = readable.as_ref().unwrap_or(&record);
+    let visible = readable.as_ref().unwrap_or(&record);
     let schema = |part, bytes: &Option<Bytes>| match decoded.decoded(part) {
         Some(it) => json!({ "id": it.schema, "format": it.format, "size": bytes.as_ref().map(Bytes::len) }),
         None => json!(decoded.trouble(part).map(|trouble| json!({ "trouble": trouble }))),
     };
     let header = |header: &milena_admin::Header| json!({ "name": header.key, "value": Data::new(header.value.as_ref(), usize::MAX) });
-    answer::json(&json!({
+    response::json(&json!({
         "partition": record.partition,
         "offset": record.offset,
         "timestamp": record.timestamp,
-        "key": Data::new(shown.key.as_ref(), OPENED_VALUE_BYTES),
-        "value": Data::new(shown.value.as_ref(), OPENED_VALUE_BYTES),
+        "key": Data::new(visible.key.as_ref(), OPENED_VALUE_BYTES),
+        "value": Data::new(visible.value.as_ref(), OPENED_VALUE_BYTES),
         "schemas": { "key": schema(Part::Key, &record.key), "value": schema(Part::Value, &record.value) },
         "headers": record.headers.iter().map(header).collect::<Vec<_>>(),
     }))
@@ -243,7 +249,8 @@ pub async fn bytes(session: &Session, call: &ApiRequest) -> ApiResult {
         record = readable.unwrap_or(record);
     }
     let part = if call.get("part") == Some("key") { record.key } else { record.value };
-    let mut response = answer::respond(StatusCode::OK, "application/octet-stream", part.unwrap_or_default());
+    let mut response =
+        response::respond(StatusCode::OK, "application/octet-stream", part.unwrap_or_default());
     response.headers_mut().insert(CONTENT_DISPOSITION, HeaderValue::from_static("attachment"));
     Ok(response)
 }

@@ -6,19 +6,20 @@ use serde_json::json;
 
 use crate::{
     Page, access,
-    answer::{self, ApiError, ApiResult},
     call::ApiRequest,
-    changes, clients, groups, guard, operations, overview, records, schemas, topic, topics, traffic,
+    changes, clients, groups, guard, operations, overview, records,
+    response::{self, ApiError, ApiResult},
+    schemas, topic, topics, traffic,
 };
 
 /// Handles one request. Boxed, because the compiler cannot prove that the unboxed future is `Send`.
-pub fn answer<'a>(page: &'a Page, route: &'a str, call: ApiRequest) -> BoxFuture<'a, ApiResult> {
+pub fn handle<'a>(page: &'a Page, route: &'a str, call: ApiRequest) -> BoxFuture<'a, ApiResult> {
     Box::pin(find(page, route, call))
 }
 
 async fn find(page: &Page, route: &str, call: ApiRequest) -> ApiResult {
     if route == "login" && call.method == Method::GET {
-        return answer::json(&page.host.login_ways());
+        return response::json(&page.host.login_ways());
     }
     let session = page.sessions.of(page.host.as_ref(), call.credentials())?;
     let session = session.as_ref();
@@ -30,11 +31,11 @@ async fn find(page: &Page, route: &str, call: ApiRequest) -> ApiResult {
         }
         return match route {
             "restart" => operations::restart_connector(page.host.as_ref(), session, &call).await,
-            _ => changes::answer(session, route, &call).await,
+            _ => changes::handle(session, route, &call).await,
         };
     }
     if call.method != Method::GET {
-        return Ok(answer::wrong_method());
+        return Ok(response::wrong_method());
     }
     match route {
         "session" => {
@@ -42,7 +43,7 @@ async fn find(page: &Page, route: &str, call: ApiRequest) -> ApiResult {
             // rejected.
             let has_schemas = session.cluster().await?.serves_registry().await;
             let operations = page.host.operations();
-            answer::json(&json!({
+            response::json(&json!({
                 "schemas": has_schemas,
                 "login": page.host.login_ways(),
                 "changes": page.host.allows_changes(),
@@ -52,12 +53,12 @@ async fn find(page: &Page, route: &str, call: ApiRequest) -> ApiResult {
                 "version": env!("CARGO_PKG_VERSION"),
             }))
         }
-        "overview" => overview::answer(session).await,
+        "overview" => overview::handle(session).await,
         "traffic" => {
             session.cluster().await?;
-            answer::json(&page.host.traffic().await)
+            response::json(&page.host.traffic().await)
         }
-        "topics" => topics::answer(session, &call).await,
+        "topics" => topics::handle(session, &call).await,
         "busiest" => overview::section(session, topics::busiest(session)).await.or_else(section_error),
         "lagging" => overview::section(session, groups::lagging(session)).await.or_else(section_error),
         "clients" => clients::connected(session, &call).await,
@@ -65,7 +66,7 @@ async fn find(page: &Page, route: &str, call: ApiRequest) -> ApiResult {
         "costs" => traffic::costs(session, &call).await,
         "transactions" => clients::transactions(session).await,
         "quotas" => clients::quotas(session).await,
-        "mirrors" => answer::json(&json!({ "mirrors": session.cluster().await?.mirrors().await? })),
+        "mirrors" => response::json(&json!({ "mirrors": session.cluster().await?.mirrors().await? })),
         "acls" => access::acls(session, &call).await,
         "users" => access::users(session, &call).await,
         "permissions" => operations::permissions(page.host.as_ref(), session, &call).await,
@@ -78,9 +79,9 @@ async fn find(page: &Page, route: &str, call: ApiRequest) -> ApiResult {
         "topic" => topic::partitions(session, &call).await,
         "settings" => topic::settings(session, &call).await,
         "readers" => groups::readers(session, &call).await,
-        "groups" => groups::answer(session, &call).await,
+        "groups" => groups::handle(session, &call).await,
         "group" => groups::one(session, &call).await,
-        "records" => records::answer(session, &call).await,
+        "records" => records::handle(session, &call).await,
         "record" => records::one(session, &call).await,
         "bytes" => records::bytes(session, &call).await,
         _ => Err(ApiError::new(StatusCode::NOT_FOUND, format!("there is no /api/{route}"))),
@@ -92,6 +93,6 @@ async fn find(page: &Page, route: &str, call: ApiRequest) -> ApiResult {
 fn section_error(refusal: ApiError) -> ApiResult {
     match refusal.status {
         StatusCode::UNAUTHORIZED => Err(refusal),
-        _ => answer::json(&json!({ "error": refusal.text })),
+        _ => response::json(&json!({ "error": refusal.text })),
     }
 }

@@ -5,9 +5,9 @@ use milena_admin::schemas::{Policy, Registry, SubjectVersion, side_by_side};
 use serde_json::{Value, json};
 
 use crate::{
-    answer::{self, ApiError, ApiResult},
     call::ApiRequest,
     groups::lags,
+    response::{self, ApiError, ApiResult},
     sessions::Session,
 };
 
@@ -28,9 +28,9 @@ pub async fn subjects(session: &Session, call: &ApiRequest) -> ApiResult {
     let (all, wanted) = (names.len(), call.get("search").unwrap_or_default().trim().to_lowercase());
     names.retain(|name| name.to_lowercase().contains(&wanted));
     let found = names.len();
-    let shown: Vec<String> = names.into_iter().skip(from).take(count).collect();
-    let subjects = registry.subjects(&shown).await?;
-    answer::json(&json!({ "all": all, "found": found, "subjects": subjects }))
+    let visible: Vec<String> = names.into_iter().skip(from).take(count).collect();
+    let subjects = registry.subjects(&visible).await?;
+    response::json(&json!({ "all": all, "found": found, "subjects": subjects }))
 }
 
 /// Handles `/api/subject`: a subject's versions, their usage, and a diff of two versions, by default the last
@@ -52,7 +52,7 @@ pub async fn one(session: &Session, call: &ApiRequest) -> ApiResult {
     let mode = registry.policy(Policy::Mode, Some(name)).await.ok();
     let (old_text, new_text) = (old.as_ref().unwrap_or(&new).text.indented(), new.text.indented());
     let row = |it: &SubjectVersion| json!({ "version": it.version, "id": it.id, "schemaType": it.text.schema_type, "references": it.text.references() });
-    answer::json(&json!({
+    response::json(&json!({
         "compatibility": compatibility,
         "mode": mode,
         "numbers": numbers,
@@ -73,5 +73,5 @@ pub async fn by_id(session: &Session, call: &ApiRequest) -> ApiResult {
     let gone = || {
         ApiError::new(StatusCode::NOT_FOUND, format!("schema {id} is not in any subject that you can see"))
     };
-    answer::json(own.or(found.first()).ok_or_else(gone)?)
+    response::json(own.or(found.first()).ok_or_else(gone)?)
 }

@@ -10,7 +10,7 @@ use hyper::StatusCode;
 use milena_admin::{Cluster, Config, DeletedTopic, Diagnosis, GroupWatch, LogDir, Result, Topic};
 use tokio::sync::OnceCell;
 
-use crate::{Credentials, Host, answer::ApiError, cache::Cached, groups::Lags, rates::Rates};
+use crate::{Credentials, Host, cache::Cached, groups::Lags, rates::Rates, response::ApiError};
 
 /// Maximum number of sessions. Each holds a few connections and the topic list.
 const MAX_SESSIONS: usize = 32;

@@ -7,8 +7,8 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::{
-    answer::{self, ApiResult},
     call::ApiRequest,
+    response::{self, ApiResult},
     sessions::Session,
 };
 
@@ -58,7 +58,7 @@ pub async fn partitions(session: &Session, call: &ApiRequest) -> ApiResult {
             reasons: reasons.get(&partition.partition).copied().unwrap_or_default(),
         }
     });
-    answer::json(&json!({ "partitions": rows.collect::<Vec<_>>() }))
+    response::json(&json!({ "partitions": rows.collect::<Vec<_>>() }))
 }
 
 /// Returns the topic without its leaderless partitions, whose offsets cannot be listed.
@@ -92,5 +92,5 @@ pub async fn settings(session: &Session, call: &ApiRequest) -> ApiResult {
             setting,
         }
     };
-    answer::json(&json!({ "settings": settings.into_iter().map(row).collect::<Vec<_>>() }))
+    response::json(&json!({ "settings": settings.into_iter().map(row).collect::<Vec<_>>() }))
 }

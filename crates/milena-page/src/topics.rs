@@ -7,8 +7,8 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::{
-    answer::{self, ApiResult},
     call::ApiRequest,
+    response::{self, ApiResult},
     sessions::Session,
 };
 
@@ -42,7 +42,7 @@ struct TopicRow {
 const MAX_DELETED_TOPICS: usize = 50;
 
 /// Handles `/api/topics`: one page of the topics.
-pub async fn answer(session: &Session, call: &ApiRequest) -> ApiResult {
+pub async fn handle(session: &Session, call: &ApiRequest) -> ApiResult {
     let (from, count) = call.window()?;
     let cluster = session.cluster().await?;
     let (topics, disks, deleted) = futures::join!(session.topics(), session.disks(), session.deleted());
@@ -52,9 +52,9 @@ pub async fn answer(session: &Session, call: &ApiRequest) -> ApiResult {
     let sizes = sizes(&disks);
     let wanted = call.get("search").unwrap_or_default().trim().to_lowercase();
     let with_internal = call.get("internal").is_some();
-    let shown = |topic: &&Topic| with_internal || !topic.internal;
+    let visible = |topic: &&Topic| with_internal || !topic.internal;
     let mut found: Vec<&Topic> =
-        topics.iter().filter(shown).filter(|topic| topic.name.to_lowercase().contains(&wanted)).collect();
+        topics.iter().filter(visible).filter(|topic| topic.name.to_lowercase().contains(&wanted)).collect();
     let order = call.get("sort").unwrap_or("name");
     if order == "rate" {
         session.rates.measure(cluster, &found, true).await?;
@@ -95,9 +95,9 @@ pub async fn answer(session: &Session, call: &ApiRequest) -> ApiResult {
     // Not every cluster supports soft deletion.
     let deleted = deleted.unwrap_or_default();
     let deleted = deleted.iter().filter(|topic| topic.name.to_lowercase().contains(&wanted));
-    answer::json(&Topics {
+    response::json(&Topics {
         deleted: deleted.take(MAX_DELETED_TOPICS).cloned().collect(),
-        all: topics.iter().filter(shown).count(),
+        all: topics.iter().filter(visible).count(),
         hidden,
         found: found.len(),
         topics: part.into_iter().map(row).collect(),
@@ -133,5 +133,5 @@ pub async fn busiest(session: &Session) -> ApiResult {
     busy.retain(|(_, rate)| *rate > 0.0);
     busy.sort_by(|(_, one), (_, other)| other.total_cmp(one));
     let rows = busy.iter().take(BUSIEST_TOPICS).map(|(name, rate)| json!({ "name": name, "rate": rate }));
-    answer::json(&json!({ "measured": is_measured, "topics": rows.collect::<Vec<_>>() }))
+    response::json(&json!({ "measured": is_measured, "topics": rows.collect::<Vec<_>>() }))
 }

@@ -4,8 +4,8 @@ use milena_admin::{TrafficBy, TrafficRow, ZoneBytes, costs::SMALL_BATCH_ADVICE};
 use serde_json::json;
 
 use crate::{
-    answer::{self, ApiResult},
     call::ApiRequest,
+    response::{self, ApiResult},
     sessions::Session,
 };
 
@@ -36,8 +36,8 @@ pub async fn by_application(session: &Session, call: &ApiRequest) -> ApiResult {
         rows.reverse();
     }
     let sum = rows.iter().fold(ZoneBytes::default(), |sum, row| sum.plus(row.both_ways()));
-    let shown: Vec<&TrafficRow> = rows.iter().skip(from).take(count).collect();
-    answer::json(&json!({ "found": rows.len(), "sum": sum, "rows": shown }))
+    let visible: Vec<&TrafficRow> = rows.iter().skip(from).take(count).collect();
+    response::json(&json!({ "found": rows.len(), "sum": sum, "rows": visible }))
 }
 
 /// Handles `/api/costs`: one page of the replication traffic and monthly cost by topic.
@@ -48,8 +48,8 @@ pub async fn costs(session: &Session, call: &ApiRequest) -> ApiResult {
     let (mut rows, prices) =
         report.map(|report| (report.estimates(), Some(report.prices))).unwrap_or_default();
     rows.retain(|row| row.topic.to_lowercase().contains(&wanted));
-    let shown: Vec<_> = rows.iter().skip(from).take(count).collect();
-    answer::json(
-        &json!({ "found": rows.len(), "rows": shown, "prices": prices, "advice": SMALL_BATCH_ADVICE }),
+    let visible: Vec<_> = rows.iter().skip(from).take(count).collect();
+    response::json(
+        &json!({ "found": rows.len(), "rows": visible, "prices": prices, "advice": SMALL_BATCH_ADVICE }),
     )
 }

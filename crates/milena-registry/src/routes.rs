@@ -66,8 +66,8 @@ impl Outcome {
 }
 
 /// Handles a request against the given state.
-pub fn answer(registry: &Registry, request: &Request, rights: Rights<'_>) -> Outcome {
-    let call = Handler { registry, request, rights };
+pub fn answer(registry: &Registry, request: &Request, permissions: Rights<'_>) -> Outcome {
+    let call = Handler { registry, request, permissions };
     call.route().unwrap_or_else(|error| Outcome { reply: error.into(), records: Vec::new() })
 }
 
@@ -75,7 +75,7 @@ pub fn answer(registry: &Registry, request: &Request, rights: Rights<'_>) -> Out
 struct Handler<'a> {
     registry: &'a Registry,
     request: &'a Request,
-    rights: Rights<'a>,
+    permissions: Rights<'a>,
 }
 
 impl Handler<'_> {
@@ -137,14 +137,14 @@ impl Handler<'_> {
     }
 
     fn may_read(&self, subject: &str) -> bool {
-        (self.rights)(Access::Read, Some(subject))
+        (self.permissions)(Access::Read, Some(subject))
     }
 
     /// Fails unless the client is authorized for `access` on a subject or context. Every client may read the config and
     /// mode of a context.
     fn require(&self, access: Access, scope: &str) -> Result<()> {
         let subject = Some(scope).filter(|scope| !is_context(scope));
-        if (access == Access::Read && subject.is_none()) || (self.rights)(access, subject) {
+        if (access == Access::Read && subject.is_none()) || (self.permissions)(access, subject) {
             return Ok(());
         }
         let operation = match (access, subject) {

@@ -37,11 +37,11 @@ impl Server {
         server
     }
 
-    fn send_with(&mut self, line: &str, body: &Value, rights: Rights<'_>) -> Value {
+    fn send_with(&mut self, line: &str, body: &Value, permissions: Rights<'_>) -> Value {
         let (method, target) = line.split_once(' ').unwrap();
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let Outcome { reply, records } = match Request::parse(method, target, body.as_bytes()) {
-            Ok(request) => answer(&self.registry, &request, rights),
+            Ok(request) => answer(&self.registry, &request, permissions),
             Err(error) => Outcome { reply: error.into(), records: Vec::new() },
         };
         assert!(reply.status < 300 || records.is_empty(), "{line}");

@@ -94,11 +94,11 @@ impl Partition {
     /// Records that a follower failed to append the response to `fetch`. Returns false if that was already
     /// known.
     pub fn follower_cannot_append(&self, fetch: &FollowerFetch) -> bool {
-        let news = self.replica.lock().leader_mut().is_some_and(|leader| leader.cannot_append(fetch));
-        if news {
+        let changed = self.replica.lock().leader_mut().is_some_and(|leader| leader.cannot_append(fetch));
+        if changed {
             warn!(partition = %self.name(), follower = fetch.replica.broker, "a follower cannot append; check its disk");
         }
-        news
+        changed
     }
 
     /// Returns whether this broker is the leader in `epoch`.
@@ -179,17 +179,22 @@ impl Partition {
         Some((follower.leader(), follower.next_fetch(&DiskLogView(&self.reader()))))
     }
 
-    /// Applies the leader's response to the fetch `asked`.
-    pub fn take_answer(&self, asked: &FollowerFetch, answer: &LeaderResponse, records: &[u8]) -> Taken {
-        watched(|| self.apply_leader_response(asked, answer, records))
+    /// Applies the leader's response to the fetch `fetch`.
+    pub fn take_answer(&self, fetch: &FollowerFetch, response: &LeaderResponse, records: &[u8]) -> Taken {
+        watched(|| self.apply_leader_response(fetch, response, records))
     }
 
-    fn apply_leader_response(&self, asked: &FollowerFetch, answer: &LeaderResponse, records: &[u8]) -> Taken {
+    fn apply_leader_response(
+        &self,
+        fetch: &FollowerFetch,
+        response: &LeaderResponse,
+        records: &[u8],
+    ) -> Taken {
         let mut log = self.log.lock();
         let Some(log) = &mut *log else { return Taken::Nothing };
         let reader = self.reader();
         let step = |replica: &mut Replica| {
-            Some(replica.follower_mut()?.apply_response(asked, answer, &DiskLogView(&reader)))
+            Some(replica.follower_mut()?.apply_response(fetch, response, &DiskLogView(&reader)))
         };
         let step = step(&mut self.replica.lock()).unwrap_or(FollowerStep::Ignore);
         let now_ms = clock::now_ms();
@@ -208,7 +213,7 @@ impl Partition {
                 if before == began && !records.is_empty() {
                     self.mark_rebuilding(log);
                 }
-                aside(log.has_cold_end(now_ms), || copy_from_leader(log, answer, records, now_ms))
+                aside(log.has_cold_end(now_ms), || copy_from_leader(log, response, records, now_ms))
             }
         };
         let (end, begins_later) = (log.log_end_offset(), log.log_start_offset() != began);
@@ -222,7 +227,7 @@ impl Partition {
         // to follow another leader, because that needs the log's lock, which this thread holds.
         let mut replica = self.replica.lock();
         let Some(follower) = replica.follower_mut() else { return Taken::Nothing };
-        let watermark = match *answer {
+        let watermark = match *response {
             LeaderResponse::Records { high_watermark, .. } => high_watermark,
             _ => follower.high_watermark(),
         };
@@ -239,7 +244,7 @@ impl Partition {
             // DeleteRecords waits for followers to report their new log start offset, and they report it in a
             // fetch.
             Ok(())
-                if matches!(answer, LeaderResponse::Records { .. })
+                if matches!(response, LeaderResponse::Records { .. })
                     && records.is_empty()
                     && !begins_later =>
             {
@@ -322,7 +327,7 @@ impl Partition {
 /// Appends the leader's records, and adopts its log start offset.
 fn copy_from_leader(
     log: &mut Log,
-    answer: &LeaderResponse,
+    response: &LeaderResponse,
     records: &[u8],
     now_ms: i64,
 ) -> Result<(), StorageError> {
@@ -342,7 +347,7 @@ fn copy_from_leader(
             }
         }
     }
-    if let LeaderResponse::Records { log_start, high_watermark } = *answer
+    if let LeaderResponse::Records { log_start, high_watermark } = *response
         && log_start > log.log_start_offset()
     {
         let known = log_start.min(high_watermark).min(log.log_end_offset());

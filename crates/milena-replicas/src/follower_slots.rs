@@ -138,11 +138,11 @@ impl FollowerSlots {
         its.map(|slot| slot.log_start.load(Ordering::Acquire)).max().unwrap_or(-1)
     }
 
-    /// Calls `tell` on this partition's [`FollowerSlot`] in every replication session, for example to signal
+    /// Calls `action` on this partition's [`FollowerSlot`] in every replication session, for example to signal
     /// new records to all followers.
-    pub fn each(&self, tell: impl Fn(&FollowerSlot)) {
+    pub fn each(&self, action: impl Fn(&FollowerSlot)) {
         if self.any.load(Ordering::Acquire) {
-            self.list.lock().iter().filter_map(Weak::upgrade).for_each(|follower| tell(&follower));
+            self.list.lock().iter().filter_map(Weak::upgrade).for_each(|follower| action(&follower));
         }
     }
 }

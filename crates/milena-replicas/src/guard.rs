@@ -52,14 +52,14 @@ mod tests {
         // In the first iteration, the producer is new to the partition. In the second, it has already
         // completed a transaction there.
         for sequence in [0, 1] {
-            let asked = partition.guard(PRODUCER).unwrap();
+            let guard = partition.guard(PRODUCER).unwrap();
             end_transaction(&partition);
-            let refused = append(&partition, sequence, asked).map(drop);
+            let refused = append(&partition, sequence, guard).map(drop);
             assert_eq!(refused, Err(ResponseError::NotLeaderOrFollower), "its coordinator is asked again");
             let refused = append(&partition, sequence, Guard::Open).map(drop);
             assert_eq!(refused, Err(ResponseError::InvalidTxnState));
-            let asked = partition.guard(PRODUCER).unwrap();
-            append(&partition, sequence, asked).unwrap();
+            let guard = partition.guard(PRODUCER).unwrap();
+            append(&partition, sequence, guard).unwrap();
             assert_eq!(partition.guard(PRODUCER), None, "it is open");
             end_transaction(&partition);
         }

@@ -281,9 +281,9 @@ impl Partition {
     /// Returns the latest known leader and leader epoch, or `None` if there is no leader.
     pub fn leader(&self) -> Option<Successor> {
         let state = self.state.load();
-        let told = self.successor.load_full().filter(|told| told.epoch > state.leader_epoch);
+        let successor = self.successor.load_full().filter(|successor| successor.epoch > state.leader_epoch);
         let known = || state.leader.map(|leader| Successor { leader, epoch: state.leader_epoch });
-        told.map(|told| *told).or_else(known)
+        successor.map(|successor| *successor).or_else(known)
     }
 
     /// Returns a reader for this replica's log.

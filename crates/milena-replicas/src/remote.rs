@@ -61,8 +61,8 @@ impl Partition {
     }
 
     /// Applies the control plane's remote state, which says whether the partition has records in the bucket.
-    pub fn observe_remote_state(&self, shown: Option<RemoteState>) {
-        if !self.update_remote(|tracker| tracker.observe(shown)) {
+    pub fn observe_remote_state(&self, published: Option<RemoteState>) {
+        if !self.update_remote(|tracker| tracker.observe(published)) {
             return;
         }
         if self.remote().is_discarded() {
@@ -82,9 +82,9 @@ impl Partition {
     }
 
     /// Returns the change to write to the control plane, if its record of whether the partition has tiered
-    /// records in the bucket needs updating. `shown` is the control plane's current record. First updates
+    /// records in the bucket needs updating. `published` is the control plane's current record. First updates
     /// this leader's own knowledge, without accessing the bucket.
-    pub fn next_remote_change(&self, shown: Option<RemoteState>) -> Option<RemoteChange> {
+    pub fn next_remote_change(&self, published: Option<RemoteState>) -> Option<RemoteChange> {
         let (leader_epoch, config) = (self.state().leader_epoch, self.config.load());
         if !self.leads_in(leader_epoch) {
             return None;
@@ -93,7 +93,7 @@ impl Partition {
         let discards = discards_remote_data(&config.tier, &config.log);
         let state = self.update_remote(|tracker| {
             tracker.propose_from_config(leader_epoch, local_start, self.is_held(), discards);
-            tracker.to_record(leader_epoch, shown)
+            tracker.to_record(leader_epoch, published)
         })?;
         Some(RemoteChange { key: self.key(), leader_epoch, state })
     }

@@ -142,7 +142,7 @@ mod tests {
     }
 
     /// Returns the other replica's fetch from `offset` in epoch 6.
-    fn ask(offset: i64) -> FollowerFetch {
+    fn follower_fetch(offset: i64) -> FollowerFetch {
         FollowerFetch { replica: OTHER.parse().unwrap(), leader_epoch: 6, offset, last_epoch: 6 }
     }
 
@@ -154,7 +154,7 @@ mod tests {
         // machine is notified of it.
         let append = |log: &mut Log| log.append(&Batch::parse(&one_record()).unwrap(), Origin::Client, 6, 0);
         partition.with_log(append).unwrap().unwrap();
-        assert!(partition.serve_follower(&ask(2)).moved);
+        assert!(partition.serve_follower(&follower_fetch(2)).moved);
         assert_eq!(partition.high_watermark(), 2);
     }
 
@@ -167,7 +167,7 @@ mod tests {
         let (others, (done, all_done)) = (partition.clone(), mpsc::channel());
         thread::spawn(move || {
             let before = others.acknowledgement(&produced, Acks::All);
-            others.serve_follower(&ask(2));
+            others.serve_follower(&follower_fetch(2));
             others.propose(10_000, |_| PeerHealth::Well);
             others.latest_offset(Reach::HighWatermark).unwrap();
             done.send((before, others.acknowledgement(&produced, Acks::All))).unwrap();

@@ -29,10 +29,10 @@ impl Follower {
     #[deprecated(note = "renamed to `apply_response`")]
     pub fn apply_answer(
         &mut self,
-        asked: &FollowerFetch,
-        answer: &LeaderResponse,
+        fetch: &FollowerFetch,
+        response: &LeaderResponse,
         log: &impl LogView,
     ) -> FollowerStep {
-        self.apply_response(asked, answer, log)
+        self.apply_response(fetch, response, log)
     }
 }

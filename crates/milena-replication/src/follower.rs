@@ -58,24 +58,25 @@ impl Follower {
         }
     }
 
-    /// Decides how to handle the response to the fetch `asked`. Late and duplicate responses are ignored, as
+    /// Decides how to handle the response to the fetch `fetch`. Late and duplicate responses are ignored, as
     /// are responses from another leader epoch.
     pub fn apply_response(
         &mut self,
-        asked: &FollowerFetch,
-        answer: &LeaderResponse,
+        fetch: &FollowerFetch,
+        response: &LeaderResponse,
         log: &impl LogView,
     ) -> FollowerStep {
-        let asks = self.next_fetch(log);
-        let leader_epoch = if is_enabled(Rule::RefuseLower) { asks.leader_epoch } else { asked.leader_epoch };
-        if *asked != (FollowerFetch { leader_epoch, ..asks }) {
+        let expected = self.next_fetch(log);
+        let leader_epoch =
+            if is_enabled(Rule::RefuseLower) { expected.leader_epoch } else { fetch.leader_epoch };
+        if *fetch != (FollowerFetch { leader_epoch, ..expected }) {
             return FollowerStep::Ignore;
         }
-        match *answer {
+        match *response {
             LeaderResponse::Refused(_) => FollowerStep::Ignore,
             LeaderResponse::Records { .. } => FollowerStep::Append,
             LeaderResponse::StartsLater { log_start }
-                if log_start >= log.log_end() || asked.last_epoch < 0 =>
+                if log_start >= log.log_end() || fetch.last_epoch < 0 =>
             {
                 // Records below the leader's log start offset were committed.
                 self.high_watermark = self.high_watermark.max(log_start);

@@ -130,7 +130,7 @@ impl Leader {
     /// high watermark reaches the offset at which it took over. Before that, it could report a lower offset
     /// than the previous leader did (safety rule 4).
     pub fn can_report_latest_offset(&self) -> bool {
-        self.high_watermark >= self.start || !is_enabled(Rule::TellsFromStart)
+        self.high_watermark >= self.start || !is_enabled(Rule::ReportsFromStart)
     }
 
     /// Returns whether enough replicas are in sync to accept `acks=all` writes. As in Kafka, a topic with
@@ -190,7 +190,7 @@ impl Leader {
     /// The fetch offset counts only in this leader epoch, only for the log generation that sent it, and only
     /// if the follower's log is a prefix of the leader's (safety rules 2, 3 and 6).
     pub fn fetch(&mut self, fetch: &FollowerFetch, log: &impl LogView, now_ms: i64) -> Served {
-        let nothing = |answer| Served { answer, moved: false, may_join: false };
+        let nothing = |response| Served { answer: response, moved: false, may_join: false };
         let current = self.epoch();
         let broker = fetch.replica.broker;
         if broker == self.me || !self.state.replicas.contains(&broker) {
@@ -202,8 +202,8 @@ impl Leader {
         if fetch.leader_epoch > current {
             return nothing(LeaderResponse::Refused(Refusal::HigherEpoch { current }));
         }
-        if let Some(answer) = check_divergence(fetch, log) {
-            return nothing(answer);
+        if let Some(response) = check_divergence(fetch, log) {
+            return nothing(response);
         }
         self.update_position(fetch, now_ms);
         let moved = self.advance();

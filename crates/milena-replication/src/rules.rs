@@ -24,7 +24,7 @@ pub(crate) enum Rule {
     WaitsForElr,
     /// A new leader does not report the latest offset to clients until its high watermark reaches the start
     /// offset of its leader epoch (safety rule 4).
-    TellsFromStart,
+    ReportsFromStart,
     /// A follower joins the ISR only after it reaches the high watermark (safety rule 5).
     JoinsAtWatermark,
     /// A follower joins the ISR only after it reaches the leader epoch's start offset (safety rule 5).

@@ -31,7 +31,6 @@ use rng::Rng;
 use rules::{Broken, Case};
 use world::World;
 
-/// The result of a run.
 struct RunResult {
     found: Option<(Violation, String)>,
     acknowledgements: u64,

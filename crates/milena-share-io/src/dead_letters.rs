@@ -289,9 +289,9 @@ async fn produce(queues: &Queues, name: &str, index: i32, records: Bytes) -> Res
         .with_acks(-1)
         .with_timeout_ms(REPLICATION_TIMEOUT_MS.into())
         .with_topic_data(vec![topic]);
-    let answer = queues.coordinators.peers().ask(leader, PRODUCE_VERSION, &request, 2 * patience).await;
-    let answer = answer.map_err(|why| late(format!("broker {leader}: {why}")))?;
-    let result = answer.responses.iter().flat_map(|topic| &topic.partition_responses).next();
+    let response = queues.coordinators.peers().ask(leader, PRODUCE_VERSION, &request, 2 * patience).await;
+    let response = response.map_err(|why| late(format!("broker {leader}: {why}")))?;
+    let result = response.responses.iter().flat_map(|topic| &topic.partition_responses).next();
     let result = result.ok_or_else(|| late(format!("broker {leader} sent an empty response")))?;
     match ResponseError::try_from_code(result.error_code) {
         None => Ok(()),

@@ -311,7 +311,7 @@ impl QueueHandle {
     pub(super) fn offsets_to_read(
         &self,
         fetch: &Arc<Notify>,
-        wish: &FetchLimits,
+        limits: &FetchLimits,
         settings: &Settings,
     ) -> Option<Range<i64>> {
         let inner = &mut *self.queue.inner.lock();
@@ -333,7 +333,7 @@ impl QueueHandle {
             inner.waiters.push_back(fetch.clone());
         }
         let end = self.queue.readable_end(settings);
-        let offsets = records.offsets_to_read(wish, &settings.limits)?;
+        let offsets = records.offsets_to_read(limits, &settings.limits)?;
         (offsets.start < end).then(|| offsets.start..offsets.end.min(end))
     }
 }

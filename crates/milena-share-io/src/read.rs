@@ -50,7 +50,7 @@ pub(super) fn deliver(
     queue: &Queue,
     member_id: &Arc<str>,
     (offsets, room): (Range<i64>, ByteBudget),
-    wish: &FetchLimits,
+    limits: &FetchLimits,
     settings: &Settings,
 ) -> Result<Option<Delivery>, PartitionError> {
     let (batches, bytes) = match read_offsets(&queue.replica, &offsets, room, settings.reach) {
@@ -65,7 +65,7 @@ pub(super) fn deliver(
     let acquired = queue.change(settings, |records| {
         records.acquire(
             member_id,
-            wish,
+            limits,
             (offsets.start, batches.as_slice()),
             queue.now_ms(),
             &settings.limits,

@@ -303,20 +303,20 @@ impl Session {
         }
         let first = handles.partition_point(|(id, ..)| Some(*id) <= state.last_served);
         handles.rotate_left(first);
-        let (mut wish, mut room) = (params.wish, ByteBudget { bytes: params.max_bytes, is_empty: true });
+        let (mut limits, mut room) = (params.wish, ByteBudget { bytes: params.max_bytes, is_empty: true });
         let (mut has_missed, mut last_served) = (false, state.last_served);
         for (id, handle, _) in handles {
-            if wish.max_records <= 0 || room.bytes == 0 {
+            if limits.max_records <= 0 || room.bytes == 0 {
                 break;
             }
-            let Some(offsets) = handle.offsets_to_read(&self.wake, &wish, &settings) else { continue };
-            match deliver(&handle.queue, &self.member_id, (offsets, room), &wish, &settings) {
+            let Some(offsets) = handle.offsets_to_read(&self.wake, &limits, &settings) else { continue };
+            match deliver(&handle.queue, &self.member_id, (offsets, room), &limits, &settings) {
                 Ok(None) => {}
                 Ok(Some(delivery)) if delivery.acquired.is_empty() => has_missed = true,
                 Ok(Some(delivery)) => {
                     let count = delivery.acquired.iter().map(|acquired| records_in(&acquired.offsets)).sum();
                     queues.metrics.delivered.inc_by(count);
-                    wish.max_records = wish.max_records.saturating_sub_unsigned(count);
+                    limits.max_records = limits.max_records.saturating_sub_unsigned(count);
                     let bytes: usize = delivery.batches.iter().map(|batch| batch.len()).sum();
                     room = ByteBudget { bytes: room.bytes.saturating_sub(bytes), is_empty: false };
                     found.insert(id, Ok(delivery));
@@ -331,7 +331,7 @@ impl Session {
         }
         state.last_served = last_served;
         match (is_urgent, has_missed) {
-            (true, _) => FetchAttempt::Answer(state.answer(found)),
+            (true, _) => FetchAttempt::Answer(state.build_response(found)),
             (false, true) => FetchAttempt::Again,
             (false, false) => FetchAttempt::Wait,
         }
@@ -364,15 +364,15 @@ impl Session {
 impl State {
     /// Builds the fetch response from the per-partition results in `found`. Adds an empty result for each
     /// partition that is new in the session or has recovered from an error.
-    fn answer(&mut self, mut found: BTreeMap<PartitionId, Outcome>) -> Vec<(PartitionId, Outcome)> {
-        let mut answer = Vec::with_capacity(found.len());
+    fn build_response(&mut self, mut found: BTreeMap<PartitionId, Outcome>) -> Vec<(PartitionId, Outcome)> {
+        let mut response = Vec::with_capacity(found.len());
         for (id, entry) in self.entries.iter_mut().filter(|(_, entry)| entry.is_fetched) {
             let outcome = found.remove(id).or_else(|| (!entry.is_reported).then(|| Ok(Delivery::default())));
             entry.has_failed = matches!(outcome, Some(Err(_)));
             entry.is_reported = !entry.has_failed;
-            answer.extend(outcome.map(|outcome| (*id, outcome)));
+            response.extend(outcome.map(|outcome| (*id, outcome)));
         }
-        answer
+        response
     }
 }
 

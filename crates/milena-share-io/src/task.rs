@@ -98,7 +98,7 @@ async fn call_coordinator(queues: &Queues, queue: &Queue, request: &Request) -> 
                 let (group, partition) = (&*queue.key.group_id, queue.replica.name());
                 warn!(group, partition, %why, "the share coordinator is unavailable; share consumers are blocked until a retry succeeds");
             }
-            answer => return answer,
+            response => return response,
         }
     }
 }

@@ -58,7 +58,7 @@ pub struct Log {
     pub(crate) first_dirty: i64,
     snapshots: Snapshots,
     /// The `.cut` files, which hold data that recovery truncated.
-    set_aside: CutFiles,
+    cut_files: CutFiles,
     clock: RollClock,
     preallocation: Preallocation,
     /// Byte position in the active segment up to which the write of `leader-epoch-checkpoint` may be put off.

@@ -224,9 +224,9 @@ pub fn available_memory() -> Option<usize> {
 
 /// Reads a kernel parameter with the `sysctl` command.
 fn sysctl(name: &str) -> Option<String> {
-    let asked = Command::new("/usr/sbin/sysctl").args(["-n", name]).output().ok()?;
-    let said = String::from_utf8(asked.stdout).ok()?;
-    asked.status.success().then(|| said.trim().to_owned())
+    let output = Command::new("/usr/sbin/sysctl").args(["-n", name]).output().ok()?;
+    let said = String::from_utf8(output.stdout).ok()?;
+    output.status.success().then(|| said.trim().to_owned())
 }
 
 /// A handle through which other threads can query the state of a thread.

@@ -123,8 +123,8 @@ mod tests {
         change(|levels| *levels = parse("a=debug").unwrap());
         assert_eq!(debugged(), [true, false, false]);
         assert!(enabled!(target: "new::inner", Level::DEBUG));
-        let shown = ["a::b", "a::quiet", "c"].map(|module| level_of(&in_force(), module));
-        assert_eq!(shown, [LevelFilter::DEBUG, LevelFilter::OFF, LevelFilter::INFO]);
+        let effective = ["a::b", "a::quiet", "c"].map(|module| level_of(&in_force(), module));
+        assert_eq!(effective, [LevelFilter::DEBUG, LevelFilter::OFF, LevelFilter::INFO]);
         change(Levels::clear);
         assert_eq!(debugged(), [false; 3]);
         assert!(enabled!(target: "c", Level::INFO) && parse("a=loud").is_err());

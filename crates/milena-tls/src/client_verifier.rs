@@ -63,19 +63,19 @@ impl ClientCertVerifier for ClientVerifier {
 
     fn verify_client_cert(
         &self,
-        shown: &CertificateDer<'_>,
+        certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let refused = match &self.webpki {
-            Some(webpki) => match webpki.verify_client_cert(shown, intermediates, now) {
+            Some(webpki) => match webpki.verify_client_cert(certificate, intermediates, now) {
                 Ok(verified) => return Ok(verified),
                 Err(refused) => Some(refused),
             },
             None => None,
         };
         let seconds = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-        match check_client(shown, &self.trusted, seconds) {
+        match check_client(certificate, &self.trusted, seconds) {
             Ok(()) => Ok(ClientCertVerified::assertion()),
             Err(why) => Err(clearer_error(refused, why)),
         }
@@ -84,19 +84,19 @@ impl ClientCertVerifier for ClientVerifier {
     fn verify_tls12_signature(
         &self,
         message: &[u8],
-        shown: &CertificateDer<'_>,
+        certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        check_signature_12(message, shown, signature, &self.algorithms)
+        check_signature_12(message, certificate, signature, &self.algorithms)
     }
 
     fn verify_tls13_signature(
         &self,
         message: &[u8],
-        shown: &CertificateDer<'_>,
+        certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        check_signature_13(message, shown, signature, &self.algorithms)
+        check_signature_13(message, certificate, signature, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -122,13 +122,13 @@ mod tests {
         authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let carol = plain.signed_by(&bobs, &Issuer::new(authority.clone(), &others)).unwrap().der().clone();
         let authority = authority.self_signed(&others).unwrap().der().clone();
-        let takes = |trusted: &[&CertificateDer<'static>], shown: &CertificateDer<'static>| {
+        let takes = |trusted: &[&CertificateDer<'static>], certificate: &CertificateDer<'static>| {
             let trusted: Vec<_> = trusted.iter().map(|one| (*one).clone()).collect();
             let mut roots = RootCertStore::empty();
             trusted.iter().for_each(|one| roots.add(one.clone()).unwrap());
             let clients = ClientVerifier::new(trusted, &roots, provider()).unwrap();
             assert_eq!(clients.root_hint_subjects().len(), roots.len());
-            clients.verify_client_cert(shown, &[], UnixTime::now()).is_ok()
+            clients.verify_client_cert(certificate, &[], UnixTime::now()).is_ok()
         };
         assert!(takes(&[&alice], &alice) && takes(&[&authority, &alice], &alice));
         assert!(!takes(&[&alice], &bob) && !takes(&[&authority, &alice], &bob));

@@ -47,30 +47,30 @@ fn ends_with_records(
 struct End {
     session: Session,
     arrives: Vec<u8>,
-    shown: usize,
+    received: usize,
     plaintext: Vec<u8>,
     state: State,
 }
 
 impl End {
     fn new(session: Session) -> End {
-        End { session, arrives: Vec::new(), shown: 0, plaintext: Vec::new(), state: State::Handshake }
+        End { session, arrives: Vec::new(), received: 0, plaintext: Vec::new(), state: State::Handshake }
     }
 
     /// Delivers `bytes` more bytes to the session and returns its output.
     fn take(&mut self, bytes: usize) -> Buffer {
-        let mut answer = Buffer::default();
-        self.shown = (self.shown + bytes).min(self.arrives.len());
+        let mut response = Buffer::default();
+        self.received = (self.received + bytes).min(self.arrives.len());
         let plaintext = &mut self.plaintext;
         let received = self.session.receive(
-            &mut self.arrives[..self.shown],
+            &mut self.arrives[..self.received],
             |plain| plaintext.extend_from_slice(plain),
-            &mut answer,
+            &mut response,
         );
         self.arrives.drain(..received.used);
-        self.shown -= received.used;
+        self.received -= received.used;
         self.state = received.state.unwrap();
-        answer
+        response
     }
 }
 
@@ -97,16 +97,16 @@ proptest! {
                 let bytes: Vec<u8> = (0..length).map(|at| u8::try_from((at * 7 + number) % 251).unwrap()).collect();
                 let (from, to) = if from { (0, 1) } else { (1, 0) };
                 let mut sent = Buffer::default();
-                let End { session, arrives, shown, .. } = &mut ends[from];
-                session.send(&mut arrives[..*shown], &bytes, &mut sent).unwrap();
+                let End { session, arrives, received, .. } = &mut ends[from];
+                session.send(&mut arrives[..*received], &bytes, &mut sent).unwrap();
                 ends[to].arrives.extend_from_slice(sent.filled());
                 wanted[to].extend_from_slice(&bytes);
             } else if open && ends.iter().all(|end| end.arrives.is_empty()) {
                 break;
             }
             for (to, other) in [(0, 1), (1, 0)] {
-                let answer = ends[to].take(pieces.next().unwrap());
-                ends[other].arrives.extend_from_slice(answer.filled());
+                let response = ends[to].take(pieces.next().unwrap());
+                ends[other].arrives.extend_from_slice(response.filled());
             }
         }
         prop_assert!(ends[0].plaintext == wanted[0] && ends[1].plaintext == wanted[1]);
@@ -120,8 +120,8 @@ fn opened() -> [End; 2] {
     let mut ends = [End::new(client), End::new(server)];
     while ends.iter().any(|end| end.state != State::Open || !end.arrives.is_empty()) {
         for (to, other) in [(0, 1), (1, 0)] {
-            let answer = ends[to].take(usize::MAX / 2);
-            ends[other].arrives.extend_from_slice(answer.filled());
+            let response = ends[to].take(usize::MAX / 2);
+            ends[other].arrives.extend_from_slice(response.filled());
         }
     }
     ends
@@ -180,9 +180,9 @@ fn send_works_while_a_handshake_message_is_partially_received() {
     let ticket = server.take(usize::MAX / 2);
     client.arrives.extend_from_slice(ticket.filled());
     client.take(record_length(ticket.filled()).unwrap());
-    assert!(client.shown > 0 && client.state == State::Open);
+    assert!(client.received > 0 && client.state == State::Open);
     let mut sent = Buffer::default();
-    client.session.send(&mut client.arrives[..client.shown], b"meanwhile", &mut sent).unwrap();
+    client.session.send(&mut client.arrives[..client.received], b"meanwhile", &mut sent).unwrap();
     server.arrives.extend_from_slice(sent.filled());
     server.take(usize::MAX / 2);
     client.take(usize::MAX / 2);

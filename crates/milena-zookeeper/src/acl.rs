@@ -96,14 +96,14 @@ pub fn identify(scheme: &str, credentials: &[u8]) -> Result<Id, Code> {
 /// # Errors
 /// Returns `InvalidAcl` if the ACL is empty, has more than [`MAX_ENTRIES`] entries, or has an invalid
 /// identity.
-pub fn resolve(asked: Vec<Acl>, client: &[Id]) -> Result<Vec<Acl>, Code> {
+pub fn resolve(requested: Vec<Acl>, client: &[Id]) -> Result<Vec<Acl>, Code> {
     let mut resolved: Vec<Acl> = Vec::new();
     let mut add = |acl: Acl| {
         if resolved.len() <= MAX_ENTRIES && !resolved.contains(&acl) {
             resolved.push(acl);
         }
     };
-    for acl in asked {
+    for acl in requested {
         match (acl.id.scheme.as_str(), acl.id.id.as_str()) {
             ("world", "anyone") => add(acl),
             ("digest", id) if id.split(':').count() == 2 => add(acl),

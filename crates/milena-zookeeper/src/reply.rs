@@ -93,7 +93,7 @@ impl Step {
 }
 
 /// Encodes a response. `zxid` is the ID of the latest transaction.
-pub fn answer(xid: i32, zxid: i64, outcome: &Result<Reply, Code>) -> Bytes {
+pub fn encode_response(xid: i32, zxid: i64, outcome: &Result<Reply, Code>) -> Bytes {
     let mut frame = Frame::new();
     frame.int(xid).long(zxid);
     match outcome {

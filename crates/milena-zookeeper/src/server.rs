@@ -155,23 +155,23 @@ impl<C: Cluster> Server<C> {
         password: [u8; 16],
         now: Now,
     ) -> Result<(), Malformed> {
-        let asked = Connect::read(frame)?;
-        let id = match asked.session {
-            0 => self.sessions.begin(asked.timeout_ms, password, now.uptime),
-            id => self.sessions.resume(id, asked.password, asked.timeout_ms, now.uptime).map(|_| id),
+        let request = Connect::read(frame)?;
+        let id = match request.session {
+            0 => self.sessions.begin(request.timeout_ms, password, now.uptime),
+            id => self.sessions.resume(id, request.password, request.timeout_ms, now.uptime).map(|_| id),
         };
         self.counts.received += 1;
         let Some((id, session)) = id.and_then(|id| Some((id, self.sessions.get_mut(id)?))) else {
             // The client gets no session. If it tried to resume one, tell it that the session has expired. If
             // it asked for a new one, the session limit is reached, so just close the connection and let it
             // retry.
-            if asked.session != 0 {
-                self.output.push(Output::Send(connection, reply::connected(None, asked.knows_read_only)));
+            if request.session != 0 {
+                self.output.push(Output::Send(connection, reply::connected(None, request.knows_read_only)));
             }
             self.output.push(Output::Close(connection));
             return Ok(());
         };
-        let told = (id, session.timeout, session.password);
+        let granted = (id, session.timeout, session.password);
         if let Some(former) = session.connection.replace(connection) {
             self.connections.remove(&former);
             self.watches.end(former);
@@ -179,7 +179,7 @@ impl<C: Cluster> Server<C> {
         }
         let client = Connection { session: id, ends, received: 1, sent: 0, names: Vec::new() };
         self.connections.insert(connection, client);
-        self.send(connection, reply::connected(Some(told), asked.knows_read_only));
+        self.send(connection, reply::connected(Some(granted), request.knows_read_only));
         Ok(())
     }
 
@@ -215,9 +215,9 @@ impl<C: Cluster> Server<C> {
             _ => false,
         };
         match self.handle(&requester, request, now) {
-            Ok(Outcome::Wait(wish, wants)) => {
+            Ok(Outcome::Wait(change, wants)) => {
                 let (xid, since) = (head.xid, now.uptime);
-                return Ok(Some(PendingRequest { wish, connection, xid, path, wants, since }));
+                return Ok(Some(PendingRequest { wish: change, connection, xid, path, wants, since }));
             }
             Ok(Outcome::Reply(reply)) => self.reply(connection, head.xid, &Ok(reply)),
             Err(code) => self.reply(connection, head.xid, &Err(code)),
@@ -232,22 +232,22 @@ impl<C: Cluster> Server<C> {
 
     /// Responds to a request that was waiting for a cluster change. On success, the server's metadata
     /// snapshot must already include the change.
-    pub fn answer(&mut self, asked: PendingRequest, outcome: Result<(), Code>, now: Now) {
-        let waited = now.uptime.saturating_sub(asked.since);
+    pub fn answer(&mut self, request: PendingRequest, outcome: Result<(), Code>, now: Now) {
+        let waited = now.uptime.saturating_sub(request.since);
         self.counts.answers = self.counts.answers.saturating_add(1);
         self.counts.waited = self.counts.waited.saturating_add(waited);
         self.counts.slowest = self.counts.slowest.max(waited);
-        if let ClusterChange::CreateTopic(name, ..) = &asked.wish {
+        if let ClusterChange::CreateTopic(name, ..) = &request.wish {
             self.drafts.forget(name);
         }
-        let Some(ends) = self.connections.get(&asked.connection).map(|client| client.ends) else { return };
-        let stat = || self.node(&asked.path, &ends).map(|(_, stat)| stat).unwrap_or_default();
-        let reply = match asked.wants {
-            ResponseKind::Path => Reply::Path(Arc::from(asked.path.as_str()), None),
-            ResponseKind::PathAndStat => Reply::Path(Arc::from(asked.path.as_str()), Some(stat())),
+        let Some(ends) = self.connections.get(&request.connection).map(|client| client.ends) else { return };
+        let stat = || self.node(&request.path, &ends).map(|(_, stat)| stat).unwrap_or_default();
+        let reply = match request.wants {
+            ResponseKind::Path => Reply::Path(Arc::from(request.path.as_str()), None),
+            ResponseKind::PathAndStat => Reply::Path(Arc::from(request.path.as_str()), Some(stat())),
             ResponseKind::Stat => Reply::Stat(stat()),
         };
-        self.reply(asked.connection, asked.xid, &outcome.map(|()| reply));
+        self.reply(request.connection, request.xid, &outcome.map(|()| reply));
     }
 
     /// Returns the current metadata snapshot.
@@ -378,7 +378,7 @@ impl<C: Cluster> Server<C> {
     }
 
     fn reply(&mut self, connection: ConnectionId, xid: i32, outcome: &Result<Reply, Code>) {
-        self.send(connection, reply::answer(xid, self.zxid, outcome));
+        self.send(connection, reply::encode_response(xid, self.zxid, outcome));
     }
 
     fn send(&mut self, connection: ConnectionId, frame: Bytes) {

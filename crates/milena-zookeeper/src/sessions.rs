@@ -95,8 +95,8 @@ impl Session {
     }
 }
 
-fn timeout(asked_ms: i32) -> Duration {
-    Duration::from_millis(u64::try_from(asked_ms).unwrap_or_default()).clamp(TIMEOUTS.0, TIMEOUTS.1)
+fn timeout(requested_ms: i32) -> Duration {
+    Duration::from_millis(u64::try_from(requested_ms).unwrap_or_default()).clamp(TIMEOUTS.0, TIMEOUTS.1)
 }
 
 #[cfg(test)]

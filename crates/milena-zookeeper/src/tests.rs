@@ -51,7 +51,7 @@ fn ephemeral_nodes_are_deleted_when_the_session_ends() {
     assert_eq!(harness.heard(2), [event(DELETED, "/lock/n-0000000000"), event(CHILDREN, "/lock")]);
     assert_eq!(harness.heard(3), [Received::Closed]);
     assert_eq!(harness.connect(5, first), NEW, "the session has expired");
-    assert_eq!(harness.ask(2, -11, |_| ()), Ok(vec![]));
+    assert_eq!(harness.call(2, -11, |_| ()), Ok(vec![]));
     assert_eq!(harness.heard(2), [Received::Closed]);
 }
 
@@ -65,13 +65,13 @@ fn a_session_moves_to_its_new_connection() {
     assert_eq!(harness.connect(2, session), session);
     assert_eq!(harness.heard(1), [Received::Closed]);
     harness
-        .ask(2, 5, |frame| {
+        .call(2, 5, |frame| {
             frame.text("/a").buffer(None).int(-1);
         })
         .unwrap();
     assert_eq!(harness.heard(2), [], "watches belong to the connection");
     harness
-        .ask(2, 101, |frame| {
+        .call(2, 101, |frame| {
             frame.long(seen);
             for paths in [&["/a", "/gone"][..], &["/a", "/later"], &["/", "/brokers/ids"]] {
                 frame.list(paths, |frame, path| {
@@ -95,7 +95,7 @@ fn transactions_are_atomic() {
     };
     let mut transaction = |version: i32| {
         harness
-            .ask(1, 14, |frame| {
+            .call(1, 14, |frame| {
                 step(frame, 1);
                 create(frame, "/t", b"1", 0);
                 step(frame, 13);
@@ -161,7 +161,7 @@ fn generated_nodes_match_kafka() {
     for (path, data) in expected {
         assert_eq!(harness.data(1, path, false).unwrap(), data, "{path}");
         assert_eq!(
-            harness.ask(1, 2, |frame| {
+            harness.call(1, 2, |frame| {
                 frame.text(path).int(-1);
             }),
             Err(-102),
@@ -205,18 +205,18 @@ fn writes_to_kafka_nodes_request_cluster_changes() {
     let set = |frame: &mut Frame, path: &str, data: &[u8]| {
         frame.text(path).buffer(Some(data)).int(-1);
     };
-    assert_eq!(harness.ask(1, 5, |frame| set(frame, "/config/topics/new", compact)), Err(-101));
-    harness.ask(1, 1, |frame| create(frame, "/config/topics/new", compact, 0)).unwrap();
+    assert_eq!(harness.call(1, 5, |frame| set(frame, "/config/topics/new", compact)), Err(-101));
+    harness.call(1, 1, |frame| create(frame, "/config/topics/new", compact, 0)).unwrap();
     assert_eq!(harness.data(1, "/config/topics/new", false).unwrap().as_bytes(), compact);
     let two: Assignment = [(0, vec![1]), (1, vec![2])].into();
     let assignment = br#"{"version":1,"partitions":{"1":[2],"0":[1]}}"#;
     let wanted = ClusterChange::CreateTopic("new".to_owned(), two.clone(), config.clone());
-    let made = harness.ask_and(
+    let made = harness.call_and(
         1,
         1,
         |frame| create(frame, "/brokers/topics/new", assignment, 0),
-        |server, wish| {
-            assert_eq!(*wish, wanted);
+        |server, change| {
+            assert_eq!(*change, wanted);
             let mut after = two_brokers();
             after.topics.insert("new".to_owned(), (vec![partition(0); 2], config.clone()));
             server.show(after, &BTreeSet::from(["new"]));
@@ -238,8 +238,8 @@ fn writes_to_kafka_nodes_request_cluster_changes() {
             1 => create(frame, path, data, 0),
             _ => set(frame, path, data),
         };
-        let refused = harness.ask_and(1, kind, write, |_, wish| {
-            assert_eq!(*wish, wanted);
+        let refused = harness.call_and(1, kind, write, |_, change| {
+            assert_eq!(*change, wanted);
             Err(Code::SystemError)
         });
         assert_eq!(refused, Err(-1), "{path}");
@@ -254,10 +254,10 @@ fn writes_to_kafka_nodes_request_cluster_changes() {
         ("/config/topics/sample", &[0xff; 9]),
     ];
     for (path, data) in wrong {
-        assert_eq!(harness.ask(1, 5, |frame| set(frame, path, data)), Err(-8), "{path}");
+        assert_eq!(harness.call(1, 5, |frame| set(frame, path, data)), Err(-8), "{path}");
     }
     let nonsense = br#"{"version":1,"config":{"nonsense":"1"}}"#;
-    assert_eq!(harness.ask(1, 1, |frame| create(frame, "/config/topics/other", nonsense, 0)), Err(-8));
+    assert_eq!(harness.call(1, 1, |frame| create(frame, "/config/topics/other", nonsense, 0)), Err(-8));
 }
 
 #[test]
@@ -270,7 +270,7 @@ fn metadata_changes_trigger_watches() {
     harness.data(1, state, true).unwrap();
     harness.data(1, "/config/topics/sample", true).unwrap();
     assert_eq!(
-        harness.ask(1, 3, |frame| {
+        harness.call(1, 3, |frame| {
             frame.text("/brokers/topics/new").bool(true);
         }),
         Err(-101)
@@ -295,7 +295,7 @@ fn version_is_derived_from_the_data() {
     harness.connect(1, NEW);
     let mut version = || {
         let stat = harness
-            .ask(1, 3, |frame| {
+            .call(1, 3, |frame| {
                 frame.text("/config/topics/sample").bool(false);
             })
             .unwrap();
@@ -308,8 +308,8 @@ fn version_is_derived_from_the_data() {
             frame.text("/config/topics/sample").buffer(Some(br#"{"version":1,"config":{}}"#)).int(version);
         }
     };
-    assert_eq!(harness.ask(1, 5, set(before ^ 1)), Err(-103));
-    assert!(harness.ask_and(1, 5, set(before), |_, _| Ok(())).is_ok());
+    assert_eq!(harness.call(1, 5, set(before ^ 1)), Err(-103));
+    assert!(harness.call_and(1, 5, set(before), |_, _| Ok(())).is_ok());
 }
 
 #[test]
@@ -319,13 +319,13 @@ fn sessions_nodes_and_watches_are_limited() {
     assert!(sessions[..5].iter().all(|id| *id != 0) && sessions[5] == 0, "{sessions:?}");
     let large = vec![b'x'; 300_000];
     let made: Vec<_> = (0..5)
-        .map(|number| harness.ask(1, 1, |frame| create(frame, &format!("/{number}"), &large, 0)))
+        .map(|number| harness.call(1, 1, |frame| create(frame, &format!("/{number}"), &large, 0)))
         .collect();
     assert!(made[..3].iter().all(Result::is_ok) && made[4] == Err(-1));
     let watched = (0..5000).find_map(|number| {
         let path = format!("/{number}{}", "w".repeat(200));
         harness
-            .ask(1, 3, |frame| {
+            .call(1, 3, |frame| {
                 frame.text(&path).bool(true);
             })
             .err()
@@ -340,10 +340,10 @@ fn four_letter_commands_are_supported() {
     harness.connect(1, NEW);
     let word = |word: &[u8; 4]| harness.server.word(*word);
     assert_eq!((word(b"ruok").as_deref(), word(&[0, 0, 0, 44])), (Some("imok"), None));
-    let told = word(b"srvr").unwrap();
+    let output = word(b"srvr").unwrap();
     assert!(
-        told.starts_with("Zookeeper version: 3.4.10-milena") && told.contains("\nMode: standalone\n"),
-        "{told}"
+        output.starts_with("Zookeeper version: 3.4.10-milena") && output.contains("\nMode: standalone\n"),
+        "{output}"
     );
     assert!(word(b"stat").unwrap().contains(" /127.0.0.1:40000[1]("));
     assert!(word(b"mntr").unwrap().contains("zk_num_alive_connections\t1\n"));
@@ -369,8 +369,8 @@ proptest! {
                 _ if kind == 1 => create(&mut frame, path, &noise, flags),
                 _ => { frame.text(path).int(flags - 2).int(0); }
             }
-            if let Ok(Some(asked)) = harness.server.receive(1, &frame.finish()[4..], now) {
-                harness.server.answer(asked, Err(Code::SystemError), now);
+            if let Ok(Some(request)) = harness.server.receive(1, &frame.finish()[4..], now) {
+                harness.server.answer(request, Err(Code::SystemError), now);
             }
         }
         let nodes = harness.server.tree.len();

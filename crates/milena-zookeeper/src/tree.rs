@@ -139,18 +139,18 @@ impl Tree {
     /// Returns the same error codes as ZooKeeper, or `SystemError` if a limit is reached.
     pub fn create(
         &mut self,
-        asked: &str,
+        requested: &str,
         data: Option<Bytes>,
         acl: Vec<Acl>,
         (owner, sequential): (i64, bool),
         change: Change<'_>,
     ) -> Result<Arc<str>, Code> {
-        let (parent, _) = path::split(asked);
+        let (parent, _) = path::split(requested);
         let above = self.nodes.get(parent).ok_or(Code::NoNode)?;
         acl::check(&above.content.acl, change.client, perms::CREATE)?;
         let path = match sequential {
-            true => numbered(asked, above.content.children_created),
-            false => Arc::from(asked),
+            true => numbered(requested, above.content.children_created),
+            false => Arc::from(requested),
         };
         path::check(&path)?;
         let acl = acl::resolve(acl, change.client)?;

@@ -71,15 +71,15 @@ impl Watches {
             Event::Children => &[WatchKind::Children],
             Event::Deleted => &[WatchKind::Data, WatchKind::Children],
         };
-        let mut told = BTreeSet::new();
+        let mut notified = BTreeSet::new();
         for of in all {
             let watch = (Arc::from(path), *of);
             for connection in self.by_path.remove(&watch).unwrap_or_default() {
                 self.forget(connection, &watch);
-                told.insert(connection);
+                notified.insert(connection);
             }
         }
-        told
+        notified
     }
 
     /// Removes all watches of a connection.

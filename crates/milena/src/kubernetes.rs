@@ -107,21 +107,23 @@ pub async fn find(mut properties: Properties, args: &Connect) -> Result<(Config,
     let listeners = cluster.spec.listeners.as_ref().unwrap_or(&plain);
     let listener = listener::choose(listeners, &mut properties, namespace)
         .map_err(|stop| stop.context(format_args!("KafkaCluster {found}")))?;
-    let shown = cluster.status.listeners.iter().find(|shown| shown.name == listener.name);
+    let reported = cluster.status.listeners.iter().find(|reported| reported.name == listener.name);
     let trusts = ["ssl.truststore.certificates", "ssl.truststore.location"];
-    if let Some(shown) = shown
-        && !shown.certificates.is_empty()
+    if let Some(reported) = reported
+        && !reported.certificates.is_empty()
         && trusts.iter().all(|name| properties.get(name).is_none())
     {
-        properties.set("ssl.truststore.certificates", shown.certificates.join("\n"));
+        properties.set("ssl.truststore.certificates", reported.certificates.join("\n"));
     }
     // Connect through the bootstrap Service only if this process runs in the same Kubernetes cluster as the
     // brokers. In another Kubernetes cluster, the Service's DNS name could lead to a different KafkaCluster
     // with the same name.
     if access.is_own_cluster() {
         let service = || format!("{name}-bootstrap.{namespace}.svc:{}", listener.port);
-        properties
-            .set("bootstrap.servers", shown.map_or_else(service, |shown| shown.bootstrap_servers.clone()));
+        properties.set(
+            "bootstrap.servers",
+            reported.map_or_else(service, |reported| reported.bootstrap_servers.clone()),
+        );
         return Ok((Config::from_properties(&properties)?, found));
     }
     // Skip hostname verification, because the broker's certificate does not list the name used for the

@@ -47,7 +47,6 @@ pub(crate) enum CommandError {
     CheckFailed,
 }
 
-/// The result of a command.
 pub(crate) type CommandResult = Result<(), CommandError>;
 
 impl CommandError {

@@ -59,9 +59,9 @@ impl Out {
     pub async fn closed(&self) {
         let is_closed = || {
             let stdout = io::stdout();
-            let mut asked = [PollFd::new(&stdout, PollFlags::empty())];
-            poll(&mut asked, Some(&Timespec::default())).is_ok()
-                && asked.iter().any(|it| it.revents().intersects(PollFlags::ERR | PollFlags::HUP))
+            let mut poll_fds = [PollFd::new(&stdout, PollFlags::empty())];
+            poll(&mut poll_fds, Some(&Timespec::default())).is_ok()
+                && poll_fds.iter().any(|it| it.revents().intersects(PollFlags::ERR | PollFlags::HUP))
         };
         while !is_closed() {
             sleep(CLOSED_OUTPUT_CHECK_INTERVAL).await;

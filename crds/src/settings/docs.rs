@@ -105,7 +105,7 @@ pub fn settings_page() -> String {
     page.push_str(GROUPS);
     GROUP_SETTINGS.iter().for_each(|setting| row(&mut page, setting, &from(setting)));
     page.push_str(BROKERS);
-    for setting in BROKER_SETTINGS.iter().filter(|setting| !is_shown_with_topics(setting)) {
+    for setting in BROKER_SETTINGS.iter().filter(|setting| !is_topic_default(setting)) {
         let changes = match setting.update {
             Update::Dynamic => "dynamic",
             Update::InObject => "spec",
@@ -133,7 +133,7 @@ pub fn settings_page() -> String {
 }
 
 /// Returns whether the broker config only supplies the default of a topic config.
-fn is_shown_with_topics(setting: &Setting) -> bool {
+fn is_topic_default(setting: &Setting) -> bool {
     let is_default_of =
         |topic: &Setting| setting.doc.starts_with(&format!("The default of {} for", topic.name));
     setting.update == Update::Dynamic && TOPIC_SETTINGS.iter().any(is_default_of)

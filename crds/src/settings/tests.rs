@@ -216,19 +216,19 @@ fn broker_config_lists_all_synonyms() {
     let start = config(&[("log.retention.hours", "7")]);
     let layers = [(Source::OneBroker, &own), (Source::AllBrokers, &all), (Source::Start, &start)]
         .map(|(source, config)| Layer { source, config });
-    let shown = |name: &str| -> Vec<(String, String, Source)> {
+    let described = |name: &str| -> Vec<(String, String, Source)> {
         let all = own_synonyms(broker_setting(name).unwrap(), &layers).into_iter();
         all.map(|one| (one.name.to_owned(), one.value.into_owned(), one.source)).collect()
     };
     let row = |name: &str, value: &str, source| (name.to_owned(), value.to_owned(), source);
     let hours =
         [row("log.retention.hours", "7", Source::Start), row("log.retention.hours", "168", Source::Default)];
-    assert_eq!(shown("log.retention.hours"), hours);
+    assert_eq!(described("log.retention.hours"), hours);
     let first =
         [row("log.retention.ms", "5", Source::OneBroker), row("log.retention.ms", "6", Source::AllBrokers)];
-    assert_eq!(shown("log.retention.ms"), [first, hours].concat());
-    assert_eq!(shown("log.retention.minutes"), []);
-    assert_eq!(shown("log.segment.bytes"), [row("log.segment.bytes", "1073741824", Source::Default)]);
+    assert_eq!(described("log.retention.ms"), [first, hours].concat());
+    assert_eq!(described("log.retention.minutes"), []);
+    assert_eq!(described("log.segment.bytes"), [row("log.segment.bytes", "1073741824", Source::Default)]);
 }
 
 const SESSION: &str = "consumer.session.timeout.ms";

@@ -21,12 +21,12 @@ async fn api_server_accepts_valid_and_rejects_invalid_objects() {
     plane.install().await;
     let mut wrong = Vec::new();
     for case in cases::CASES {
-        let answer = apply(&plane.client, case.kind, case.name, case.spec).await;
-        match (case.refused, answer) {
+        let response = apply(&plane.client, case.kind, case.name, case.spec).await;
+        match (case.refused, response) {
             (None, Ok(_)) => {}
             (Some(message), Err(error)) if error.contains(message) => {}
-            (expected, answer) => {
-                wrong.push(format!("{} {}: expected {expected:?}, found {answer:?}", case.name, case.spec));
+            (expected, response) => {
+                wrong.push(format!("{} {}: expected {expected:?}, found {response:?}", case.name, case.spec));
             }
         }
     }

@@ -149,7 +149,7 @@ pub enum Event {
         reached: IpAddr,
         /// Channel for the response to the requesting container: its broker ID, or the reason for rejecting
         /// it.
-        answer: oneshot::Sender<Result<i32, String>>,
+        reply: oneshot::Sender<Result<i32, String>>,
     },
     /// Another container of the cluster has disconnected after it had asked this container to run its broker.
     /// Holds that broker's ID.
@@ -253,12 +253,14 @@ async fn handle_requests_without_broker(plan: &Plan, happened: &mut mpsc::Unboun
         let Event::ControlRequest(order) = event else { continue };
         match order.text.as_str() {
             "stop" => {
-                order.answer(Ok(String::new()));
+                order.respond(Ok(String::new()));
                 // Yield so that the response is sent before the container exits.
                 return tokio::task::yield_now().await;
             }
-            "address" if !plan.listeners.is_empty() => order.answer(unauthenticated_address(&plan.listeners)),
-            _ => order.answer(Err("no broker runs in this container".to_owned())),
+            "address" if !plan.listeners.is_empty() => {
+                order.respond(unauthenticated_address(&plan.listeners))
+            }
+            _ => order.respond(Err("no broker runs in this container".to_owned())),
         }
     }
 }

@@ -260,8 +260,8 @@ fn dead_broker_is_marked_once_per_epoch() {
     let mut brokers = running();
     assert!(brokers.unmarked(SECOND).is_empty());
     brokers.apply_exit(0, 1, SECOND);
-    let told: Vec<_> = brokers.unmarked(SECOND).into_iter().map(|one| (one.broker, one.epoch)).collect();
-    assert_eq!(told, [(0, 1)]);
+    let reported: Vec<_> = brokers.unmarked(SECOND).into_iter().map(|one| (one.broker, one.epoch)).collect();
+    assert_eq!(reported, [(0, 1)]);
     let mut noted = lease(0, 1, 0);
     noted.metadata.annotations.get_or_insert_default().insert("milena.dev/believed-dead".into(), "1".into());
     brokers.apply_lease("demo", &noted, true, SECOND);
@@ -367,21 +367,21 @@ fn operator_key_is_published_once_per_epoch() {
     let mut brokers = running();
     let missing_key = |broker, epoch| vec![MissingOperatorKey { broker, epoch }];
     assert_eq!(brokers.lacking_operator_key(mine), missing_key(0, 1));
-    let told = |epoch: i32, key, life: i32| {
+    let reported = |epoch: i32, key, life: i32| {
         let mut lease = lease(0, epoch, 1);
         let note = operator_annotation(key, life);
         lease.metadata.annotations.as_mut().unwrap().insert("milena.dev/operator-key".to_owned(), note);
         lease
     };
-    brokers.apply_lease("demo", &told(1, other, 1), true, SECOND);
+    brokers.apply_lease("demo", &reported(1, other, 1), true, SECOND);
     assert_eq!(
         brokers.lacking_operator_key(mine),
         missing_key(0, 1),
         "another replica was the leader before"
     );
-    assert!(brokers.apply_lease("demo", &told(1, mine, 1), true, SECOND));
+    assert!(brokers.apply_lease("demo", &reported(1, mine, 1), true, SECOND));
     assert_eq!(brokers.lacking_operator_key(mine), []);
-    brokers.apply_lease("demo", &told(2, mine, 1), true, SECOND);
+    brokers.apply_lease("demo", &reported(2, mine, 1), true, SECOND);
     assert_eq!(brokers.lacking_operator_key(mine), missing_key(0, 2), "the broker has restarted");
     let mut released = lease(0, 2, 2);
     released.spec.as_mut().unwrap().holder_identity = None;

@@ -88,8 +88,11 @@ pub fn build(
         .pods
         .iter()
         .map(|(broker, pod)| to_dynamic(network::broker_service(cluster, *broker, pod)));
-    let zookeeper =
-        cluster.spec.zookeeper.as_ref().map(|asked| to_dynamic(network::zookeeper_service(cluster, asked)));
+    let zookeeper = cluster
+        .spec
+        .zookeeper
+        .as_ref()
+        .map(|requested| to_dynamic(network::zookeeper_service(cluster, requested)));
     let for_listeners =
         served.map(|served| listener_objects(cluster, served)).transpose()?.unwrap_or_default();
     before

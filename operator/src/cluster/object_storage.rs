@@ -148,19 +148,19 @@ mod tests {
     #[test]
     fn condition_reports_first_failing_broker() {
         let cluster = KafkaCluster::new("demo", spec(json!({ "objectStorage": { "url": "s3://b/p" } })));
-        let told = |reported: &[(i32, &str)]| {
+        let response = |reported: &[(i32, &str)]| {
             let reported = reported.iter().map(|(id, text)| (*id, (*text).to_owned())).collect();
             let Condition { status, reason, message, .. } = condition(&cluster, &reported).unwrap();
             format!("{status} {reason} {message}")
         };
-        assert!(told(&[]).starts_with("Unknown Waiting"));
+        assert!(response(&[]).starts_with("Unknown Waiting"));
         assert_eq!(
-            told(&[(0, "Ready"), (7, "Denied: of a broker that has left")]),
+            response(&[(0, "Ready"), (7, "Denied: of a broker that has left")]),
             "True Ready brokers write to s3://b/p"
         );
         let two = [(0, "Ready"), (1, "Denied: 403: no"), (2, "Behind: 1 GiB")];
-        assert_eq!(told(&two), "False Denied broker 1 (and 1 more): 403: no");
-        assert_eq!(told(&[(0, "no reason: at all")]), "False Failing broker 0: no reason: at all");
+        assert_eq!(response(&two), "False Denied broker 1 (and 1 more): 403: no");
+        assert_eq!(response(&[(0, "no reason: at all")]), "False Failing broker 0: no reason: at all");
         assert_eq!(condition(&KafkaCluster::new("demo", spec(json!({}))), &BTreeMap::new()), None);
     }
 

@@ -41,10 +41,10 @@ impl Replacement {
     /// message `why`.
     pub fn before(cluster: &KafkaCluster, why: &str) -> Self {
         let is_lost = stored_replacement(cluster).is_some_and(|known| known.lost_node.is_some());
-        let asked = is_lost || cluster.annotations().contains_key(names::REPLACE_BROKERS);
+        let requested = is_lost || cluster.annotations().contains_key(names::REPLACE_BROKERS);
         Self {
             replacing: stored_replacement(cluster),
-            progress: asked.then(|| ("ReplaceBlocked", why.to_owned())),
+            progress: requested.then(|| ("ReplaceBlocked", why.to_owned())),
         }
     }
 
@@ -83,11 +83,11 @@ pub async fn step(
     {
         return Ok(Replacement::new(known, "UnknownBrokers", message));
     }
-    let asked: Vec<i32> =
+    let requested: Vec<i32> =
         text.iter().flat_map(|text| text.split(',')).filter_map(|one| plain(one).parse().ok()).collect();
     // Finish the current replacement before starting another.
-    let known = known.filter(|known| asked.contains(&known.broker) || known.lost_node.is_some());
-    let next = lost.iter().map(|(broker, _)| *broker).chain(asked.iter().copied());
+    let known = known.filter(|known| requested.contains(&known.broker) || known.lost_node.is_some());
+    let next = lost.iter().map(|(broker, _)| *broker).chain(requested.iter().copied());
     let mut all = known.iter().map(|known| known.broker).chain(next);
     let Some((broker, pod)) = all.find_map(|broker| Some((broker, resolved.pools.pods.get(&broker)?))) else {
         return Ok(Replacement::default());
@@ -100,7 +100,7 @@ pub async fn step(
     let has_old_claims = |known: &Replacing| claims.iter().any(|claim| known.claims.contains(&claim.uid));
     let known =
         known.filter(|known| known.broker == broker && (lost_node.is_none() || has_old_claims(known)));
-    if lost_node.is_none() && !asked.contains(&broker) && known.as_ref().is_none_or(has_old_claims) {
+    if lost_node.is_none() && !requested.contains(&broker) && known.as_ref().is_none_or(has_old_claims) {
         return Ok(Replacement::default());
     }
     let step = handle.state().controller.replace(broker, known.as_ref(), claims, lost_node);
@@ -135,7 +135,7 @@ pub async fn step(
             Ok(Replacement::new(known, "CatchingUp", message))
         }
         Step::Done => {
-            if let Some(text) = text.filter(|_| asked.contains(&broker)) {
+            if let Some(text) = text.filter(|_| requested.contains(&broker)) {
                 remove_from_annotation(handle, context, &cluster, text, broker).await?;
             }
             let note = format!("broker {broker} runs on new volumes, and all its replicas are in sync");

@@ -126,9 +126,9 @@ pub async fn report(
     let mut got = with_timeout(api.patch_status(&handle.name.1, &parameters, &patch)).await?;
     got.managed_fields_mut().clear();
     handle.state().apply_status_response(got.with_open_requests());
-    for (type_, news) in events::changed_conditions(&cluster, &wanted) {
-        let message = news.message.clone();
-        context.publish_event(&cluster.object_ref(&()), type_, &news.reason, "Reconcile", message).await;
+    for (type_, changed) in events::changed_conditions(&cluster, &wanted) {
+        let message = changed.message.clone();
+        context.publish_event(&cluster.object_ref(&()), type_, &changed.reason, "Reconcile", message).await;
     }
     if let Some(failure) = findings.pod_failure.as_ref().filter(|failure| !failure.is_refusal)
         && previous_condition(&cluster, READY).is_none_or(|before| !before.message.contains(&failure.message))
@@ -425,16 +425,15 @@ fn now() -> Time {
     Time(Timestamp::from_second(now.as_second()).unwrap_or(now))
 }
 
-/// Returns the `Balanced` condition.
 fn balanced_condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition> {
-    let standing = summary.balance.as_ref()?;
+    let status = summary.balance.as_ref()?;
     // After an operator leader change, keep the previous `Balanced` condition until the new leader has
     // received load measurements from the brokers.
-    if let Some(before) = previous_condition(cluster, BALANCED).filter(|_| standing.is_passing()) {
+    if let Some(before) = previous_condition(cluster, BALANCED).filter(|_| status.is_passing()) {
         return Some(condition(cluster, BALANCED, &before.status, &before.reason, before.message.clone()));
     }
-    let value = standing.is_even.map_or("Unknown", |is_even| if is_even { "True" } else { "False" });
-    Some(condition(cluster, BALANCED, value, standing.reason, standing.message.clone()))
+    let value = status.is_even.map_or("Unknown", |is_even| if is_even { "True" } else { "False" });
+    Some(condition(cluster, BALANCED, value, status.reason, status.message.clone()))
 }
 
 #[cfg(test)]

@@ -184,7 +184,7 @@ pub fn validate(
         check_group_id(id).and_then(|()| check_group_config(config, &spec.config)).map_err(wrong)?;
     }
     let mut resolved = spec.clone();
-    let refused = |asked: &ZooKeeper| ZooKeeper::refused(Some(asked), spec.listeners.as_deref()?);
+    let refused = |requested: &ZooKeeper| ZooKeeper::refused(Some(requested), spec.listeners.as_deref()?);
     let without_zookeeper = spec.zookeeper.as_ref().and_then(refused);
     if without_zookeeper.is_some() {
         resolved.zookeeper = None;

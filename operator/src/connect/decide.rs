@@ -234,9 +234,10 @@ pub fn next_step(inputs: &StepInputs<'_>) -> Option<Step> {
     let needs_stop = inputs.request.is_some_and(Request::needs_stop);
     let state = if needs_stop { ConnectorState::Stopped } else { inputs.state };
     let Some(running) = inputs.running else { return inputs.wanted.map(|_| Step::Create(state)) };
-    let shown = inputs.seen.map(|seen| seen.connector.state.as_str());
-    let may_ask = inputs.requested != Some(state) && shown.is_some_and(|shown| shown != state_name(state));
-    if state != ConnectorState::Running && may_ask {
+    let reported = inputs.seen.map(|seen| seen.connector.state.as_str());
+    let may_request =
+        inputs.requested != Some(state) && reported.is_some_and(|reported| reported != state_name(state));
+    if state != ConnectorState::Running && may_request {
         return Some(Step::SetState(state));
     }
     if inputs.wanted.is_some_and(|wanted| wanted != running) {
@@ -247,7 +248,7 @@ pub fn next_step(inputs: &StepInputs<'_>) -> Option<Step> {
         let may_begin = !needs_stop || is_configured && seen.is(ConnectorState::Stopped);
         return may_begin.then(|| Step::Execute(request.clone()));
     }
-    if may_ask && is_configured && matches!(shown, Some("PAUSED" | "STOPPED")) {
+    if may_request && is_configured && matches!(reported, Some("PAUSED" | "STOPPED")) {
         return Some(Step::SetState(state));
     }
     (state == ConnectorState::Running && inputs.is_restart_due && seen.has_failed())

@@ -88,8 +88,8 @@ fn explain_container(container: &ContainerStatus) -> Option<String> {
     }
     // The termination message is the tail of the log.
     let log = ended.message.as_deref().unwrap_or_default();
-    let is_told = |line: &&str| !line.starts_with('\t') && !line.trim().is_empty();
-    let mut lines = log.lines().filter(is_told);
+    let is_relevant = |line: &&str| !line.starts_with('\t') && !line.trim().is_empty();
+    let mut lines = log.lines().filter(is_relevant);
     let last = lines.clone().rfind(|line| line.contains("Exception")).or_else(|| lines.next_back());
     let last = last.map(|line| shorten(&without_package(line.trim_start_matches(CAUSE))));
     let last = last.unwrap_or_else(|| "see its log".to_owned());

@@ -24,8 +24,8 @@ pub async fn read(cluster: &Handle) -> BTreeMap<String, i64> {
         let to = SocketAddr::new(address.ip(), names::HTTP_PORT);
         timeout(METRICS_TIMEOUT, rest::send(to, Method::GET, "/metrics", None))
     });
-    let answers = futures::future::join_all(requested).await;
-    answers.iter().flatten().flatten().flat_map(|text| by_group(&String::from_utf8_lossy(text))).collect()
+    let responses = futures::future::join_all(requested).await;
+    responses.iter().flatten().flatten().flat_map(|text| by_group(&String::from_utf8_lossy(text))).collect()
 }
 
 /// Parses one broker's metrics and sums each group's lag over its topics.

@@ -16,8 +16,8 @@ impl ObservedLease {
     /// Returns when the Lease expires unless it is renewed. `default` is the duration of a Lease without
     /// `leaseDurationSeconds`.
     pub fn free_at(&self, default: Duration) -> Instant {
-        let asked = self.spec.lease_duration_seconds.and_then(|seconds| u64::try_from(seconds).ok());
-        self.since + asked.map_or(default, Duration::from_secs)
+        let requested = self.spec.lease_duration_seconds.and_then(|seconds| u64::try_from(seconds).ok());
+        self.since + requested.map_or(default, Duration::from_secs)
     }
 }
 

@@ -16,7 +16,6 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::brokers::{ConnectedBrokers, Process};
 use crate::identity::Identity;
 
-/// Connect timeout.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Delay after an inconclusive connection attempt.
 const PROBE_RETRY_DELAY: Duration = Duration::from_millis(250);
@@ -105,10 +104,10 @@ pub async fn keep_connected(
                 connected = true;
                 let begun = Instant::now();
                 match &auth {
-                    Some((identity, endpoint, shown)) => {
+                    Some((identity, endpoint, presented)) => {
                         match identity.authenticate(stream, process.0, *endpoint).await {
                             Ok(stream) => {
-                                let _held = shown.hold(process.0);
+                                let _held = presented.hold(process.0);
                                 until_closed(stream).await;
                             }
                             Err(error) => {

@@ -41,7 +41,7 @@ const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 0, 0xff, 0xff
 /// Probes the brokers of one cluster whose Lease renewal is overdue, until the cluster is gone. This is a
 /// separate task from leader elections, because that task is blocked while its writes to the API server hang.
 pub async fn probe_overdue_brokers(handle: Arc<Handle>, identity: Identity, clock: Clock) {
-    let (mut asked, mut probes) = (BTreeSet::new(), FuturesUnordered::new());
+    let (mut probed, mut probes) = (BTreeSet::new(), FuturesUnordered::new());
     let (handle, identity) = (&*handle, &identity);
     while !handle.is_closed() {
         let now = clock.now();
@@ -50,7 +50,7 @@ pub async fn probe_overdue_brokers(handle: Arc<Handle>, identity: Identity, cloc
             (state.brokers.begin_asking(now), state.brokers.next_overdue(now))
         };
         for (broker, process) in overdue {
-            if asked.insert(broker) {
+            if probed.insert(broker) {
                 probes.push(async move {
                     probe_broker(handle, identity, clock, broker, &process).await;
                     sleep(PROBE_INTERVAL).await;
@@ -61,7 +61,7 @@ pub async fn probe_overdue_brokers(handle: Arc<Handle>, identity: Identity, cloc
         tokio::select! {
             () = sleep(next.map_or(LONGEST_WAIT, |next| next.saturating_sub(now))) => {}
             Some(broker) = probes.next() => {
-                asked.remove(&broker);
+                probed.remove(&broker);
             }
         }
     }
@@ -109,17 +109,17 @@ impl Liveness {
             let state = self.handle.state();
             (state.brokers.expired(now), state.brokers.is_suspicious(now))
         };
-        let standing: BTreeSet<ExitedProcess> =
+        let still_expired: BTreeSet<ExitedProcess> =
             expired.iter().map(|(id, process)| (*id, process.epoch)).collect();
-        self.confirmed.retain(|gone| standing.contains(gone));
+        self.confirmed.retain(|gone| still_expired.contains(gone));
         let new = expired
             .into_iter()
             .filter(|(id, process)| is_suspicious || !self.confirmed.contains(&(*id, process.epoch)));
         let all = new.map(|(id, process)| self.confirm_expired_lease(id, process, is_suspicious));
         let confirmed: Vec<Option<ExitedProcess>> = futures::future::join_all(all).await;
-        let is_answered = confirmed.iter().all(Option::is_some);
+        let has_response = confirmed.iter().all(Option::is_some);
         self.confirmed.extend(confirmed.into_iter().flatten());
-        is_answered
+        has_response
     }
 
     /// Reads a broker's Lease, bypassing the cache. `is_suspicious` means that several Leases expired
@@ -149,8 +149,8 @@ impl Liveness {
                 }
             }
         }
-        let is_unasked = self.handle.state().brokers.has_expired_unasked(id, self.clock.now());
-        if is_unasked {
+        let is_unprobed = self.handle.state().brokers.has_expired_unasked(id, self.clock.now());
+        if is_unprobed {
             probe_broker(&self.handle, &self.context.identity, self.clock, id, &process).await;
         }
         Some((id, process.epoch))

@@ -22,7 +22,7 @@ const INVALID_POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub struct Sources {
     secrets: BTreeMap<String, SecretData>,
     /// The names of the Secrets that were last read.
-    asked: BTreeSet<String>,
+    secret_names: BTreeSet<String>,
     read: Option<Instant>,
     has_errors: bool,
 }
@@ -41,7 +41,8 @@ impl Sources {
         let named: BTreeSet<String> =
             objects.iter().flat_map(|one| &one.spec.source.secrets).cloned().collect();
         let interval = if self.has_errors { INVALID_POLL_INTERVAL } else { POLL_INTERVAL };
-        if named != self.asked || is_stable && self.read.is_none_or(|read| read.elapsed() >= interval) {
+        if named != self.secret_names || is_stable && self.read.is_none_or(|read| read.elapsed() >= interval)
+        {
             let mut secrets = BTreeMap::new();
             for name in named.iter().filter(|name| is_name_of_secret(name)) {
                 if let Some(secret) = Secrets::new(context, namespace).get(name).await? {
@@ -49,7 +50,7 @@ impl Sources {
                     secrets.insert(name.clone(), data.collect());
                 }
             }
-            (self.secrets, self.asked, self.read) = (secrets, named, Some(Instant::now()));
+            (self.secrets, self.secret_names, self.read) = (secrets, named, Some(Instant::now()));
         }
         let wanted = |object: &Arc<KafkaMirror>| {
             let source = &object.spec.source;

@@ -20,8 +20,10 @@ pub fn settings(cluster: &KafkaCluster, user: &KafkaUser) -> Result<Settings, Re
             chosen => chosen,
         },
     };
-    let mut told = cluster.status.iter().flat_map(|status| &status.listeners);
-    let Some(told) = told.find(|told| listener.is_none_or(|listener| listener.name == told.name)) else {
+    let mut reported = cluster.status.iter().flat_map(|status| &status.listeners);
+    let Some(reported) =
+        reported.find(|reported| listener.is_none_or(|listener| listener.name == reported.name))
+    else {
         let message = "the KafkaCluster has no bootstrap address yet: see its conditions";
         return Err(Rejection::new("AddressUnknown", message.to_owned()));
     };
@@ -34,11 +36,11 @@ pub fn settings(cluster: &KafkaCluster, user: &KafkaUser) -> Result<Settings, Re
     };
     let transport = if listener.is_some_and(|listener| listener.tls) { "SSL" } else { "PLAINTEXT" };
     let sasl = if mechanism.is_some() { "SASL_" } else { "" };
-    settings.push(("bootstrap.servers", told.bootstrap_servers.clone()));
+    settings.push(("bootstrap.servers", reported.bootstrap_servers.clone()));
     settings.push(("security.protocol", format!("{sasl}{transport}")));
     settings.extend(mechanism.map(|mechanism| ("sasl.mechanism", mechanism.to_owned())));
-    settings.extend(told.token_endpoint.clone().map(|url| ("sasl.oauthbearer.token.endpoint.url", url)));
-    settings.extend((!told.certificates.is_empty()).then(|| ("ca.crt", told.certificates.concat())));
+    settings.extend(reported.token_endpoint.clone().map(|url| ("sasl.oauthbearer.token.endpoint.url", url)));
+    settings.extend((!reported.certificates.is_empty()).then(|| ("ca.crt", reported.certificates.concat())));
     let registry = cluster.status.as_ref().and_then(|status| status.schema_registry_url.clone());
     settings.extend(registry.map(|url| ("schema.registry.url", url)));
     Ok(settings)

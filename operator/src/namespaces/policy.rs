@@ -57,8 +57,9 @@ pub struct Policy {
 impl Policy {
     /// Creates a cluster's policy for an operator that watches `scope`.
     pub fn new(name: ObjectName, cluster: Option<Arc<KafkaCluster>>, scope: Scope) -> Self {
-        let asked = cluster.as_ref().and_then(|cluster| cluster.spec.namespaces.as_ref());
-        let selector = asked.map(|asked| Selector::try_from(asked.selector.clone()).map_err(|error| error.0));
+        let requested = cluster.as_ref().and_then(|cluster| cluster.spec.namespaces.as_ref());
+        let selector = requested
+            .map(|requested| Selector::try_from(requested.selector.clone()).map_err(|error| error.0));
         Self { name, cluster, selector, scope }
     }
 

@@ -299,8 +299,8 @@ fn merge(agreed: &KafkaTopicSpec, original: &KafkaTopicSpec, delegate: &KafkaTop
 /// Returns the pending one-time requests, such as elections or reassignments, in a KafkaTopic's annotations.
 /// A request is not pending if the status of the KafkaTopic or of its delegate lists it as handled.
 fn open_requests(object: &KafkaTopic, delegate: Option<&KafkaTopic>) -> Vec<(&'static str, String)> {
-    let asked = |name: &&str| Some(((*name).to_owned(), object.annotations().get(*name)?.clone()));
-    let mut open: BTreeMap<String, String> = REQUESTS.iter().filter_map(asked).collect();
+    let requested = |name: &&str| Some(((*name).to_owned(), object.annotations().get(*name)?.clone()));
+    let mut open: BTreeMap<String, String> = REQUESTS.iter().filter_map(requested).collect();
     for status in delegate.into_iter().chain([object]).filter_map(|topic| topic.status.as_ref()) {
         keep_open(&mut open, &status.carried_out);
     }
@@ -355,10 +355,10 @@ fn copy_status(inputs: &PlanInputs<'_>, original: &KafkaTopic, delegate: &KafkaT
         ..there
     };
     let partitions = status.partitions;
-    let shown =
+    let reported =
         KafkaTopic { metadata: original.metadata.clone(), spec: original.spec.clone(), status: Some(status) };
-    let differs = shown.unapplied_spec(partitions);
-    let mut status = shown.status?;
+    let differs = reported.unapplied_spec(partitions);
+    let mut status = reported.status?;
     status
         .conditions
         .extend(differs.map(|(reason, why)| inputs.condition(original, SPEC_APPLIED, false, reason, why)));

@@ -97,8 +97,9 @@ async fn remove_election_request(context: &Context, handle: &Handle, done: Handl
     let HandledElectionRequest { name, uid, text, refused } = &done;
     // The operator remembers the election requests that it has handled, so that it does not run them twice.
     // Do not remember the rejected requests, so that the user can submit them again.
-    let is_refused =
-        |one: &&str| one.parse::<ElectionRequest>().is_ok_and(|wish| refused.contains(&wish.partition));
+    let is_refused = |one: &&str| {
+        one.parse::<ElectionRequest>().is_ok_and(|election| refused.contains(&election.partition))
+    };
     let carried_out: Vec<&str> = text.split(',').filter(|one| !is_refused(one)).collect();
     let request = HandledRequest {
         namespace: &handle.name.0,

@@ -121,13 +121,13 @@ pub async fn wait_until_granted(client: &Client, namespace: &str) {
 }
 
 async fn has_access(client: &Client, namespace: &str) -> Result<bool, Error> {
-    let asked = ResourceAttributes {
+    let attributes = ResourceAttributes {
         namespace: Some(namespace.to_owned()),
         resource: Some("secrets".to_owned()),
         verb: Some("list".to_owned()),
         ..ResourceAttributes::default()
     };
-    let spec = SelfSubjectAccessReviewSpec { resource_attributes: Some(asked), ..Default::default() };
+    let spec = SelfSubjectAccessReviewSpec { resource_attributes: Some(attributes), ..Default::default() };
     let review = SelfSubjectAccessReview { spec, ..SelfSubjectAccessReview::default() };
     let response = with_timeout(Api::all(client.clone()).create(&PostParams::default(), &review)).await?;
     Ok(response.status.is_some_and(|status| status.allowed))

@@ -165,14 +165,14 @@ fn assert_watch_wins_over_response<K: Resource + Clone>(
     version: fn(&State) -> Option<String>,
 ) {
     first.labels_mut().insert(names::CLUSTER.to_owned(), CLUSTER.to_owned());
-    let mut anew = at(&first, 8);
-    anew.meta_mut().uid = Some("another".to_owned());
+    let mut recreated = at(&first, 8);
+    recreated.meta_mut().uid = Some("another".to_owned());
     let deleted = || Change::Deleted(at(&first, 6));
     let cases = [
         ("nothing", vec![], Some("5")),
         ("an edit", vec![Change::Applied(at(&first, 6))], Some("6")),
         ("its deletion", vec![deleted()], None),
-        ("another of its name", vec![deleted(), Change::Applied(anew)], Some("8")),
+        ("another of its name", vec![deleted(), Change::Applied(recreated)], Some("8")),
     ];
     for (what, changes, expected) in cases {
         let (clusters, _) = clusters();

@@ -58,10 +58,11 @@ pub async fn issue(
 /// checked because the Secret may come from an earlier KafkaUser with the same object name but a different
 /// user name.
 fn is_still_valid(secret: &Secret, common_name: &str, authority: &Authority) -> bool {
-    let shown = text(secret, "user.crt").and_then(|text| parse_ca_bundle(&text).ok()?.into_iter().next());
+    let certificate =
+        text(secret, "user.crt").and_then(|text| parse_ca_bundle(&text).ok()?.into_iter().next());
     has_valid_certificate(
         &SecretMetadata::of(&secret.metadata),
         Some(&ca_fingerprint(authority)),
         unix_time(),
-    ) && shown.is_some_and(|shown| shown.subject.strip_prefix("CN=") == Some(common_name))
+    ) && certificate.is_some_and(|certificate| certificate.subject.strip_prefix("CN=") == Some(common_name))
 }

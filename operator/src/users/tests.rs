@@ -97,15 +97,15 @@ fn status_is_stable() {
 
 #[test]
 fn unmatchable_acl_host_is_reported() {
-    let told = |host: &str| {
+    let reported = |host: &str| {
         let resource = json!({ "type": "topic", "name": "orders" });
         let acl = json!({ "type": "deny", "resource": resource, "operations": ["Read"], "host": host });
         status(&user(json!({ "authorization": { "acls": [acl] } })), Ok(())).conditions.remove(0)
     };
     for host in ["*", "10.0.0.1", "2001:db8::1"] {
-        assert!(!told(host).message.contains("matches no client"), "{host}");
+        assert!(!reported(host).message.contains("matches no client"), "{host}");
     }
-    let range = told("10.0.0.0/8");
+    let range = reported("10.0.0.0/8");
     assert!(range.message.contains("\"10.0.0.0/8\" matches no client"), "{}", range.message);
     assert_eq!(range.status, "True", "the user can still authenticate");
 }

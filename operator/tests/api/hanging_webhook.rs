@@ -35,11 +35,11 @@ struct Webhook {
 impl Webhook {
     async fn start(client: &Client) -> Self {
         let authority = Authority::generate("webhook", now()).unwrap();
-        let shown = authority.sign_server(&["127.0.0.1".to_owned()], now()).unwrap();
-        let chain = read_certificates(shown.certificate.as_bytes()).unwrap();
+        let certificate = authority.sign_server(&["127.0.0.1".to_owned()], now()).unwrap();
+        let chain = read_certificates(certificate.certificate.as_bytes()).unwrap();
         let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
         let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
-        let config = config.with_single_cert(chain, read_private_key(shown.key.as_bytes()).unwrap());
+        let config = config.with_single_cert(chain, read_private_key(certificate.key.as_bytes()).unwrap());
         let tls = TlsAcceptor::from(Arc::new(config.unwrap()));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("https://{}", listener.local_addr().unwrap());

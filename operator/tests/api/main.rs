@@ -139,9 +139,10 @@ impl Fixture<'_> {
         let company = Authority::generate("company", now()).unwrap();
         let one = company.sign_server(&["kafka.example".to_owned()], now()).unwrap();
         let two = company.sign_server(&["kafka.example".to_owned()], now()).unwrap();
-        for shown in [&one, &two] {
-            self.put("mine", &shown.certificate, &shown.key).await;
-            self.served("mine", |served| served.tls.as_ref().unwrap().certificate == shown.certificate).await;
+        for certificate in [&one, &two] {
+            self.put("mine", &certificate.certificate, &certificate.key).await;
+            self.served("mine", |served| served.tls.as_ref().unwrap().certificate == certificate.certificate)
+                .await;
         }
         until("the Listeners condition is removed", async || {
             condition(&self.clusters().get("demo").await.unwrap(), "Listeners").is_none().then_some(())
@@ -184,9 +185,9 @@ impl Fixture<'_> {
         services.patch_status("demo-external", &PatchParams::default(), &Patch::Merge(status)).await.unwrap();
         let external = self.served("external", |served| served.addresses.len() == 3).await;
         assert_eq!((external.addresses[&2].host.as_str(), external.addresses[&2].port), ("lb.example", 9097));
-        let shown = external.tls.unwrap();
+        let certificate = external.tls.unwrap();
         assert!(
-            validate_server_certificate(&shown.certificate, &shown.key, now())
+            validate_server_certificate(&certificate.certificate, &certificate.key, now())
                 .unwrap()
                 .names
                 .contains(&"lb.example".to_owned())

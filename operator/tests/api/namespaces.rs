@@ -254,10 +254,10 @@ async fn user_names_cannot_be_taken_over(fixture: &Fixture) {
     let tls = json!({ "type": "tls" });
     fixture.user("shop/carol", json!({ "authentication": tls })).await;
     fixture.wait_for_reason(USER, "shop/carol", "Ready").await;
-    let shown =
+    let certificate =
         milena_certificates::parse_ca_bundle(&fixture.secret("shop/carol", "user.crt").await.unwrap())
             .unwrap();
-    assert_eq!(shown[0].subject, "CN=carol");
+    assert_eq!(certificate[0].subject, "CN=carol");
     assert_eq!(
         fixture.secret("shop/carol", "bootstrap.servers").await.unwrap(),
         "demo-bootstrap.kafka.svc:9094"

@@ -100,8 +100,8 @@ pub async fn passwords_and_certificates(plane: &ControlPlane) {
     let kept = fixture.secrets.get("demo-ca").await.unwrap();
     let authority =
         Authority::read(&text(&secret, "ca.crt").unwrap(), &text(&kept, "ca.key").unwrap()).unwrap();
-    let shown = milena_certificates::parse_ca_bundle(&text(&secret, "user.crt").unwrap()).unwrap();
-    assert!(authority.has_signed(&shown[0]) && shown[0].subject == "CN=carol");
+    let certificate = milena_certificates::parse_ca_bundle(&text(&secret, "user.crt").unwrap()).unwrap();
+    assert!(authority.has_signed(&certificate[0]) && certificate[0].subject == "CN=carol");
 
     // A ServiceAccount user, as kafka-acls.sh creates it, gets no Secret. A Secret that the operator did not
     // create is not overwritten.

@@ -75,8 +75,11 @@ fn read(log: &Log, mode: OpenMode) {
                 // Even after a full recovery, a read may fail with `Corrupt`, because recovery does not
                 // detect overlapping segments and reads do. Such segments pass recovery only if the fuzz
                 // target has recomputed their checksums.
-                let told = matches!(error, StorageError::Corrupt { .. });
-                assert!(told || mode != OpenMode::Recover, "{offset} of a log that was recovered: {error}");
+                let is_corrupt = matches!(error, StorageError::Corrupt { .. });
+                assert!(
+                    is_corrupt || mode != OpenMode::Recover,
+                    "{offset} of a log that was recovered: {error}"
+                );
                 break;
             }
         };
@@ -91,12 +94,12 @@ fn read(log: &Log, mode: OpenMode) {
         }
         offset = last.header.next_offset();
     }
-    for asked in [0, 1, 4, 5, end, end.saturating_add(1), i64::MAX, -1] {
-        let _ = reader.read(asked, 1, asked, false);
-        let _ = reader.locate(asked, 4096, i64::MAX, true);
-        let _ = reader.aborted(0, asked);
-        let _ = log.epoch_at(asked);
-        let _ = reader.offset_for_timestamp(asked);
+    for requested in [0, 1, 4, 5, end, end.saturating_add(1), i64::MAX, -1] {
+        let _ = reader.read(requested, 1, requested, false);
+        let _ = reader.locate(requested, 4096, i64::MAX, true);
+        let _ = reader.aborted(0, requested);
+        let _ = log.epoch_at(requested);
+        let _ = reader.offset_for_timestamp(requested);
     }
     let _ = (reader.offset_for_timestamp(NOW), reader.max_timestamp(), reader.last_stable_offset(end));
     for epoch in [-1, 0, 1, i32::MAX] {

@@ -39,12 +39,12 @@ pub fn inquiries() -> Vec<Vec<u8>> {
     let question = Request { partitions: [(key(0), 3), (key(1), 9)].into() };
     let generation = Generation { disk: 0xa, unclean_starts: 2 };
     let report = Report { generation, last_epoch: 3, log_start: 0, log_end: 70, refuses: 5 };
-    let answer = Response { broker: 1, reports: [(key(5), report)].into() };
+    let response = Response { broker: 1, reports: [(key(5), report)].into() };
     let body = |frame: Vec<u8>| frame.get(4..).unwrap_or_default().to_vec();
     let key = "5c".repeat(32);
     vec![
         body(question.encode()),
-        body(answer.encode()),
+        body(response.encode()),
         body(Introduction { from: Member::Broker(1), to: 2, encrypt: false }.encode()),
         body(IntroductionResponse { broker: 2, encrypt: true, refused: None }.encode()),
         format!("epoch=1 port=9091 key={key}").into_bytes(),

@@ -55,12 +55,12 @@ pub fn inquiry(input: &[u8]) {
     let _ = known_states::Response::decode(input);
     let _ = disk_topics::Response::decode(input);
     let _ = milena_internal::usage::Response::decode(input);
-    if let Ok(wishes) =
+    if let Ok(requests) =
         std::str::from_utf8(input).map_err(|_| ()).and_then(|text| elections::parse(text).map_err(|_| ()))
     {
         assert_eq!(
-            elections::parse(&elections::text(&wishes)).as_ref(),
-            Ok(&wishes),
+            elections::parse(&elections::text(&requests)).as_ref(),
+            Ok(&requests),
             "the value must round-trip"
         );
     }
@@ -71,7 +71,7 @@ pub fn inquiry(input: &[u8]) {
 pub fn fetch_answer(input: &[u8]) {
     let mut from = Bytes::copy_from_slice(input);
     let version = i16::from(from.try_get_u8().unwrap_or_default() % 19);
-    let Ok(mut frame) = any_answer(&mut from).into_frame(version, 7) else { return };
+    let Ok(mut frame) = any_response(&mut from).into_frame(version, 7) else { return };
     let mut bytes = BytesMut::new();
     while let Some(FramePiece::Memory(piece)) = frame.pop_piece() {
         bytes.extend_from_slice(&piece);
@@ -86,7 +86,7 @@ pub fn fetch_answer(input: &[u8]) {
     }
 }
 
-fn any_answer(from: &mut Bytes) -> FetchResponseData {
+fn any_response(from: &mut Bytes) -> FetchResponseData {
     let topics = from.try_get_u8().unwrap_or_default() % 5;
     let endpoints = from.try_get_u8().unwrap_or_default() % 3;
     FetchResponseData {

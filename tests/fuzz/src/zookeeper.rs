@@ -66,8 +66,8 @@ pub fn conversation(input: &[u8]) {
             _ => server.receive(1, frame, now),
         };
         match read {
-            Ok(Some(asked)) => {
-                server.answer(asked, if kind == 0 { Ok(()) } else { Err(Code::SystemError) }, now)
+            Ok(Some(request)) => {
+                server.answer(request, if kind == 0 { Ok(()) } else { Err(Code::SystemError) }, now)
             }
             Ok(None) => {}
             // The server closes the connection.

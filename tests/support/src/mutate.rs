@@ -23,9 +23,9 @@ impl Random {
     }
 }
 
-struct Told(u64);
+struct SeedReporter(u64);
 
-impl Drop for Told {
+impl Drop for SeedReporter {
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprintln!("the case of MILENA_FAULT_SEED={} failed", self.0);
@@ -35,21 +35,21 @@ impl Drop for Told {
 
 /// Runs `case` once per seed: `fixed` times with constant seeds, and `fresh` times with new seeds.
 pub fn cases(fixed: u64, fresh: u64, case: impl Fn(&mut Random)) {
-    let told = |seed| {
-        let _told = Told(seed);
+    let run_seed = |seed| {
+        let _reporter = SeedReporter(seed);
         case(&mut Random(seed));
     };
     let number = |variable| std::env::var(variable).ok().map(|text: String| text.parse::<u64>().unwrap());
     if let Some(seed) = number("MILENA_FAULT_SEED") {
-        return told(seed);
+        return run_seed(seed);
     }
     let cases = number("MILENA_FAULT_CASES");
     if cases.is_none() {
-        (0..fixed).for_each(told);
+        (0..fixed).for_each(run_seed);
     }
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
     let mut seeds = Random(now.as_nanos() as u64);
-    (0..cases.unwrap_or(fresh)).for_each(|_| told(seeds.next_u64() >> 16));
+    (0..cases.unwrap_or(fresh)).for_each(|_| run_seed(seeds.next_u64() >> 16));
 }
 
 const INTERESTING: [i64; 12] =

@@ -273,19 +273,19 @@ impl Client {
         self.correlation += 1;
         let frame = framed(key, version, self.correlation, body);
         self.stream.write_all(&frame).ok()?;
-        let answer = self.receive()?;
-        assert_eq!(answer[..4], self.correlation.to_be_bytes(), "responses must arrive in request order");
+        let response = self.receive()?;
+        assert_eq!(response[..4], self.correlation.to_be_bytes(), "responses must arrive in request order");
         let header = if milena_protocol::response_header_version(key, version) >= 1 { 5 } else { 4 };
-        Some(answer.slice(header..))
+        Some(response.slice(header..))
     }
 
     /// Reads the next frame.
     pub fn receive(&mut self) -> Option<Bytes> {
         let mut length = [0; 4];
         self.stream.read_exact(&mut length).ok()?;
-        let mut answer = vec![0; usize::try_from(i32::from_be_bytes(length)).unwrap()];
-        self.stream.read_exact(&mut answer).ok()?;
-        Some(Bytes::from(answer))
+        let mut response = vec![0; usize::try_from(i32::from_be_bytes(length)).unwrap()];
+        self.stream.read_exact(&mut response).ok()?;
+        Some(Bytes::from(response))
     }
 }
 
@@ -318,14 +318,15 @@ pub fn name(text: &str) -> TopicName {
 
 /// Creates a topic with one replica and returns its ID.
 pub fn create(client: &mut Client, topic: &str, partitions: i32) -> Uuid {
-    let asked = CreatableTopic::default()
+    let requested = CreatableTopic::default()
         .with_name(name(topic))
         .with_num_partitions(partitions)
         .with_replication_factor(1);
-    let request = CreateTopicsRequest::default().with_topics(vec![asked]).with_timeout_ms(TEST_TIMEOUT_MS);
-    let answer = client.ask(7, &request);
-    assert_eq!(answer.topics[0].error_code, 0, "{:?}", answer.topics[0].error_message);
-    answer.topics[0].topic_id
+    let request =
+        CreateTopicsRequest::default().with_topics(vec![requested]).with_timeout_ms(TEST_TIMEOUT_MS);
+    let response = client.ask(7, &request);
+    assert_eq!(response.topics[0].error_code, 0, "{:?}", response.topics[0].error_message);
+    response.topics[0].topic_id
 }
 
 /// Builds a batch with one record whose value is `bytes` long.
@@ -341,6 +342,6 @@ pub fn produce(client: &mut Client, topic: Uuid, partition: i32, batch: Bytes) {
     let topic = TopicProduceData::default().with_topic_id(topic).with_partition_data(vec![data]);
     let request =
         ProduceRequest::default().with_acks(1).with_timeout_ms(TEST_TIMEOUT_MS).with_topic_data(vec![topic]);
-    let answer = client.ask(13, &request);
-    assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+    let response = client.ask(13, &request);
+    assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
 }

@@ -65,7 +65,7 @@ pub async fn describe(
             live,
             start_offset: records.start_offset(),
             end_offset: records.end_offset(),
-            in_flight: records.runs().iter().map(shown).collect(),
+            in_flight: records.runs().iter().map(describe_run).collect(),
         }));
     });
     let topics: Vec<&str> = rows.iter().map(|row| row.topic.as_str()).collect();
@@ -75,7 +75,7 @@ pub async fn describe(
     Ok(json_list(call, SHARE_PARTITIONS_SETTING, documentation, rows.iter()))
 }
 
-fn shown(run: &Run) -> Records {
+fn describe_run(run: &Run) -> Records {
     let (state, member) = match &run.state {
         RecordState::Available => ("available", None),
         RecordState::Acquired { member_id, .. } => ("acquired", Some(member_id.to_string())),

@@ -85,13 +85,13 @@ impl Fetch {
     }
 
     /// Returns the topics for which Kubernetes RBAC has not yet decided whether the client may read them.
-    pub fn unknown_topics(&self, view: &View, rights: &Permissions) -> Vec<Arc<str>> {
-        if !rights.uses_rbac() {
+    pub fn unknown_topics(&self, view: &View, permissions: &Permissions) -> Vec<Arc<str>> {
+        if !permissions.uses_rbac() {
             return Vec::new();
         }
         match &self.of {
-            Kind::Full { session, .. } => session.undecided_topics(view, rights),
-            Kind::Incremental { session, .. } => session.state().session.undecided_topics(view, rights),
+            Kind::Full { session, .. } => session.undecided_topics(view, permissions),
+            Kind::Incremental { session, .. } => session.state().session.undecided_topics(view, permissions),
         }
     }
 
@@ -115,7 +115,7 @@ impl Fetch {
     pub fn try_read(
         &mut self,
         view: &View,
-        asking: &FetchParams,
+        params: &FetchParams,
         quota: Option<&FetchQuota<'_>>,
         is_late: bool,
     ) -> Result<Attempt, ResponseError> {
@@ -123,7 +123,7 @@ impl Fetch {
         match &mut self.of {
             Kind::Full { session, keep } => {
                 let condition = ResponseCondition { quota, is_late, all: true };
-                let attempt = read_if_ready(session, backlog, view, asking, condition);
+                let attempt = read_if_ready(session, backlog, view, params, condition);
                 // A session must begin with a response that lists all its partitions.
                 *keep &= !matches!(attempt, Attempt::Throttled);
                 Ok(attempt)
@@ -138,7 +138,7 @@ impl Fetch {
                     return Err(ResponseError::InvalidFetchSessionEpoch);
                 }
                 let condition = ResponseCondition { quota, is_late, all: false };
-                Ok(read_if_ready(&mut state.session, backlog, view, asking, condition))
+                Ok(read_if_ready(&mut state.session, backlog, view, params, condition))
             }
         }
     }
@@ -202,33 +202,33 @@ fn read_if_ready(
     session: &mut Session,
     waiting: &mut Option<Backlog>,
     view: &View,
-    asking: &FetchParams,
+    params: &FetchParams,
     ResponseCondition { quota, is_late, all }: ResponseCondition<'_>,
 ) -> Attempt {
     if let Some(backlog) = waiting
         && !is_late
-        && !session.measure_changed(view, asking, backlog)
+        && !session.measure_changed(view, params, backlog)
     {
         return Attempt::Wait;
     }
-    let FetchParams { min_bytes, max_bytes, .. } = *asking;
+    let FetchParams { min_bytes, max_bytes, .. } = *params;
     loop {
-        session.refresh(&asking.rights);
+        session.refresh(&params.permissions);
         let backlog = match quota {
-            Some(_) => session.measure_queued(view, asking, max_bytes),
-            None if min_bytes > 1 => session.measure_queued(view, asking, min_bytes),
+            Some(_) => session.measure_queued(view, params, max_bytes),
+            None if min_bytes > 1 => session.measure_queued(view, params, min_bytes),
             None => Backlog::default(),
         };
         let is_enough = backlog.is_enough(min_bytes, session.len());
         if (is_enough || is_late) && quota.is_some_and(|quota| !quota.admit(backlog.bytes().min(max_bytes))) {
             return Attempt::Throttled;
         }
-        let round = session.read(view, asking, all);
+        let round = session.read(view, params, all);
         // As in Kafka, a partition that is rejected from the start does not end the wait for the others.
         // Otherwise one deleted topic would make its consumer fetch in a busy loop.
         let is_rejected = round.rejected == session.len() || (round.rejected > 0 && waiting.is_some());
         let is_due = is_late || round.bytes >= min_bytes || (is_enough && round.bytes > 0);
-        let awaits_bucket = asking.waits_for_bucket && round.reads_bucket && round.bytes == 0;
+        let awaits_bucket = params.waits_for_bucket && round.reads_bucket && round.bytes == 0;
         if round.is_urgent || is_rejected || (is_due && !awaits_bucket) {
             return Attempt::Ready(session.commit(round, all));
         }
@@ -248,14 +248,14 @@ fn each_wanted(request: &FetchRequest, by_id: bool, mut work: impl FnMut(&TopicK
         } else {
             TopicKey::Name(Arc::from(topic.topic.as_str()))
         };
-        for asked in &topic.partitions {
+        for requested in &topic.partitions {
             let wanted = PartitionParams {
-                offset: asked.fetch_offset,
-                max_bytes: usize::try_from(asked.partition_max_bytes).unwrap_or(0),
-                leader_epoch: asked.current_leader_epoch,
-                last_fetched_epoch: asked.last_fetched_epoch,
+                offset: requested.fetch_offset,
+                max_bytes: usize::try_from(requested.partition_max_bytes).unwrap_or(0),
+                leader_epoch: requested.current_leader_epoch,
+                last_fetched_epoch: requested.last_fetched_epoch,
             };
-            work(&key, asked.partition, wanted);
+            work(&key, requested.partition, wanted);
         }
     }
 }

@@ -35,10 +35,10 @@ impl Appended {
 /// Returns whether authorizing the request needs a Kubernetes access review, because no RBAC result is cached
 /// for one of its topics or for its transactional ID.
 pub fn needs_prefetch(call: &Call, request: &ProduceRequest) -> bool {
-    call.rights.uses_rbac() && {
+    call.permissions.uses_rbac() && {
         let (topics, id) = (topics(call, request), transactional_id(request));
-        call.rights.needs_review(WRITE, AclResourceType::Topic, topics.iter().map(String::as_str))
-            || call.rights.needs_review(WRITE, AclResourceType::TransactionalId, id)
+        call.permissions.needs_review(WRITE, AclResourceType::Topic, topics.iter().map(String::as_str))
+            || call.permissions.needs_review(WRITE, AclResourceType::TransactionalId, id)
     }
 }
 
@@ -72,7 +72,7 @@ fn topics(call: &Call, request: &ProduceRequest) -> Vec<String> {
 /// # Errors
 /// TRANSACTIONAL_ID_AUTHORIZATION_FAILED
 fn allow_transaction(call: &Call, request: &ProduceRequest) -> Result<(), ResponseError> {
-    if call.rights.is_unrestricted() {
+    if call.permissions.is_unrestricted() {
         return Ok(());
     }
     let may = transactional_id(request)

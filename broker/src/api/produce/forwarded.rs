@@ -89,7 +89,7 @@ impl<'a> IngressLink<'a> {
                 correlation_id: 0,
                 client_id: None,
             },
-            rights: self.ingress.rights(&node.authorizer),
+            permissions: self.ingress.rights(&node.authorizer),
             memory: Reservation::unlimited(),
             forwarded: Some(Box::new(Forwarded { source })),
         };

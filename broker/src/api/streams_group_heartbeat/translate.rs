@@ -12,8 +12,8 @@ use milena_coordinators::groups::{
     streams::{EndpointPartitions, Heartbeat, HeartbeatRequest, MAX_TASKS, TaskOffsets},
 };
 use milena_protocol::messages::{
-    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, streams_group_heartbeat_request as asked,
-    streams_group_heartbeat_response as told,
+    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
+    streams_group_heartbeat_request as request_types, streams_group_heartbeat_response as response_types,
 };
 
 use crate::api::{
@@ -25,11 +25,13 @@ use crate::api::{
 const SAME_TIMEOUT: i32 = -1;
 
 pub fn request(call: &Call, request: &StreamsGroupHeartbeatRequest) -> Result<HeartbeatRequest, Refusal> {
-    let topology = |topology: &asked::Topology| {
+    let topology = |topology: &request_types::Topology| {
         Arc::new(Topology::new(topology.epoch, topology.subtopologies.iter().map(subtopology).collect()))
     };
-    let endpoint =
-        |endpoint: &asked::Endpoint| Endpoint { host: endpoint.host.to_string(), port: endpoint.port };
+    let endpoint = |endpoint: &request_types::Endpoint| Endpoint {
+        host: endpoint.host.to_string(),
+        port: endpoint.port,
+    };
     let mut tags = request.client_tags.as_deref().map(pairs);
     tags.iter_mut().for_each(|tags| tags.sort_unstable());
     let lists = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
@@ -55,9 +57,9 @@ pub fn request(call: &Call, request: &StreamsGroupHeartbeatRequest) -> Result<He
     })
 }
 
-fn subtopology(part: &asked::Subtopology) -> Subtopology {
+fn subtopology(part: &request_types::Subtopology) -> Subtopology {
     let names = |names: &[StrBytes]| names.iter().map(|name| name.to_string()).collect();
-    let group = |group: &asked::CopartitionGroup| CopartitionGroup {
+    let group = |group: &request_types::CopartitionGroup| CopartitionGroup {
         source_topics: group.source_topics.clone(),
         source_patterns: group.source_topic_regex.clone(),
         repartition_sources: group.repartition_source_topics.clone(),
@@ -73,7 +75,7 @@ fn subtopology(part: &asked::Subtopology) -> Subtopology {
     }
 }
 
-fn internal_topic(topic: &asked::TopicInfo) -> InternalTopic {
+fn internal_topic(topic: &request_types::TopicInfo) -> InternalTopic {
     InternalTopic {
         name: topic.name.to_string(),
         partitions: topic.partitions,
@@ -82,13 +84,13 @@ fn internal_topic(topic: &asked::TopicInfo) -> InternalTopic {
     }
 }
 
-fn pairs(pairs: &[asked::KeyValue]) -> Pairs {
+fn pairs(pairs: &[request_types::KeyValue]) -> Pairs {
     pairs.iter().map(|pair| (pair.key.to_string(), pair.value.to_string())).collect()
 }
 
 /// Flattens the per-subtopology task lists of a heartbeat into one list. Keeps at most `MAX_TASKS + 1` tasks,
 /// which is enough for the coordinator to reject a request that has too many.
-fn tasks(lists: &[asked::TaskIds]) -> Vec<Task> {
+fn tasks(lists: &[request_types::TaskIds]) -> Vec<Task> {
     let tasks = lists.iter().flat_map(|list| {
         let subtopology: Arc<str> = list.subtopology_id.as_str().into();
         list.partitions
@@ -101,9 +103,9 @@ fn tasks(lists: &[asked::TaskIds]) -> Vec<Task> {
 /// Converts the task offsets of a heartbeat, and keeps only the first [`MAX_TASKS`] entries. The limit bounds
 /// the coordinator's memory. Dropping entries is safe, because the offsets are only hints for assigning
 /// tasks.
-fn offsets(list: &[asked::TaskOffset]) -> Result<TaskOffsets, Refusal> {
+fn offsets(list: &[request_types::TaskOffset]) -> Result<TaskOffsets, Refusal> {
     let mut offsets = TaskOffsets::new();
-    for asked::TaskOffset { subtopology_id, partition, offset } in list.iter().take(MAX_TASKS) {
+    for request_types::TaskOffset { subtopology_id, partition, offset } in list.iter().take(MAX_TASKS) {
         let id = subtopology_id.as_str();
         if offsets.insert(Task { subtopology: id.into(), partition: *partition }, *offset).is_some() {
             let message = format!(
@@ -119,13 +121,15 @@ pub fn response(heartbeat: Heartbeat) -> StreamsGroupHeartbeatResponse {
     let [active_tasks, standby_tasks, warmup_tasks] = Role::ALL.map(|role| {
         let lists = by_subtopology(heartbeat.tasks.as_ref()?, role).into_iter();
         Some(
-            lists.map(|(id, partitions)| told::TaskIds { subtopology_id: text(&**id), partitions }).collect(),
+            lists
+                .map(|(id, partitions)| response_types::TaskIds { subtopology_id: text(&**id), partitions })
+                .collect(),
         )
     });
-    let status = heartbeat
-        .status
-        .into_iter()
-        .map(|status| told::Status { status_code: status.code as i8, status_detail: text(status.detail) });
+    let status = heartbeat.status.into_iter().map(|status| response_types::Status {
+        status_code: status.code as i8,
+        status_detail: text(status.detail),
+    });
     StreamsGroupHeartbeatResponse {
         member_id: text(heartbeat.member_id),
         member_epoch: heartbeat.member_epoch,
@@ -145,15 +149,15 @@ pub fn response(heartbeat: Heartbeat) -> StreamsGroupHeartbeatResponse {
 
 fn endpoint(
     EndpointPartitions { endpoint, active, standby }: EndpointPartitions,
-) -> told::EndpointToPartitions {
+) -> response_types::EndpointToPartitions {
     let topics = |topics: Vec<(String, Vec<i32>)>| {
         topics
             .into_iter()
-            .map(|(name, partitions)| told::TopicPartition { topic: text(name), partitions })
+            .map(|(name, partitions)| response_types::TopicPartition { topic: text(name), partitions })
             .collect()
     };
-    told::EndpointToPartitions {
-        user_endpoint: told::Endpoint { host: text(endpoint.host), port: endpoint.port },
+    response_types::EndpointToPartitions {
+        user_endpoint: response_types::Endpoint { host: text(endpoint.host), port: endpoint.port },
         active_partitions: topics(active),
         standby_partitions: topics(standby),
     }

@@ -84,10 +84,10 @@ impl Security {
         let clients = security
             .mtls_listener()
             .and_then(|listener| listener.tls.as_ref()?.client_authorities.as_deref());
-        let shown = security.listeners.iter().find_map(|listener| listener.tls.as_ref());
+        let certificate = security.listeners.iter().find_map(|listener| listener.tls.as_ref());
         // Ignore an error from building the TLS config, because the control plane has already validated the
         // listeners' certificates.
-        security.tls = shown.and_then(|tls| {
+        security.tls = certificate.and_then(|tls| {
             server_config_with_optional_client_auth(
                 tls.certificate.as_bytes(),
                 tls.key.as_bytes(),

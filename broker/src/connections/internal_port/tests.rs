@@ -86,10 +86,10 @@ impl Fixture {
             offset: 1,
             last_epoch: 2,
         };
-        let mut asks = RequestFrame::default();
-        asks.push(0, &PartitionRequest::Fetch { topic, partition: 0, fetch, log_start: 0 });
-        asks.push(0, &PartitionRequest::Replaced(Successor { leader: 1, epoch: epoch + 1 }));
-        [frame(&hello.encode()), frame(&asks.take_frame())].concat()
+        let mut requests = RequestFrame::default();
+        requests.push(0, &PartitionRequest::Fetch { topic, partition: 0, fetch, log_start: 0 });
+        requests.push(0, &PartitionRequest::Replaced(Successor { leader: 1, epoch: epoch + 1 }));
+        [frame(&hello.encode()), frame(&requests.take_frame())].concat()
     }
 
     async fn connect(&self) -> TcpStream {
@@ -175,7 +175,7 @@ async fn the_operator_asks_with_the_key_that_the_lease_names() {
     let fixture = Fixture::new().await;
     let mut operator = loop {
         let (key, begun) = (KeyPair::generate().unwrap(), std::time::Instant::now());
-        let is_told = async {
+        let publish_key = async {
             // Publish the operator's key only after the operator has started to connect, so that the broker
             // must wait for the key.
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -183,7 +183,7 @@ async fn the_operator_asks_with_the_key_that_the_lease_names() {
             fixture.register(0, BrokerInfo { operator: Some(key.public()), ..own });
             begun.elapsed()
         };
-        let (operator, took) = tokio::join!(fixture.present(&key, Member::Operator), is_told);
+        let (operator, took) = tokio::join!(fixture.present(&key, Member::Operator), publish_key);
         // The broker waits only a short time for the operator's key. If the test machine stalled, the key may
         // have been published too late, so try again. Any other failure fails the test.
         if operator.is_ok() || took < Duration::from_secs(2) {
@@ -192,8 +192,8 @@ async fn the_operator_asks_with_the_key_that_the_lease_names() {
     };
     operator.write_all(&known_states::Request::default().encode()).await.unwrap();
     operator.flush().await.unwrap();
-    let answer = read_frame(&mut operator, 1024).await.unwrap();
-    assert_eq!(known_states::Response::decode(&answer).unwrap().broker, 0);
+    let response = read_frame(&mut operator, 1024).await.unwrap();
+    assert_eq!(known_states::Response::decode(&response).unwrap().broker, 0);
     // Another operator replica takes over.
     let next = KeyPair::generate().unwrap().public();
     fixture.register(0, BrokerInfo { operator: Some(next), ..info(Some((1, fixture.keys[0].public()))) });

@@ -95,16 +95,16 @@ impl Client {
         header.encode(&mut frame, key.request_header_version(version)).unwrap();
         request.encode(&mut frame, version).unwrap();
         self.send(&frame).await;
-        let mut answer = self.receive().await?;
-        answer.advance(if key.response_header_version(version) >= 1 { 5 } else { 4 });
-        Some(R::Response::decode(&mut answer, version).unwrap())
+        let mut response = self.receive().await?;
+        response.advance(if key.response_header_version(version) >= 1 { 5 } else { 4 });
+        Some(R::Response::decode(&mut response, version).unwrap())
     }
 
     /// Sends SaslHandshake and returns the error code and the supported mechanisms.
     async fn choose(&mut self, mechanism: &'static str) -> (i16, Vec<String>) {
         let request = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(mechanism));
-        let answer = self.ask(1, &request).await.unwrap();
-        (answer.error_code, answer.mechanisms.iter().map(ToString::to_string).collect())
+        let response = self.ask(1, &request).await.unwrap();
+        (response.error_code, response.mechanisms.iter().map(ToString::to_string).collect())
     }
 
     async fn prove(&mut self, message: &'static [u8]) -> SaslAuthenticateResponse {
@@ -127,8 +127,8 @@ async fn correct_password_authenticates() {
     let mut client = fixture.connect(plain()).await;
     assert!(client.ask(3, &versions()).await.is_some());
     assert_eq!(client.choose("PLAIN").await, (0, vec!["PLAIN".to_owned()]));
-    let answer = client.prove(b"\0alice\0secret").await;
-    assert_eq!((answer.error_code, answer.session_lifetime_ms), (0, 0));
+    let response = client.prove(b"\0alice\0secret").await;
+    assert_eq!((response.error_code, response.session_lifetime_ms), (0, 0));
     assert!(client.is_served().await);
     // The broker allows re-authentication only for SASL sessions that expire, and this session does not.
     assert_eq!(client.choose("PLAIN").await.0, ILLEGAL);
@@ -145,15 +145,15 @@ fn versions() -> ApiVersionsRequest {
 async fn failed_authentication_returns_kafka_error_and_closes_connection() {
     let fixture = Fixture::new(&[("connection.failed.authentication.delay.ms", "1")]);
     let invalid = "Authentication failed: Invalid username or password";
-    for (message, told) in [
+    for (message, expected) in [
         (&b"\0alice\0guess"[..], invalid),
         (b"\0nobody\0secret", invalid),
         (b"\0alice\0", "Authentication failed: password not specified"),
     ] {
         let mut client = fixture.connect(plain()).await;
         client.choose("PLAIN").await;
-        let answer = client.prove(message).await;
-        assert_eq!((answer.error_code, answer.error_message.as_deref()), (FAILED, Some(told)));
+        let response = client.prove(message).await;
+        assert_eq!((response.error_code, response.error_message.as_deref()), (FAILED, Some(expected)));
         assert!(!client.is_served().await);
     }
     let mut client = fixture.connect(json!({"type": "scram-sha-512"})).await;
@@ -161,9 +161,9 @@ async fn failed_authentication_returns_kafka_error_and_closes_connection() {
     assert!(!client.is_served().await);
     let mut client = fixture.connect(json!({"type": "scram-sha-512"})).await;
     client.choose("SCRAM-SHA-512").await;
-    let answer = client.prove(b"n,,n=alice").await;
-    let told = "Authentication failed during authentication due to invalid credentials with SASL mechanism SCRAM-SHA-512";
-    assert_eq!((answer.error_code, answer.error_message.as_deref()), (FAILED, Some(told)));
+    let response = client.prove(b"n,,n=alice").await;
+    let expected = "Authentication failed during authentication due to invalid credentials with SASL mechanism SCRAM-SHA-512";
+    assert_eq!((response.error_code, response.error_message.as_deref()), (FAILED, Some(expected)));
     assert_eq!(fixture.broker.node.metrics.failed_logins.get(), 5);
 }
 
@@ -215,21 +215,21 @@ async fn a_session_ends_unless_its_client_logs_in_again() {
     let code = loop {
         assert_eq!(client.prove(b"\0alice\0secret").await.error_code, 0);
         assert!(client.is_served().await);
-        let asked = Instant::now();
+        let started = Instant::now();
         let code = client.choose("PLAIN").await.0;
         // Re-authentication is limited to once per second. If the machine stalled for that long, this attempt
         // was rightly allowed, so try again.
         if code != 0 || begun.elapsed() < Duration::from_secs(1) {
             break code;
         }
-        begun = asked;
+        begun = started;
     };
     assert_eq!(code, ILLEGAL, "re-authentication is rate limited");
     tokio::time::sleep(Duration::from_millis(1100)).await;
     assert_eq!(client.choose("PLAIN").await.0, 0);
-    let answer = client.prove(b"\0bob\0hidden").await;
-    let told = "Cannot change principals during re-authentication from User.alice: User.bob";
-    assert_eq!((answer.error_code, answer.error_message.as_deref()), (FAILED, Some(told)));
+    let response = client.prove(b"\0bob\0hidden").await;
+    let expected = "Cannot change principals during re-authentication from User.alice: User.bob";
+    assert_eq!((response.error_code, response.error_message.as_deref()), (FAILED, Some(expected)));
 
     let short = json!({"type": "plain", "allowPlainText": true, "maxSecondsWithoutReauthentication": 1});
     let mut client = fixture.connect(short).await;

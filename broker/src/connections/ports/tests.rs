@@ -12,18 +12,18 @@ use crate::testing;
 /// ApiVersions 0, with correlation id 7.
 const QUESTION: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 255, 255];
 
-async fn answers(connection: &Connection) -> bool {
-    let asked = connection.write_all(&mut [io::IoSlice::new(&QUESTION)]).await;
-    let mut answer = bytes::BytesMut::with_capacity(4096);
-    while asked.is_ok() && answer.len() < 8 {
+async fn responds(connection: &Connection) -> bool {
+    let pending = connection.write_all(&mut [io::IoSlice::new(&QUESTION)]).await;
+    let mut response = bytes::BytesMut::with_capacity(4096);
+    while pending.is_ok() && response.len() < 8 {
         let readable = tokio::time::timeout(TEST_TIMEOUT, connection.readable()).await.unwrap();
-        match readable.and_then(|()| connection.try_read(&mut answer)) {
+        match readable.and_then(|()| connection.try_read(&mut response)) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             Ok(read) if read > 0 => {}
             _ => return false,
         }
     }
-    answer.get(4..8) == Some(&[0, 0, 0, 7])
+    response.get(4..8) == Some(&[0, 0, 0, 7])
 }
 
 async fn connect(port: u16) -> io::Result<Connection> {
@@ -64,7 +64,7 @@ async fn listeners_are_opened_changed_and_closed_while_the_others_go_on() {
     let free = Listener::bind(([127, 0, 0, 1], 0).into(), "").await.unwrap().address().port();
     let server = tokio::spawn(serve_clients(vec![socket], broker, stop.subscribe()));
     let plain = patiently(first).await;
-    assert!(answers(&plain).await);
+    assert!(responds(&plain).await);
 
     let want = |listeners: Vec<ServedListener>| {
         let served = Some(Arc::new(ServedListeners { listeners }));
@@ -75,20 +75,20 @@ async fn listeners_are_opened_changed_and_closed_while_the_others_go_on() {
     let (old, old_authority) = certificate();
     want(vec![ListenerState::plain(first), with_tls(old)]);
     let before = encrypted(free, &old_authority).await.unwrap();
-    assert!(answers(&before).await && answers(&plain).await);
+    assert!(responds(&before).await && responds(&plain).await);
 
     // A new certificate applies to new connections only.
     let (new, new_authority) = certificate();
     want(vec![ListenerState::plain(first), with_tls(new.clone())]);
     let renewed = async { while encrypted(free, &new_authority).await.is_err() {} };
     tokio::time::timeout(TEST_TIMEOUT, renewed).await.unwrap();
-    assert!(answers(&before).await);
+    assert!(responds(&before).await);
 
     // Removing the plaintext listener closes its connections.
     want(vec![with_tls(new)]);
-    let closed = async { while answers(&plain).await || connect(first).await.is_ok() {} };
+    let closed = async { while responds(&plain).await || connect(first).await.is_ok() {} };
     tokio::time::timeout(TEST_TIMEOUT, closed).await.unwrap();
-    assert!(answers(&before).await);
+    assert!(responds(&before).await);
     stop.send_replace(true);
     tokio::time::timeout(TEST_TIMEOUT, server).await.unwrap().unwrap();
 }

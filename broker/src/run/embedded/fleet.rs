@@ -117,11 +117,11 @@ impl Fleet {
     /// Runs the in-process partition controller once. Before that, passes it the log end offsets that it has
     /// asked the brokers for. It compares them to elect a leader in a recovery election (safety rule 8).
     pub fn decide(&self) {
-        for (id, asked) in self.embedded.wanted_log_ends() {
+        for (id, requested) in self.embedded.wanted_log_ends() {
             if let Some(running) = self.running.get(&id) {
                 self.embedded.apply_log_ends(
                     id,
-                    reports::log_ends(&running.broker().node, &asked.into_iter().collect()),
+                    reports::log_ends(&running.broker().node, &requested.into_iter().collect()),
                 );
             }
         }

@@ -45,10 +45,12 @@ impl NewIds {
     /// `node.id` and `cluster.id`. If the directory already stores a broker ID (`known`), that ID is kept and
     /// the returned cluster ID is `None`.
     pub fn unless_known(&self, known: Option<i32>) -> (i32, Option<String>) {
-        let asked = self.nodes.first().copied();
-        let Some(known) = known else { return (asked.unwrap_or(0), self.cluster.clone()) };
-        if let Some(asked) = asked.filter(|asked| *asked != known) {
-            warn!("node.id is {asked}, but the data directory belongs to broker {known}; keeping that ID");
+        let requested = self.nodes.first().copied();
+        let Some(known) = known else { return (requested.unwrap_or(0), self.cluster.clone()) };
+        if let Some(requested) = requested.filter(|requested| *requested != known) {
+            warn!(
+                "node.id is {requested}, but the data directory belongs to broker {known}; keeping that ID"
+            );
         }
         (known, None)
     }
@@ -86,8 +88,8 @@ mod tests {
 
     fn ids(setting: &str, known: Option<i32>, brokers: i32) -> Result<Vec<i32>, String> {
         let mut cli = Cli::parse_from(["milena-broker", "--config", &format!("node.id={setting}")]);
-        let asked = NewIds::take_from(&mut cli)?;
-        asked.of_brokers(asked.unless_known(known).0, brokers)
+        let requested = NewIds::take_from(&mut cli)?;
+        requested.of_brokers(requested.unless_known(known).0, brokers)
     }
 
     #[test]

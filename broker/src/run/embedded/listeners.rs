@@ -140,20 +140,20 @@ impl Listeners {
         }
         let (embedded, greeting) = (embedded.clone(), self.greeting());
         tokio::spawn(async move {
-            let mut told = None;
+            let mut advertised = None;
             loop {
                 tokio::time::sleep(RELOAD_INTERVAL).await;
                 match self.documents() {
-                    Ok(now) if now == served && told.is_none() => {}
+                    Ok(now) if now == served && advertised.is_none() => {}
                     Ok(now) => {
                         info!("reloaded the certificates");
                         for (broker, document) in &now {
                             let served = Some(document.clone());
                             embedded.set_listeners(*broker, WantedListeners { served, refused: None });
                         }
-                        (served, told) = (now, None);
+                        (served, advertised) = (now, None);
                     }
-                    Err(error) if told.as_ref() == Some(&error) => {}
+                    Err(error) if advertised.as_ref() == Some(&error) => {}
                     Err(error) => {
                         warn!(
                             error,
@@ -163,7 +163,7 @@ impl Listeners {
                             let (served, refused) = (Some(document.clone()), Some(error.clone()));
                             embedded.set_listeners(*broker, WantedListeners { served, refused });
                         }
-                        told = Some(error);
+                        advertised = Some(error);
                     }
                 }
             }
@@ -246,8 +246,9 @@ impl Listeners {
         };
         validate_server_certificate(&certificate, &key, now)
             .map_err(|why| format!("the certificate of listener {} cannot be used: {why}", listener.name))?;
-        let asks = listener.authentication.as_ref().is_some_and(|way| way.kind == AuthenticationType::Tls);
-        let client_authorities = if asks {
+        let requires_certificate =
+            listener.authentication.as_ref().is_some_and(|way| way.kind == AuthenticationType::Tls);
+        let client_authorities = if requires_certificate {
             let mut all = self.certificates.client_authorities(self.kafka.truststore.as_deref(), now)?;
             all.push_str(&self.trusted(listener)?.unwrap_or_default());
             Some(all)

@@ -33,8 +33,8 @@ pub async fn register(objects: Vec<KafkaSchema>, brokers: &Probes) -> Result<(),
         let name = object.metadata.name.as_deref().unwrap_or_default();
         let (mut registration, begun) = (Registration::new(object), Instant::now());
         loop {
-            let answer = broker.schemas.answer(registration.question()).await;
-            match registration.on_answer(&answer) {
+            let response = broker.schemas.handle_trusted(registration.question()).await;
+            match registration.on_answer(&response) {
                 None => {}
                 Some(Outcome::Registered { version, is_new, .. }) => {
                     if is_new {

@@ -12,9 +12,9 @@ use crate::{cli::Cli, run::listen_schemas};
 /// from the KafkaCluster, else it is the default port on localhost. A busy default port is not an error,
 /// because a machine may run several brokers.
 pub async fn listen(cli: &mut Cli, embedded: &Embedded, first: i32) -> Result<Option<Listener>, String> {
-    if let Some(asked) = embedded.cluster().spec.schema_registry {
-        cli.schemas_listen = cli.schemas_listen.or(Some((cli.listen.ip(), asked.port).into()));
-        cli.schemas_listener = cli.schemas_listener.take().or(asked.listener);
+    if let Some(requested) = embedded.cluster().spec.schema_registry {
+        cli.schemas_listen = cli.schemas_listen.or(Some((cli.listen.ip(), requested.port).into()));
+        cli.schemas_listener = cli.schemas_listener.take().or(requested.listener);
     }
     let names: Vec<String> =
         kafka_listeners(embedded, first).into_iter().map(|listener| listener.name).collect();

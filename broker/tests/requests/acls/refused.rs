@@ -21,18 +21,18 @@ pub struct Topics {
 /// A request and the error codes in Kafka's response.
 pub struct Case {
     pub api: &'static str,
-    pub asks: &'static str,
+    pub requires: &'static str,
     pub kafka: &'static [i16],
-    pub ask: fn(&mut Client, &Topics) -> Vec<i16>,
+    pub send: fn(&mut Client, &Topics) -> Vec<i16>,
 }
 
 macro_rules! cases {
     ($($api:ident $asks:literal => $kafka:expr, |$client:ident, $topics:pat_param| $ask:expr;)*) => {
         pub const CASES: &[Case] = &[$(Case {
             api: stringify!($api),
-            asks: concat!(stringify!($api), " ", $asks),
+            requires: concat!(stringify!($api), " ", $asks),
             kafka: &$kafka,
-            ask: |$client, $topics| $ask,
+            send: |$client, $topics| $ask,
         }),*];
     };
 }
@@ -92,9 +92,9 @@ macro_rules! share_state {
     ($client:ident, $module:ident::$request:ident, $topic:ident) => {{
         let topic =
             newer::$module::$topic { topic_id: Uuid::from_u128(7), partitions: vec![Default::default()] };
-        let answer =
+        let response =
             $client.ask(0, &newer::$module::$request { group_id: text("readers"), topics: vec![topic] });
-        vec![answer.results[0].partitions[0].error_code]
+        vec![response.results[0].partitions[0].error_code]
     }};
 }
 
@@ -102,10 +102,10 @@ cases! {
     ShareFetch "in a group" => [GROUP], |client, _| vec![client.ask(2, &share_fetch("hidden", &[])).error_code];
     ShareFetch "of topics" => [TOPIC, TOPIC], |client, topics| {
         let ids = [topics.secret_id, topics.seen_id];
-        let answer = client.ask(2, &share_fetch("readers", &ids));
+        let response = client.ask(2, &share_fetch("readers", &ids));
         // Kafka may omit a partition that has nothing to report.
-        let topic = |id| answer.responses.iter().find(|topic| topic.topic_id == id);
-        ids.map(|id| topic(id).map_or(answer.error_code, |topic| topic.partitions[0].error_code)).to_vec()
+        let topic = |id| response.responses.iter().find(|topic| topic.topic_id == id);
+        ids.map(|id| topic(id).map_or(response.error_code, |topic| topic.partitions[0].error_code)).to_vec()
     };
     ShareAcknowledge "in a group, and of a topic" => [GROUP, TOPIC], |client, topics| {
         use newer::share_acknowledge_request::*;
@@ -114,11 +114,11 @@ cases! {
         let batch = AcknowledgementBatch { first_offset: 0, last_offset: 0, acknowledge_types: vec![1] };
         let partitions = vec![AcknowledgePartition { partition_index: 0, acknowledgement_batches: vec![batch] }];
         let topics = vec![AcknowledgeTopic { topic_id: topics.seen_id, partitions }];
-        let mut ask = |group| {
+        let mut send = |group| {
             let (group_id, member_id, topics) = (Some(text(group)), fetch.member_id.clone(), topics.clone());
             client.ask(2, &ShareAcknowledgeRequest { group_id, member_id, share_session_epoch: 1, is_renew_ack: false, topics })
         };
-        vec![ask("hidden").error_code, ask("readers").responses[0].partitions[0].error_code]
+        vec![send("hidden").error_code, send("readers").responses[0].partitions[0].error_code]
     };
     InitializeShareGroupState "" => [CLUSTER], |client, _| {
         share_state!(client, initialize_share_group_state_request::InitializeShareGroupStateRequest, InitializeStateData)
@@ -142,8 +142,8 @@ cases! {
             topic.with_partition_data(vec![data()])
         });
         let request = ProduceRequest::default().with_acks(1).with_timeout_ms(1000).with_topic_data(topics.to_vec());
-        let answer = client.ask(11, &request);
-        let mut codes: Vec<_> = answer.responses.iter().map(|topic| topic.partition_responses[0].error_code).collect();
+        let response = client.ask(11, &request);
+        let mut codes: Vec<_> = response.responses.iter().map(|topic| topic.partition_responses[0].error_code).collect();
         codes.sort_unstable();
         codes
     };
@@ -162,8 +162,8 @@ cases! {
             fetch_request::FetchTopic::default().with_topic(name(&topic)).with_partitions(vec![partition])
         });
         let request = FetchRequest::default().with_max_bytes(1000).with_topics(topics.to_vec());
-        let answer = client.ask(12, &request);
-        answer.responses.iter().map(|topic| topic.partitions[0].error_code).collect()
+        let response = client.ask(12, &request);
+        response.responses.iter().map(|topic| topic.partitions[0].error_code).collect()
     };
     ListOffsets "of topics" => [TOPIC, TOPIC, 0, UNKNOWN], |client, topics| {
         let one = |client: &mut Client, topic: String| {
@@ -179,9 +179,9 @@ cases! {
         let one = |client: &mut Client, topic: String| {
             let topic = metadata_request::MetadataRequestTopic::default().with_name(Some(name(&topic)));
             let request = MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(false);
-            let answer = client.ask(12, &request);
-            assert!(answer.topics[0].error_code == 0 || answer.topics[0].topic_id.is_nil());
-            answer.topics[0].error_code
+            let response = client.ask(12, &request);
+            assert!(response.topics[0].error_code == 0 || response.topics[0].topic_id.is_nil());
+            response.topics[0].error_code
         };
         four(topics).map(|topic| one(client, topic)).to_vec()
     };
@@ -193,26 +193,26 @@ cases! {
     Metadata "by topic id" => [TOPIC, 0], |client, topics| {
         let topic = |id| metadata_request::MetadataRequestTopic::default().with_name(None).with_topic_id(id);
         let one = |client: &mut Client, id| {
-            let answer = client.ask(12, &MetadataRequest::default().with_topics(Some(vec![topic(id)])));
-            assert_eq!(answer.topics[0].name.is_none(), answer.topics[0].error_code != 0);
-            answer.topics[0].error_code
+            let response = client.ask(12, &MetadataRequest::default().with_topics(Some(vec![topic(id)])));
+            assert_eq!(response.topics[0].name.is_none(), response.topics[0].error_code != 0);
+            response.topics[0].error_code
         };
         vec![one(client, topics.secret_id), one(client, topics.seen_id)]
     };
     Metadata "of all, with operations" => [0, 0], |client, topics| {
         let request = MetadataRequest::default().with_topics(None).with_include_topic_authorized_operations(true);
-        let answer = client.ask(10, &request.with_include_cluster_authorized_operations(true));
-        assert!(answer.topics.iter().all(|topic| topic.name.as_ref().unwrap().starts_with("seen")));
-        let seen = answer.topics.iter().find(|topic| *topic.name.as_ref().unwrap() == name(&topics.seen)).unwrap();
+        let response = client.ask(10, &request.with_include_cluster_authorized_operations(true));
+        assert!(response.topics.iter().all(|topic| topic.name.as_ref().unwrap().starts_with("seen")));
+        let seen = response.topics.iter().find(|topic| *topic.name.as_ref().unwrap() == name(&topics.seen)).unwrap();
         assert_eq!(seen.topic_authorized_operations, 1 << 8, "to describe it");
-        vec![seen.error_code, i16::try_from(answer.cluster_authorized_operations).unwrap()]
+        vec![seen.error_code, i16::try_from(response.cluster_authorized_operations).unwrap()]
     };
     DescribeTopicPartitions "of topics" => [0, TOPIC], |client, topics| {
-        let ask = [&topics.secret, &topics.seen];
-        let asked = ask.map(|topic| describe_topic_partitions_request::TopicRequest::default().with_name(name(topic)));
+        let send = [&topics.secret, &topics.seen];
+        let requested = send.map(|topic| describe_topic_partitions_request::TopicRequest::default().with_name(name(topic)));
         let request = DescribeTopicPartitionsRequest::default().with_response_partition_limit(10);
-        let answer = client.ask(0, &request.with_topics(asked.to_vec()));
-        let mut codes: Vec<i16> = answer.topics.iter().map(|topic| topic.error_code).collect();
+        let response = client.ask(0, &request.with_topics(requested.to_vec()));
+        let mut codes: Vec<i16> = response.topics.iter().map(|topic| topic.error_code).collect();
         codes.sort_unstable();
         codes
     };
@@ -221,8 +221,8 @@ cases! {
             let partition = offset_commit_request::OffsetCommitRequestPartition::default();
             let topic = offset_commit_request::OffsetCommitRequestTopic::default().with_name(name(topic));
             let request = OffsetCommitRequest::default().with_group_id(group(id));
-            let answer = client.ask(8, &request.with_topics(vec![topic.with_partitions(vec![partition])]));
-            answer.topics[0].partitions[0].error_code
+            let response = client.ask(8, &request.with_topics(vec![topic.with_partitions(vec![partition])]));
+            response.topics[0].partitions[0].error_code
         };
         vec![
             one(client, "hidden", &topics.seen),
@@ -232,12 +232,12 @@ cases! {
     };
     OffsetFetch "of a group" => [GROUP, TOPIC], |client, topics| {
         let topic = offset_fetch_request::OffsetFetchRequestTopics::default().with_name(name(&topics.secret));
-        let ask = |client: &mut Client, id| {
-            let asked = offset_fetch_request::OffsetFetchRequestGroup::default().with_group_id(group(id));
-            let asked = asked.with_topics(Some(vec![topic.clone().with_partition_indexes(vec![0])]));
-            client.ask(8, &OffsetFetchRequest::default().with_groups(vec![asked])).groups.remove(0)
+        let send = |client: &mut Client, id| {
+            let requested = offset_fetch_request::OffsetFetchRequestGroup::default().with_group_id(group(id));
+            let requested = requested.with_topics(Some(vec![topic.clone().with_partition_indexes(vec![0])]));
+            client.ask(8, &OffsetFetchRequest::default().with_groups(vec![requested])).groups.remove(0)
         };
-        let (hidden, readers) = (ask(client, "hidden"), ask(client, "readers"));
+        let (hidden, readers) = (send(client, "hidden"), send(client, "readers"));
         vec![hidden.error_code, readers.topics[0].partitions[0].error_code]
     };
     FindCoordinator "of a group and a transactional id" => [GROUP, TRANSACTIONAL_ID], |client, _| {
@@ -266,9 +266,9 @@ cases! {
         vec![client.ask(5, &DescribeGroupsRequest::default().with_groups(vec![group("hidden")])).groups[0].error_code]
     };
     ListGroups "shows none" => [0], |client, _| {
-        let answer = crate::consumer_groups::list_groups(client, 4, &ListGroupsRequest::default());
-        assert!(answer.groups.iter().all(|shown| shown.group_id == group("readers")), "{answer:?}");
-        vec![answer.error_code]
+        let response = crate::consumer_groups::list_groups(client, 4, &ListGroupsRequest::default());
+        assert!(response.groups.iter().all(|described| described.group_id == group("readers")), "{response:?}");
+        vec![response.error_code]
     };
     DeleteGroups "" => [GROUP], |client, _| {
         let request = DeleteGroupsRequest::default().with_groups_names(vec![group("hidden")]);
@@ -303,10 +303,10 @@ cases! {
     DescribeShareGroupOffsets "of a group, and of a topic" => [GROUP, TOPIC], |client, topics| {
         use describe_share_group_offsets_request::*;
         let topic = DescribeShareGroupOffsetsRequestTopic::default().with_topic_name(name(&topics.secret));
-        let asked = DescribeShareGroupOffsetsRequestGroup::default().with_topics(Some(vec![topic.with_partitions(vec![0])]));
-        let groups = ["hidden", "readers"].map(|id| asked.clone().with_group_id(group(id)));
-        let answer = client.ask(0, &DescribeShareGroupOffsetsRequest::default().with_groups(groups.into()));
-        vec![answer.groups[0].error_code, answer.groups[1].topics[0].partitions[0].error_code]
+        let requested = DescribeShareGroupOffsetsRequestGroup::default().with_topics(Some(vec![topic.with_partitions(vec![0])]));
+        let groups = ["hidden", "readers"].map(|id| requested.clone().with_group_id(group(id)));
+        let response = client.ask(0, &DescribeShareGroupOffsetsRequest::default().with_groups(groups.into()));
+        vec![response.groups[0].error_code, response.groups[1].topics[0].partitions[0].error_code]
     };
     AlterShareGroupOffsets "of a group" => [GROUP], |client, _| {
         vec![client.ask(0, &AlterShareGroupOffsetsRequest::default().with_group_id(group("hidden"))).error_code]
@@ -333,19 +333,19 @@ cases! {
     };
     DeleteTopics "by name" => [TOPIC, TOPIC, TOPIC, UNKNOWN], |client, topics| {
         let one = |client: &mut Client, topic: String| {
-            let asked = DeleteTopicState::default().with_name(Some(name(&topic)));
-            let answer = client.ask(6, &DeleteTopicsRequest::default().with_timeout_ms(10_000).with_topics(vec![asked]));
-            assert!(answer.responses[0].topic_id.is_nil(), "{answer:?}");
-            answer.responses[0].error_code
+            let requested = DeleteTopicState::default().with_name(Some(name(&topic)));
+            let response = client.ask(6, &DeleteTopicsRequest::default().with_timeout_ms(10_000).with_topics(vec![requested]));
+            assert!(response.responses[0].topic_id.is_nil(), "{response:?}");
+            response.responses[0].error_code
         };
         four(topics).map(|topic| one(client, topic)).to_vec()
     };
     DeleteTopics "by id" => [TOPIC, TOPIC], |client, topics| {
         let one = |client: &mut Client, id| {
-            let asked = DeleteTopicState::default().with_name(None).with_topic_id(id);
-            let answer = client.ask(6, &DeleteTopicsRequest::default().with_timeout_ms(10_000).with_topics(vec![asked]));
-            assert_eq!(answer.responses[0].topic_id, id);
-            (answer.responses[0].name.is_some(), answer.responses[0].error_code)
+            let requested = DeleteTopicState::default().with_name(None).with_topic_id(id);
+            let response = client.ask(6, &DeleteTopicsRequest::default().with_timeout_ms(10_000).with_topics(vec![requested]));
+            assert_eq!(response.responses[0].topic_id, id);
+            (response.responses[0].name.is_some(), response.responses[0].error_code)
         };
         let (secret, seen) = (one(client, topics.secret_id), one(client, topics.seen_id));
         assert_eq!((secret.0, seen.0), (false, true), "only authorized clients see topic names");
@@ -369,8 +369,8 @@ cases! {
                 .with_current_leader_epoch(-1);
             let topic = offset_for_leader_epoch_request::OffsetForLeaderTopic::default().with_topic(name(topic));
             let request = OffsetForLeaderEpochRequest::default().with_replica_id(BrokerId(-1));
-            let answer = client.ask(4, &request.with_topics(vec![topic.with_partitions(vec![partition])]));
-            answer.topics[0].partitions[0].error_code
+            let response = client.ask(4, &request.with_topics(vec![topic.with_partitions(vec![partition])]));
+            response.topics[0].partitions[0].error_code
         };
         vec![one(client, &topics.secret), one(client, &topics.seen)]
     };
@@ -385,8 +385,8 @@ cases! {
     AddPartitionsToTxn "of a client" => [TRANSACTIONAL_ID], |client, topics| {
         let topic = AddPartitionsToTxnTopic::default().with_name(name(&topics.seen)).with_partitions(vec![0]);
         let request = AddPartitionsToTxnRequest::default().with_v3_and_below_transactional_id(producer("hidden"));
-        let answer = client.ask(3, &request.with_v3_and_below_topics(vec![topic]));
-        vec![answer.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code]
+        let response = client.ask(3, &request.with_v3_and_below_topics(vec![topic]));
+        vec![response.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code]
     };
     AddPartitionsToTxn "as if it were a broker" => [CLUSTER], |client, topics| {
         let topic = AddPartitionsToTxnTopic::default().with_name(name(&topics.seen)).with_partitions(vec![0]);
@@ -412,8 +412,8 @@ cases! {
         let topic = write_txn_markers_request::WritableTxnMarkerTopic::default().with_name(name(&topics.seen));
         let marker = write_txn_markers_request::WritableTxnMarker::default();
         let marker = marker.with_topics(vec![topic.with_partition_indexes(vec![0])]);
-        let answer = client.ask(1, &WriteTxnMarkersRequest::default().with_markers(vec![marker]));
-        vec![answer.markers[0].topics[0].partitions[0].error_code]
+        let response = client.ask(1, &WriteTxnMarkersRequest::default().with_markers(vec![marker]));
+        vec![response.markers[0].topics[0].partitions[0].error_code]
     };
     DescribeProducers "" => [TOPIC], |client, topics| {
         let topic = describe_producers_request::TopicRequest::default().with_name(name(&topics.seen));
@@ -425,9 +425,9 @@ cases! {
         vec![client.ask(0, &request).transaction_states[0].error_code]
     };
     ListTransactions "shows none" => [0], |client, _| {
-        let answer = client.ask(1, &ListTransactionsRequest::default());
-        assert!(answer.transaction_states.is_empty(), "{answer:?}");
-        vec![answer.error_code]
+        let response = client.ask(1, &ListTransactionsRequest::default());
+        assert!(response.transaction_states.is_empty(), "{response:?}");
+        vec![response.error_code]
     };
     DescribeAcls "" => [CLUSTER], |client, _| {
         let request = DescribeAclsRequest::default().with_resource_type_filter(1).with_pattern_type_filter(1);
@@ -444,17 +444,17 @@ cases! {
     };
     DescribeConfigs "of a topic, a broker and a group" => [TOPIC, CLUSTER, GROUP], |client, topics| {
         let one = |client: &mut Client, kind, name: &str| {
-            let asked = describe_configs_request::DescribeConfigsResource::default().with_resource_type(kind);
-            let asked = asked.with_resource_name(text(name)).with_configuration_keys(None);
-            client.ask(4, &DescribeConfigsRequest::default().with_resources(vec![asked])).results[0].error_code
+            let requested = describe_configs_request::DescribeConfigsResource::default().with_resource_type(kind);
+            let requested = requested.with_resource_name(text(name)).with_configuration_keys(None);
+            client.ask(4, &DescribeConfigsRequest::default().with_resources(vec![requested])).results[0].error_code
         };
         vec![one(client, 2, &topics.seen), one(client, 4, ""), one(client, 32, "hidden")]
     };
     AlterConfigs "of a topic and of brokers" => [TOPIC, CLUSTER], |client, topics| {
         let one = |client: &mut Client, kind, name: &str| {
-            let asked = alter_configs_request::AlterConfigsResource::default().with_resource_type(kind);
-            let asked = asked.with_resource_name(text(name));
-            client.ask(2, &AlterConfigsRequest::default().with_resources(vec![asked])).responses[0].error_code
+            let requested = alter_configs_request::AlterConfigsResource::default().with_resource_type(kind);
+            let requested = requested.with_resource_name(text(name));
+            client.ask(2, &AlterConfigsRequest::default().with_resources(vec![requested])).responses[0].error_code
         };
         vec![one(client, 2, &topics.seen), one(client, 4, "")]
     };
@@ -462,9 +462,9 @@ cases! {
         let one = |client: &mut Client, kind, name: &str, setting| {
             let setting = incremental_alter_configs_request::AlterableConfig::default().with_name(text(setting));
             let setting = setting.with_value(Some(text("50000")));
-            let asked = incremental_alter_configs_request::AlterConfigsResource::default().with_resource_type(kind);
-            let asked = asked.with_resource_name(text(name)).with_configs(vec![setting]);
-            let request = IncrementalAlterConfigsRequest::default().with_resources(vec![asked]);
+            let requested = incremental_alter_configs_request::AlterConfigsResource::default().with_resource_type(kind);
+            let requested = requested.with_resource_name(text(name)).with_configs(vec![setting]);
+            let request = IncrementalAlterConfigsRequest::default().with_resources(vec![requested]);
             client.ask(1, &request).responses[0].error_code
         };
         vec![
@@ -482,8 +482,8 @@ cases! {
     AlterReplicaLogDirs "" => [CLUSTER], |client, topics| {
         let topic = AlterReplicaLogDirTopic::default().with_name(name(&topics.seen)).with_partitions(vec![0]);
         let dir = AlterReplicaLogDir::default().with_path(text("/tmp")).with_topics(vec![topic]);
-        let answer = client.ask(2, &AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]));
-        vec![answer.results[0].partitions[0].error_code]
+        let response = client.ask(2, &AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]));
+        vec![response.results[0].partitions[0].error_code]
     };
     ElectLeaders "" => [CLUSTER], |client, topics| {
         let topic = TopicPartitions::default().with_topic(name(&topics.seen)).with_partitions(vec![0]);
@@ -529,7 +529,7 @@ cases! {
     };
     DescribeCluster "shows no operations" => [0, 0], |client, _| {
         let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
-        let answer = client.ask(1, &request.with_endpoint_type(1));
-        vec![answer.error_code, i16::try_from(answer.cluster_authorized_operations).unwrap()]
+        let response = client.ask(1, &request.with_endpoint_type(1));
+        vec![response.error_code, i16::try_from(response.cluster_authorized_operations).unwrap()]
     };
 }

@@ -51,10 +51,10 @@ fn opened(broker: &Guarded, topics: &refused::Topics) -> BTreeSet<String> {
         let mut client = broker.connect(RESTRICTED_HOST);
         // The cases in `refused::CASES` panic if a response has data that an unauthorized client must not
         // see. Here such a panic means that the ACL under test allows the API.
-        let Ok(answer) = catch_unwind(AssertUnwindSafe(|| (case.ask)(&mut client, topics))) else {
+        let Ok(response) = catch_unwind(AssertUnwindSafe(|| (case.send)(&mut client, topics))) else {
             return true;
         };
-        answer
+        response
             .iter()
             .zip(case.kafka)
             .any(|(code, without)| REFUSALS.contains(without) && !REFUSALS.contains(code))

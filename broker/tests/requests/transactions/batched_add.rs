@@ -13,7 +13,7 @@ use milena_test_support::wire::{Process, create, name};
 
 use super::{
     ONE_PARTITION,
-    client::{Cluster, Producer, ask, committed, transactional, until_committed},
+    client::{Cluster, Producer, call_with_retries, committed, transactional, until_committed},
 };
 
 const TOPIC: &str = "orders";
@@ -30,7 +30,7 @@ fn add(producer: &Producer<'_>, version: i16) -> Result<(), i16> {
         0 => response.results_by_transaction[0].topic_results[0].results_by_partition[0].partition_error_code,
         error => error,
     };
-    ask("the partition is added", version, &request, || producer.coordinator(), code, drop)
+    call_with_retries("the partition is added", version, &request, || producer.coordinator(), code, drop)
 }
 
 fn write(producer: &mut Producer<'_>, add_version: i16, value: &str) {
@@ -45,8 +45,15 @@ fn end(producer: &Producer<'_>, is_commit: bool) {
         .with_producer_id(ProducerId(producer.producer_id))
         .with_producer_epoch(producer.epoch)
         .with_committed(is_commit);
-    ask("the transaction ends", 4, &request, || producer.coordinator(), |response| response.error_code, drop)
-        .unwrap();
+    call_with_retries(
+        "the transaction ends",
+        4,
+        &request,
+        || producer.coordinator(),
+        |response| response.error_code,
+        drop,
+    )
+    .unwrap();
 }
 
 #[test]

@@ -44,13 +44,13 @@ impl Cluster<'_> {
 
     pub fn leader(&self, topic: &str, partition: i32) -> Client {
         wait_for("there is a leader", || {
-            let asked = metadata_request::MetadataRequestTopic::default().with_name(Some(name(topic)));
-            let request = MetadataRequest::default().with_topics(Some(vec![asked]));
+            let requested = metadata_request::MetadataRequestTopic::default().with_name(Some(name(topic)));
+            let request = MetadataRequest::default().with_topics(Some(vec![requested]));
             let mut client =
                 (0..3).find_map(|broker| self.connect(broker)).ok_or("no broker is reachable")?;
             let mut body = client.ask_raw(9, &request).ok_or("no response")?;
-            let answer = MetadataResponse::decode(&mut body, 9).unwrap();
-            let partitions = &answer.topics[0].partitions;
+            let response = MetadataResponse::decode(&mut body, 9).unwrap();
+            let partitions = &response.topics[0].partitions;
             let found =
                 partitions.iter().find(|one| one.partition_index == partition).ok_or("no partition")?;
             self.connect(found.leader_id.0).ok_or("the leader is unreachable")
@@ -76,13 +76,13 @@ pub fn is_passing(code: i16) -> bool {
 }
 
 /// Sends a request, retrying on retriable errors.
-pub fn ask<R, T>(
+pub fn call_with_retries<R, T>(
     what: &str,
     version: i16,
     request: &R,
     connect: impl Fn() -> Client,
     code: impl Fn(&R::Response) -> i16,
-    answer: impl Fn(R::Response) -> T,
+    reply: impl Fn(R::Response) -> T,
 ) -> Result<T, i16>
 where
     R: kafka_protocol::protocol::Request,
@@ -91,7 +91,7 @@ where
         let mut body = connect().ask_raw(version, request).ok_or(0_i16)?;
         let response = R::Response::decode(&mut body, version).unwrap();
         match code(&response) {
-            0 => Ok(Ok(answer(response))),
+            0 => Ok(Ok(reply(response))),
             passing if is_passing(passing) => Err(passing),
             other => Ok(Err(other)),
         }
@@ -137,9 +137,15 @@ impl<'a> Producer<'a> {
             .with_producer_id(ProducerId(producer_id))
             .with_producer_epoch(epoch);
         let connect = || cluster.coordinator(TRANSACTION, id);
-        let given = |answer: InitProducerIdResponse| (answer.producer_id.0, answer.producer_epoch);
-        let (producer_id, epoch) =
-            ask("the producer is initialized", 4, &request, connect, |answer| answer.error_code, given)?;
+        let given = |response: InitProducerIdResponse| (response.producer_id.0, response.producer_epoch);
+        let (producer_id, epoch) = call_with_retries(
+            "the producer is initialized",
+            4,
+            &request,
+            connect,
+            |response| response.error_code,
+            given,
+        )?;
         Ok(Producer { cluster, is_newer: false, id, producer_id, epoch, sequences: [0; 2] })
     }
 
@@ -160,10 +166,10 @@ impl<'a> Producer<'a> {
             .with_v3_and_below_producer_id(ProducerId(self.producer_id))
             .with_v3_and_below_producer_epoch(self.epoch)
             .with_v3_and_below_topics(vec![added]);
-        let code = |answer: &AddPartitionsToTxnResponse| {
-            answer.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
+        let code = |response: &AddPartitionsToTxnResponse| {
+            response.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
         };
-        ask("the partition is added", 3, &request, || self.coordinator(), code, drop)
+        call_with_retries("the partition is added", 3, &request, || self.coordinator(), code, drop)
     }
 
     pub fn write(&mut self, topic: &str, partition: i32, value: &str) -> Result<(), i16> {
@@ -188,13 +194,20 @@ impl<'a> Producer<'a> {
             .with_acks(-1)
             .with_timeout_ms(TEST_TIMEOUT_MS)
             .with_topic_data(vec![data]);
-        let code = |answer: &ProduceResponse| {
-            let partition = &answer.responses[0].partition_responses[0];
+        let code = |response: &ProduceResponse| {
+            let partition = &response.responses[0].partition_responses[0];
             let is_unknown = partition.error_code == ResponseError::UnknownProducerId.code();
             assert!(!is_unknown || partition.log_start_offset >= 0, "the Java client would retry forever");
             partition.error_code
         };
-        ask("it is written", version, &request, || self.cluster.leader(topic, partition), code, drop)
+        call_with_retries(
+            "it is written",
+            version,
+            &request,
+            || self.cluster.leader(topic, partition),
+            code,
+            drop,
+        )
     }
 
     pub fn commit_offset(&self, group: &str, topic: &str, offset: i64) -> Result<(), i16> {
@@ -204,7 +217,14 @@ impl<'a> Producer<'a> {
             .with_producer_epoch(self.epoch)
             .with_group_id(group_id(group));
         if !self.is_newer {
-            ask("the group is added", 3, &request, || self.coordinator(), |answer| answer.error_code, drop)?;
+            call_with_retries(
+                "the group is added",
+                3,
+                &request,
+                || self.coordinator(),
+                |response| response.error_code,
+                drop,
+            )?;
         }
         let partition = TxnOffsetCommitRequestPartition::default().with_committed_offset(offset);
         let offsets =
@@ -217,9 +237,9 @@ impl<'a> Producer<'a> {
             .with_generation_id(-1)
             .with_topics(vec![offsets]);
         let connect = || self.cluster.coordinator(GROUP, group);
-        let code = |answer: &TxnOffsetCommitResponse| answer.topics[0].partitions[0].error_code;
+        let code = |response: &TxnOffsetCommitResponse| response.topics[0].partitions[0].error_code;
         let version = if self.is_newer { 5 } else { 3 };
-        ask("the offset is committed", version, &request, connect, code, drop)
+        call_with_retries("the offset is committed", version, &request, connect, code, drop)
     }
 
     pub fn end(&mut self, is_commit: bool) -> Result<(), i16> {
@@ -229,9 +249,16 @@ impl<'a> Producer<'a> {
             .with_producer_epoch(self.epoch)
             .with_committed(is_commit);
         let version = if self.is_newer { 5 } else { 3 };
-        let next = |answer: EndTxnResponse| (answer.producer_id.0, answer.producer_epoch);
+        let next = |response: EndTxnResponse| (response.producer_id.0, response.producer_epoch);
         let connect = || self.coordinator();
-        let next = ask("the transaction ends", version, &request, connect, |answer| answer.error_code, next)?;
+        let next = call_with_retries(
+            "the transaction ends",
+            version,
+            &request,
+            connect,
+            |response| response.error_code,
+            next,
+        )?;
         if self.is_newer {
             (self.producer_id, self.epoch) = next;
             self.sequences = [0; 2];
@@ -301,9 +328,9 @@ pub fn fetch(
         .with_isolation_level(1)
         .with_session_epoch(-1)
         .with_topics(vec![FetchTopic::default().with_topic(name(topic)).with_partitions(vec![from])]);
-    let code = |answer: &FetchResponse| answer.responses[0].partitions[0].error_code;
-    let found = |mut answer: FetchResponse| answer.responses.remove(0).partitions.remove(0);
-    ask("it can be read", 11, &request, connect, code, found).unwrap()
+    let code = |response: &FetchResponse| response.responses[0].partitions[0].error_code;
+    let found = |mut response: FetchResponse| response.responses.remove(0).partitions.remove(0);
+    call_with_retries("it can be read", 11, &request, connect, code, found).unwrap()
 }
 
 pub fn text(value: &[u8]) -> String {
@@ -325,8 +352,8 @@ pub fn committed_offset(cluster: &Cluster<'_>, group: &str, topic: &str) -> i64 
         .with_topics(Some(vec![topic]))
         .with_require_stable(true);
     wait_for("the offset is stable", || {
-        let answer = cluster.coordinator(GROUP, group).ask(7, &request);
-        let found = &answer.topics.first().ok_or(answer.error_code)?.partitions[0];
+        let response = cluster.coordinator(GROUP, group).ask(7, &request);
+        let found = &response.topics.first().ok_or(response.error_code)?.partitions[0];
         if found.error_code == 0 { Ok(found.committed_offset) } else { Err(found.error_code) }
     })
 }

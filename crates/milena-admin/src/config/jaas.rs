@@ -139,8 +139,8 @@ mod tests {
 
     #[test]
     fn parses_options_and_hides_secrets_in_errors() {
-        let told = options("a.B required x=\"1 2\" y='a\\'b' z=3 ;").unwrap();
-        assert_eq!(told.into_values().collect::<Vec<_>>(), ["1 2", "a'b", "3"]);
+        let parsed = options("a.B required x=\"1 2\" y='a\\'b' z=3 ;").unwrap();
+        assert_eq!(parsed.into_values().collect::<Vec<_>>(), ["1 2", "a'b", "3"]);
         for wrong in
             ["a.B required secret=", "a.B required x=\"secret", "a.B \"secret\"", "a.B x=\"a\"secret=\"b\"="]
         {

@@ -26,7 +26,7 @@ const DEAD_LETTER_TOPIC_CONFIG: &str = "errors.deadletterqueue.topic.name";
 /// groups may write to the same topic.
 const SEARCHED_DEAD_LETTERS: usize = 200;
 /// Maximum number of dead letters returned for a group.
-const SHOWN_DEAD_LETTERS: usize = 10;
+const MAX_DEAD_LETTERS: usize = 10;
 
 /// A range of delivered records at or after a share group's start offset.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -175,13 +175,13 @@ impl Cluster {
         if resources.is_empty() {
             return Ok(());
         }
-        let mut asking = Vec::new();
+        let mut pending = Vec::new();
         for broker in self.metadata(&Topics::None).await?.brokers {
             let broker = broker.node_id.0;
-            asking.push(self.json_lists::<SharePartition>(broker, resources.clone(), IN_FLIGHT_CONFIG));
+            pending.push(self.json_lists::<SharePartition>(broker, resources.clone(), IN_FLIGHT_CONFIG));
         }
         let mut in_flight = HashMap::new();
-        for (group, partitions) in join_all(asking).await.into_iter().flatten().flatten() {
+        for (group, partitions) in join_all(pending).await.into_iter().flatten().flatten() {
             for SharePartition { topic, partition, live, in_flight: records } in partitions {
                 let key = (group.clone(), topic, partition);
                 if live || !in_flight.contains_key(&key) {
@@ -215,7 +215,7 @@ impl Cluster {
             Err(error) => (Vec::new(), Some(error.to_string())),
         };
         let own = records.iter().rev().filter_map(|record| dead_letter(group, record));
-        DeadLetters { topic, newest: own.take(SHOWN_DEAD_LETTERS).collect(), problem }
+        DeadLetters { topic, newest: own.take(MAX_DEAD_LETTERS).collect(), problem }
     }
 
     /// Sets the start offsets of a share group without members. Creates the group if it does not exist.
@@ -239,13 +239,13 @@ impl Cluster {
         let names = [group.to_owned()];
         self.retry(async || {
             for coordinator in self.coordinators(&names).await?.into_keys() {
-                let answer = self.ask(coordinator, &request, i16::MAX).await?;
+                let response = self.ask(coordinator, &request, i16::MAX).await?;
                 // If the group has members, use this crate's error message instead of the broker's, because
                 // ours says what to do.
-                let is_not_empty = answer.error_code == ResponseError::NonEmptyGroup.code();
-                let message = answer.error_message.as_deref().filter(|_| !is_not_empty);
-                Error::check(answer.error_code, message, || format!("group {group}"))?;
-                for topic in &answer.responses {
+                let is_not_empty = response.error_code == ResponseError::NonEmptyGroup.code();
+                let message = response.error_message.as_deref().filter(|_| !is_not_empty);
+                Error::check(response.error_code, message, || format!("group {group}"))?;
+                for topic in &response.responses {
                     for it in &topic.partitions {
                         let what =
                             || format!("partition {} of topic {}", it.partition_index, topic.topic_name);

@@ -43,8 +43,8 @@ pub fn visit(
 ) -> Result<i64, RecordsError> {
     let mut aborted: Vec<(i64, i64)> = Vec::new();
     if committed {
-        let told = data.aborted_transactions.iter().flatten();
-        aborted.extend(told.map(|transaction| (transaction.first_offset, transaction.producer_id.0)));
+        let reported = data.aborted_transactions.iter().flatten();
+        aborted.extend(reported.map(|transaction| (transaction.first_offset, transaction.producer_id.0)));
         // Sort in descending order, so that `pop` returns the earliest transaction.
         aborted.sort_unstable_by(|one, other| other.cmp(one));
     }

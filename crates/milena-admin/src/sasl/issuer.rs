@@ -79,8 +79,8 @@ mod tests {
             while !request.ends_with(b"scope=a+b") {
                 assert!(stream.read_buf(&mut request).await.unwrap() > 0);
             }
-            let answer = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n9\r\n{\"access_\r\nd\r\ntoken\":\"t0k\"}\r\n0\r\n\r\n";
-            stream.write_all(answer.as_bytes()).await.unwrap();
+            let response = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n9\r\n{\"access_\r\nd\r\ntoken\":\"t0k\"}\r\n0\r\n\r\n";
+            stream.write_all(response.as_bytes()).await.unwrap();
             String::from_utf8(request).unwrap()
         });
         let lines = format!(

@@ -80,17 +80,17 @@ impl Scram {
     }
 
     /// See [`super::SaslExchange::next`].
-    pub fn next(&mut self, answer: &[u8]) -> Result<Option<Bytes>, String> {
-        let answer =
-            str::from_utf8(answer).map_err(|_| "the broker's SCRAM message is not valid UTF-8".to_owned())?;
+    pub fn next(&mut self, response: &[u8]) -> Result<Option<Bytes>, String> {
+        let response = str::from_utf8(response)
+            .map_err(|_| "the broker's SCRAM message is not valid UTF-8".to_owned())?;
         match &self.state {
             State::First => {
                 self.state = State::Final;
                 Ok(Some(format!("n,,{}", self.first).into()))
             }
-            State::Final => self.prove(answer).map(Some),
+            State::Final => self.prove(response).map(Some),
             State::Verify(expected) => {
-                let signature = attribute(answer, 'v').and_then(|text| STANDARD.decode(text).ok());
+                let signature = attribute(response, 'v').and_then(|text| STANDARD.decode(text).ok());
                 if signature.as_ref() != Some(expected) {
                     return Err("the broker's SCRAM signature is invalid".to_owned());
                 }

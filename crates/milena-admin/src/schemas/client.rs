@@ -101,11 +101,11 @@ impl Registry {
 
     /// Sends a GET request, and decodes the JSON response.
     pub(super) async fn get<T: DeserializeOwned>(&self, target: &str) -> Result<T> {
-        self.ask(Method::GET, target, None).await
+        self.call(Method::GET, target, None).await
     }
 
     /// Sends a request, and decodes the JSON response.
-    pub(super) async fn ask<T: DeserializeOwned>(
+    pub(super) async fn call<T: DeserializeOwned>(
         &self,
         method: Method,
         target: &str,
@@ -124,9 +124,11 @@ impl Registry {
             let mut waits = REGISTRY_BACKOFF.build();
             loop {
                 match self.request_once(&method, target, &body).await {
-                    Ok((200..300, answer)) => return Ok(answer),
+                    Ok((200..300, response)) => return Ok(response),
                     Ok((500.., _)) if Instant::now() < end => sleep(waits.next().unwrap_or_default()).await,
-                    Ok((status, answer)) => return Err(parse_error_response(&self.name(), status, &answer)),
+                    Ok((status, response)) => {
+                        return Err(parse_error_response(&self.name(), status, &response));
+                    }
                     Err(error) => {
                         self.0.is_lost.store(true, Ordering::Relaxed);
                         return Err(error);
@@ -141,10 +143,10 @@ impl Registry {
         // Try an idle connection first, and fall back to a new connection. The registry may have closed the
         // idle connection, or its bearer token may have expired.
         if let Some(connection) = idle
-            && let Ok(answer) = self.exchange(connection, method, target, body).await
-            && answer.0 != 401
+            && let Ok(response) = self.exchange(connection, method, target, body).await
+            && response.0 != 401
         {
-            return Ok(answer);
+            return Ok(response);
         }
         let connection = self.connect().await?;
         self.exchange(connection, method, target, body).await
@@ -177,15 +179,15 @@ impl Registry {
         let request = request
             .body(Full::new(body.clone()))
             .map_err(|error| Error::Setting(format!("cannot build the schema registry request: {error}")))?;
-        let answer = timeout(self.0.config.answer, requests.send(request, MAX_REGISTRY_RESPONSE_BYTES)).await;
-        let answer = answer
+        let reply = timeout(self.0.config.answer, requests.send(request, MAX_REGISTRY_RESPONSE_BYTES)).await;
+        let reply = reply
             .unwrap_or_else(|_| Err("the request timed out".into()))
             .map(|response| (response.status().as_u16(), response.into_body()))
             .map_err(|error| Error::Lost { address: name_of(url), reason: error_chain(&*error) })?;
-        if answer.0 != 401 {
+        if reply.0 != 401 {
             self.0.idle.lock().unwrap_or_else(PoisonError::into_inner).push(connection);
         }
-        Ok(answer)
+        Ok(reply)
     }
 
     /// Connects to the first registry URL that accepts the connection. If all URLs fail, returns the first
@@ -250,13 +252,13 @@ async fn authorization(login: &Sasl) -> std::result::Result<String, String> {
     Ok(format!("Bearer {}", token.trim()))
 }
 
-fn parse_error_response(registry: &str, status: u16, answer: &[u8]) -> Error {
-    let told: Value = serde_json::from_slice(answer).unwrap_or_default();
-    let message = match told.get("message").and_then(Value::as_str) {
+fn parse_error_response(registry: &str, status: u16, response: &[u8]) -> Error {
+    let source_response: Value = serde_json::from_slice(response).unwrap_or_default();
+    let message = match source_response.get("message").and_then(Value::as_str) {
         Some(message) => message.to_owned(),
         None => format!("status {status} without an error message; check the URL of {registry}"),
     };
-    Error::Registry { status, code: told.get("error_code").and_then(Value::as_i64), message }
+    Error::Registry { status, code: source_response.get("error_code").and_then(Value::as_i64), message }
 }
 
 /// Percent-encodes a path segment or query value.
@@ -274,10 +276,10 @@ pub(crate) fn percent_encoded(name: &str) -> String {
 }
 
 /// Maps the registry's "not found" errors to `None`.
-pub(super) fn if_found<T>(answer: Result<T>) -> Result<Option<T>> {
-    match answer {
+pub(super) fn if_found<T>(response: Result<T>) -> Result<Option<T>> {
+    match response {
         // A 404 without a registry error code means that the URL is wrong, so it stays an error.
         Err(Error::Registry { code: Some(40_400..=40_499), .. }) => Ok(None),
-        answer => answer.map(Some),
+        response => response.map(Some),
     }
 }

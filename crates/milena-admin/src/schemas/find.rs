@@ -105,11 +105,11 @@ impl Cluster {
 /// Checks that the schema registry belongs to this cluster. Behind a port-forward or a container port
 /// mapping, the registry's port may belong to another program, which must not receive the user's password.
 async fn check_cluster(registry: &Registry, cluster_id: Option<&str>) -> Result<()> {
-    let told: Value = match registry.get("/v1/metadata/id").await {
+    let response: Value = match registry.get("/v1/metadata/id").await {
         Err(Error::Registry { status: ..500, .. } | Error::Malformed { .. }) => Value::Null,
-        told => told?,
+        response => response?,
     };
-    match told.pointer("/scope/clusters/kafka-cluster").and_then(Value::as_str) {
+    match response.pointer("/scope/clusters/kafka-cluster").and_then(Value::as_str) {
         Some(id) if Some(id) == cluster_id => Ok(()),
         _ => {
             let reason = "the server at that address does not belong to this cluster".to_owned();

@@ -180,11 +180,11 @@ impl Registry {
     pub async fn subjects(&self, names: &[String]) -> Result<Vec<Subject>> {
         let mut subjects = Vec::with_capacity(names.len());
         for names in names.chunks(PARALLEL_REGISTRY_REQUESTS) {
-            let mut asked = Vec::new();
+            let mut requests = Vec::new();
             for name in names {
-                asked.push(self.subject(name));
+                requests.push(self.subject(name));
             }
-            for subject in join_all(asked).await {
+            for subject in join_all(requests).await {
                 subjects.extend(subject?);
             }
         }
@@ -293,14 +293,15 @@ impl Registry {
         normalize: bool,
     ) -> Result<Option<SubjectVersion>> {
         let target = format!("{}?normalize={normalize}", route(subject));
-        if_found(self.ask(Method::POST, &target, Some(json!(text))).await)
+        if_found(self.call(Method::POST, &target, Some(json!(text))).await)
     }
 
     /// Registers a schema as the next version of `subject`, unless it is already registered. Returns its id.
     pub async fn register(&self, subject: &str, text: &SchemaText, normalize: bool) -> Result<i64> {
         let target = format!("{}/versions?normalize={normalize}", route(subject));
-        let told: Value = self.ask(Method::POST, &target, Some(json!(text))).await?;
-        told.get("id")
+        let response: Value = self.call(Method::POST, &target, Some(json!(text))).await?;
+        response
+            .get("id")
             .and_then(Value::as_i64)
             .ok_or_else(|| Error::Missing("id in the registry's response".to_owned()))
     }
@@ -314,13 +315,14 @@ impl Registry {
         normalize: bool,
     ) -> Result<Vec<String>> {
         let target = format!("/compatibility{}/versions?verbose=true&normalize={normalize}", route(subject));
-        let Some(told) = if_found::<Value>(self.ask(Method::POST, &target, Some(json!(text))).await)? else {
+        let Some(response) = if_found::<Value>(self.call(Method::POST, &target, Some(json!(text))).await)?
+        else {
             return Ok(Vec::new());
         };
-        if told.get("is_compatible") == Some(&Value::Bool(true)) {
+        if response.get("is_compatible") == Some(&Value::Bool(true)) {
             return Ok(Vec::new());
         }
-        let messages = told.get("messages").and_then(Value::as_array).into_iter().flatten();
+        let messages = response.get("messages").and_then(Value::as_array).into_iter().flatten();
         let mut reasons: Vec<_> =
             messages.filter_map(Value::as_str).filter_map(describe_incompatibility).collect();
         if reasons.is_empty() {
@@ -332,14 +334,14 @@ impl Registry {
     /// Deletes a subject, or one version. Records can still be decoded unless `permanent` is true.
     pub async fn delete(&self, subject: &str, version: Option<i32>, permanent: bool) -> Result<()> {
         let target = if version.is_some() { version_route(subject, version) } else { route(subject) };
-        let soft = self.ask::<Value>(Method::DELETE, &target, None).await;
+        let soft = self.call::<Value>(Method::DELETE, &target, None).await;
         // A permanent delete requires a soft delete first, which may already have happened.
         if !permanent
             || soft.as_ref().is_err_and(|error| !matches!(error, Error::Registry { status: 404, .. }))
         {
             return soft.map(drop);
         }
-        self.ask::<Value>(Method::DELETE, &format!("{target}?permanent=true"), None).await.map(drop)
+        self.call::<Value>(Method::DELETE, &format!("{target}?permanent=true"), None).await.map(drop)
     }
 
     /// Returns the effective compatibility level or mode of a subject, or of the whole registry if `subject`
@@ -355,8 +357,8 @@ impl Registry {
             policy.target(None),
         ];
         for (place, target) in targets.iter().enumerate() {
-            let told: Option<Value> = if_found(self.get(target).await)?;
-            if let Some(value) = told.as_ref().and_then(|told| told.get(field)?.as_str()) {
+            let response: Option<Value> = if_found(self.get(target).await)?;
+            if let Some(value) = response.as_ref().and_then(|response| response.get(field)?.as_str()) {
                 return Ok(PolicyValue {
                     value: value.to_owned(),
                     is_inherited: place > 0 && subject.is_some(),
@@ -371,11 +373,11 @@ impl Registry {
     pub async fn set_policy(&self, policy: Policy, subject: Option<&str>, value: Option<&str>) -> Result<()> {
         let target = policy.target(subject);
         let Some(value) = value else {
-            return if_found(self.ask::<Value>(Method::DELETE, &target, None).await).map(drop);
+            return if_found(self.call::<Value>(Method::DELETE, &target, None).await).map(drop);
         };
         let body =
             if policy == Policy::Mode { json!({ "mode": value }) } else { json!({ "compatibility": value }) };
-        self.ask::<Value>(Method::PUT, &target, Some(body)).await.map(drop)
+        self.call::<Value>(Method::PUT, &target, Some(body)).await.map(drop)
     }
 }
 

@@ -77,10 +77,10 @@ impl Cluster {
                 Some(broker) => self.ask(broker, &request, i16::MAX).await?,
                 None => self.ask_controller(&request, i16::MAX).await?,
             };
-            let answer = |topic: kafka_protocol::messages::create_topics_response::CreatableTopicResult| {
+            let reply = |topic: kafka_protocol::messages::create_topics_response::CreatableTopicResult| {
                 (topic.name.to_string(), KafkaError::new(topic.error_code, topic.error_message.as_deref()))
             };
-            Ok(response.topics.into_iter().map(answer).collect())
+            Ok(response.topics.into_iter().map(reply).collect())
         });
         let outcomes = outcomes.await?;
         let made = outcomes.iter().filter(|(_, outcome)| outcome.is_ok() && !only_check);
@@ -114,11 +114,11 @@ impl Cluster {
                 ),
             };
             let response = controller.ask(&request, i16::MAX).await?;
-            let answer = |topic: kafka_protocol::messages::delete_topics_response::DeletableTopicResult| {
+            let reply = |topic: kafka_protocol::messages::delete_topics_response::DeletableTopicResult| {
                 let name = topic.name.map(|name| name.to_string()).unwrap_or_default();
                 (name, KafkaError::new(topic.error_code, topic.error_message.as_deref()))
             };
-            Ok(response.responses.into_iter().map(answer).collect())
+            Ok(response.responses.into_iter().map(reply).collect())
         })
         .await
     }
@@ -141,14 +141,14 @@ impl Cluster {
                 .with_topics(topics.collect())
                 .with_timeout_ms(TOPIC_CHANGE_TIMEOUT_MS);
             let response = self.ask_controller(&request, i16::MAX).await?;
-            let answer =
+            let reply =
                 |topic: kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult| {
                     (
                         topic.name.to_string(),
                         KafkaError::new(topic.error_code, topic.error_message.as_deref()),
                     )
                 };
-            Ok(response.results.into_iter().map(answer).collect())
+            Ok(response.results.into_iter().map(reply).collect())
         });
         outcomes.await?.into_iter().try_for_each(|(_, outcome)| outcome)
     }
@@ -157,13 +157,13 @@ impl Cluster {
     async fn change(
         &self,
         names: Vec<String>,
-        ask: impl AsyncFn(&[String]) -> Result<Vec<(String, Option<KafkaError>)>>,
+        send: impl AsyncFn(&[String]) -> Result<Vec<(String, Option<KafkaError>)>>,
     ) -> Result<Outcomes> {
         let mut done: HashMap<String, Result<()>> = HashMap::new();
         let mut left = names.clone();
         let mut backoff = self.backoff();
         loop {
-            for (name, error) in ask(&left).await? {
+            for (name, error) in send(&left).await? {
                 let outcome = match error {
                     None => Ok(()),
                     Some(error) => Err(Error::Refused { what: format!("topic {name}"), error }),

@@ -58,10 +58,12 @@ impl Cluster {
     /// See [`Cluster::deleted_topics`].
     pub async fn deleted_topics_by_broker(&self) -> Result<BTreeMap<i32, Vec<DeletedTopic>>> {
         let brokers = self.brokers().await?;
-        let ask = async |broker: i32| {
+        let query = async |broker: i32| {
             let resource = Resource::Broker(broker);
-            let told = self.settings(std::slice::from_ref(&resource), Some(&[DELETED_TOPICS_CONFIG])).await?;
-            let setting = told.into_values().flatten().find(|setting| setting.name == DELETED_TOPICS_CONFIG);
+            let source_response =
+                self.settings(std::slice::from_ref(&resource), Some(&[DELETED_TOPICS_CONFIG])).await?;
+            let setting =
+                source_response.into_values().flatten().find(|setting| setting.name == DELETED_TOPICS_CONFIG);
             let value = setting.and_then(|setting| setting.value).ok_or_else(unknown)?;
             let unreadable = |error: serde_json::Error| Error::Malformed {
                 what: DELETED_TOPICS_CONFIG.to_owned(),
@@ -70,8 +72,8 @@ impl Cluster {
             serde_json::from_str(&value).map(|topics| (broker, topics)).map_err(unreadable)
         };
         let (mut found, mut failed) = (BTreeMap::new(), None);
-        for answer in join_all(brokers.iter().map(|broker| ask(broker.id))).await {
-            match answer {
+        for response in join_all(brokers.iter().map(|broker| query(broker.id))).await {
+            match response {
                 Ok((broker, topics)) => drop(found.insert(broker, topics)),
                 Err(error) => failed = Some(error),
             }
@@ -112,9 +114,9 @@ fn unknown() -> Error {
 }
 
 /// Merges the brokers' lists of soft-deleted topics into one entry per topic, and sums each topic's sizes.
-fn merge_reports(told: impl Iterator<Item = DeletedTopic>) -> Vec<DeletedTopic> {
+fn merge_reports(reports: impl Iterator<Item = DeletedTopic>) -> Vec<DeletedTopic> {
     let mut topics: BTreeMap<String, DeletedTopic> = BTreeMap::new();
-    for topic in told {
+    for topic in reports {
         let known = topics.remove(&topic.id);
         let bytes = known.as_ref().map_or(0, |known| known.bytes).saturating_add(topic.bytes);
         let topic = known.filter(|_| !topic.is_missing()).unwrap_or(topic);
@@ -140,7 +142,7 @@ mod tests {
             bytes,
         };
         let (old, new) = ("2026-03-01T14:30:00Z", "2026-03-02T14:30:00Z");
-        let told = [topic("1", old, 3), topic("2", new, 1), topic("1", old, 4)];
-        assert_eq!(merge_reports(told.into_iter()), [topic("2", new, 1), topic("1", old, 7)]);
+        let reports = [topic("1", old, 3), topic("2", new, 1), topic("1", old, 4)];
+        assert_eq!(merge_reports(reports.into_iter()), [topic("2", new, 1), topic("1", old, 7)]);
     }
 }

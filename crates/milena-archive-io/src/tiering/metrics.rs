@@ -71,8 +71,8 @@ impl Status {
             self.failing += 1;
             self.trouble.get_or_insert_with(|| format!("{}: {error}", replica.name()));
         }
-        let asks_to_delete = !config.tier.enabled && config.tier.delete_on_disable;
-        let refuses_deletion = asks_to_delete && config.log.cleanup_compact && replica.remote().is_present();
+        let deletes_objects = !config.tier.enabled && config.tier.delete_on_disable;
+        let refuses_deletion = deletes_objects && config.log.cleanup_compact && replica.remote().is_present();
         if refuses_deletion {
             self.kept_compacted.get_or_insert_with(|| replica.topic.to_string());
         }

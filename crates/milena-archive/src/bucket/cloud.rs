@@ -132,7 +132,7 @@ impl Cloud {
             let path = Path::parse(key).map_err(|error| BucketError::Denied(error.to_string()))?;
             let client = self.client.lock().0.clone();
             request(client, path).await.map_err(|error| {
-                if self.location.scheme() == Scheme::S3 && asks_for_checksum(&error) {
+                if self.location.scheme() == Scheme::S3 && is_checksum_required(&error) {
                     self.needs_checksums.store(true, Relaxed);
                     self.update_client();
                 }
@@ -337,7 +337,7 @@ fn account_in(endpoint: &str) -> Option<&str> {
 }
 
 /// Returns whether a write was rejected because it has no checksum. Servers differ in the error code, but name the header.
-fn asks_for_checksum(error: &Error) -> bool {
+fn is_checksum_required(error: &Error) -> bool {
     let response = error.to_string().to_ascii_lowercase();
     response.contains("content-md5") || response.contains("missingcontentmd5")
 }
@@ -352,34 +352,34 @@ fn classify_error(error: &Error) -> BucketError {
     let whole = error.to_string();
     // Keep only the server's response, which follows " - " in the error. The text before it has the request
     // and its duration, which would make every message unique.
-    let answer = whole.split_once(" - ").map_or(whole.as_str(), |(_, answer)| answer);
-    let answer = answer.replace("Server returned non-2xx status code: ", "");
-    let between = |open: &str, close: &str| Some(answer.split_once(open)?.1.split_once(close)?.0);
-    let shown = match (answer.split_once(':'), between("<Code>", "</Code>")) {
+    let response = whole.split_once(" - ").map_or(whole.as_str(), |(_, response)| response);
+    let response = response.replace("Server returned non-2xx status code: ", "");
+    let between = |open: &str, close: &str| Some(response.split_once(open)?.1.split_once(close)?.0);
+    let detail = match (response.split_once(':'), between("<Code>", "</Code>")) {
         (Some((status, _)), Some(code)) => {
             let message = between("<Message>", "</Message>").and_then(|text| text.lines().next());
             format!("{status}, {code}: {}", message.unwrap_or_default())
         }
-        _ => answer.clone(),
+        _ => response.clone(),
     };
-    let shown: String = shown.chars().take(MAX_QUOTED_CHARS).collect();
-    if let Some((_, advice)) = PERMANENT_ERRORS.iter().find(|(code, _)| answer.contains(code)) {
-        return BucketError::Denied(format!("{advice} ({shown})"));
+    let detail: String = detail.chars().take(MAX_QUOTED_CHARS).collect();
+    if let Some((_, advice)) = PERMANENT_ERRORS.iter().find(|(code, _)| response.contains(code)) {
+        return BucketError::Denied(format!("{advice} ({detail})"));
     }
     match error {
         // Two conditional writes to the object overlapped. Both may have failed, so this does not mean that
         // the other writer won.
-        _ if answer.contains("ConditionalRequestConflict") => BucketError::Unavailable(shown),
+        _ if response.contains("ConditionalRequestConflict") => BucketError::Unavailable(detail),
         Error::NotFound { .. } => BucketError::NotFound,
         Error::Precondition { .. } | Error::AlreadyExists { .. } => BucketError::LostRace,
-        Error::PermissionDenied { .. } | Error::Unauthenticated { .. } => BucketError::Denied(shown),
-        _ if answer.starts_with("403") || answer.starts_with("401") => BucketError::Denied(shown),
+        Error::PermissionDenied { .. } | Error::Unauthenticated { .. } => BucketError::Denied(detail),
+        _ if response.starts_with("403") || response.starts_with("401") => BucketError::Denied(detail),
         _ if whole.contains("/computeMetadata/") || whole.contains("/metadata/identity/") => {
             BucketError::Unavailable(format!(
-                "no credentials are configured, and the instance metadata service provided none: {shown}"
+                "no credentials are configured, and the instance metadata service provided none: {detail}"
             ))
         }
-        _ => BucketError::Unavailable(shown),
+        _ => BucketError::Unavailable(detail),
     }
 }
 

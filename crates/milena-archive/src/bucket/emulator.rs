@@ -69,7 +69,7 @@ impl Emulator {
         let request = request.body(body).map_err(|error| BucketError::Denied(error.to_string()))?;
         let (head, body) = self.http.call(request).await.map_err(unavailable)?.into_parts();
         let body = body.bytes().await.map_err(unavailable)?;
-        let shown = || {
+        let detail = || {
             let text: String = String::from_utf8_lossy(&body).trim().chars().take(MAX_QUOTED_CHARS).collect();
             format!("{}: {text}", head.status)
         };
@@ -81,13 +81,13 @@ impl Emulator {
             StatusCode::NOT_FOUND => Err(BucketError::NotFound),
             StatusCode::PRECONDITION_FAILED => Err(BucketError::LostRace),
             StatusCode::NOT_IMPLEMENTED => {
-                Err(BucketError::Denied(format!("{NOT_IMPLEMENTED} ({})", shown())))
+                Err(BucketError::Denied(format!("{NOT_IMPLEMENTED} ({})", detail())))
             }
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Err(BucketError::Denied(format!(
                 "no credentials are sent to an emulator: to reach Google Cloud Storage at another address, set GOOGLE_BASE_URL ({})",
-                shown()
+                detail()
             ))),
-            _ => Err(BucketError::Unavailable(shown())),
+            _ => Err(BucketError::Unavailable(detail())),
         }
     }
 

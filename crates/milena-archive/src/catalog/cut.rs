@@ -65,12 +65,12 @@ impl From<BucketError> for CutError {
 /// metadata and a time that is later than all of its records.
 pub(super) async fn take(cluster: &impl Cluster, sequence: u64) -> Result<(Catalog, i64), CutError> {
     let before = cluster.metadata().map_err(CutError::Failed)?;
-    ask_all(cluster, &before.brokers, Request::Prepare).await?;
+    broadcast(cluster, &before.brokers, Request::Prepare).await?;
     let taken = mark_and_save(cluster, sequence, &before).await;
     if taken.is_err() {
         // Errors are ignored, because a broker that misses this request drops its state for the restore point
         // after a timeout.
-        let _ = ask_all(cluster, &before.brokers, Request::Cancel(sequence)).await;
+        let _ = broadcast(cluster, &before.brokers, Request::Cancel(sequence)).await;
     }
     taken
 }
@@ -82,12 +82,12 @@ async fn mark_and_save(
 ) -> Result<(Catalog, i64), CutError> {
     let brokers = &before.brokers;
     let while_paused = async {
-        let paused = ask_all(cluster, brokers, Request::Pause(sequence)).await?;
+        let paused = broadcast(cluster, brokers, Request::Pause(sequence)).await?;
         let groups = cluster.group_offsets().await.map_err(CutError::Failed)?;
-        Ok::<_, CutError>((paused, groups, ask_all(cluster, brokers, Request::Mark(sequence)).await?))
+        Ok::<_, CutError>((paused, groups, broadcast(cluster, brokers, Request::Mark(sequence)).await?))
     };
     let outcome = while_paused.await;
-    let resumed = ask_all(cluster, brokers, Request::Resume(sequence)).await;
+    let resumed = broadcast(cluster, brokers, Request::Resume(sequence)).await;
     let ((paused, groups, marked), resumed) = (outcome?, resumed?);
     let (time_ms, after) = (cluster.now_ms(), cluster.metadata().map_err(CutError::Failed)?);
 
@@ -99,7 +99,7 @@ async fn mark_and_save(
     }
     let mut catalog = Catalog { groups, sequence: Some(sequence), ..after.catalog };
     set_ends(&mut catalog, &marked, &after.unplaced).map_err(CutError::Failed)?;
-    ask_all(cluster, brokers, Request::Save(sequence)).await?;
+    broadcast(cluster, brokers, Request::Save(sequence)).await?;
     Ok((catalog, time_ms))
 }
 
@@ -138,16 +138,16 @@ fn set_ends(
 
 /// Sends one step of a restore point to all brokers at once, and returns the partitions of all responses in
 /// sorted order.
-pub(super) async fn ask_all(
+pub(super) async fn broadcast(
     cluster: &impl Cluster,
     brokers: &[i32],
     question: Request,
 ) -> Result<Vec<LedPartition>, CutError> {
     let requests: Vec<_> = brokers.iter().map(|broker| cluster.ask(*broker, &question)).collect();
-    let answers = join_all(requests).await;
+    let responses = join_all(requests).await;
     let mut all = Vec::new();
-    for (broker, answer) in brokers.iter().zip(answers) {
-        match answer {
+    for (broker, response) in brokers.iter().zip(responses) {
+        match response {
             Response::Done(partitions) => all.extend(partitions),
             Response::Failed(reason) => return Err(CutError::Failed(format!("broker {broker}: {reason}"))),
             Response::Superseded(sequence) => return Err(CutError::Superseded(sequence)),

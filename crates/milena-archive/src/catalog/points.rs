@@ -131,7 +131,7 @@ impl RestorePoints {
         }
         let mut retained: Vec<u64> = self.points.values().filter_map(|point| point.sequence).collect();
         retained.sort_unstable();
-        cut::ask_all(cluster, brokers, Request::Retain(retained)).await.map(drop)
+        cut::broadcast(cluster, brokers, Request::Retain(retained)).await.map(drop)
     }
 
     /// Returns the deleted topics that no restore point contains, as of the last call to

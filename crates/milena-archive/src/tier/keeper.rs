@@ -33,7 +33,7 @@ use crate::{
 
 /// Time for which segment objects are kept in the bucket after their records were found to differ from the
 /// leader's log, in milliseconds. It lets an administrator inspect them before they are deleted.
-const SET_ASIDE_MS: i64 = 7 * DAY_MS;
+const OVERWRITTEN_RETENTION_MS: i64 = 7 * DAY_MS;
 /// Maximum number of objects deleted in one call of [`Keeper::run_round`], because uploads wait meanwhile.
 const MAX_DELETES_PER_ROUND: usize = 256;
 /// Number of consecutive compare-and-swap conflicts on the manifest at which the bucket is reported as
@@ -226,7 +226,7 @@ impl Keeper {
             next.takeover = takeover.or(next.takeover);
         }
         if let Lineage::DiffersFrom(offset) = lineage {
-            next.cut(offset, policy.now_ms.saturating_add(SET_ASIDE_MS));
+            next.cut(offset, policy.now_ms.saturating_add(OVERWRITTEN_RETENTION_MS));
             if next.segments != found.segments {
                 error!(
                     partition = %self.log.folder, offset, bucket_end = found.end(),
@@ -651,10 +651,11 @@ impl Keeper {
         // A manifest that was only just created has never listed an object below its start offset. Such an
         // object must come from a previous manifest that was lost. Delay its deletion, so that an
         // administrator can inspect it.
-        let (manifest, aside_ms) = (self.manifest()?, policy.now_ms.saturating_add(SET_ASIDE_MS));
+        let (manifest, keep_until_ms) =
+            (self.manifest()?, policy.now_ms.saturating_add(OVERWRITTEN_RETENTION_MS));
         let lost_below = if manifest.sequence <= 2 { manifest.start } else { 0 };
         let left: Vec<_> = left
-            .map(|id| (id, if id.first_offset < lost_below { aside_ms } else { delete_at_ms(policy) }))
+            .map(|id| (id, if id.first_offset < lost_below { keep_until_ms } else { delete_at_ms(policy) }))
             .collect();
         if left.iter().any(|(id, _)| id.first_offset < lost_below) {
             error!(

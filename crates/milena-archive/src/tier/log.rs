@@ -36,7 +36,7 @@ pub struct ArchivedLog {
     pub(super) origin: OnceLock<Box<Origin>>,
     /// The partition's newest known manifest (its list of segments in the bucket), with the leader epoch in
     /// which this broker read or wrote it.
-    shown: RwLock<Option<(i32, Arc<Manifest>)>>,
+    published: RwLock<Option<(i32, Arc<Manifest>)>>,
     /// The log start offset that a DeleteRecords request asked for and that may not be written to the
     /// manifest yet, or 0 if no request is pending.
     wanted_start: AtomicI64,
@@ -57,7 +57,7 @@ impl ArchivedLog {
             archive,
             folder,
             origin: OnceLock::new(),
-            shown: RwLock::default(),
+            published: RwLock::default(),
             wanted_start: AtomicI64::new(0),
             misses_borrowed: AtomicBool::new(false),
             work: Notify::new(),
@@ -93,18 +93,18 @@ impl ArchivedLog {
 
     /// Returns the newest manifest that this broker has seen as leader, with its leader epoch at the time.
     pub fn manifest(&self) -> Option<(i32, Arc<Manifest>)> {
-        self.shown.read().clone()
+        self.published.read().clone()
     }
 
     pub(super) fn publish_to_readers(&self, leader_epoch: i32, manifest: Arc<Manifest>) {
-        *self.shown.write() = Some((leader_epoch, manifest));
+        *self.published.write() = Some((leader_epoch, manifest));
         self.wake_readers();
     }
 
     /// Clears the cached manifest, the last error and any pending DeleteRecords offset. They become stale
     /// once another broker leads the partition.
     pub fn forget(&self) {
-        *self.shown.write() = None;
+        *self.published.write() = None;
         *self.trouble.lock() = None;
         self.wanted_start.store(0, Ordering::Release);
     }

@@ -30,18 +30,18 @@ impl RemoteTracker {
         RemoteTracker { may_be_legacy: true, lacks_control_plane: true, ..RemoteTracker::default() }
     }
 
-    /// Updates the tracker with `shown`, the control plane's current value for whether the partition has
+    /// Updates the tracker with `published`, the control plane's current value for whether the partition has
     /// records in the bucket. Returns whether the tracked value changed.
-    pub fn observe(&mut self, shown: Option<RemoteState>) -> bool {
+    pub fn observe(&mut self, published: Option<RemoteState>) -> bool {
         // Once the partition is known to have a manifest in the bucket, ignore a `RemoteState` with a lower
         // version. The control plane's copy can revert to one after a restore from a backup, or while an
         // operator of an earlier release runs.
-        let is_outdated = self.is_present() && version(shown) < version(self.recorded);
-        if is_outdated || shown == self.recorded {
+        let is_outdated = self.is_present() && version(published) < version(self.recorded);
+        if is_outdated || published == self.recorded {
             return false;
         }
-        self.recorded = shown;
-        self.proposed = self.proposed.filter(|(_, proposed)| proposed.version > version(shown));
+        self.recorded = published;
+        self.proposed = self.proposed.filter(|(_, proposed)| proposed.version > version(published));
         true
     }
 
@@ -138,9 +138,9 @@ impl RemoteTracker {
     }
 
     /// Returns the [`RemoteState`] that the leader in `leader_epoch` must write to the control plane, or
-    /// `None` if no write is needed. `shown` is the state that the control plane currently has.
-    pub fn to_record(&self, leader_epoch: i32, shown: Option<RemoteState>) -> Option<RemoteState> {
-        self.proposal(leader_epoch).or(self.recorded).filter(|state| state.version > version(shown))
+    /// `None` if no write is needed. `published` is the state that the control plane currently has.
+    pub fn to_record(&self, leader_epoch: i32, published: Option<RemoteState>) -> Option<RemoteState> {
+        self.proposal(leader_epoch).or(self.recorded).filter(|state| state.version > version(published))
     }
 
     fn proposal(&self, leader_epoch: i32) -> Option<RemoteState> {

@@ -62,8 +62,13 @@ fn parse_rule(rule: &AclRule) -> Option<ParsedRule<'_>> {
         WILDCARD => None,
         host => Some(host.parse::<IpAddr>().ok()?.to_canonical()),
     };
-    let rights = Rights::of_rule(rule.kind, &rule.operations);
-    Some(ParsedRule { name: name_of(&rule.resource)?, pattern: rule.resource.pattern_type, host, rights })
+    let permissions = Rights::of_rule(rule.kind, &rule.operations);
+    Some(ParsedRule {
+        name: name_of(&rule.resource)?,
+        pattern: rule.resource.pattern_type,
+        host,
+        permissions,
+    })
 }
 
 impl Acls {
@@ -174,13 +179,17 @@ impl UserAcls {
     /// Returns the user's permissions on the named resource when connecting from `host`. Does not allocate.
     #[must_use]
     pub fn rights(&self, host: IpAddr, kind: AclResourceType, name: &str) -> Rights {
-        self.0.iter().fold(Rights::default(), |rights, rules| rights | rules.names(kind).of(name, host))
+        self.0
+            .iter()
+            .fold(Rights::default(), |permissions, rules| permissions | rules.names(kind).of(name, host))
     }
 
     /// Returns the permissions on every name with this prefix, unless a more specific rule adds to them.
     #[must_use]
     pub fn rights_for_prefix(&self, host: IpAddr, kind: AclResourceType, prefix: &str) -> Rights {
-        self.0.iter().fold(Rights::default(), |rights, rules| rights | rules.names(kind).of_all(prefix, host))
+        self.0.iter().fold(Rights::default(), |permissions, rules| {
+            permissions | rules.names(kind).of_all(prefix, host)
+        })
     }
 
     /// Returns all rules that apply.
@@ -192,7 +201,7 @@ impl UserAcls {
     #[must_use]
     pub fn allows_any(&self, host: IpAddr, kind: AclResourceType, operation: AclOperation) -> bool {
         let names = || self.0.iter().map(|rules| rules.names(kind));
-        let is_allowed = |rights: Rights| rights.verdict(operation) == Verdict::Allowed;
+        let is_allowed = |permissions: Rights| permissions.verdict(operation) == Verdict::Allowed;
         let all = |beginning: &str| self.rights_for_prefix(host, kind, beginning);
         is_allowed(self.rights(host, kind, ANY_NAME))
             || names().flat_map(Names::beginnings).any(|beginning| is_allowed(all(beginning)))

@@ -18,27 +18,27 @@ struct ByHost {
 }
 
 impl ByHost {
-    fn add(&mut self, host: Option<IpAddr>, rights: Rights) {
+    fn add(&mut self, host: Option<IpAddr>, permissions: Rights) {
         let Some(host) = host else {
-            self.any = self.any | rights;
+            self.any = self.any | permissions;
             return;
         };
         match self.some.iter_mut().find(|(known, _)| *known == host) {
-            Some((_, known)) => *known = *known | rights,
-            None => self.some.push((host, rights)),
+            Some((_, known)) => *known = *known | permissions,
+            None => self.some.push((host, permissions)),
         }
     }
 
     fn add_all(&mut self, other: &ByHost) {
         self.any = self.any | other.any;
-        other.some.iter().for_each(|(host, rights)| self.add(Some(*host), *rights));
+        other.some.iter().for_each(|(host, permissions)| self.add(Some(*host), *permissions));
     }
 
     fn from(&self, host: IpAddr) -> Rights {
         self.some
             .iter()
             .filter(|(known, _)| *known == host)
-            .fold(self.any, |rights, (_, more)| rights | *more)
+            .fold(self.any, |permissions, (_, more)| permissions | *more)
     }
 }
 
@@ -57,7 +57,7 @@ struct Prefix {
     text: Box<str>,
     /// Index of the longest other entry that is a prefix of this entry.
     shorter: Option<usize>,
-    rights: ByHost,
+    permissions: ByHost,
 }
 
 /// One ACL rule, parsed for indexing.
@@ -69,7 +69,7 @@ pub struct ParsedRule<'a> {
     /// The client address, or `None` for any address.
     pub host: Option<IpAddr>,
     /// The operations that the rule allows or denies.
-    pub rights: Rights,
+    pub permissions: Rights,
 }
 
 impl Names {
@@ -77,20 +77,20 @@ impl Names {
     pub fn new<'a>(rules: impl Iterator<Item = ParsedRule<'a>>) -> Names {
         let (mut exact, mut prefixes) = (HashMap::<&str, ByHost>::new(), HashMap::<&str, ByHost>::new());
         let mut every = ByHost::default();
-        for ParsedRule { name, pattern, host, rights } in rules {
+        for ParsedRule { name, pattern, host, permissions } in rules {
             let entry = match pattern {
                 AclPatternType::Prefix => prefixes.entry(name).or_default(),
                 AclPatternType::Literal if name == WILDCARD => &mut every,
                 AclPatternType::Literal => exact.entry(name).or_default(),
             };
-            entry.add(host, rights);
+            entry.add(host, permissions);
         }
         let mut names = Names { exact: HashMap::new(), prefixes: link_prefixes(prefixes, &every), every };
         names.exact = exact
             .into_iter()
-            .map(|(name, mut rights)| {
-                rights.add_all(names.longest_prefix_entry(name));
-                (Box::from(name), rights)
+            .map(|(name, mut permissions)| {
+                permissions.add_all(names.longest_prefix_entry(name));
+                (Box::from(name), permissions)
             })
             .collect();
         names
@@ -115,7 +115,7 @@ impl Names {
         let mut next = before.checked_sub(1);
         while let Some(prefix) = next.and_then(|index| self.prefixes.get(index)) {
             if name.starts_with(&*prefix.text) {
-                return &prefix.rights;
+                return &prefix.permissions;
             }
             next = prefix.shorter;
         }
@@ -139,7 +139,7 @@ fn link_prefixes(prefixes: HashMap<&str, ByHost>, every: &ByHost) -> Vec<Prefix>
     let mut sorted: Vec<(&str, ByHost)> = prefixes.into_iter().collect();
     sorted.sort_unstable_by_key(|(text, _)| *text);
     let mut chained: Vec<Prefix> = Vec::with_capacity(sorted.len());
-    for (text, mut rights) in sorted {
+    for (text, mut permissions) in sorted {
         let mut shorter = chained.len().checked_sub(1);
         while let Some(other) = shorter.and_then(|index| chained.get(index)) {
             if text.starts_with(&*other.text) {
@@ -147,9 +147,9 @@ fn link_prefixes(prefixes: HashMap<&str, ByHost>, every: &ByHost) -> Vec<Prefix>
             }
             shorter = other.shorter;
         }
-        let above = shorter.and_then(|index| chained.get(index)).map_or(every, |other| &other.rights);
-        rights.add_all(above);
-        chained.push(Prefix { text: text.into(), shorter, rights });
+        let above = shorter.and_then(|index| chained.get(index)).map_or(every, |other| &other.permissions);
+        permissions.add_all(above);
+        chained.push(Prefix { text: text.into(), shorter, permissions });
     }
     chained
 }

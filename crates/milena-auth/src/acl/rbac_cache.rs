@@ -59,7 +59,7 @@ impl RbacCache {
             let names = self.of.get(&(kind, *operation));
             let all = names.and_then(|names| names.all);
             let this = names.and_then(|names| names.some.get(name));
-            if all.is_some_and(|answer| answer.allowed) || this.is_some_and(|answer| answer.allowed) {
+            if all.is_some_and(|response| response.allowed) || this.is_some_and(|response| response.allowed) {
                 return Some(true);
             }
             known &= all.is_some() && this.is_some();
@@ -109,22 +109,22 @@ impl RbacCache {
     /// Caches the result of an access review. Returns true if the cache held the opposite result.
     pub fn note(&mut self, question: &AccessReview, allowed: bool, now: Duration) -> bool {
         let names = self.of.entry((question.kind, question.operation)).or_default();
-        let answer = Decision { allowed, since: now };
+        let response = Decision { allowed, since: now };
         let former = match &question.name {
-            None => names.all.replace(answer),
-            Some(name) => names.some.insert(name.clone(), answer),
+            None => names.all.replace(response),
+            Some(name) => names.some.insert(name.clone(), response),
         };
         former.is_some_and(|former| former.allowed != allowed)
     }
 
     /// Evicts expired denials and idle entries. Returns whether any denial expired.
     pub fn forget(&mut self, now: Duration) -> bool {
-        let is_old = |answer: &Decision| !answer.allowed && now >= answer.since + DENIAL_TTL;
+        let is_old = |response: &Decision| !response.allowed && now >= response.since + DENIAL_TTL;
         let mut refused = false;
         self.of.retain(|_, names| {
             let before = names.some.len();
-            names.some.retain(|_, answer| !is_old(answer));
-            let all = names.all.take_if(|answer| is_old(answer));
+            names.some.retain(|_, response| !is_old(response));
+            let all = names.all.take_if(|response| is_old(response));
             refused |= all.is_some() || names.some.len() < before;
             now < names.needed + IDLE_TTL && (names.all.is_some() || !names.some.is_empty())
         });
@@ -134,12 +134,12 @@ impl RbacCache {
     /// Returns the access reviews whose cached grants are due for a refresh.
     #[must_use]
     pub fn due(&self, now: Duration) -> Vec<AccessReview> {
-        let is_due = |answer: &Decision| answer.allowed && now >= answer.since + GRANT_REFRESH_AGE;
+        let is_due = |response: &Decision| response.allowed && now >= response.since + GRANT_REFRESH_AGE;
         let mut due = Vec::new();
         for ((kind, operation), names) in &self.of {
             let question = |name| AccessReview { operation: *operation, kind: *kind, name };
-            due.extend(names.all.filter(|answer| is_due(answer)).map(|_| question(None)));
-            let some = names.some.iter().filter(|(_, answer)| is_due(answer));
+            due.extend(names.all.filter(|response| is_due(response)).map(|_| question(None)));
+            let some = names.some.iter().filter(|(_, response)| is_due(response));
             due.extend(some.map(|(name, _)| question(Some(name.clone()))));
         }
         due
@@ -148,8 +148,8 @@ impl RbacCache {
     /// Returns all cached grants.
     pub fn allowed(&self) -> impl Iterator<Item = AccessReview> + '_ {
         self.of.iter().flat_map(|((kind, operation), names)| {
-            let all = names.all.filter(|answer| answer.allowed).map(|_| None);
-            let some = names.some.iter().filter(|(_, answer)| answer.allowed);
+            let all = names.all.filter(|response| response.allowed).map(|_| None);
+            let some = names.some.iter().filter(|(_, response)| response.allowed);
             let names = all.into_iter().chain(some.map(|(name, _)| Some(name.clone())));
             names.map(|name| AccessReview { operation: *operation, kind: *kind, name })
         })
@@ -166,20 +166,25 @@ mod tests {
 
     /// Runs the uncached access reviews against a fake API server that grants only `allowed`. Returns the
     /// number of reviews.
-    fn ask(answers: &mut RbacCache, operation: AclOperation, name: &str, allowed: &[AccessReview]) -> usize {
-        answers.need(operation, Topic, START);
-        let mut asked = 0;
+    fn run_reviews(
+        decisions: &mut RbacCache,
+        operation: AclOperation,
+        name: &str,
+        allowed: &[AccessReview],
+    ) -> usize {
+        decisions.need(operation, Topic, START);
+        let mut count = 0;
         for of_all in [true, false] {
             let open = match of_all {
-                true => answers.open_of_all(operation, Topic),
-                false => answers.open_of_one(operation, Topic, name),
+                true => decisions.open_of_all(operation, Topic),
+                false => decisions.open_of_one(operation, Topic, name),
             };
-            asked += open.len();
+            count += open.len();
             for question in open {
-                answers.note(&question, allowed.contains(&question), START);
+                decisions.note(&question, allowed.contains(&question), START);
             }
         }
-        asked
+        count
     }
 
     fn question(operation: AclOperation, name: Option<&str>) -> AccessReview {
@@ -188,45 +193,45 @@ mod tests {
 
     #[test]
     fn grant_on_all_resources_needs_no_further_reviews() {
-        let mut answers = RbacCache::default();
-        assert_eq!(answers.may(Write, Topic, "a"), None);
-        assert_eq!(ask(&mut answers, Write, "a", &[question(Write, None)]), 1);
-        assert_eq!(answers.may(Write, Topic, "b"), Some(true));
-        assert_eq!(answers.may(Read, Topic, "b"), None);
+        let mut decisions = RbacCache::default();
+        assert_eq!(decisions.may(Write, Topic, "a"), None);
+        assert_eq!(run_reviews(&mut decisions, Write, "a", &[question(Write, None)]), 1);
+        assert_eq!(decisions.may(Write, Topic, "b"), Some(true));
+        assert_eq!(decisions.may(Read, Topic, "b"), None);
         // `Write` implies `Describe`.
-        assert_eq!(answers.may(Describe, Topic, "b"), Some(true));
+        assert_eq!(decisions.may(Describe, Topic, "b"), Some(true));
     }
 
     #[test]
     fn resources_are_reviewed_individually() {
-        let mut answers = RbacCache::default();
+        let mut decisions = RbacCache::default();
         let allowed = [question(Read, Some("a"))];
-        assert_eq!(ask(&mut answers, Read, "a", &allowed), 2);
-        assert_eq!(answers.may(Read, Topic, "a"), Some(true));
-        assert_eq!(answers.may(Read, Topic, "b"), None);
-        assert_eq!(ask(&mut answers, Read, "b", &allowed), 1);
-        assert_eq!(answers.may(Read, Topic, "b"), Some(false));
+        assert_eq!(run_reviews(&mut decisions, Read, "a", &allowed), 2);
+        assert_eq!(decisions.may(Read, Topic, "a"), Some(true));
+        assert_eq!(decisions.may(Read, Topic, "b"), None);
+        assert_eq!(run_reviews(&mut decisions, Read, "b", &allowed), 1);
+        assert_eq!(decisions.may(Read, Topic, "b"), Some(false));
         // `Describe` is granted directly or implied by 4 operations, of which `Read` is already cached. The
         // other 4 are each reviewed for all topics and for this topic, which makes 8 reviews.
-        assert_eq!(ask(&mut answers, Describe, "b", &allowed), 8);
-        assert_eq!(answers.may(Describe, Topic, "b"), Some(false));
+        assert_eq!(run_reviews(&mut decisions, Describe, "b", &allowed), 8);
+        assert_eq!(decisions.may(Describe, Topic, "b"), Some(false));
     }
 
     #[test]
     fn grants_are_refreshed_and_denials_expire() {
-        let mut answers = RbacCache::default();
-        ask(&mut answers, Read, "a", &[question(Read, Some("a"))]);
-        assert!(!answers.forget(START) && answers.due(START).is_empty());
-        assert!(answers.forget(START + DENIAL_TTL), "the denial for all topics expires");
-        assert_eq!(answers.may(Read, Topic, "a"), Some(true));
+        let mut decisions = RbacCache::default();
+        run_reviews(&mut decisions, Read, "a", &[question(Read, Some("a"))]);
+        assert!(!decisions.forget(START) && decisions.due(START).is_empty());
+        assert!(decisions.forget(START + DENIAL_TTL), "the denial for all topics expires");
+        assert_eq!(decisions.may(Read, Topic, "a"), Some(true));
         let later = START + GRANT_REFRESH_AGE;
-        assert_eq!(answers.due(later), [question(Read, Some("a"))]);
-        assert!(answers.note(&question(Read, Some("a")), false, later));
-        assert!(!answers.note(&question(Read, Some("a")), false, later));
-        assert_eq!(answers.may(Read, Topic, "a"), None);
-        answers.note(&question(Read, None), false, later);
-        assert_eq!(answers.may(Read, Topic, "a"), Some(false));
-        answers.forget(START + IDLE_TTL);
-        assert!(answers.of.is_empty());
+        assert_eq!(decisions.due(later), [question(Read, Some("a"))]);
+        assert!(decisions.note(&question(Read, Some("a")), false, later));
+        assert!(!decisions.note(&question(Read, Some("a")), false, later));
+        assert_eq!(decisions.may(Read, Topic, "a"), None);
+        decisions.note(&question(Read, None), false, later);
+        assert_eq!(decisions.may(Read, Topic, "a"), Some(false));
+        decisions.forget(START + IDLE_TTL);
+        assert!(decisions.of.is_empty());
     }
 }

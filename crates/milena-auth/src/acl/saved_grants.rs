@@ -59,8 +59,8 @@ impl SavedGrants {
             known.retain(|_, hour| hour.saturating_add(RETENTION_HOURS) > newest);
             !known.is_empty()
         });
-        let answers = self.of.iter().flat_map(|(user, known)| known.iter().map(move |one| (user, one)));
-        let kept = answers.map(|(user, (question, hour))| SavedGrant {
+        let decisions = self.of.iter().flat_map(|(user, known)| known.iter().map(move |one| (user, one)));
+        let kept = decisions.map(|(user, (question, hour))| SavedGrant {
             user: user.clone(),
             operation: question.operation,
             kind: question.kind,
@@ -73,12 +73,12 @@ impl SavedGrants {
 
 impl FromIterator<SavedGrant> for SavedGrants {
     fn from_iter<T: IntoIterator<Item = SavedGrant>>(kept: T) -> SavedGrants {
-        let mut answers = SavedGrants::default();
+        let mut decisions = SavedGrants::default();
         for SavedGrant { user, operation, kind, name, hour } in kept {
             let question = AccessReview { operation, kind, name: name.map(Into::into) };
-            answers.note(&user, &question, true, hour);
+            decisions.note(&user, &question, true, hour);
         }
-        answers
+        decisions
     }
 }
 
@@ -96,22 +96,22 @@ mod tests {
 
     #[test]
     fn latest_decision_is_remembered() {
-        let mut answers = SavedGrants::default();
-        assert!(answers.note("a", &read("orders"), true, 1));
-        assert!(!answers.note("a", &read("orders"), true, 1), "unchanged");
-        assert!(!answers.note("a", &read("bills"), false, 1));
-        assert!(answers.allows("a", &read("orders")) && !answers.allows("a", &read("bills")));
-        assert!(!answers.allows("a", &read("")) && !answers.allows("b", &read("orders")));
-        assert!(answers.note("a", &read("orders"), false, 1), "the grant was revoked");
-        assert!(!answers.allows("a", &read("orders")) && answers.kept().is_empty());
+        let mut decisions = SavedGrants::default();
+        assert!(decisions.note("a", &read("orders"), true, 1));
+        assert!(!decisions.note("a", &read("orders"), true, 1), "unchanged");
+        assert!(!decisions.note("a", &read("bills"), false, 1));
+        assert!(decisions.allows("a", &read("orders")) && !decisions.allows("a", &read("bills")));
+        assert!(!decisions.allows("a", &read("")) && !decisions.allows("b", &read("orders")));
+        assert!(decisions.note("a", &read("orders"), false, 1), "the grant was revoked");
+        assert!(!decisions.allows("a", &read("orders")) && decisions.kept().is_empty());
     }
 
     #[test]
     fn grant_expires_a_day_behind_the_newest_decision() {
-        let mut answers = SavedGrants::default();
-        answers.note("a", &read("orders"), true, 1);
-        answers.note("a", &read(""), true, RETENTION_HOURS);
-        let text = serde_json::to_string(&answers.kept()).unwrap();
+        let mut decisions = SavedGrants::default();
+        decisions.note("a", &read("orders"), true, 1);
+        decisions.note("a", &read(""), true, RETENTION_HOURS);
+        let text = serde_json::to_string(&decisions.kept()).unwrap();
         let kept: Vec<SavedGrant> = serde_json::from_str(&text).unwrap();
         let mut again: SavedGrants = kept.into_iter().collect();
         assert!(again.allows("a", &read("orders")) && again.allows("a", &read("")));

@@ -60,13 +60,13 @@ fn deny_takes_precedence_over_allow() {
         ("alice", vec![rule(Deny, Topic, "foo", &[Op::All]), rule(Allow, Topic, "foo*", &[Op::Read])]),
         ("*", vec![rule(Deny, Topic, "foo", &[Op::All]), rule(Allow, Topic, "foo*", &[Op::Describe])]),
     ]);
-    let asked = |user, questions: &[(Op, &str)]| -> Vec<bool> {
+    let requested = |user, questions: &[(Op, &str)]| -> Vec<bool> {
         questions.iter().map(|(operation, name)| may(&acls, user, *operation, Topic, name)).collect()
     };
     let alice = [(Op::Write, "foo"), (Op::Read, "foo"), (Op::Describe, "foo"), (Op::Read, "foobar")];
-    assert_eq!(asked("alice", &alice), [false, false, false, true]);
+    assert_eq!(requested("alice", &alice), [false, false, false, true]);
     let bob = [(Op::Describe, "foo"), (Op::Read, "foo"), (Op::Describe, "foobaz"), (Op::Read, "foobaz")];
-    assert_eq!(asked("bob", &bob), [false, false, true, false]);
+    assert_eq!(requested("bob", &bob), [false, false, true, false]);
 }
 
 #[test]
@@ -275,15 +275,15 @@ proptest! {
             let said = acls.of_user(user);
             for operation in OPERATIONS {
                 for name in &names {
-                    let asked = (operation, Topic, name.as_str());
+                    let request = (operation, Topic, name.as_str());
                     let found = said.rights(HOST, Topic, name).verdict(operation);
-                    let expected = naive(&rules, user, HOST, asked);
-                    prop_assert_eq!((found, acls.has_rule_for(Topic, name)), expected, "{} {:?} {:?}", user, asked, rules);
+                    let expected = naive(&rules, user, HOST, request);
+                    prop_assert_eq!((found, acls.has_rule_for(Topic, name)), expected, "{} {:?} {:?}", user, request, rules);
                 }
             }
-            for asked in [(Op::Write, Topic), (Op::Read, Group)] {
-                let found = said.allows_any(HOST, asked.1, asked.0);
-                prop_assert_eq!(found, naive_any(&rules, user, HOST, asked), "{} {:?} {:?}", user, asked, rules);
+            for request in [(Op::Write, Topic), (Op::Read, Group)] {
+                let found = said.allows_any(HOST, request.1, request.0);
+                prop_assert_eq!(found, naive_any(&rules, user, HOST, request), "{} {:?} {:?}", user, request, rules);
             }
         }
     }

@@ -100,8 +100,8 @@ fn escaped(value: &str) -> String {
     let is_blank = |character: char| matches!(character, ' ' | '\r');
     let lead = text.chars().take_while(|character| is_blank(*character)).count();
     let length = text.chars().count();
-    let trail = length - text.chars().rev().take_while(|character| is_blank(*character)).count();
-    let outside = |index: usize| index < lead || index >= trail;
+    let audit_log = length - text.chars().rev().take_while(|character| is_blank(*character)).count();
+    let outside = |index: usize| index < lead || index >= audit_log;
     let pieces = text.chars().enumerate();
     pieces
         .flat_map(|(index, character)| outside(index).then_some('\\').into_iter().chain([character]))

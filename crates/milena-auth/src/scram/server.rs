@@ -87,7 +87,7 @@ impl Challenged {
         let credential = found.unwrap_or(decoy);
         let key = |text: &str| STANDARD.decode(text).unwrap_or_default();
         let nonce = format!("{}{nonce}", first.nonce);
-        let answer = format!("r={nonce},s={},i={}", credential.salt, credential.iterations);
+        let response = format!("r={nonce},s={},i={}", credential.salt, credential.iterations);
         let challenged = Challenged {
             mechanism,
             user: first.user.into_owned(),
@@ -95,11 +95,11 @@ impl Challenged {
             stored_key: key(&credential.stored_key),
             server_key: key(&credential.server_key),
             gs2_header: first.gs2_header.to_owned(),
-            auth_message: format!("{},{answer},", first.bare),
+            auth_message: format!("{},{response},", first.bare),
             nonce,
             client_nonce: first.nonce.to_owned(),
         };
-        Ok((challenged, answer.into_bytes()))
+        Ok((challenged, response.into_bytes()))
     }
 
     /// Verifies the client's proof. Returns the user name and the final message with the server signature.
@@ -199,29 +199,31 @@ mod tests {
     fn log_in(mechanism: ScramMechanism, user: &str, password: &str) -> Result<String, Denied> {
         let find = |user: &str| (user == "alice").then(|| mechanism.of_user(&alice()).cloned()).flatten();
         let bare = format!("n={user},r=client");
-        let (challenged, answer) = Challenged::begin(
+        let (challenged, response) = Challenged::begin(
             mechanism,
             format!("n,,{bare}").as_bytes(),
             "server",
             &Decoys::new(b"secret"),
             find,
         )?;
-        let answer = String::from_utf8(answer).unwrap();
-        let [nonce, salt, iterations] = answer.split(',').collect::<Vec<_>>()[..] else { panic!("{answer}") };
+        let response = String::from_utf8(response).unwrap();
+        let [nonce, salt, iterations] = response.split(',').collect::<Vec<_>>()[..] else {
+            panic!("{response}")
+        };
         assert_eq!(nonce, "r=clientserver");
         let salt = STANDARD.decode(salt.strip_prefix("s=").unwrap()).unwrap();
         let iterations = iterations.strip_prefix("i=").unwrap().parse().unwrap();
         let salted = salted_password(mechanism, password, &salt, iterations);
-        let auth_message = format!("{bare},{answer},c=biws,{nonce}");
+        let auth_message = format!("{bare},{response},c=biws,{nonce}");
         let client_key = mechanism.hmac(&salted, b"Client Key");
         let signature = mechanism.hmac(mechanism.hash(client_key.as_ref()).as_ref(), auth_message.as_bytes());
         let proof: Vec<u8> =
             client_key.as_ref().iter().zip(signature.as_ref()).map(|(key, signed)| key ^ signed).collect();
         let last = format!("c=biws,{nonce},p={}", STANDARD.encode(proof));
-        let (user, answer) = challenged.finish(last.as_bytes())?;
+        let (user, response) = challenged.finish(last.as_bytes())?;
         let server_key = mechanism.hmac(&salted, b"Server Key");
         let expected = mechanism.hmac(server_key.as_ref(), auth_message.as_bytes());
-        assert_eq!(answer, format!("v={}", STANDARD.encode(expected)).into_bytes());
+        assert_eq!(response, format!("v={}", STANDARD.encode(expected)).into_bytes());
         Ok(user)
     }
 
@@ -244,7 +246,7 @@ mod tests {
         let salt = STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap();
         let mechanism = ScramMechanism::Sha256;
         let credential = crate::scram::hash_password(mechanism, "pencil", &salt, 4096).unwrap();
-        let (challenged, answer) = Challenged::begin(
+        let (challenged, response) = Challenged::begin(
             mechanism,
             b"n,,n=user,r=rOprNGfwEbeRWgbNEkqO",
             "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0",
@@ -253,11 +255,11 @@ mod tests {
         )
         .unwrap();
         let nonce = "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
-        assert_eq!(answer, format!("{nonce},s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096").into_bytes());
+        assert_eq!(response, format!("{nonce},s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096").into_bytes());
         let last = format!("c=biws,{nonce},p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=");
-        let (user, answer) = challenged.finish(last.as_bytes()).unwrap();
+        let (user, response) = challenged.finish(last.as_bytes()).unwrap();
         assert_eq!(user, "user");
-        assert_eq!(answer, b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=");
+        assert_eq!(response, b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=");
     }
 
     #[test]

@@ -25,7 +25,7 @@ fn signed(params: &CertificateParams, key: &KeyPair, by: &CertificateParams, sig
 fn expired_certificates_that_clients_do_not_need_are_ignored() {
     let [old, root, between, own] = [(); 4].map(|()| KeyPair::generate().unwrap());
     let (ended, middle) = (params("old", -900, -30), params("between", -300, 300));
-    let shown = signed(&params("localhost", -1, 90), &own, &middle, &between);
+    let certificate = signed(&params("localhost", -1, 90), &own, &middle, &between);
     let crossed = signed(&params("root", -400, -30), &root, &ended, &old);
     let (last, key) = (ended.self_signed(&old).unwrap().pem(), own.serialize_pem());
     let next = |from, to| signed(&params("between", from, to), &between, &params("root", -400, 400), &root);
@@ -33,12 +33,16 @@ fn expired_certificates_that_clients_do_not_need_are_ignored() {
     let judged =
         |chain: &[&str]| validate_server_certificate(&chain.concat(), &key, NOW).map(|given| given.names);
     let taken = Ok(vec!["localhost".to_owned()]);
-    assert_eq!(judged(&[&shown, &good, &crossed, &last]), taken);
-    assert_eq!(judged(&[&shown, &late, &good]), taken, "the expired intermediate is still in the chain");
-    assert_eq!(judged(&[&shown, &last]), taken, "an unrelated certificate is ignored");
-    let ended_between = judged(&[&shown, &late, &last]);
+    assert_eq!(judged(&[&certificate, &good, &crossed, &last]), taken);
+    assert_eq!(
+        judged(&[&certificate, &late, &good]),
+        taken,
+        "the expired intermediate is still in the chain"
+    );
+    assert_eq!(judged(&[&certificate, &last]), taken, "an unrelated certificate is ignored");
+    let ended_between = judged(&[&certificate, &late, &last]);
     assert!(matches!(ended_between, Err(Unusable::Ended(who, _)) if who.contains("between")));
-    assert!(matches!(judged(&[&shown, &early]), Err(Unusable::TooEarly(..))));
+    assert!(matches!(judged(&[&certificate, &early]), Err(Unusable::TooEarly(..))));
     // An expired self-signed root in the chain is accepted, because clients use their own copy of the root.
     let directly = signed(&params("localhost", -1, 90), &own, &ended, &old);
     assert_eq!(judged(&[&directly, &last]), taken);

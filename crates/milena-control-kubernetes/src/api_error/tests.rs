@@ -57,8 +57,8 @@ async fn failures_are_classified_by_whether_they_took_effect() {
     assert_eq!(refusal(500, "etcdserver: request timed out", &[]).code, ResponseError::RequestTimedOut);
     // No program listens on port 1.
     let nowhere = Access::to("http://127.0.0.1:1".parse().unwrap());
-    let asked = milena_kubeclient::client(&nowhere, "test/1").unwrap().apiserver_version().await;
-    let failure = Failure::from(asked.unwrap_err());
+    let result = milena_kubeclient::client(&nowhere, "test/1").unwrap().apiserver_version().await;
+    let failure = Failure::from(result.unwrap_err());
     assert!(matches!(failure, Failure::Unreachable(_)), "{failure:?}");
     let reset = io::Error::from(io::ErrorKind::ConnectionReset);
     let failure = Failure::from(kube::Error::Service(reset.into()));

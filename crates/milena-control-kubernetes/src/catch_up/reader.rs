@@ -256,7 +256,7 @@ mod tests {
         (server, requests)
     }
 
-    async fn ask(requests: &mpsc::UnboundedSender<Request>, read: Read) -> Result<u64, String> {
+    async fn send_request(requests: &mpsc::UnboundedSender<Request>, read: Read) -> Result<u64, String> {
         let (reply, response) = oneshot::channel();
         assert!(requests.send(Request { read, reply }).is_ok());
         response.await.unwrap()
@@ -282,9 +282,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn waiting_requests_share_one_read() {
         let (server, requests) = start();
-        let versions = join_all((0..1000).map(|_| ask(&requests, Read::Partitions))).await;
+        let versions = join_all((0..1000).map(|_| send_request(&requests, Read::Partitions))).await;
         assert!(versions.iter().all(Result::is_ok));
-        let topics = join_all((0..1000).map(|index| ask(&requests, Read::Topic(format!("t{index}"))))).await;
+        let topics =
+            join_all((0..1000).map(|index| send_request(&requests, Read::Topic(format!("t{index}"))))).await;
         assert!(topics.iter().all(Result::is_ok));
         assert_eq!(server.requests.load(Ordering::Relaxed), 2);
     }
@@ -294,9 +295,9 @@ mod tests {
         let (_server, requests) = start();
         let late = async {
             sleep(Duration::from_millis(2)).await;
-            ask(&requests, Read::Partitions).await
+            send_request(&requests, Read::Partitions).await
         };
-        assert_eq!(tokio::join!(ask(&requests, Read::Partitions), late), (Ok(1), Ok(2)));
+        assert_eq!(tokio::join!(send_request(&requests, Read::Partitions), late), (Ok(1), Ok(2)));
     }
 
     #[tokio::test(start_paused = true)]
@@ -304,7 +305,7 @@ mod tests {
         let (server, requests) = start();
         let end = Instant::now() + ROUND_INTERVAL * 100;
         while Instant::now() < end {
-            ask(&requests, Read::Partitions).await.unwrap();
+            send_request(&requests, Read::Partitions).await.unwrap();
         }
         assert!((100..125).contains(&server.requests.load(Ordering::Relaxed)));
     }
@@ -313,12 +314,12 @@ mod tests {
     async fn requests_fail_at_once_while_the_api_server_hangs() {
         let (server, requests) = start();
         server.hangs.store(true, Ordering::Relaxed);
-        assert!(ask(&requests, Read::Partitions).await.is_err());
+        assert!(send_request(&requests, Read::Partitions).await.is_err());
         let before = Instant::now();
-        assert!(ask(&requests, Read::Partitions).await.is_err());
+        assert!(send_request(&requests, Read::Partitions).await.is_err());
         assert_eq!(Instant::now(), before);
         server.hangs.store(false, Ordering::Relaxed);
         sleep(READ_TIMEOUT).await;
-        assert!(ask(&requests, Read::Partitions).await.is_ok());
+        assert!(send_request(&requests, Read::Partitions).await.is_ok());
     }
 }

@@ -53,7 +53,7 @@ impl Scene {
         image.brokers.iter().filter(|(_, broker)| broker.alive).map(|(id, _)| *id).collect()
     }
 
-    fn shown(&mut self) -> Vec<i32> {
+    fn visible_brokers(&mut self) -> Vec<i32> {
         self.builder.update_liveness(self.now);
         self.builder.image().brokers.keys().copied().collect()
     }
@@ -201,7 +201,7 @@ fn a_broker_is_alive_while_its_lease_changes() {
     assert_eq!(scene.alive(), [0, 1, 2]);
     scene.second(&[0, 1]);
     assert_eq!(scene.alive(), [0, 1]);
-    assert_eq!(scene.shown(), [0, 1, 2], "it may come back");
+    assert_eq!(scene.visible_brokers(), [0, 1, 2], "it may come back");
     scene.second(&[0, 1, 2]);
     assert_eq!(scene.alive(), [0, 1, 2]);
 }
@@ -265,13 +265,13 @@ fn scaled_down_brokers_are_removed_once_dead() {
         scene.second(&[0, 1, 2]);
     }
     scene.wants(2);
-    assert_eq!(scene.shown(), [0, 1, 2], "it may still lead");
+    assert_eq!(scene.visible_brokers(), [0, 1, 2], "it may still lead");
     for _ in 0..4 {
         scene.second(&[0, 1]);
     }
-    assert_eq!(scene.shown(), [0, 1]);
+    assert_eq!(scene.visible_brokers(), [0, 1]);
     scene.take(Change::Lease(ObjectChange::Gone("demo-1".into())));
-    assert_eq!(scene.shown(), [0]);
+    assert_eq!(scene.visible_brokers(), [0]);
 }
 
 #[test]
@@ -283,7 +283,7 @@ fn foreign_leases_and_leases_without_an_endpoint_are_ignored() {
     let mut strange = lease(1, Some("holder"), 0);
     strange.metadata.name = Some("demo-operator".to_owned());
     scene.take(Change::Lease(ObjectChange::Applied(Box::new(strange))));
-    assert_eq!(scene.shown(), [0]);
+    assert_eq!(scene.visible_brokers(), [0]);
 }
 
 #[test]
@@ -326,7 +326,7 @@ fn restored_objects_give_the_cluster_id_and_neither_states_nor_addresses() {
     let mut copy = lease(1, Some("holder"), 0);
     copy.annotations_mut().insert(names::ENDPOINT.to_owned(), "demo-broker-1.first.svc:9092".to_owned());
     scene.take(Change::Lease(ObjectChange::Applied(Box::new(copy))));
-    assert_eq!(scene.shown(), [0]);
+    assert_eq!(scene.visible_brokers(), [0]);
 }
 
 #[test]
@@ -361,13 +361,13 @@ fn offline_partitions_appear_in_the_image() {
 #[test]
 fn a_broker_of_the_first_release_that_takes_over_has_no_key_and_none_of_the_new_features() {
     let mut scene = Scene::new();
-    let mut told = lease(1, Some("holder"), 0);
+    let mut reported = lease(1, Some("holder"), 0);
     let notes = [
         (names::INTERNAL_ENDPOINT, endpoint('b').annotation(1)),
         (names::OPERATOR_KEY, milena_internal::operator_annotation(endpoint('c').key, 1)),
         (names::FEATURES, Features::own().to_string()),
     ];
-    told.annotations_mut().extend(notes.map(|(name, text)| (name.to_owned(), text)));
+    reported.annotations_mut().extend(notes.map(|(name, text)| (name.to_owned(), text)));
     let mut seen = |lease: &Lease| {
         scene.take(Change::Lease(ObjectChange::Applied(Box::new(lease.clone()))));
         scene.builder.update_liveness(scene.now);
@@ -376,12 +376,12 @@ fn a_broker_of_the_first_release_that_takes_over_has_no_key_and_none_of_the_new_
         let broker = &image.brokers[&1];
         (broker.internal, broker.operator, broker.features.clone())
     };
-    assert_eq!(seen(&told), (Some(endpoint('b')), Some(endpoint('c').key), Features::own()));
+    assert_eq!(seen(&reported), (Some(endpoint('b')), Some(endpoint('c').key), Features::own()));
     // Simulate a restart of the broker with an older Milena version, which raises the Lease's broker epoch.
     // That version does not update the newer annotations (endpoint, operator key and features), so their
     // values are stale and must be ignored.
-    told.spec.as_mut().unwrap().lease_transitions = Some(2);
-    assert_eq!(seen(&told), (None, None, Features::default()));
+    reported.spec.as_mut().unwrap().lease_transitions = Some(2);
+    assert_eq!(seen(&reported), (None, None, Features::default()));
 }
 
 #[test]

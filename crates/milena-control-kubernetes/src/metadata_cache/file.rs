@@ -428,7 +428,7 @@ impl Record {
             id: *id,
             name: Arc::from(name.as_str()),
             config: config.clone(),
-            replicas: Some(*replicas).filter(|asked| *asked > 0),
+            replicas: Some(*replicas).filter(|requested| *requested > 0),
             partitions: partitions.iter().take(most).map(state).collect(),
         })
     }

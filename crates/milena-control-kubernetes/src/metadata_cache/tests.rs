@@ -117,8 +117,8 @@ fn topics_of_the_cluster_that_the_volumes_come_from_stay_known() {
     assert_eq!(missing(&memory), topics);
     // The new cluster creates topic `a` with a new topic ID, and topic `b` with its old ID. The cache then
     // reports only the old cluster's `a` as missing.
-    let anew = topic(3, "a", &[Some(state(0, 0))]);
-    moved.put_topic(anew);
+    let recreated = topic(3, "a", &[Some(state(0, 0))]);
+    moved.put_topic(recreated);
     moved.put_topic(topics[1].clone());
     memory.remember(&moved);
     assert_eq!(missing(&open(&dir)), topics[..1]);
@@ -166,8 +166,8 @@ fn a_new_log_generation_cannot_start_from_the_cache() {
     assert_eq!(again.broker_epoch(), 7);
     // The cache was reopened with a different log generation, as after data loss, so the broker cannot start
     // from it. The cache still hides partition states that are older than the cached states.
-    let shown = again.remember(&image(&[topic(1, "a", &[Some(state(3, 9))])]));
-    assert_eq!(shown.topic("a").unwrap().partitions, [None]);
+    let published = again.remember(&image(&[topic(1, "a", &[Some(state(3, 9))])]));
+    assert_eq!(published.topic("a").unwrap().partitions, [None]);
 }
 
 #[test]
@@ -177,8 +177,8 @@ fn an_older_state_is_not_acted_on_until_a_newer_one_comes() {
     memory.remember(&image(&[topic(1, "a", &[Some(state(5, 8)), Some(state(1, 1))])]));
     let restored = image(&[topic(1, "a", &[Some(state(4, 6)), Some(state(1, 2))])]);
     for _ in 0..2 {
-        let shown = memory.remember(&restored);
-        assert_eq!(shown.topic("a").unwrap().partitions, [None, Some(state(1, 2))]);
+        let published = memory.remember(&restored);
+        assert_eq!(published.topic("a").unwrap().partitions, [None, Some(state(1, 2))]);
         // The cache keeps the newest state across restarts.
         memory = open(&dir);
         let known = memory.resume().unwrap();
@@ -200,17 +200,17 @@ fn stale_states_are_reported_until_a_newer_state_arrives() {
     // state may derive from an older one that an etcd restore brought back. Its partition epoch must be
     // higher too.
     for (leader_epoch, partition_epoch) in [(5, 7), (6, 7), (6, 8), (4, 9)] {
-        let shown =
+        let published =
             memory.remember(&image(&[topic(1, "a", &[Some(state(leader_epoch, partition_epoch)), None])]));
-        assert_eq!((shown.older, memory.older()), (1, Offline::named([key].into())));
+        assert_eq!((published.older, memory.older()), (1, Offline::named([key].into())));
     }
     // After an etcd restore, the metadata image has no state for a partition until its latest state is
     // recovered. The cache keeps the partition's state in the meantime.
-    let shown = memory.remember(&image(&[topic(1, "a", &[None, None])]));
-    assert_eq!((shown.older, shown.topic("a").unwrap().partition(0)), (1, None));
+    let published = memory.remember(&image(&[topic(1, "a", &[None, None])]));
+    assert_eq!((published.older, published.topic("a").unwrap().partition(0)), (1, None));
     assert_eq!(memory.shared().load().state(&key), Some(&state(5, 8)));
-    let shown = memory.remember(&image(&[topic(1, "a", &[Some(state(6, 9)), Some(state(1, 2))])]));
-    assert!(shown.older == 0 && memory.older().is_empty());
+    let published = memory.remember(&image(&[topic(1, "a", &[Some(state(6, 9)), Some(state(1, 2))])]));
+    assert!(published.older == 0 && memory.older().is_empty());
     memory.remember(&image(&[topic(1, "a", &[Some(state(1, 1)), None])]));
     memory.remember(&image(&[]));
     assert!(memory.older().is_empty(), "the topic is gone");
@@ -226,9 +226,9 @@ fn topics_missing_from_a_backup_stay_cached_until_deleted() {
     };
     memory.remember(&image(&[topic(1, "a", &[Some(state(5, 8)), Some(state(2, 2))])]));
     // The backup lacks a partition that was added later.
-    let shown = memory.remember(&image(&[topic(1, "a", &[Some(state(5, 8))])]));
-    assert_eq!(shown.topic("a").unwrap().partition_count(), 1);
-    assert_eq!((of(&memory, 1), shown.older), (Some(state(2, 2)), 0));
+    let published = memory.remember(&image(&[topic(1, "a", &[Some(state(5, 8))])]));
+    assert_eq!(published.topic("a").unwrap().partition_count(), 1);
+    assert_eq!((of(&memory, 1), published.older), (Some(state(2, 2)), 0));
     // The backup lacks the whole topic.
     for _ in 0..2 {
         assert!(memory.remember(&image(&[])).topic("a").is_none());
@@ -236,8 +236,8 @@ fn topics_missing_from_a_backup_stay_cached_until_deleted() {
         memory = open(&dir);
         assert!(memory.resume().unwrap().topic("a").is_none(), "clients do not see it");
     }
-    let shown = memory.remember(&image(&[topic(1, "a", &[Some(state(0, 0))])]));
-    assert_eq!((shown.topic("a").unwrap().partition(0), shown.older), (None, 1));
+    let published = memory.remember(&image(&[topic(1, "a", &[Some(state(0, 0))])]));
+    assert_eq!((published.topic("a").unwrap().partition(0), published.older), (None, 1));
     memory.remember(&image(&[]));
     let same = image(&[topic(1, "a", &[Some(state(5, 8)), Some(state(2, 2))])]);
     assert_eq!(memory.remember(&same).topics, same.topics);
@@ -254,9 +254,9 @@ fn a_recreated_topic_does_not_inherit_cached_states() {
     let dir = tempfile::tempdir().unwrap();
     let mut memory = open(&dir);
     memory.remember(&image(&[topic(1, "a", &[Some(state(5, 8))])]));
-    let anew = image(&[topic(2, "a", &[Some(state(0, 0))])]);
-    assert_eq!(memory.remember(&anew).topics, anew.topics);
-    assert_eq!(open(&dir).resume().unwrap().topics, anew.topics);
+    let recreated = image(&[topic(2, "a", &[Some(state(0, 0))])]);
+    assert_eq!(memory.remember(&recreated).topics, recreated.topics);
+    assert_eq!(open(&dir).resume().unwrap().topics, recreated.topics);
 }
 
 #[test]
@@ -285,9 +285,9 @@ fn a_state_is_published_only_after_it_is_written() {
     let path = dir.path().join("gone").join("memory");
     let mut memory = at(path.clone()).unwrap();
     let seen = image(&[topic(1, "a", &[Some(state(1, 1))]), elsewhere(2, "b", 1)]);
-    let shown = memory.remember(&seen);
-    assert_eq!(shown.topic("a").unwrap().partitions, [None], "no state is cached for it");
-    assert_eq!(shown.topic("b"), seen.topic("b"), "other brokers' topics are published");
+    let published = memory.remember(&seen);
+    assert_eq!(published.topic("a").unwrap().partitions, [None], "no state is cached for it");
+    assert_eq!(published.topic("b"), seen.topic("b"), "other brokers' topics are published");
     assert!(memory.behind().load(Ordering::Acquire));
     // The first successful write stores everything.
     fs::create_dir(dir.path().join("gone")).unwrap();
@@ -318,10 +318,10 @@ fn a_failed_write_freezes_this_brokers_partitions() {
         topic(3, "c", &[Some(state(0, 0))]),
     ]);
     for _ in 0..2 {
-        let shown = memory.remember(&second);
-        assert_eq!(shown.topic("a").unwrap().partitions, [Some(state(1, 1)), Some(state(5, 5))]);
-        assert_eq!(shown.topic("c").unwrap().partitions, [None]);
-        assert_eq!(shown.topic("b"), second.topic("b"));
+        let published = memory.remember(&second);
+        assert_eq!(published.topic("a").unwrap().partitions, [Some(state(1, 1)), Some(state(5, 5))]);
+        assert_eq!(published.topic("c").unwrap().partitions, [None]);
+        assert_eq!(published.topic("b"), second.topic("b"));
         assert!(memory.behind().load(Ordering::Acquire));
     }
     assert!(memory.remember(&image(&[])).topics.is_empty(), "deletions still apply, to free disk space");
@@ -418,8 +418,8 @@ fn cutover_stays_known_without_the_annotations() {
     let origin = milena_control::Origin::read("source//uid");
     open(&dir).remember(&image(&[Arc::new(Topic { origin, ..plain.as_ref().clone() })]));
     for _restart in 0..2 {
-        let shown = open(&dir).remember(&image(std::slice::from_ref(&plain)));
-        assert!(shown.topic("a").unwrap().is_cut_over());
+        let published = open(&dir).remember(&image(std::slice::from_ref(&plain)));
+        assert!(published.topic("a").unwrap().is_cut_over());
     }
     let reclaimed = topic(1, "a", &[Some(state(1, 1).with_mirror(Some("new".into())).unwrap())]);
     assert_eq!(open(&dir).remember(&image(&[reclaimed])).topic("a").unwrap().origin, None);

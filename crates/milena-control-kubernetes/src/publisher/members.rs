@@ -31,13 +31,13 @@ pub struct Members {
     named: Option<members::Members>,
     /// Caches the last call to `confirm`. The first map has the brokers as their Leases describe them. The
     /// second has the same brokers with their registered addresses and keys.
-    shown: Option<(Brokers, Brokers)>,
+    published: Option<(Brokers, Brokers)>,
 }
 
 impl Members {
     /// Creates an empty member list for this broker's cluster.
     pub fn new(place: BrokerIdentity) -> Members {
-        Members { place, are_known: false, named: None, shown: None }
+        Members { place, are_known: false, named: None, published: None }
     }
 
     /// Applies a watch event. A deletion of the members object is ignored, because the operator re-creates
@@ -47,14 +47,14 @@ impl Members {
             Change::Cluster(ObjectChange::Applied(cluster)) => {
                 let are_known = members::are_known(cluster);
                 if std::mem::replace(&mut self.are_known, are_known) != are_known {
-                    self.shown = None;
+                    self.published = None;
                 }
             }
             Change::Partitions(ObjectChange::Applied(object))
                 if object.name_any() == members::object_name(&self.place.cluster) =>
             {
                 self.named = Some(members::Members::read(object.annotations()));
-                self.shown = None;
+                self.published = None;
             }
             _ => {}
         }
@@ -65,36 +65,36 @@ impl Members {
         if !self.are_known {
             return image;
         }
-        let shown = match self.shown.take() {
-            Some(shown) if shown.0.ptr_eq(&image.brokers) => shown,
+        let published = match self.published.take() {
+            Some(published) if published.0.ptr_eq(&image.brokers) => published,
             _ => {
                 let confirmed =
-                    |(id, told): (&i32, &BrokerInfo)| Some((*id, self.confirm_broker(*id, told)?));
+                    |(id, reported): (&i32, &BrokerInfo)| Some((*id, self.confirm_broker(*id, reported)?));
                 (image.brokers.clone(), image.brokers.iter().filter_map(confirmed).collect())
             }
         };
-        let brokers = shown.1.clone();
-        self.shown = Some(shown);
+        let brokers = published.1.clone();
+        self.published = Some(published);
         Arc::new(ClusterImage { brokers, ..(*image).clone() })
     }
 
-    /// Returns the broker info from a Lease (`told`) with the address and key that the broker registered in
+    /// Returns the broker info from a Lease (`reported`) with the address and key that the broker registered in
     /// `<cluster>-members`. The Lease's own values are not trusted, because users can write Leases too. The
     /// advertised host is derived from the broker ID. Returns `None` if the broker is not registered.
-    fn confirm_broker(&self, id: i32, told: &BrokerInfo) -> Option<BrokerInfo> {
+    fn confirm_broker(&self, id: i32, reported: &BrokerInfo) -> Option<BrokerInfo> {
         let operator = self.named.as_ref().and_then(|named| named.operator);
         if id == self.place.broker {
-            return Some(BrokerInfo { operator, ..told.clone() });
+            return Some(BrokerInfo { operator, ..reported.clone() });
         }
         let Registration { address, endpoint, .. } = *self.named.as_ref()?.brokers.get(&id)?;
         Some(BrokerInfo {
             host: Some(Arc::from(names::broker_host(&self.place.cluster, &self.place.namespace, id))),
             port: names::KAFKA_PORT,
             pod_ip: address.map(|address| Arc::from(address.to_string())),
-            features: endpoint.map(|_| told.features.clone()).unwrap_or_default(),
+            features: endpoint.map(|_| reported.features.clone()).unwrap_or_default(),
             internal: endpoint,
             operator,
-            ..told.clone()
+            ..reported.clone()
         })
     }
 
@@ -122,7 +122,7 @@ mod tests {
     }
 
     /// Returns a broker as its Lease describes it.
-    fn told(digit: char) -> BrokerInfo {
+    fn broker_info(digit: char) -> BrokerInfo {
         BrokerInfo {
             host: Some("strange.example".into()),
             port: 1,
@@ -179,7 +179,12 @@ mod tests {
     #[test]
     fn unregistered_brokers_are_ignored_once_members_are_known() {
         let mut members = members();
-        let seen = image(&[(0, told('0')), (1, told('1')), (2, told('2')), (3, told('3'))]);
+        let seen = image(&[
+            (0, broker_info('0')),
+            (1, broker_info('1')),
+            (2, broker_info('2')),
+            (3, broker_info('3')),
+        ]);
         let registered = [
             ("operator", key('e').to_string()),
             ("broker-1", format!("epoch=1 address=10.0.0.6 port=9091 key={}", key('a'))),
@@ -191,14 +196,14 @@ mod tests {
             "an operator of an earlier release is running"
         );
         set_known(&mut members, "True");
-        let shown = members.confirm(seen.clone());
+        let published = members.confirm(seen.clone());
         assert_eq!(
-            shown.brokers.keys().copied().collect::<Vec<_>>(),
+            published.brokers.keys().copied().collect::<Vec<_>>(),
             [0, 1, 2],
             "broker 3 is not registered"
         );
         let known = |id: i32| {
-            let BrokerInfo { host, port, pod_ip, internal, operator, .. } = &shown.brokers[&id];
+            let BrokerInfo { host, port, pod_ip, internal, operator, .. } = &published.brokers[&id];
             assert_eq!((operator, port), (&Some(key('e')), &if id == 0 { 1 } else { 9092 }));
             (host.as_deref(), pod_ip.as_deref(), *internal)
         };
@@ -209,24 +214,24 @@ mod tests {
             (Some("demo-broker-2.kafka.svc"), Some("10.0.0.7"), None),
             "a broker of the first release has no endpoint"
         );
-        assert_eq!(shown.brokers[&2].features, Features::default());
-        assert_eq!(known(0).2, told('0').internal, "a broker trusts its own endpoint");
-        assert!(members.confirm(seen.clone()).brokers.ptr_eq(&shown.brokers), "nothing is new");
+        assert_eq!(published.brokers[&2].features, Features::default());
+        assert_eq!(known(0).2, broker_info('0').internal, "a broker trusts its own endpoint");
+        assert!(members.confirm(seen.clone()).brokers.ptr_eq(&published.brokers), "nothing is new");
         // Only the keys in `demo-members` count. A registration in another KafkaPartitions object is ignored,
         // and so is a different key in a broker's Lease.
         name(&mut members, "demo-0", &[("broker-3", format!("epoch=1 port=9091 key={}", key('3')))]);
-        let seen = image(&[(0, told('0')), (1, told('d'))]);
+        let seen = image(&[(0, broker_info('0')), (1, broker_info('d'))]);
         assert_eq!(members.confirm(seen).brokers[&1].internal, endpoint);
         // The operator was rolled back.
         set_known(&mut members, "False");
-        let seen = image(&[(3, told('3'))]);
+        let seen = image(&[(3, broker_info('3'))]);
         assert!(Arc::ptr_eq(&members.confirm(seen.clone()), &seen));
     }
 
     #[test]
     fn a_broker_registers_once_per_incarnation_unless_superseded() {
         let mut members = members();
-        let seen = image(&[(0, told('0'))]);
+        let seen = image(&[(0, broker_info('0'))]);
         assert_eq!(members.unwritten(&seen, 2), None, "there is no such object");
         name(&mut members, "demo-members", &[]);
         let own = members.unwritten(&seen, 2).unwrap();

@@ -86,8 +86,9 @@ impl Leases {
         };
         let events = match now {
             Some(true) => {
-                let news = Config::default().labels(&format!("{},!{}", self.of_cluster, names::RENEWAL));
-                events(&self.api, news)
+                let changed_only =
+                    Config::default().labels(&format!("{},!{}", self.of_cluster, names::RENEWAL));
+                events(&self.api, changed_only)
                     .then(move |event| self.clone().into_unfiltered_events(event))
                     .flat_map(stream::iter)
                     .boxed()

@@ -335,8 +335,8 @@ impl Store {
     }
 
     /// Queues a client's election requests for [`Store::decide`].
-    pub fn ask_elections(&mut self, topic: Uuid, wishes: Vec<ElectionRequest>) {
-        self.controller.ask_elections(topic, wishes);
+    pub fn ask_elections(&mut self, topic: Uuid, requests: Vec<ElectionRequest>) {
+        self.controller.ask_elections(topic, requests);
     }
 
     /// Writes KafkaPartitions objects and applies them to the image and the controller.
@@ -364,8 +364,8 @@ impl Store {
 
     fn apply_plan(&mut self, plan: Plan) -> Result<(), FileError> {
         self.write_partitions(plan.chunks)?;
-        for answer in &plan.answers {
-            self.remove_annotation(answer)?;
+        for response in &plan.answers {
+            self.remove_annotation(response)?;
         }
         for write in plan.topics {
             if let Some(object) = self.topics.get(&write.name) {
@@ -417,12 +417,12 @@ impl Store {
     }
 
     /// Removes the annotation of a completed request from its KafkaTopic.
-    fn remove_annotation(&mut self, answer: &HandledAnnotation) -> Result<(), FileError> {
-        let Some(object) = self.topics.get(&answer.topic) else { return Ok(()) };
+    fn remove_annotation(&mut self, response: &HandledAnnotation) -> Result<(), FileError> {
+        let Some(object) = self.topics.get(&response.topic) else { return Ok(()) };
         let mut object = object.as_ref().clone();
-        let says = |all: &BTreeMap<String, String>| all.get(answer.annotation) == Some(&answer.value);
+        let says = |all: &BTreeMap<String, String>| all.get(response.annotation) == Some(&response.value);
         if let Some(annotations) = object.metadata.annotations.as_mut().filter(|all| says(all)) {
-            annotations.remove(answer.annotation);
+            annotations.remove(response.annotation);
             self.put_topic(object)?;
         }
         Ok(())

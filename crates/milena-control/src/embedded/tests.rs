@@ -94,8 +94,8 @@ async fn names_are_taken_once_and_free_after_deletion() {
     embedded.delete_topic(id).await.unwrap();
     assert!(image(&embedded).topic("sample").is_none());
     assert!(image(&embedded).deleted.contains(&id), "the deletion is recorded, so brokers drop the data");
-    let anew = embedded.create_topic(new_topic("sample", 1)).await.unwrap();
-    assert_ne!(anew, id);
+    let recreated = embedded.create_topic(new_topic("sample", 1)).await.unwrap();
+    assert_ne!(recreated, id);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -146,7 +146,7 @@ async fn settings_of_groups_are_kept_beside_those_of_the_applied_cluster() {
         let cluster = KafkaCluster::new("demo", serde_json::from_value(spec).unwrap());
         embedded.apply(&[Manifest::Cluster(Box::new(cluster))]).unwrap();
     };
-    let shown = |embedded: &Embedded| -> Vec<(String, String)> {
+    let published = |embedded: &Embedded| -> Vec<(String, String)> {
         let groups = image(embedded).settings.groups.clone();
         groups.iter().map(|(id, config)| (id.clone(), config[NAME].to_string())).collect()
     };
@@ -161,10 +161,10 @@ async fn settings_of_groups_are_kept_beside_those_of_the_applied_cluster() {
     // Applying the same manifest again, as happens at every broker start, keeps the changes that Kafka
     // clients have made.
     apply(&embedded, &both);
-    assert_eq!(shown(&embedded), expected(&[("b", "47000"), ("c d", "48000")]));
+    assert_eq!(published(&embedded), expected(&[("b", "47000"), ("c d", "48000")]));
     apply(&embedded, &[("a", "49000")]);
     drop(embedded);
-    assert_eq!(shown(&open(dir.path())), expected(&[("a", "49000"), ("c d", "48000")]));
+    assert_eq!(published(&open(dir.path())), expected(&[("a", "49000"), ("c d", "48000")]));
 }
 
 /// A deadline that appears during the wait must end the wait on time, not at the next periodic check.
@@ -259,14 +259,17 @@ fn existing_log_directories_are_adopted() {
         image(&embedded)
     };
     for expected in [true, false] {
-        let shown = start(expected);
-        let sample = shown.topic("sample").unwrap();
+        let published = start(expected);
+        let sample = published.topic("sample").unwrap();
         assert_eq!((sample.id, sample.partition_count()), (ids[0], 2));
         let states: Vec<_> = sample.partitions.iter().flatten().collect();
         assert!(states.iter().all(|state| state.leader == Some(7)), "{states:?}");
         let epochs: Vec<i32> = states.iter().map(|state| state.leader_epoch).collect();
         assert_eq!(epochs, [4, 5], "in the same broker epoch, leader epochs stay");
-        assert_eq!(shown.topic("__consumer_offsets").unwrap().config["cleanup.policy"].as_str(), "compact");
+        assert_eq!(
+            published.topic("__consumer_offsets").unwrap().config["cleanup.policy"].as_str(),
+            "compact"
+        );
     }
 }
 
@@ -335,8 +338,8 @@ fn binding(user: &str, operation: AclOperation) -> Binding {
 
 fn may(embedded: &Embedded, user: &str, operation: AclOperation) -> bool {
     let rules = image(embedded).users.acls.of_user(user);
-    let rights = rules.rights([127, 0, 0, 1].into(), AclResourceType::Topic, "orders");
-    rights.verdict(operation) == Verdict::Allowed
+    let permissions = rules.rights([127, 0, 0, 1].into(), AclResourceType::Topic, "orders");
+    permissions.verdict(operation) == Verdict::Allowed
 }
 
 #[tokio::test(flavor = "multi_thread")]

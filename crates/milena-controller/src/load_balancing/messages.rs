@@ -126,9 +126,9 @@ pub(super) fn stuck(difference: Imbalance) -> BalanceStatus {
 }
 
 fn differing(difference: Imbalance, reason: &'static str, more: &str) -> BalanceStatus {
-    let standing =
+    let status =
         BalanceStatus::new(Some(false), reason, format!("{}: {more}", describe_imbalance(difference)));
-    BalanceStatus { about: Some((difference.resource, difference.high.0)), ..standing }
+    BalanceStatus { about: Some((difference.resource, difference.high.0)), ..status }
 }
 
 /// Returns the Event for one move. `origin` is set if the move follows the producers' zone.

@@ -26,12 +26,12 @@ struct TrackedOrigin {
 
 impl Origins {
     /// Adds the producer zones from one poll of the brokers.
-    pub(super) fn add(&mut self, answers: &BTreeMap<i32, Response>) {
-        for answer in answers.values() {
+    pub(super) fn add(&mut self, responses: &BTreeMap<i32, Response>) {
+        for response in responses.values() {
             // If a partition has traffic but no single zone produces most of it, count that against the zone
             // that dominated before: decrement `sample_count`.
-            let named = |key: PartitionKey| answer.origins.iter().any(|origin| origin.key() == key);
-            for busy in answer.partitions.iter().filter(|one| one.traffic > 0 && !named(one.key())) {
+            let named = |key: PartitionKey| response.origins.iter().any(|origin| origin.key() == key);
+            for busy in response.partitions.iter().filter(|one| one.traffic > 0 && !named(one.key())) {
                 if let Some(seen) = self.0.get_mut(&busy.key()) {
                     seen.sample_count = (seen.sample_count - 1).max(0);
                 }
@@ -41,14 +41,14 @@ impl Origins {
             seen.silent_samples += 1;
             seen.silent_samples <= MAX_SILENT_SAMPLES
         });
-        for answer in answers.values() {
-            for origin in &answer.origins {
+        for response in responses.values() {
+            for origin in &response.origins {
                 let is_same =
-                    |seen: &&TrackedOrigin| seen.leader == answer.broker && seen.origin.zone == origin.zone;
+                    |seen: &&TrackedOrigin| seen.leader == response.broker && seen.origin.zone == origin.zone;
                 let sample_count =
                     self.0.get(&origin.key()).filter(is_same).map_or(0, |seen| seen.sample_count) + 1;
                 let seen = TrackedOrigin {
-                    leader: answer.broker,
+                    leader: response.broker,
                     origin: origin.clone(),
                     sample_count,
                     silent_samples: 0,

@@ -110,16 +110,16 @@ pub(super) struct MovePlanner<'a> {
 }
 
 impl BrokerLoad {
-    pub(super) fn of(answer: &Response) -> Self {
-        let sum = |bytes: fn(&Disk) -> u64| answer.disks.iter().map(bytes).fold(0, u64::saturating_add);
+    pub(super) fn of(response: &Response) -> Self {
+        let sum = |bytes: fn(&Disk) -> u64| response.disks.iter().map(bytes).fold(0, u64::saturating_add);
         let room = |disk: &Disk| (disk.size / 100 * MAX_DISK_PERCENT).saturating_sub(disk.used);
         Self {
             size: sum(|disk| disk.size),
             used: sum(|disk| disk.used),
-            logs: answer.logs,
-            room: answer.disks.iter().map(room).max().unwrap_or_default(),
-            traffic: answer.traffic,
-            is_full: answer.full,
+            logs: response.logs,
+            room: response.disks.iter().map(room).max().unwrap_or_default(),
+            traffic: response.traffic,
+            is_full: response.full,
         }
     }
 

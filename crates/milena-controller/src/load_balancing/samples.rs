@@ -72,7 +72,7 @@ impl Samples {
     /// samples in which a broker may be overloaded before partitions are moved off it.
     pub(super) fn add(
         &mut self,
-        answers: BTreeMap<i32, Response>,
+        responses: BTreeMap<i32, Response>,
         balance: &Balance,
         needed: i64,
         now: Timestamp,
@@ -80,12 +80,12 @@ impl Samples {
         let counts = !std::mem::take(&mut self.is_interrupted);
         self.sample_count = self.sample_count.saturating_add(counts.into());
         self.needed = needed;
-        self.origins.add(&answers);
+        self.origins.add(&responses);
         let is_after_move =
             self.last_move.is_some_and(|time| now.duration_since(time).abs() < LOG_DELETION_TIME);
-        for (id, answer) in answers {
+        for (id, response) in responses {
             let before = self.brokers.remove(&id);
-            self.brokers.insert(id, BrokerSamples::next(before, &answer, self.sample_count, is_after_move));
+            self.brokers.insert(id, BrokerSamples::next(before, &response, self.sample_count, is_after_move));
         }
         if !counts {
             return;
@@ -153,13 +153,13 @@ impl BrokerSamples {
     /// samples, including this one.
     fn next(
         before: Option<BrokerSamples>,
-        answer: &Response,
+        response: &Response,
         sample_count: u64,
         is_after_move: bool,
     ) -> BrokerSamples {
         let parts = sample_count.clamp(1, AVERAGE_WINDOW);
         let average = |before: u64, now: u64| before.saturating_mul(parts - 1).saturating_add(now) / parts;
-        let mut latest = BrokerLoad::of(answer);
+        let mut latest = BrokerLoad::of(response);
         let mut other = latest.used.saturating_sub(latest.logs);
         if let Some(before) = before.as_ref().filter(|before| is_after_move && before.other < other) {
             // After a partition has moved away, its log stays on disk for a while and is counted in `other`.
@@ -168,14 +168,14 @@ impl BrokerSamples {
             latest.used = latest.logs.saturating_add(other);
         }
         let before = before.unwrap_or_default();
-        let partitions = answer.partitions.iter().map(|one| {
+        let partitions = response.partitions.iter().map(|one| {
             let traffic = before.partitions.get(&one.key()).map_or(0, |weight| weight.traffic);
             (one.key(), ReplicaLoad { size: one.size, traffic: average(traffic, one.traffic) })
         });
         BrokerSamples {
             latest,
             other,
-            traffic: average(before.traffic, answer.traffic),
+            traffic: average(before.traffic, response.traffic),
             partitions: partitions.collect(),
         }
     }

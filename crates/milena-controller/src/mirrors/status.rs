@@ -54,7 +54,7 @@ pub(super) fn of_mirror(
     let blocked = record
         .map(|record| blockers::obstacles(record, snapshot, &object.spec.skip_checks))
         .unwrap_or_default();
-    let mut told: BTreeMap<&str, String> =
+    let mut reported: BTreeMap<&str, String> =
         warning.iter().chain(&blocked).map(|one| (one.reason.as_str(), one.message.clone())).collect();
     if let Some(MirrorRecord { plan, may_be_missing, .. }) = record {
         if serving == Serving::Source || plan.keep_source_in_step {
@@ -88,15 +88,15 @@ pub(super) fn of_mirror(
             });
         }
         if plan.without_source && serving == Serving::Here {
-            told.insert("CutWithoutSource", missing::summary(may_be_missing));
+            reported.insert("CutWithoutSource", missing::summary(may_be_missing));
         }
         for trouble in snapshot.troubles(plan) {
-            told.entry(&trouble.reason).or_insert_with(|| trouble.message.clone());
+            reported.entry(&trouble.reason).or_insert_with(|| trouble.message.clone());
         }
     }
-    told.retain(|reason, _| !matches!(*reason, "" | "Ready" | "CaughtUp"));
+    reported.retain(|reason, _| !matches!(*reason, "" | "Ready" | "CaughtUp"));
     conditions.extend(
-        told.iter().take(MAX_TROUBLES).map(|(reason, message)| condition(reason, true, reason, message)),
+        reported.iter().take(MAX_TROUBLES).map(|(reason, message)| condition(reason, true, reason, message)),
     );
     let topic = |(name, lag): (&str, Option<Lag>)| {
         let Lag { records, seconds } = lag.unwrap_or_default();
@@ -168,13 +168,13 @@ pub fn new_troubles(
         "ReturnGivenUp",
         "CutWithoutSource",
     ];
-    let mut told: Vec<&str> =
+    let mut reported: Vec<&str> =
         old.iter().flat_map(|old| &old.conditions).map(|one| one.reason.as_str()).collect();
-    told.extend(REASONS_WITHOUT_EVENT);
+    reported.extend(REASONS_WITHOUT_EVENT);
     let mut notes = Vec::new();
     for Condition { reason, message, .. } in &new.conditions {
-        if !told.contains(&reason.as_str()) {
-            told.push(reason);
+        if !reported.contains(&reason.as_str()) {
+            reported.push(reason);
             let (mirror, reason, message) = (mirror.to_owned(), reason.clone(), message.clone());
             notes.push(MirrorNote { mirror, warning: true, reason, message });
         }

@@ -52,11 +52,11 @@ fn lists(world: &mut World, id: i32, topics: impl IntoIterator<Item = (Uuid, Dis
 
 /// Makes every broker that the controller asks for a partition's last known state respond with `state`.
 fn remember(world: &mut World, state: Option<&PartitionState>) {
-    for (broker, asked) in world.controller.wanted_known_states() {
+    for (broker, request) in world.controller.wanted_known_states() {
         let generation = world.brokers[&broker].generation;
-        for (key, asked) in asked {
+        for (key, request) in request {
             let refuses =
-                state.map_or(asked.leader_epoch, |state| state.leader_epoch.max(asked.leader_epoch));
+                state.map_or(request.leader_epoch, |state| state.leader_epoch.max(request.leader_epoch));
             world.controller.apply_known_state(
                 broker,
                 generation,
@@ -280,9 +280,9 @@ fn longest_log_is_elected_if_no_broker_knows_a_state() {
     let states = world.states("a");
     assert!(states.iter().all(|state| state.leader.is_none() && state.replicas.len() == 3), "{states:?}");
     assert!(states.iter().all(|state| state.leader_epoch > 4), "the epoch is higher than any in the logs");
-    for (broker, asked) in world.controller.wanted_log_ends() {
+    for (broker, requested) in world.controller.wanted_log_ends() {
         let generation = world.brokers[&broker].generation;
-        for (key, epoch) in asked {
+        for (key, epoch) in requested {
             let log_end = if broker == 1 { 70 } else { 60 };
             let report = Report { generation, last_epoch: 4, log_start: 0, log_end, refuses: epoch };
             world.controller.apply_log_end(broker, key, report);
@@ -308,10 +308,10 @@ fn reapplied_manifest_reports_earlier_records_once() {
     world.settle();
     assert_eq!((world.id("a"), world.reason("a").as_str()), (id, "Ready"));
     assert!(world.condition("a").message.contains(&id.to_string()), "{:?}", world.condition("a"));
-    let told = |world: &World| world.notes.iter().filter(|note| note.reason == "EarlierRecords").count();
-    assert_eq!(told(&world), 1);
+    let notes = |world: &World| world.notes.iter().filter(|note| note.reason == "EarlierRecords").count();
+    assert_eq!(notes(&world), 1);
     world.restart_controller();
     world.set_liveness(0, Liveness::Alive);
     world.settle();
-    assert_eq!(told(&world), 1, "only once");
+    assert_eq!(notes(&world), 1, "only once");
 }

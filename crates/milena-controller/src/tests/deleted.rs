@@ -151,12 +151,13 @@ fn recreated_topic_is_empty_and_mentions_soft_deleted_topic() {
         "{}",
         world.condition("a").message
     );
-    let told = |world: &World| world.notes.iter().filter(|note| note.reason == "EarlierTopicDeleted").count();
-    assert_eq!(told(&world), 1);
+    let notes =
+        |world: &World| world.notes.iter().filter(|note| note.reason == "EarlierTopicDeleted").count();
+    assert_eq!(notes(&world), 1);
     world.now += SignedDuration::from_hours(25);
     world.settle();
     assert!(!world.condition("a").message.contains("restore"), "{}", world.condition("a").message);
-    assert!(is_recorded(&world, old) && told(&world) == 1);
+    assert!(is_recorded(&world, old) && notes(&world) == 1);
 }
 
 #[test]

@@ -28,7 +28,7 @@ fn annotate(world: &mut World, text: &str) {
     assert!(left.is_empty(), "the annotation is removed: {left:?}");
 }
 
-fn told(world: &World, reason: &str) -> Vec<String> {
+fn note_messages(world: &World, reason: &str) -> Vec<String> {
     world.notes.iter().filter(|note| note.reason == reason).map(|note| note.message.clone()).collect()
 }
 
@@ -56,7 +56,7 @@ fn annotation_triggers_preferred_leader_election() {
     assert!(is_led_by_first(&after[0]));
     assert_eq!((after[0].leader_epoch, &after[0].isr), (before[0].leader_epoch + 1, &before[0].isr));
     assert_eq!(after[1..], before[1..]);
-    assert!(told(&world, "ElectionNotHeld").is_empty());
+    assert!(note_messages(&world, "ElectionNotHeld").is_empty());
 }
 
 #[test]
@@ -68,12 +68,13 @@ fn election_request_applies_only_to_its_leader_epoch() {
     let epoch = before[0].leader_epoch;
     annotate(&mut world, &format!("preferred:0@{}", epoch - 1));
     assert_eq!(world.states("a"), before);
-    let wish = |leader_epoch| ElectionRequest { kind: ElectionType::Preferred, partition: 0, leader_epoch };
+    let request =
+        |leader_epoch| ElectionRequest { kind: ElectionType::Preferred, partition: 0, leader_epoch };
     let id = world.id("a");
-    world.controller.ask_elections(id, [wish(Some(epoch - 1))]);
+    world.controller.ask_elections(id, [request(Some(epoch - 1))]);
     world.settle();
     assert_eq!(world.states("a"), before);
-    world.controller.ask_elections(id, [wish(Some(epoch))]);
+    world.controller.ask_elections(id, [request(Some(epoch))]);
     world.settle();
     assert!(is_led_by_first(&world.states("a")[0]));
 }
@@ -92,14 +93,14 @@ fn failed_election_request_is_reported() {
     ] {
         world.notes.clear();
         annotate(&mut world, text);
-        let told = told(&world, "ElectionNotHeld");
-        assert!(told.len() == 1 && told[0].contains(says), "{told:?}");
+        let notes = note_messages(&world, "ElectionNotHeld");
+        assert!(notes.len() == 1 && notes[0].contains(says), "{notes:?}");
         assert_eq!(world.states("a"), before);
     }
     // A partition with a leader needs no unclean election.
     world.notes.clear();
     annotate(&mut world, "unclean:0");
-    assert_eq!((told(&world, "ElectionNotHeld").len(), world.states("a")), (0, before));
+    assert_eq!((note_messages(&world, "ElectionNotHeld").len(), world.states("a")), (0, before));
 }
 
 /// Kills the only in-sync replica of a partition. Returns that broker and a live out-of-sync replica.
@@ -128,8 +129,8 @@ fn unclean_election_needs_request_and_reports_loss() {
     let state = &world.states("a")[0];
     assert_eq!((state.leader, state.isr.len(), state.elr.len()), (Some(other), 1, 0));
     assert_eq!(world.unclean, 1);
-    let told = told(&world, "UncleanElection");
-    assert!(told.len() == 1 && told[0].contains("lost"), "{told:?}");
+    let notes = note_messages(&world, "UncleanElection");
+    assert!(notes.len() == 1 && notes[0].contains("lost"), "{notes:?}");
     // The previous leader returns as a follower.
     world.start(leader, true);
     world.settle();

@@ -74,9 +74,9 @@ fn restored_topic_without_states_recovers_them_from_brokers() {
     world.restart_controller();
     world.settle();
     assert_eq!(world.reason("a"), "Restoring");
-    for (broker, asked) in world.controller.wanted_known_states() {
+    for (broker, requested) in world.controller.wanted_known_states() {
         let generation = world.brokers[&broker].generation;
-        for (key, _) in asked {
+        for (key, _) in requested {
             let state = states[usize::try_from(key.partition).unwrap()].clone();
             let refuses = state.leader_epoch;
             world.controller.apply_known_state(

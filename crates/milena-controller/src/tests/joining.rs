@@ -1,7 +1,7 @@
 //! New brokers receive their share of partitions, and nothing else is reassigned automatically.
 
 use super::World;
-use super::moves::{ask, counts, create, lead, replicas, set_brokers, settle};
+use super::moves::{counts, create, lead, replicas, request_moves, set_brokers, settle};
 use crate::Broker;
 
 fn spread(counts: &[usize]) -> usize {
@@ -50,7 +50,7 @@ fn manual_assignments_are_not_rebalanced() {
     let mut world = World::new(3);
     create(&mut world, "a", 12, 1);
     let all: Vec<(i32, &[i32])> = (0..12).map(|partition| (partition, &[2][..])).collect();
-    ask(&mut world, "a", &all);
+    request_moves(&mut world, "a", &all);
     settle(&mut world);
     assert_eq!(counts(&world, &["a"]), [0, 0, 12]);
     world.restart_controller();
@@ -64,7 +64,7 @@ fn manual_assignments_are_not_rebalanced() {
     world.start(3, true);
     settle(&mut world);
     assert_eq!(counts(&world, &["a"]), [0, 0, 9, 3]);
-    ask(&mut world, "a", &all);
+    request_moves(&mut world, "a", &all);
     settle(&mut world);
     assert_eq!(counts(&world, &["a"]), [0, 0, 12, 0]);
 }

@@ -14,7 +14,7 @@ fn sight(epoch: i64, stamp: &str) -> LeaseSnapshot<'_> {
     LeaseSnapshot { epoch, stamp, duration: DURATION }
 }
 
-fn believed<const N: usize>(brokers: [(i32, crate::Liveness); N]) -> Verdict {
+fn verdict_of<const N: usize>(brokers: [(i32, crate::Liveness); N]) -> Verdict {
     Verdict::Brokers(BTreeMap::from(brokers))
 }
 
@@ -22,21 +22,21 @@ fn believed<const N: usize>(brokers: [(i32, crate::Liveness); N]) -> Verdict {
 fn listed_lease_is_unknown_until_renewed() {
     let mut leases = Leases::default();
     leases.observe(0, &sight(1, "a"), false, at(0));
-    assert_eq!(leases.judge(at(1000)), believed([(0, Unknown)]));
+    assert_eq!(leases.judge(at(1000)), verdict_of([(0, Unknown)]));
     leases.observe(0, &sight(1, "a"), true, at(1500));
-    assert_eq!(leases.judge(at(1500)), believed([(0, Unknown)]), "an unchanged Lease is not a renewal");
+    assert_eq!(leases.judge(at(1500)), verdict_of([(0, Unknown)]), "an unchanged Lease is not a renewal");
     leases.observe(0, &sight(1, "b"), true, at(2000));
-    assert_eq!(leases.judge(at(2000)), believed([(0, Alive)]));
+    assert_eq!(leases.judge(at(2000)), verdict_of([(0, Alive)]));
     assert_eq!(leases.next_expiry(at(2000)), Some(at(5000)));
-    assert_eq!(leases.judge(at(4999)), believed([(0, Alive)]));
-    assert_eq!(leases.judge(at(5000)), believed([(0, Dead)]));
+    assert_eq!(leases.judge(at(4999)), verdict_of([(0, Alive)]));
+    assert_eq!(leases.judge(at(5000)), verdict_of([(0, Dead)]));
 }
 
 #[test]
 fn a_new_broker_is_alive_at_once() {
     let mut leases = Leases::default();
     leases.observe(0, &sight(1, "a"), true, at(0));
-    assert_eq!(leases.judge(at(0)), believed([(0, Alive)]));
+    assert_eq!(leases.judge(at(0)), verdict_of([(0, Alive)]));
 }
 
 #[test]
@@ -44,8 +44,8 @@ fn watch_failure_restarts_expiry_timer() {
     let mut leases = Leases::default();
     leases.observe(0, &sight(1, "a"), true, at(0));
     leases.watch_broken(at(2900));
-    assert_eq!(leases.judge(at(3100)), believed([(0, Unknown)]));
-    assert_eq!(leases.judge(at(5900)), believed([(0, Dead)]));
+    assert_eq!(leases.judge(at(3100)), verdict_of([(0, Unknown)]));
+    assert_eq!(leases.judge(at(5900)), verdict_of([(0, Dead)]));
 }
 
 #[test]
@@ -53,15 +53,19 @@ fn a_process_that_is_gone_is_dead_at_once_and_stays_so_through_a_late_renewal() 
     let mut leases = Leases::default();
     leases.observe(0, &sight(1, "a"), true, at(0));
     leases.gone(0, 1);
-    assert_eq!(leases.judge(at(10)), believed([(0, Dead)]));
+    assert_eq!(leases.judge(at(10)), verdict_of([(0, Dead)]));
     leases.observe(0, &sight(1, "b"), true, at(20));
-    assert_eq!(leases.judge(at(20)), believed([(0, Dead)]));
+    assert_eq!(leases.judge(at(20)), verdict_of([(0, Dead)]));
     leases.observe(0, &sight(1, "c"), true, at(1020));
-    assert_eq!(leases.judge(at(1020)), believed([(0, Alive)]), "two renewals overrule the signal");
+    assert_eq!(leases.judge(at(1020)), verdict_of([(0, Alive)]), "two renewals overrule the signal");
     leases.gone(0, 1);
     leases.observe(0, &sight(2, "d"), true, at(1100));
     leases.gone(0, 1);
-    assert_eq!(leases.judge(at(1100)), believed([(0, Alive)]), "a signal for an old broker epoch is ignored");
+    assert_eq!(
+        leases.judge(at(1100)),
+        verdict_of([(0, Alive)]),
+        "a signal for an old broker epoch is ignored"
+    );
 }
 
 #[test]
@@ -74,9 +78,9 @@ fn simultaneous_expiries_suggest_api_server_problem() {
     assert_eq!(leases.judge(at(3500)), Verdict::Suspicious(vec![0, 1]));
     leases.answered(0, at(3500));
     leases.gone(1, 1);
-    assert_eq!(leases.judge(at(3500)), believed([(0, Alive), (1, Dead), (2, Alive)]));
+    assert_eq!(leases.judge(at(3500)), verdict_of([(0, Alive), (1, Dead), (2, Alive)]));
     leases.removed(1);
-    assert_eq!(leases.judge(at(3500)), believed([(0, Alive), (2, Alive)]));
+    assert_eq!(leases.judge(at(3500)), verdict_of([(0, Alive), (2, Alive)]));
 }
 
 #[test]
@@ -85,18 +89,18 @@ fn one_of_two_is_a_single_fault() {
     leases.observe(0, &sight(1, "a"), true, at(0));
     leases.observe(1, &sight(1, "a"), true, at(0));
     leases.observe(1, &sight(1, "b"), true, at(2000));
-    assert_eq!(leases.judge(at(3000)), believed([(0, Dead), (1, Alive)]));
+    assert_eq!(leases.judge(at(3000)), verdict_of([(0, Dead), (1, Alive)]));
 }
 
 /// Simulates three brokers for two minutes in 100 ms steps, and returns when each is first considered dead.
-/// `renews` and `answers` say whether a broker renews its Lease or responds to a probe at a given time.
-fn deaths(renews: impl Fn(i32, u64) -> bool, answers: impl Fn(i32, u64) -> bool) -> BTreeMap<i32, u64> {
+/// `renews` and `responses` say whether a broker renews its Lease or responds to a probe at a given time.
+fn deaths(renews: impl Fn(i32, u64) -> bool, responses: impl Fn(i32, u64) -> bool) -> BTreeMap<i32, u64> {
     let (mut leases, mut deaths) = (Leases::default(), BTreeMap::new());
     for now in (0..120_000).step_by(100) {
         for id in (0..3).filter(|id| now == 0 || renews(*id, now)) {
             leases.observe(id, &sight(1, &now.to_string()), true, at(now));
         }
-        for id in leases.begin_asking(at(now)).into_iter().filter(|id| answers(*id, now)) {
+        for id in leases.begin_asking(at(now)).into_iter().filter(|id| responses(*id, now)) {
             leases.runs(id, 1, at(now));
         }
         let Verdict::Brokers(all) = leases.judge(at(now)) else { panic!("most have expired at {now}") };
@@ -146,7 +150,7 @@ fn probe_does_not_replace_first_renewal_while_others_renew() {
             leases.observe(1, &sight(1, &stamp), false, at(now));
             (0..2).for_each(|id| leases.runs(id, 1, at(now)));
         }
-        assert_eq!(leases.judge(at(4_000)), believed([(0, verdict), (1, Alive)]));
+        assert_eq!(leases.judge(at(4_000)), verdict_of([(0, verdict), (1, Alive)]));
     }
 }
 

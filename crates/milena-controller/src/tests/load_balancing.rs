@@ -7,7 +7,7 @@ mod zones;
 use k8s_openapi::jiff::SignedDuration;
 use milena_crds::names;
 
-use super::moves::{ask, set_brokers, settle};
+use super::moves::{request_moves, set_brokers, settle};
 use super::paused::{annotate, condition};
 use fixture::{Fixture, GIB, LONG, MIB, Partition};
 
@@ -160,7 +160,7 @@ fn nothing_moves_while_balancing_is_blocked() {
         assert_eq!((fixture.reason(), fixture.moves()), (reason, vec![]), "{words}");
         assert!(fixture.message().contains(words), "{}", fixture.message());
         if ["Off", "Paused", "OlderBrokers"].contains(&reason) {
-            assert_eq!(fixture.asked, 0, "{reason}");
+            assert_eq!(fixture.usage_requests, 0, "{reason}");
         }
         change(&mut fixture, false);
         fixture.pass(3 * LONG);
@@ -188,7 +188,7 @@ fn a_broker_that_joins_takes_its_share_first() {
     fixture.disks.insert(3, (100 * GIB, 0));
     fixture.change_brokers(|_, broker| broker.tells_usage = true);
     set_brokers(&mut fixture.world, 4, &[]);
-    fixture.ask();
+    fixture.advance_and_report();
     assert!(fixture.message().contains("broker 3 is receiving its share"), "{}", fixture.message());
     fixture.pass(LONG - 1);
     assert_eq!(fixture.moves().len(), 0);
@@ -198,7 +198,7 @@ fn a_broker_that_joins_takes_its_share_first() {
 fn no_move_begins_before_the_last_has_ended() {
     let mut fixture = Fixture::new(&[100; 3], &times(12, &[0], 6 * GIB, 0));
     fixture.pass(LONG);
-    (0..3 * LONG).for_each(|_| fixture.ask());
+    (0..3 * LONG).for_each(|_| fixture.advance_and_report());
     assert_eq!(
         (fixture.reason(), fixture.moves().len(), fixture.world.controller.summary().moving),
         ("Balancing", 3, 3)
@@ -228,7 +228,7 @@ fn balancing_defers_to_preferred_leader_elections() {
 #[test]
 fn manually_assigned_partitions_stay_until_unpinned() {
     let mut fixture = Fixture::new(&[100; 2], &times(4, &[1], 10 * GIB, 0));
-    ask(&mut fixture.world, "a", &[(0, &[0]), (1, &[0]), (2, &[0]), (3, &[0]), (9, &[0])]);
+    request_moves(&mut fixture.world, "a", &[(0, &[0]), (1, &[0]), (2, &[0]), (3, &[0]), (9, &[0])]);
     settle(&mut fixture.world);
     assert_eq!(fixture.world.topics["a"].metadata.annotations.as_ref().unwrap()[names::PINNED], "0-3");
     fixture.world.restart_controller();
@@ -307,8 +307,8 @@ fn failed_move_publishes_no_event() {
     fixture.world.now += SignedDuration::from_mins(1);
     fixture.world.settle();
     for broker in 0..3 {
-        let answer = fixture.answer(broker);
-        fixture.world.controller.apply_usage(answer);
+        let response = fixture.respond(broker);
+        fixture.world.controller.apply_usage(response);
     }
     let plan = fixture.world.controller.plan(fixture.world.now);
     fixture.world.controller.chunk_failed(&plan.chunks[0]);

@@ -45,7 +45,7 @@ pub(super) fn settle(world: &mut World) -> usize {
     panic!("the reassignments do not converge");
 }
 
-pub(super) fn ask(world: &mut World, topic: &str, moves: &[(i32, &[i32])]) {
+pub(super) fn request_moves(world: &mut World, topic: &str, moves: &[(i32, &[i32])]) {
     let moves = Moves(moves.iter().map(|(partition, ids)| (*partition, ids.to_vec())).collect());
     world.change(topic, |topic| {
         let annotations = topic.metadata.annotations.get_or_insert_default();
@@ -81,7 +81,7 @@ fn annotation_starts_reassignment_and_is_removed() {
     create(&mut world, "a", 2, 2);
     let before = replicas(&world, "a");
     let target: Vec<i32> = (0..3).filter(|id| *id != before[0][0]).rev().collect();
-    ask(&mut world, "a", &[(0, &target)]);
+    request_moves(&mut world, "a", &[(0, &target)]);
     world.settle();
     let state = world.states("a").remove(0);
     assert_eq!((state.target(), state.removing.as_slice()), (target.clone(), &before[0][..1]));
@@ -106,10 +106,10 @@ fn reassignment_to_original_replicas_cancels() {
     let before = replicas(&world, "a");
     let other = (before[0][0] + 1) % 3;
     world.kill(other);
-    ask(&mut world, "a", &[(0, &[other])]);
+    request_moves(&mut world, "a", &[(0, &[other])]);
     settle(&mut world);
     assert!(world.states("a")[0].is_reassigning());
-    ask(&mut world, "a", &[(0, &before[0])]);
+    request_moves(&mut world, "a", &[(0, &before[0])]);
     settle(&mut world);
     assert_eq!((replicas(&world, "a"), world.states("a")[0].is_reassigning()), (before, false));
 }
@@ -119,11 +119,11 @@ fn invalid_reassignment_is_reported_and_removed() {
     let mut world = World::new(3);
     create(&mut world, "a", 1, 1);
     let before = replicas(&world, "a");
-    ask(&mut world, "a", &[(0, &[9]), (5, &[1])]);
+    request_moves(&mut world, "a", &[(0, &[9]), (5, &[1])]);
     settle(&mut world);
-    let told: Vec<_> = world.notes.iter().filter(|note| note.reason == "ReassignmentRefused").collect();
-    assert!(told.iter().any(|note| note.message.contains("broker 9 does not exist")), "{told:?}");
-    assert!(told.iter().any(|note| note.message.contains("partition 5")), "{told:?}");
+    let notes: Vec<_> = world.notes.iter().filter(|note| note.reason == "ReassignmentRefused").collect();
+    assert!(notes.iter().any(|note| note.message.contains("broker 9 does not exist")), "{notes:?}");
+    assert!(notes.iter().any(|note| note.message.contains("partition 5")), "{notes:?}");
     world.change("a", |topic| {
         let annotations = topic.metadata.annotations.as_mut().unwrap();
         annotations.insert(names::REASSIGN.to_owned(), "all of it".to_owned());

@@ -5,7 +5,7 @@ use k8s_openapi::jiff::SignedDuration;
 use milena_crds::names;
 
 use super::World;
-use super::moves::{ask, counts, create, replicas, set_brokers, settle};
+use super::moves::{counts, create, replicas, request_moves, set_brokers, settle};
 use crate::{Cluster, Removal};
 
 fn pause_cluster(world: &mut World, paused: bool) {
@@ -59,7 +59,7 @@ fn moves_wait_for_the_end_of_a_pause_and_the_topic_says_so() {
         create(&mut world, "a", 2, 1);
         let before = replicas(&world, "a");
         pause(&mut world, true);
-        ask(&mut world, "a", &[(0, &[2, 1])]);
+        request_moves(&mut world, "a", &[(0, &[2, 1])]);
         world.change("a", |topic| topic.spec.replicas = Some(2));
         settle(&mut world);
         assert_eq!(replicas(&world, "a"), before);
@@ -83,7 +83,7 @@ fn running_reassignment_completes_during_pause() {
         let mut world = World::new(2);
         create(&mut world, "a", 1, 1);
         let other = 1 - replicas(&world, "a")[0][0];
-        ask(&mut world, "a", &[(0, &[other])]);
+        request_moves(&mut world, "a", &[(0, &[other])]);
         world.settle();
         pause(&mut world, true);
         settle(&mut world);

@@ -22,7 +22,7 @@ fn report(world: &World, id: i32, last_epoch: i32, log_end: i64, refuses: i32) -
 }
 
 /// Responds to all log end requests for a broker.
-fn answer(world: &mut World, id: i32, last_epoch: i32, log_end: i64) {
+fn respond(world: &mut World, id: i32, last_epoch: i32, log_end: i64) {
     for (key, epoch) in world.controller.wanted_log_ends().remove(&id).unwrap_or_default() {
         let report = report(world, id, last_epoch, log_end, epoch);
         world.controller.apply_log_end(id, key, report);
@@ -30,7 +30,7 @@ fn answer(world: &mut World, id: i32, last_epoch: i32, log_end: i64) {
     world.settle();
 }
 
-fn asked(world: &World) -> Vec<i32> {
+fn queried_brokers(world: &World) -> Vec<i32> {
     world.controller.wanted_log_ends().into_keys().collect()
 }
 
@@ -40,24 +40,24 @@ fn longest_log_is_elected_once_all_members_respond() {
     for id in 0..2 {
         world.start(id, false);
         world.settle();
-        assert!(asked(&world).is_empty(), "the third broker may still have all records");
+        assert!(queried_brokers(&world).is_empty(), "the third broker may still have all records");
     }
     world.start(2, false);
     world.settle();
-    assert_eq!(asked(&world), [0, 1, 2]);
-    answer(&mut world, 0, 3, 10);
-    answer(&mut world, 2, 2, 50);
-    assert_eq!((asked(&world), &world.states("a")[0]), (vec![1], &before));
-    answer(&mut world, 1, 3, 11);
+    assert_eq!(queried_brokers(&world), [0, 1, 2]);
+    respond(&mut world, 0, 3, 10);
+    respond(&mut world, 2, 2, 50);
+    assert_eq!((queried_brokers(&world), &world.states("a")[0]), (vec![1], &before));
+    respond(&mut world, 1, 3, 11);
     let state = world.states("a").remove(0);
     assert_eq!((state.leader, state.leader_epoch), (Some(1), before.leader_epoch + 1));
     for (old, new) in before.isr.iter().zip(&state.isr) {
         let now = if old.broker == 1 { world.brokers[&1].generation } else { old.generation };
         assert_eq!(new.generation, now, "one entry changes");
     }
-    assert_eq!((state.isr.len(), asked(&world)), (3, vec![]));
-    let told: Vec<_> = world.notes.iter().filter(|note| note.reason == "PossibleLoss").collect();
-    assert!(told.len() == 1 && told[0].topic.as_deref() == Some("a"), "{told:?}");
+    assert_eq!((state.isr.len(), queried_brokers(&world)), (3, vec![]));
+    let notes: Vec<_> = world.notes.iter().filter(|note| note.reason == "PossibleLoss").collect();
+    assert!(notes.len() == 1 && notes[0].topic.as_deref() == Some("a"), "{notes:?}");
 }
 
 #[test]
@@ -84,9 +84,9 @@ fn replaced_disk_responds_but_is_not_elected() {
     world.settle();
     // A replica whose disk was replaced is never elected, however long its log is, because the origin of its
     // records is unknown.
-    answer(&mut world, 0, 9, 90);
-    answer(&mut world, 1, 1, 1);
-    answer(&mut world, 2, 1, 2);
+    respond(&mut world, 0, 9, 90);
+    respond(&mut world, 1, 1, 1);
+    respond(&mut world, 2, 1, 2);
     assert_eq!(world.states("a")[0].leader, Some(2));
 }
 
@@ -95,19 +95,19 @@ fn no_recovery_election_while_a_member_is_down() {
     let (mut world, before) = power_outage();
     (0..3).for_each(|id| world.start(id, false));
     world.settle();
-    answer(&mut world, 0, 1, 1);
-    answer(&mut world, 1, 1, 1);
+    respond(&mut world, 0, 1, 1);
+    respond(&mut world, 1, 1, 1);
     world.kill(2);
     world.settle();
-    assert_eq!((asked(&world), &world.states("a")[0]), (vec![], &before));
+    assert_eq!((queried_brokers(&world), &world.states("a")[0]), (vec![], &before));
     // Brokers 1 and 2 restart, and the controller asks both for their log end offsets. Broker 1 has responded
     // before, but its restart invalidates that response.
     world.start(1, false);
     world.start(2, false);
     world.settle();
-    assert_eq!(asked(&world), [1, 2]);
-    answer(&mut world, 1, 1, 0);
-    answer(&mut world, 2, 1, 0);
+    assert_eq!(queried_brokers(&world), [1, 2]);
+    respond(&mut world, 1, 1, 0);
+    respond(&mut world, 2, 1, 0);
     assert_eq!(world.states("a")[0].leader, Some(0));
 }
 
@@ -116,8 +116,8 @@ fn member_with_intact_log_is_elected_normally() {
     let (mut world, before) = power_outage();
     (0..3).for_each(|id| world.start(id, false));
     world.settle();
-    answer(&mut world, 0, 1, 1);
-    answer(&mut world, 1, 1, 1);
+    respond(&mut world, 0, 1, 1);
+    respond(&mut world, 1, 1, 1);
     // Broker 2's response has the same log generation as its ISR entry, which proves that it has lost no
     // records. Its Lease shows a different generation, but the Lease is stale.
     for (key, epoch) in world.controller.wanted_log_ends().remove(&2).unwrap() {
@@ -143,7 +143,7 @@ fn a_recovery_goes_before_an_unclean_election_that_is_allowed() {
     (0..3).for_each(|id| world.start(id, false));
     world.settle();
     assert_eq!((world.states("a")[0].leader, world.unclean), (None, 0));
-    (0..3).for_each(|id| answer(&mut world, id, 1, i64::from(id)));
+    (0..3).for_each(|id| respond(&mut world, id, 1, i64::from(id)));
     assert_eq!((world.states("a")[0].leader, world.unclean), (Some(2), 0));
 }
 

@@ -34,11 +34,11 @@ fn declare(world: &mut World, without: impl IntoIterator<Item = i32>) {
 }
 
 /// Responds to all of a broker's requests for last known states.
-fn answer(world: &mut World, id: i32, state: Option<&PartitionState>) {
+fn respond(world: &mut World, id: i32, state: Option<&PartitionState>) {
     let generation = world.brokers[&id].generation;
-    for (key, asked) in world.controller.wanted_known_states().remove(&id).unwrap_or_default() {
+    for (key, request) in world.controller.wanted_known_states().remove(&id).unwrap_or_default() {
         let known = state.map_or(-1, |state| state.leader_epoch);
-        let refuses = known.max(asked.leader_epoch);
+        let refuses = known.max(request.leader_epoch);
         world.controller.apply_known_state(
             id,
             generation,
@@ -49,7 +49,7 @@ fn answer(world: &mut World, id: i32, state: Option<&PartitionState>) {
     world.settle();
 }
 
-fn asked(world: &World) -> Vec<i32> {
+fn queried_brokers(world: &World) -> Vec<i32> {
     world.controller.wanted_known_states().into_keys().collect()
 }
 
@@ -65,7 +65,7 @@ fn report(world: &mut World, id: i32, reports: bool) {
 fn latest_known_state_is_recovered_once_all_brokers_respond() {
     let (mut world, stored, newest) = restored();
     declare(&mut world, []);
-    assert_eq!((asked(&world), &world.states("a")[0]), (vec![0, 1, 2], &stored));
+    assert_eq!((queried_brokers(&world), &world.states("a")[0]), (vec![0, 1, 2], &stored));
     assert_eq!((world.reason("a").as_str(), &world.restored), ("Restoring", &None));
     assert_eq!(
         (world.controller.summary().offline, world.topics["a"].status.as_ref().unwrap().offline_partitions),
@@ -77,20 +77,20 @@ fn latest_known_state_is_recovered_once_all_brokers_respond() {
     world.settle();
     assert_eq!(world.states("a")[0], stored);
     world.start(0, true);
-    answer(&mut world, 0, Some(&stored));
-    answer(&mut world, newest.replicas[1], Some(&newest));
+    respond(&mut world, 0, Some(&stored));
+    respond(&mut world, newest.replicas[1], Some(&newest));
     assert_eq!(world.states("a")[0], stored, "one replica has not responded");
-    answer(&mut world, newest.replicas[2], None);
+    respond(&mut world, newest.replicas[2], None);
     let back = world.states("a").remove(0);
     assert_eq!((back.leader, &back.isr), (newest.leader, &newest.isr));
     assert!(back.is_successor_of(&newest) && back.leader_epoch > newest.leader_epoch);
-    assert_eq!((asked(&world), world.restored.as_deref()), (vec![], Some("true without={}")));
+    assert_eq!((queried_brokers(&world), world.restored.as_deref()), (vec![], Some("true without={}")));
     assert_eq!(world.reason("a"), "Ready");
     world.set_cluster(Some(Cluster { restored: None, ..world.cluster.clone().unwrap() }));
     world.settle();
     assert!(world.chunks.values().all(|object| object.restored.is_empty() && object.held.is_empty()));
-    let told: Vec<_> = world.notes.iter().map(|note| note.reason).collect();
-    assert!(told.contains(&"RestoreDeclared") && told.contains(&"StatesRestored"), "{told:?}");
+    let notes: Vec<_> = world.notes.iter().map(|note| note.reason).collect();
+    assert!(notes.contains(&"RestoreDeclared") && notes.contains(&"StatesRestored"), "{notes:?}");
 }
 
 #[test]
@@ -99,9 +99,9 @@ fn restore_waits_for_down_broker_until_it_is_excluded() {
     let away = newest.replicas[2];
     world.kill(away);
     declare(&mut world, []);
-    answer(&mut world, newest.replicas[0], Some(&stored));
-    answer(&mut world, newest.replicas[1], Some(&newest));
-    assert_eq!((world.states("a")[0].clone(), asked(&world)), (stored, vec![]));
+    respond(&mut world, newest.replicas[0], Some(&stored));
+    respond(&mut world, newest.replicas[1], Some(&newest));
+    assert_eq!((world.states("a")[0].clone(), queried_brokers(&world)), (stored, vec![]));
     let message = world.condition("a").message;
     assert!(message.contains(&format!("waiting for broker {away}. Start it")), "{message}");
     assert_eq!(world.controller.summary().awaited, [away].into());
@@ -115,11 +115,11 @@ fn unclean_election_request_excludes_down_brokers() {
     let (mut world, stored, newest) = restored();
     world.kill(newest.replicas[2]);
     declare(&mut world, []);
-    answer(&mut world, newest.replicas[0], Some(&stored));
-    answer(&mut world, newest.replicas[1], Some(&newest));
+    respond(&mut world, newest.replicas[0], Some(&stored));
+    respond(&mut world, newest.replicas[1], Some(&newest));
     world.change("a", |object| {
-        let wish = [(milena_crds::names::ELECT_LEADERS.to_owned(), "unclean:0".to_owned())];
-        object.metadata.annotations = Some(wish.into());
+        let request = [(milena_crds::names::ELECT_LEADERS.to_owned(), "unclean:0".to_owned())];
+        object.metadata.annotations = Some(request.into());
     });
     world.settle();
     assert_eq!((world.states("a")[0].leader, world.unclean), (newest.leader, 0));
@@ -137,18 +137,18 @@ fn reported_newer_state_is_verified_first() {
     world.settle();
     assert_eq!(world.states("a")[0], stored);
     // False alarm: broker 2 responds with the stored state. It had only received a stale watch event.
-    answer(&mut world, 2, Some(&stored));
+    respond(&mut world, 2, Some(&stored));
     assert_ne!(world.states("a")[0], stored);
     assert!(world.chunks.values().all(|object| object.held.is_empty()));
     let stored = world.states("a").remove(0);
     let newer = PartitionState { partition_epoch: stored.partition_epoch + 9, ..newest.clone() };
-    answer(&mut world, 2, Some(&newer));
+    respond(&mut world, 2, Some(&newer));
     assert!(world.chunks.values().any(|object| object.held.len() == 1), "the broker knows a newer state");
     world.start(0, true);
     world.settle();
     report(&mut world, 2, false);
     for id in 0..3 {
-        answer(&mut world, id, Some(&newer));
+        respond(&mut world, id, Some(&newer));
     }
     assert!(world.states("a")[0].is_successor_of(&newer));
     assert_eq!(world.states("a")[0].isr, newer.isr);
@@ -167,12 +167,12 @@ fn restore_waits_for_replicas_added_by_latest_state() {
     world.kill(there);
     declare(&mut world, []);
     for id in (0..4).filter(|id| *id != there) {
-        answer(&mut world, id, (id == here).then_some(&moves));
+        respond(&mut world, id, (id == here).then_some(&moves));
     }
     assert_eq!(world.states("a")[0], stored, "the reassignment's target has not responded");
     world.start(there, true);
     world.settle();
-    answer(&mut world, there, Some(&moved));
+    respond(&mut world, there, Some(&moved));
     assert_eq!(world.states("a")[0].replicas, moved.replicas);
 }
 
@@ -183,9 +183,9 @@ fn adopted_topic_waits_for_last_known_states() {
     world.create_with("b", KafkaTopicSpec { replicas: Some(3), ..World::spec(1) }, Some(id));
     world.settle();
     let begun = world.states("b").remove(0);
-    assert_eq!((asked(&world), world.reason("b").as_str()), (vec![0, 1, 2], "Restoring"));
+    assert_eq!((queried_brokers(&world), world.reason("b").as_str()), (vec![0, 1, 2], "Restoring"));
     for id in 0..3 {
-        answer(&mut world, id, (id == 1).then_some(&newest));
+        respond(&mut world, id, (id == 1).then_some(&newest));
     }
     let back = world.states("b").remove(0);
     assert!(back.is_successor_of(&newest) && back.is_successor_of(&begun));
@@ -204,7 +204,7 @@ fn balancing_starts_only_after_restore() {
     world.set_cluster(Some(Cluster { brokers: 3, restored, ..cluster.clone() }));
     world.settle();
     for id in 0..3 {
-        answer(&mut world, id, None);
+        respond(&mut world, id, None);
     }
     let replicas =
         |world: &World| world.states("a").iter().map(|state| state.replicas.clone()).collect::<Vec<_>>();
@@ -288,7 +288,7 @@ fn topic_soft_deleted_in_old_backup_is_restored_with_latest_state() {
         soft_delete(&mut world);
     }
     undelete(&mut world, id);
-    (0..3).for_each(|id| answer(&mut world, id, Some(&newest)));
+    (0..3).for_each(|id| respond(&mut world, id, Some(&newest)));
     assert_eq!(world.states("a")[0].leader, newest.leader);
 }
 
@@ -319,12 +319,12 @@ fn a_copy_that_is_older_than_the_volumes_waits_for_every_broker() {
     let late = after.replicas[0];
     world.kill(late);
     bring_copy(&mut world, &before);
-    (0..4).filter(|id| *id != late).for_each(|id| answer(&mut world, id, None));
+    (0..4).filter(|id| *id != late).for_each(|id| respond(&mut world, id, None));
     let message = world.condition("a").message;
     assert!(message.contains("KafkaPartitions were restored") && message.contains(&format!("broker {late}")));
     world.start(late, true);
     world.settle();
-    answer(&mut world, late, Some(&after));
+    respond(&mut world, late, Some(&after));
     assert_eq!(world.states("a")[0].leader, Some(late));
 }
 
@@ -334,7 +334,7 @@ fn a_copy_leads_above_the_epochs_that_its_bucket_may_have_seen() {
         let (mut world, before, _) = moved();
         world.cluster.as_mut().unwrap().has_bucket = has_bucket;
         bring_copy(&mut world, &before);
-        (0..4).for_each(|id| answer(&mut world, id, Some(&before)));
+        (0..4).for_each(|id| respond(&mut world, id, Some(&before)));
         let back = world.states("a").remove(0);
         assert_eq!((back.leader, back.leader_epoch > 10_000), (before.leader, has_bucket));
     }
@@ -346,7 +346,7 @@ fn state_from_volume_snapshots_overrides_newer_copy() {
         let (mut world, before, after) = moved();
         (0..4).for_each(|id| world.start(id, !from_snapshots));
         bring_copy(&mut world, &after);
-        (0..4).for_each(|id| answer(&mut world, id, Some(&before)));
+        (0..4).for_each(|id| respond(&mut world, id, Some(&before)));
         let back = world.states("a").remove(0);
         assert_eq!(back.leader, if from_snapshots { before.leader } else { after.leader });
         assert!(back.is_successor_of(&after));

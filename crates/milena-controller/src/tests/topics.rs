@@ -217,12 +217,12 @@ fn internal_topic_partition_count_never_changes() {
     world.create_with("offsets", offsets, None);
     world.settle();
     assert_eq!(world.reason("offsets"), "Ready");
-    for asked in [8, 2] {
-        world.change("offsets", |object| object.spec.partitions = asked);
+    for requested in [8, 2] {
+        world.change("offsets", |object| object.spec.partitions = requested);
         world.settle();
         let status = world.topics["offsets"].status.clone().unwrap();
         let reasons: Vec<&str> = status.conditions.iter().map(|one| one.reason.as_str()).collect();
-        assert_eq!((status.partitions, reasons), (4, vec!["Ready", "PartitionsStay"]), "{asked}");
+        assert_eq!((status.partitions, reasons), (4, vec!["Ready", "PartitionsStay"]), "{requested}");
     }
 }
 
@@ -260,13 +260,13 @@ fn late_write_response_for_deleted_topic_is_ignored() {
     let mut world = World::new(1);
     world.create("a", 1);
     world.settle();
-    let answer = Arc::new(world.topics["a"].clone());
+    let response = Arc::new(world.topics["a"].clone());
     world.delete("a", Removal::Seen);
-    world.controller.take_topic_answer(answer.clone());
+    world.controller.take_topic_answer(response.clone());
     assert_eq!(world.controller.summary().topics, 0);
     world.create("a", 2);
     world.settle();
-    world.controller.take_topic_answer(answer);
+    world.controller.take_topic_answer(response);
     world.settle();
     assert_eq!(world.controller.partitions(world.id("a")).len(), 2);
 }

@@ -213,11 +213,11 @@ impl World {
             self.store(&write);
             self.controller.apply_chunk(write.chunk, write.spec);
         }
-        for answer in plan.answers {
-            self.change(&answer.topic, |topic| {
+        for response in plan.answers {
+            self.change(&response.topic, |topic| {
                 let annotations = topic.metadata.annotations.as_mut().unwrap();
-                assert_eq!(annotations.remove(answer.annotation), Some(answer.value));
-                let pinned = Pinned::of(Some(annotations)).text_with(&answer.placed);
+                assert_eq!(annotations.remove(response.annotation), Some(response.value));
+                let pinned = Pinned::of(Some(annotations)).text_with(&response.placed);
                 annotations.extend(pinned.map(|text| (names::PINNED.to_owned(), text)));
             });
         }

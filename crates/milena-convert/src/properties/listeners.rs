@@ -59,10 +59,10 @@ pub fn read(file: Field<'_>) -> Vec<BrokerListener<'_>> {
             .filter_map(|pair| pair.split_once(':'))
             .find(|(known, _)| known.trim().eq_ignore_ascii_case(name));
         let protocol = mapped.map_or(name, |(_, protocol)| protocol.trim()).to_ascii_uppercase();
-        let told = advertised.iter().find(|(known, ..)| known.eq_ignore_ascii_case(name));
-        let (host, told_port) = told.map_or((host, port), |(_, host, port)| (*host, *port));
+        let endpoint = advertised.iter().find(|(known, ..)| known.eq_ignore_ascii_case(name));
+        let (host, advertised_port) = endpoint.map_or((host, port), |(_, host, port)| (*host, *port));
         let host = if ["", "0.0.0.0", "::"].contains(&host) { "localhost" } else { host };
-        match serve(file, field, (name, port), &protocol, host_and_port(host, told_port)) {
+        match serve(file, field, (name, port), &protocol, host_and_port(host, advertised_port)) {
             Ok(served) => all.push(served),
             Err(why) => field.leave_out_part(name, why),
         }
@@ -139,11 +139,11 @@ fn serve<'a>(
     } else if tls
         && setting("ssl.client.auth")
             .peek()
-            .is_some_and(|wish| !NO_CERTIFICATE_NEEDED.contains(&wish.to_lowercase().as_str()))
+            .is_some_and(|value| !NO_CERTIFICATE_NEEDED.contains(&value.to_lowercase().as_str()))
     {
-        let asked = setting("ssl.client.auth");
-        asked.take();
-        asked.remark("store the client CA certificates in a Secret and add it to the listener's tlsTrustedCertificates");
+        let requested = setting("ssl.client.auth");
+        requested.take();
+        requested.remark("store the client CA certificates in a Secret and add it to the listener's tlsTrustedCertificates");
         let rules = setting("ssl.principal.mapping.rules").text_up_to(8192);
         authentication = compact(json!({ "type": "tls", "principalMappingRules": rules }));
     }

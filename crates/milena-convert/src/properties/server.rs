@@ -160,20 +160,20 @@ fn source(
     conversion: &Conversion<'_>,
     file: Field<'_>,
     served: &[BrokerListener<'_>],
-    checks_rights: bool,
+    enforces_acls: bool,
 ) -> Source {
     let has_login = |served: &BrokerListener<'_>| {
         served.jaas.contains_key("username") && served.jaas.contains_key("password")
     };
     let lack = |served: &&BrokerListener<'_>| match served.listener.login() {
-        None if !checks_rights => (0, served.listener.tls),
+        None if !enforces_acls => (0, served.listener.tls),
         _ if has_login(served) => (1, served.listener.tls),
         _ => (2, served.listener.login().is_none()),
     };
     let best = served.iter().min_by_key(lack);
     let address = best.map_or_else(|| format!("localhost:{KAFKA_PORT}"), |served| served.address.clone());
-    if let Some(told) = conversion.source_from_options(address.clone()) {
-        return told;
+    if let Some(configured) = conversion.source_from_options(address.clone()) {
+        return configured;
     }
     let (mut source, field) = (conversion.source_at(address), file.get("listeners").or(file));
     if conversion.options.source.is_none()
@@ -195,7 +195,7 @@ fn source(
         field.remark(format!(
             "the mirror needs credentials: create the Secret {DEFAULT_MIRROR_USER} or pass --command-config; {ACL_HINT}"
         ));
-    } else if checks_rights {
+    } else if enforces_acls {
         field.remark(format!("the mirror connects as ANONYMOUS; {ACL_HINT}"));
     }
     if best.listener.tls {

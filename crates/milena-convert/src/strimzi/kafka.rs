@@ -137,8 +137,8 @@ fn source(
     let domain = kafka.namespace.map(|namespace| format!(".{namespace}.svc")).unwrap_or_default();
     let port = best.map_or(names::KAFKA_PORT, |listener| listener.port);
     let address = format!("{}-kafka{infix}-bootstrap{domain}:{port}", kafka.name);
-    if let Some(told) = conversion.source_from_options(address.clone()) {
-        return told;
+    if let Some(configured) = conversion.source_from_options(address.clone()) {
+        return configured;
     }
     let mut source = conversion.source_at(address);
     match best {

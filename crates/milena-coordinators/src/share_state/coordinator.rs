@@ -348,8 +348,8 @@ impl<T> Machine for Coordinator<T> {
     fn set_doubted(&mut self, _: i64) {}
 
     fn next_deadline(&self) -> i64 {
-        let answer_ms = self.waiting.front().map_or(i64::MAX, |waiting| waiting.until_ms);
-        answer_ms.min(self.prune_at_ms()).min(self.cold_snapshots_at_ms())
+        let response_deadline_ms = self.waiting.front().map_or(i64::MAX, |waiting| waiting.until_ms);
+        response_deadline_ms.min(self.prune_at_ms()).min(self.cold_snapshots_at_ms())
     }
 
     fn tick(&mut self, now_ms: i64, effects: &mut Effects<T>) {

@@ -112,7 +112,7 @@ struct Change<R> {
     id: Arc<str>,
     /// The new state, or `None` to delete the transactional id.
     next: Option<Transaction>,
-    answer: Option<(R, Response)>,
+    response: Option<(R, Response)>,
 }
 
 /// The transactional ids of one partition of `__transaction_state`, while this broker leads it.
@@ -224,7 +224,7 @@ impl<R> Coordinator<R> {
         &mut self,
         id: &Arc<str>,
         next: Option<Transaction>,
-        answer: Option<(R, Response)>,
+        response: Option<(R, Response)>,
         now_ms: i64,
         effects: &mut Effects<R>,
     ) {
@@ -237,13 +237,13 @@ impl<R> Coordinator<R> {
             }
             Err(_) => effects.is_unwritable = true,
         }
-        if answer.is_some() {
+        if response.is_some() {
             self.deadlines.push_back((now_ms.saturating_add(WRITE_TIMEOUT_MS), write));
         }
         if let Some(slot) = self.slots.get_mut(id) {
             slot.is_changing = true;
         }
-        self.changes.insert(write, Change { id: id.clone(), next, answer });
+        self.changes.insert(write, Change { id: id.clone(), next, response });
     }
 
     /// Fails requests whose write has not committed in time. The write may still commit later.
@@ -253,8 +253,8 @@ impl<R> Coordinator<R> {
                 return;
             }
             self.deadlines.pop_front();
-            let answer = self.changes.get_mut(&write).and_then(|change| change.answer.take());
-            effects.replies.extend(answer.map(|(token, _)| (token, Err(Error::CoordinatorNotAvailable))));
+            let response = self.changes.get_mut(&write).and_then(|change| change.response.take());
+            effects.replies.extend(response.map(|(token, _)| (token, Err(Error::CoordinatorNotAvailable))));
         }
     }
 
@@ -372,11 +372,11 @@ impl<R> Machine for Coordinator<R> {
     }
 
     fn written(&mut self, id: WriteId, _base_offset: i64, now_ms: i64, effects: &mut Effects<R>) {
-        let Some(Change { id, next, answer }) = self.changes.remove(&id) else { return };
+        let Some(Change { id, next, response }) = self.changes.remove(&id) else { return };
         while self.deadlines.front().is_some_and(|(_, write)| !self.changes.contains_key(write)) {
             self.deadlines.pop_front();
         }
-        effects.replies.extend(answer);
+        effects.replies.extend(response);
         if let Some(next) = next {
             if next.state == State::Empty {
                 effects.events.push(Event::Initialized { id: id.clone(), producer: next.producer });
@@ -399,7 +399,8 @@ impl<R> Machine for Coordinator<R> {
     fn topics_deleted(&mut self, _topics: &[DeletedTopic], _now_ms: i64, _effects: &mut Effects<R>) {}
 
     fn unload(self, why: Unavailable) -> Vec<(R, Response)> {
-        let changing = self.changes.into_values().filter_map(|change| change.answer).map(|(token, _)| token);
+        let changing =
+            self.changes.into_values().filter_map(|change| change.response).map(|(token, _)| token);
         let held = self.held.into_values().flatten().map(|held| held.token);
         changing.chain(held).map(|token| (token, Err(why.into()))).collect()
     }

@@ -115,7 +115,7 @@ impl<R> Coordinator<R> {
         if slot.is_busy() {
             Err(Error::ConcurrentTransactions)
         } else {
-            Ok(Outcome::Answer(slot.now.producer))
+            Ok(Outcome::Respond(slot.now.producer))
         }
     }
 

@@ -104,7 +104,7 @@ pub(super) enum Outcome {
     /// End the open transaction by writing this state. The request can be served only after that.
     Fence(Transaction),
     /// Respond without a change.
-    Answer(Producer),
+    Respond(Producer),
     /// Write this state, then respond.
     Change(Transaction, Response),
 }
@@ -128,8 +128,8 @@ impl<R> Coordinator<R> {
             let transaction = Transaction::new(request.new_id, timeout_ms);
             let next = transaction.initialized(None, request.new_id, timeout_ms, wall_clock_ms)?;
             self.set(&request.id.as_str().into(), transaction, now_ms);
-            let answer = Ok(next.producer);
-            return Ok(Outcome::Change(next, answer));
+            let response = Ok(next.producer);
+            return Ok(Outcome::Change(next, response));
         };
         if slot.is_busy() {
             return Err(Error::ConcurrentTransactions);
@@ -154,8 +154,8 @@ impl<R> Coordinator<R> {
             return Ok(Outcome::Fence(slot.now.fenced(wall_clock_ms)));
         }
         let next = slot.now.initialized(request.producer, request.new_id, timeout_ms, wall_clock_ms)?;
-        let answer = Ok(next.producer);
-        Ok(Outcome::Change(next, answer))
+        let response = Ok(next.producer);
+        Ok(Outcome::Change(next, response))
     }
 
     /// Handles AddPartitionsToTxn and AddOffsetsToTxn. The first added partitions start a transaction.
@@ -203,7 +203,7 @@ impl<R> Coordinator<R> {
         }
         slot.check(*producer)?;
         if slot.now.state == State::Ongoing && slot.now.has(partitions) {
-            return Ok(Outcome::Answer(*producer));
+            return Ok(Outcome::Respond(*producer));
         }
         let next = slot.now.with_partitions(partitions, *generation, self.wall_clock_ms(now_ms));
         Ok(Outcome::Change(next, Ok(*producer)))
@@ -243,7 +243,7 @@ impl<R> Coordinator<R> {
             (State::Ongoing, _) => Ok(self.decide(slot, request, now_ms)),
             // The client is retrying because it missed the first response.
             (State::CompleteCommit, true) | (State::CompleteAbort, false) => {
-                Ok(Outcome::Answer(slot.now.producer))
+                Ok(Outcome::Respond(slot.now.producer))
             }
             _ => Err(Error::InvalidTxnState),
         }
@@ -265,9 +265,9 @@ impl<R> Coordinator<R> {
             (State::Ongoing | State::Empty, _) if is_repeated => Err(Error::ProducerFenced),
             (State::CompleteCommit, true) | (State::CompleteAbort, false) if is_repeated => {
                 let next = slot.now.with_usable_epoch(request.new_id);
-                Ok(next.map_or(Outcome::Answer(slot.now.producer), |next| {
-                    let answer = Ok(next.producer);
-                    Outcome::Change(next, answer)
+                Ok(next.map_or(Outcome::Respond(slot.now.producer), |next| {
+                    let response = Ok(next.producer);
+                    Outcome::Change(next, response)
                 }))
             }
             // The transaction timed out before the commit arrived. Clients treat INVALID_TXN_STATE as fatal
@@ -303,13 +303,13 @@ impl<R> Coordinator<R> {
     ) {
         match outcome {
             Ok(Outcome::Fence(next)) => {
-                let answer = Err(Error::ConcurrentTransactions);
-                self.change(&id.into(), Some(next), Some((token, answer)), now_ms, effects);
+                let response = Err(Error::ConcurrentTransactions);
+                self.change(&id.into(), Some(next), Some((token, response)), now_ms, effects);
             }
-            Ok(Outcome::Change(next, answer)) => {
-                self.change(&id.into(), Some(next), Some((token, answer)), now_ms, effects);
+            Ok(Outcome::Change(next, response)) => {
+                self.change(&id.into(), Some(next), Some((token, response)), now_ms, effects);
             }
-            Ok(Outcome::Answer(producer)) => effects.replies.push((token, Ok(producer))),
+            Ok(Outcome::Respond(producer)) => effects.replies.push((token, Ok(producer))),
             Err(error) => effects.replies.push((token, Err(error))),
         }
     }

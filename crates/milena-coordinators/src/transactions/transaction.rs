@@ -258,8 +258,8 @@ impl Transaction {
     }
 
     /// Returns whether all of these partitions are in the transaction.
-    pub(super) fn has(&self, asked: &Topics) -> bool {
-        asked.iter().all(|(topic, partitions)| {
+    pub(super) fn has(&self, requested: &Topics) -> bool {
+        requested.iter().all(|(topic, partitions)| {
             self.partitions.get(topic).is_some_and(|known| partitions.is_subset(known))
         })
     }
@@ -309,9 +309,11 @@ impl Transaction {
     }
 
     /// Returns whether an EndTxn with this producer id and epoch has already been applied.
-    pub(super) fn has_ended_for(&self, asked: Producer) -> bool {
-        let next = asked.id == self.producer.id && asked.epoch.checked_add(1) == Some(self.producer.epoch);
-        let overflown = asked.id == self.previous_id && asked.epoch == LAST_EPOCH && self.producer.epoch == 0;
+    pub(super) fn has_ended_for(&self, requested: Producer) -> bool {
+        let next =
+            requested.id == self.producer.id && requested.epoch.checked_add(1) == Some(self.producer.epoch);
+        let overflown =
+            requested.id == self.previous_id && requested.epoch == LAST_EPOCH && self.producer.epoch == 0;
         next || overflown
     }
 }

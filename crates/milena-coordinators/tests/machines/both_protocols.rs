@@ -155,8 +155,8 @@ fn group_upgrades_unless_assignor_needs_user_data() {
         let mut group = Group::new(eager());
         let joined = group.join("", assignor);
         group.sync(&joined, vec![(joined.member_id.clone(), with_user_data())]);
-        let answer = group.join_consumer("k").map_err(|refusal| refusal.error);
-        assert_eq!(answer.is_ok(), goes_over, "{assignor}: {answer:?}");
+        let response = group.join_consumer("k").map_err(|refusal| refusal.error);
+        assert_eq!(response.is_ok(), goes_over, "{assignor}: {response:?}");
         assert_eq!(group.0.coordinator.describe_consumer("g").is_some(), goes_over);
     }
 }

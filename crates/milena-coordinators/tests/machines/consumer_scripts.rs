@@ -80,7 +80,7 @@ impl Script {
     fn step(&mut self, command: &str) -> String {
         let mut words = command.split_whitespace();
         let verb = words.next().unwrap();
-        let mut answer = None;
+        let mut reply = None;
         match verb {
             "topics" => {
                 let topic = |word: &str| {
@@ -137,10 +137,10 @@ impl Script {
                     );
                 });
             }
-            "next" => answer = Some(self.next_ms.to_string()),
+            "next" => reply = Some(self.next_ms.to_string()),
             "state" => {
                 let group = self.world.coordinator.describe_consumer("g").unwrap();
-                answer = Some(format!("{} {}/{}", group.state, group.target_epoch, group.epoch));
+                reply = Some(format!("{} {}/{}", group.state, group.target_epoch, group.epoch));
             }
             other => panic!("{other}?"),
         }
@@ -157,9 +157,9 @@ impl Script {
                 self.next_ms = heartbeat.interval_ms;
             }
         }
-        let told: Vec<String> =
+        let reported: Vec<String> =
             replies.iter().map(|(member, response)| self.show(member, response)).collect();
-        answer.unwrap_or_else(|| told.join("; "))
+        reply.unwrap_or_else(|| reported.join("; "))
     }
 
     fn publish_topics(&mut self) {

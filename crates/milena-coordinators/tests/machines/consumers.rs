@@ -81,7 +81,7 @@ struct Client {
     /// The partitions that the client consumes.
     owned: Partitions,
     /// An assignment that the client has received but not applied.
-    told: Option<Partitions>,
+    received: Option<Partitions>,
     /// The partitions that the client last reported to the coordinator.
     known: Option<Partitions>,
     /// The reply token of the outstanding request.
@@ -103,7 +103,7 @@ impl Client {
             member_id: Uuid::new_v4().to_string(),
             epoch: JOINING,
             owned: Partitions::new(),
-            told: None,
+            received: None,
             known: None,
             token: None,
             sent_ms: 0,
@@ -126,7 +126,7 @@ impl Client {
     fn is_settled(&self) -> bool {
         let is_member = self.classic.as_ref().map_or(self.epoch > JOINING, Classic::is_member);
         is_member
-            && self.told.as_ref().is_none_or(|told| *told == self.owned)
+            && self.received.as_ref().is_none_or(|received| *received == self.owned)
             && self.owned.keys().all(|id| {
                 ["a", "b", "b2"].iter().any(|topic| TopicList::id(topic) == *id && self.wants(topic))
             })
@@ -136,7 +136,7 @@ impl Client {
     fn lose_all(&mut self) {
         self.epoch = JOINING;
         self.owned.clear();
-        self.told = None;
+        self.received = None;
         self.known = None;
         self.token = None;
         self.alive_until_ms = i64::MAX;
@@ -250,9 +250,9 @@ impl Sim {
 
     fn act(&mut self, index: usize) {
         let client = &mut self.clients[index];
-        if let Some(told) = client.told.take() {
+        if let Some(received) = client.received.take() {
             // Apply the received assignment.
-            client.owned = told;
+            client.owned = received;
         }
         if client.token.is_some() {
             return;
@@ -291,8 +291,8 @@ impl Sim {
             // If the coordinator responded at once, as it does to a heartbeat, the client's session is
             // renewed. Otherwise the client is waiting to join the group. It owns no partitions then, so it
             // may wait indefinitely.
-            let is_answered = client.token.is_none();
-            client.alive_until_ms = if is_answered { self.world.now_ms + SESSION_MS } else { i64::MAX };
+            let has_response = client.token.is_none();
+            client.alive_until_ms = if has_response { self.world.now_ms + SESSION_MS } else { i64::MAX };
         }
     }
 
@@ -343,13 +343,13 @@ impl Sim {
             }
             client.token = None;
             match response {
-                Response::ConsumerHeartbeat(Ok(heartbeat)) => Self::told(client, heartbeat),
+                Response::ConsumerHeartbeat(Ok(heartbeat)) => Self::receive_heartbeat(client, heartbeat),
                 Response::ConsumerHeartbeat(Err(refusal)) => Self::refused(client, refusal.error),
                 response => {
                     let classic = client.classic.as_mut().expect("a consumer of the classic protocol");
-                    match classic.answered(response, &mut client.member_id, &self.topics) {
-                        Ok(told) => {
-                            client.told = told;
+                    match classic.on_response(response, &mut client.member_id, &self.topics) {
+                        Ok(received) => {
+                            client.received = received;
                             client.alive_until_ms = client.sent_ms + SESSION_MS;
                         }
                         Err(error) => Self::refused(client, error),
@@ -359,10 +359,10 @@ impl Sim {
         }
     }
 
-    fn told(client: &mut Client, heartbeat: Heartbeat) {
+    fn receive_heartbeat(client: &mut Client, heartbeat: Heartbeat) {
         client.epoch = heartbeat.member_epoch;
         client.alive_until_ms = client.sent_ms + SESSION_MS;
-        client.told = heartbeat.assignment.or(client.told.take());
+        client.received = heartbeat.assignment.or(client.received.take());
     }
 
     fn refused(client: &mut Client, error: Error) {

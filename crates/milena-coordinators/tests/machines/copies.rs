@@ -84,10 +84,10 @@ impl Mirrored {
         world
     }
 
-    fn copy(&mut self, who: usize, told: SourceResponse) {
+    fn copy(&mut self, who: usize, response: SourceResponse) {
         if who < CONNECTED_HERE && !self.is_cut_over {
             let here = self.coordinator(true);
-            here.act(|here, now_ms, effects| here.copy_members("g", told, now_ms, effects)).unwrap();
+            here.act(|here, now_ms, effects| here.copy_members("g", response, now_ms, effects)).unwrap();
             here.act(|here, now_ms, effects| here.write_copy("g", who, now_ms, effects));
             assert_eq!(settle(here), [(who, Response::Copied(Ok(())))]);
         }
@@ -225,14 +225,14 @@ impl Mirrored {
         request.owned.take_if(|_| self.omits_owned_partitions);
         let world = self.coordinator(self.is_cut_over);
         world.act(|group, now_ms, effects| group.consumer_heartbeat(request.clone(), who, now_ms, effects));
-        let told = match settle(world).pop() {
-            Some((_, Response::ConsumerHeartbeat(Ok(told)))) => told,
+        let response = match settle(world).pop() {
+            Some((_, Response::ConsumerHeartbeat(Ok(response)))) => response,
             other => panic!("{other:?}"),
         };
-        self.copy(who, SourceResponse::Heartbeat(Box::new((request, told.clone()))));
+        self.copy(who, SourceResponse::Heartbeat(Box::new((request, response.clone()))));
         let member = &mut self.members[who];
-        (member.epoch, member.step) = (told.member_epoch, Step::Stable);
-        if let Some(assignment) = told.assignment {
+        (member.epoch, member.step) = (response.member_epoch, Step::Stable);
+        if let Some(assignment) = response.assignment {
             member.owned = assignment.into_values().flatten().collect();
         }
         let owned: Vec<i32> = self.members.iter().flat_map(|member| member.owned.iter().copied()).collect();
@@ -346,9 +346,9 @@ fn source_offset_does_not_overwrite_newer_local_commit() {
         });
         let changes = vec![OffsetChange { topic: "a".into(), partition: 0, replaces, value }];
         here.act(|here, now_ms, effects| here.copy_offsets("g", changes, 0, now_ms, effects));
-        let answer = settle(&mut here).pop().unwrap().1;
+        let response = settle(&mut here).pop().unwrap().1;
         let offset = here.coordinator.committed("g").next().map(|(.., at)| at.value.offset);
-        (answer, offset)
+        (response, offset)
     };
     let (done, overtaken) = (Response::Copied(Ok(())), Response::Copied(Err(Error::UnstableOffsetCommit)));
     assert_eq!(copy(Some(5), None), (done.clone(), Some(5)));

@@ -134,7 +134,7 @@ struct Sim {
     leaders: HashMap<(usize, i32), (String, String)>,
     /// The highest acknowledged offset of each client.
     acknowledged: BTreeMap<usize, i64>,
-    asked: BTreeMap<u64, (usize, i64)>,
+    in_flight: BTreeMap<u64, (usize, i64)>,
     next_offset: i64,
 }
 
@@ -149,7 +149,7 @@ impl Sim {
             loads: 0,
             leaders: HashMap::new(),
             acknowledged: BTreeMap::new(),
-            asked: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             next_offset: 0,
         }
     }
@@ -294,7 +294,7 @@ impl Sim {
         }
         let token = self.token(index);
         self.next_offset += 1;
-        self.asked.insert(token, (index, self.next_offset));
+        self.in_flight.insert(token, (index, self.next_offset));
         let client = &self.clients[index];
         let partition = CommitPartition {
             partition: i32::try_from(index).unwrap(),
@@ -407,7 +407,7 @@ impl Sim {
     }
 
     fn committed(&mut self, token: u64, acknowledged: bool) {
-        let (index, offset) = self.asked.remove(&token).expect("a commit");
+        let (index, offset) = self.in_flight.remove(&token).expect("a commit");
         if acknowledged {
             let last = self.acknowledged.entry(index).or_default();
             *last = offset.max(*last);

@@ -149,11 +149,11 @@ impl Script {
         if !self.hold {
             self.world.settle();
         }
-        let mut answers: Vec<String> = direct.into_iter().collect();
+        let mut responses: Vec<String> = direct.into_iter().collect();
         let replies = std::mem::take(&mut self.world.replies);
-        answers
+        responses
             .extend(replies.into_iter().map(|(client, response)| format!("{client}: {}", show(&response))));
-        shorten(&answers.join("; "))
+        shorten(&responses.join("; "))
     }
 
     fn set(&mut self, words: &Words<'_>) -> Option<String> {
@@ -304,7 +304,7 @@ impl Script {
                 self.world.coordinator.fetch(GROUP, &topics, stable)
             }
         };
-        let mut shown = Vec::new();
+        let mut formatted = Vec::new();
         for topic in fetched {
             for offset in topic.partitions {
                 let mut text = format!("{}/{}={}", topic.name, offset.partition, offset.offset);
@@ -317,10 +317,10 @@ impl Script {
                 if let Some(error) = offset.error {
                     write!(text, " {error:?}").unwrap();
                 }
-                shown.push(text);
+                formatted.push(text);
             }
         }
-        Some(if shown.is_empty() { "nothing".to_owned() } else { shown.join(", ") })
+        Some(if formatted.is_empty() { "nothing".to_owned() } else { formatted.join(", ") })
     }
 
     fn delete_offsets(&mut self, rest: &[&str]) -> Option<String> {

@@ -71,7 +71,7 @@ impl Shares {
     }
 
     /// Completes all pending work successfully and returns the single resulting response.
-    fn answer(&mut self) -> Response {
+    fn complete_request(&mut self) -> Response {
         loop {
             if let Some(work) = self.assigning.pop() {
                 self.act(|coordinator, now_ms, effects| {
@@ -87,7 +87,7 @@ impl Shares {
     }
 
     fn heard(&mut self) -> HeartbeatResponse {
-        let Response::ShareHeartbeat(response) = self.answer() else { panic!("no heartbeat") };
+        let Response::ShareHeartbeat(response) = self.complete_request() else { panic!("no heartbeat") };
         response
     }
 
@@ -228,11 +228,11 @@ fn a_member_that_joins_during_a_reset_waits_for_it_and_does_not_undo_it() {
     shares.finish(&reset, &[]);
     let rest = shares.job().unwrap();
     assert_eq!(indexes(&rest), [1]);
-    assert_eq!(shares.answer(), Response::ShareOffsets(Ok(Failures::new())));
+    assert_eq!(shares.complete_request(), Response::ShareOffsets(Ok(Failures::new())));
     shares.finish(&rest, &[]);
     assert_eq!(partitions(&shares.heard().unwrap(), "jobs"), [0, 1]);
     shares.reset("jobs", 0);
-    assert_eq!(shares.answer(), Response::ShareOffsets(Err(Error::NonEmptyGroup.into())));
+    assert_eq!(shares.complete_request(), Response::ShareOffsets(Err(Error::NonEmptyGroup.into())));
 }
 
 #[test]
@@ -240,7 +240,7 @@ fn group_is_deleted_after_its_share_state() {
     let mut shares = Shares::new(&[("jobs", 2), ("gone", 1)]);
     shares.beat("a", 0, &["jobs", "gone"]);
     shares.delete();
-    assert_eq!(shares.answer(), Response::DeleteGroup(Err(Error::NonEmptyGroup)));
+    assert_eq!(shares.complete_request(), Response::DeleteGroup(Err(Error::NonEmptyGroup)));
     shares.beat("a", -1, &[]);
     shares.topics.0.remove("gone");
     let gone = [DeletedTopic { name: "gone".to_owned(), topic_id: Some(TopicList::id("gone")) }];
@@ -251,13 +251,13 @@ fn group_is_deleted_after_its_share_state() {
     let first = shares.job().unwrap();
     assert_eq!(shares.refusal("b", 0, &["jobs"]), Error::CoordinatorNotAvailable);
     shares.finish(&first, &[("jobs", 1)]);
-    assert_eq!(shares.answer(), Response::DeleteGroup(Err(Error::CoordinatorNotAvailable)));
+    assert_eq!(shares.complete_request(), Response::DeleteGroup(Err(Error::CoordinatorNotAvailable)));
     shares.world.move_coordinator(0);
     shares.delete();
     let second = shares.job().unwrap();
     assert_eq!((indexes(&first), &second.changes), (vec![0, 1], &first.changes));
     shares.finish(&second, &[]);
-    assert_eq!(shares.answer(), Response::DeleteGroup(Ok(())));
+    assert_eq!(shares.complete_request(), Response::DeleteGroup(Ok(())));
     shares.compact();
     assert!(shares.world.coordinator.is_empty() && shares.world.log.is_empty());
 }
@@ -268,9 +268,12 @@ fn request_times_out_waiting_for_job() {
     shares.reset("jobs", 7);
     let job = shares.job().unwrap();
     shares.reset("jobs", 8);
-    assert_eq!(shares.answer(), Response::ShareOffsets(Err(Error::CoordinatorLoadInProgress.into())));
+    assert_eq!(
+        shares.complete_request(),
+        Response::ShareOffsets(Err(Error::CoordinatorLoadInProgress.into()))
+    );
     shares.world.advance_to(60_000);
-    assert_eq!(shares.answer(), Response::ShareOffsets(Err(Error::CoordinatorNotAvailable.into())));
+    assert_eq!(shares.complete_request(), Response::ShareOffsets(Err(Error::CoordinatorNotAvailable.into())));
     shares.finish(&job, &[]);
     assert_eq!(shares.world.coordinator.share_partitions(GROUP).len(), 1);
 }
@@ -281,7 +284,7 @@ fn records_round_trip_and_truncated_records_are_rejected() {
     shares.beat("a", 0, &["jobs"]);
     shares.beat("a", -1, &[]);
     shares.delete();
-    shares.answer();
+    shares.complete_request();
     let mut kinds = BTreeSet::new();
     for (logged, _) in &shares.world.log {
         kinds.insert(logged.key[1]);

@@ -68,7 +68,7 @@ impl World {
             log.push(LogBatch { offsets: start..end, is_aborted: rng.below(7) == 0 });
         }
         let mut coordinator = TestCoordinator::new();
-        coordinator.ask(&key(0), &Request::Initialize { state_epoch: 0, start_offset: 0 }).unwrap();
+        coordinator.call(&key(0), &Request::Initialize { state_epoch: 0, start_offset: 0 }).unwrap();
         World {
             leader: SharePartition::new(&State::default(), 0, 0, &limits),
             rng,
@@ -172,9 +172,9 @@ impl World {
 
     fn commit(&mut self) {
         self.coordinator.commit();
-        for (answered, response) in std::mem::take(&mut self.coordinator.replies) {
+        for (recipient, response) in std::mem::take(&mut self.coordinator.replies) {
             if let Some((_, version, _)) =
-                self.writing.take_if(|(token, ..)| *token == answered && response.is_ok())
+                self.writing.take_if(|(token, ..)| *token == recipient && response.is_ok())
             {
                 self.written = version;
             }
@@ -205,7 +205,7 @@ impl World {
     fn elect(&mut self) {
         self.leader_epoch += 1;
         let stored =
-            self.coordinator.ask(&key(0), &Request::Read { leader_epoch: self.leader_epoch }).unwrap();
+            self.coordinator.call(&key(0), &Request::Read { leader_epoch: self.leader_epoch }).unwrap();
         self.leader = SharePartition::new(&stored, 0, self.leader_epoch, &self.limits);
         (self.written, self.writing) = (0, None);
         self.locks.clear();

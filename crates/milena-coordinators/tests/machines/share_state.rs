@@ -86,7 +86,7 @@ impl TestCoordinator {
             Coordinator::start(replay, Arc::new(CONFIG), 0, self.now_ms, &mut Effects::default());
     }
 
-    pub fn ask(&mut self, key: &SharePartitionKey, request: &Request) -> Response {
+    pub fn call(&mut self, key: &SharePartitionKey, request: &Request) -> Response {
         self.send(key, request, u64::MAX);
         self.commit();
         self.replies.pop().unwrap().1
@@ -132,24 +132,24 @@ fn keys_are_written_as_kafka_writes_them() {
 #[test]
 fn stale_leader_and_state_epochs_are_fenced() {
     let (mut hosted, key) = (TestCoordinator::new(), key(0));
-    assert!(matches!(hosted.ask(&key, &Request::Read { leader_epoch: 1 }), Err(Error::Invalid(_))));
-    hosted.ask(&key, &initialize(2, -1)).unwrap();
-    hosted.ask(&key, &Request::Read { leader_epoch: 4 }).unwrap();
+    assert!(matches!(hosted.call(&key, &Request::Read { leader_epoch: 1 }), Err(Error::Invalid(_))));
+    hosted.call(&key, &initialize(2, -1)).unwrap();
+    hosted.call(&key, &Request::Read { leader_epoch: 4 }).unwrap();
     hosted.move_away(0);
-    assert_eq!(hosted.ask(&key, &write(2, 3, 9, &[])), Err(Error::FencedLeaderEpoch));
-    assert_eq!(hosted.ask(&key, &Request::Read { leader_epoch: 3 }), Err(Error::FencedLeaderEpoch));
-    hosted.ask(&key, &write(2, 4, 9, &[])).unwrap();
-    hosted.ask(&key, &write(2, 4, 5, &[])).unwrap();
-    hosted.ask(&key, &initialize(2, -1)).unwrap();
-    hosted.ask(&key, &initialize(2, 0)).unwrap();
+    assert_eq!(hosted.call(&key, &write(2, 3, 9, &[])), Err(Error::FencedLeaderEpoch));
+    assert_eq!(hosted.call(&key, &Request::Read { leader_epoch: 3 }), Err(Error::FencedLeaderEpoch));
+    hosted.call(&key, &write(2, 4, 9, &[])).unwrap();
+    hosted.call(&key, &write(2, 4, 5, &[])).unwrap();
+    hosted.call(&key, &initialize(2, -1)).unwrap();
+    hosted.call(&key, &initialize(2, 0)).unwrap();
     let start =
-        |hosted: &mut TestCoordinator| hosted.ask(&key, &Request::Summarize).unwrap().summary.start_offset;
+        |hosted: &mut TestCoordinator| hosted.call(&key, &Request::Summarize).unwrap().summary.start_offset;
     assert_eq!(start(&mut hosted), 9, "delayed and duplicate requests do not revert progress");
-    hosted.ask(&key, &initialize(3, 1)).unwrap();
-    assert_eq!(hosted.ask(&key, &write(2, 4, 12, &[])), Err(Error::FencedStateEpoch));
-    assert_eq!(hosted.ask(&key, &initialize(2, 0)), Err(Error::FencedStateEpoch));
+    hosted.call(&key, &initialize(3, 1)).unwrap();
+    assert_eq!(hosted.call(&key, &write(2, 4, 12, &[])), Err(Error::FencedStateEpoch));
+    assert_eq!(hosted.call(&key, &initialize(2, 0)), Err(Error::FencedStateEpoch));
     assert_eq!(start(&mut hosted), 1);
-    hosted.ask(&key, &Request::Delete).unwrap();
+    hosted.call(&key, &Request::Delete).unwrap();
     hosted.move_away(0);
     assert_eq!(start(&mut hosted), -1);
 }
@@ -168,11 +168,11 @@ fn responses_wait_for_commit() {
 fn an_idle_partition_does_not_keep_the_log_from_being_pruned() {
     let mut hosted = TestCoordinator::new();
     for partition in [0, 1] {
-        hosted.ask(&key(partition), &initialize(1, 0)).unwrap();
+        hosted.call(&key(partition), &initialize(1, 0)).unwrap();
     }
-    hosted.ask(&key(0), &write(1, 0, 2, &[batch(4, 6, 2, 1)])).unwrap();
+    hosted.call(&key(0), &write(1, 0, 2, &[batch(4, 6, 2, 1)])).unwrap();
     for start in 1..200 {
-        hosted.ask(&key(1), &write(1, 0, start, &[])).unwrap();
+        hosted.call(&key(1), &write(1, 0, start, &[])).unwrap();
         hosted.pass(10);
     }
     assert!(hosted.log.len() - hosted.log_start < 40, "{} of {}", hosted.log_start, hosted.log.len());
@@ -187,16 +187,16 @@ fn an_idle_partition_does_not_keep_the_log_from_being_pruned() {
     }
     assert_eq!(hosted.log.len(), length, "an idle log does not grow");
     hosted.move_away(0);
-    let idle = hosted.ask(&key(0), &Request::Read { leader_epoch: 0 }).unwrap();
+    let idle = hosted.call(&key(0), &Request::Read { leader_epoch: 0 }).unwrap();
     assert_eq!((idle.summary.start_offset, idle.batches), (2, vec![batch(4, 6, 2, 1)]));
-    assert_eq!(hosted.ask(&key(1), &Request::Summarize).unwrap().summary.start_offset, 199);
+    assert_eq!(hosted.call(&key(1), &Request::Summarize).unwrap().summary.start_offset, 199);
 }
 
 #[test]
 fn truncated_record_is_rejected() {
     let mut hosted = TestCoordinator::new();
-    hosted.ask(&key(0), &initialize(1, 0)).unwrap();
-    hosted.ask(&key(0), &write(1, 0, 2, &[batch(4, 6, 2, 1)])).unwrap();
+    hosted.call(&key(0), &initialize(1, 0)).unwrap();
+    hosted.call(&key(0), &write(1, 0, 2, &[batch(4, 6, 2, 1)])).unwrap();
     for LogRecord { key, value } in &hosted.log {
         let value = value.as_ref().unwrap();
         for end in 0..value.len() {

@@ -41,7 +41,7 @@ struct Thread {
     epoch: i32,
     has: Tasks,
     /// An assignment that the thread has received but not applied.
-    told: Option<Tasks>,
+    received: Option<Tasks>,
     offsets: TaskOffsets,
     end_offsets: TaskOffsets,
 }
@@ -100,7 +100,7 @@ impl App {
     }
 
     /// Completes all pending work successfully and returns the single resulting response.
-    fn answer(&mut self) -> Response {
+    fn complete_request(&mut self) -> Response {
         while !self.world.work.is_empty() {
             self.world.work_done();
         }
@@ -113,12 +113,12 @@ impl App {
     fn heartbeat_without_applying(&mut self, id: &str) -> HeartbeatResponse {
         let request = self.request(id);
         self.send(request);
-        let Response::StreamsHeartbeat(response) = self.answer() else { panic!("no heartbeat") };
+        let Response::StreamsHeartbeat(response) = self.complete_request() else { panic!("no heartbeat") };
         let thread = self.threads.get_mut(id).unwrap();
         match &response {
             Ok(heartbeat) => {
                 thread.epoch = heartbeat.member_epoch;
-                thread.told = heartbeat.tasks.clone().or(thread.told.take());
+                thread.received = heartbeat.tasks.clone().or(thread.received.take());
             }
             Err(_) => *thread = Thread::default(),
         }
@@ -127,7 +127,7 @@ impl App {
 
     fn apply_assignment(&mut self, id: &str) {
         let thread = self.threads.entry(id.to_owned()).or_default();
-        thread.has = thread.told.take().unwrap_or(thread.has.clone());
+        thread.has = thread.received.take().unwrap_or(thread.has.clone());
     }
 
     /// Runs heartbeat rounds until the group is stable.
@@ -185,7 +185,7 @@ impl App {
             topics: vec![CommitTopic { name: "in".to_owned(), topic_id: None, partitions }],
         };
         self.world.act(|coordinator, now_ms, effects| coordinator.commit(request, (), now_ms, effects));
-        let Response::Commit(response) = self.answer() else { panic!("no commit") };
+        let Response::Commit(response) = self.complete_request() else { panic!("no commit") };
         response.map(drop)
     }
 
@@ -272,8 +272,8 @@ fn a_standby_stays_open_until_its_task_runs_there() {
     app.pass(40_000);
     assert_eq!(app.has("b-1", Role::Standby), [0]);
     app.world.advance_to(45_000);
-    let told = app.heartbeat_without_applying("b-1").unwrap().tasks.unwrap();
-    assert_eq!(told, Tasks::from([(Role::Active, task(0)), (Role::Active, task(1))]));
+    let received = app.heartbeat_without_applying("b-1").unwrap().tasks.unwrap();
+    assert_eq!(received, Tasks::from([(Role::Active, task(0)), (Role::Active, task(1))]));
 }
 
 #[test]
@@ -376,7 +376,7 @@ fn a_group_that_is_deleted_leaves_nothing_in_the_log() {
     let mut app = App::with_committed_offsets(2, 5, |_| {});
     app.world.advance_to(45_000);
     app.world.act(|coordinator, now_ms, effects| coordinator.delete_group(GROUP, (), now_ms, effects));
-    assert_eq!(app.answer(), Response::DeleteGroup(Ok(())));
+    assert_eq!(app.complete_request(), Response::DeleteGroup(Ok(())));
     let newest: BTreeMap<_, _> =
         app.world.log.iter().map(|(record, _)| (&record.key, &record.value)).collect();
     assert!(newest.len() >= 7 && newest.values().all(|value| value.is_none()), "{newest:?}");
@@ -406,7 +406,7 @@ fn no_task_runs_twice_and_all_run_in_the_end() {
                     app.apply_assignment(id);
                     let request = app.request(id);
                     app.send(request);
-                    app.answer();
+                    app.complete_request();
                 }
                 8 => {
                     // Another broker takes over as coordinator, at a random point during the handling of a
@@ -429,7 +429,7 @@ fn no_task_runs_twice_and_all_run_in_the_end() {
                     let request = HeartbeatRequest { member_epoch: -1, topology: None, ..app.request(id) };
                     app.threads.remove(id);
                     app.send(request);
-                    app.answer();
+                    app.complete_request();
                 }
                 _ => {
                     let thread = app.threads.entry(id.to_owned()).or_default();
@@ -477,12 +477,12 @@ fn topology_description_requests_back_off() {
     let mut config = Config::default();
     config.streams.keeps_descriptions = true;
     let mut app = App { world: World::new(config), ..App::new(1, |_| ()) };
-    let mut asked_at = Vec::new();
+    let mut requested_at = Vec::new();
     for second in (0..=240).step_by(30) {
         app.world.advance_to(second * 1_000);
-        asked_at.extend(app.heartbeat_without_applying("a-1").unwrap().wants_description.map(|_| second));
+        requested_at.extend(app.heartbeat_without_applying("a-1").unwrap().wants_description.map(|_| second));
     }
-    assert_eq!(asked_at, [0, 30, 90, 210]);
+    assert_eq!(requested_at, [0, 30, 90, 210]);
     // The session expires, and the application restarts.
     app.world.advance_to(300_000);
     assert_eq!(app.heartbeat_without_applying("b-1").unwrap().wants_description, Some(0));

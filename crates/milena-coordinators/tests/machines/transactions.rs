@@ -86,7 +86,7 @@ struct Client {
     /// The id of the client's current transaction.
     transaction: u64,
     added: BTreeSet<usize>,
-    asked: Option<(u64, RequestKind)>,
+    in_flight: Option<(u64, RequestKind)>,
     last_init: Option<Init>,
     last_end: Option<End>,
 }
@@ -172,7 +172,7 @@ impl Sim {
             producer: None,
             transaction: 0,
             added: BTreeSet::new(),
-            asked: None,
+            in_flight: None,
             last_init: None,
             last_end: None,
         };
@@ -204,11 +204,11 @@ impl Sim {
             Op::Act(index, choice) => self.act(index, choice),
             Op::Restart(index) => {
                 let client = &mut self.clients[index];
-                (client.step, client.producer, client.asked) = (Step::Init, None, None);
+                (client.step, client.producer, client.in_flight) = (Step::Init, None, None);
             }
             Op::Recover(index) => {
                 let client = &mut self.clients[index];
-                (client.step, client.asked) = (Step::Init, None);
+                (client.step, client.in_flight) = (Step::Init, None);
             }
             Op::RepeatInit(index) => {
                 if let Some(init) = self.clients[index].last_init.clone() {
@@ -251,7 +251,7 @@ impl Sim {
         assert!(!effects.is_unwritable);
         self.writes.extend(effects.writes);
         for (token, response) in effects.replies {
-            self.answered(token, response);
+            self.on_response(token, response);
         }
     }
 
@@ -275,13 +275,13 @@ impl Sim {
         self.incarnation += 1;
         let last = std::mem::replace(&mut self.coordinator, next);
         for (token, response) in last.unload(why) {
-            self.answered(token, response);
+            self.on_response(token, response);
         }
         self.take(effects);
     }
 
     fn act(&mut self, index: usize, choice: u8) {
-        if self.clients[index].asked.is_some() {
+        if self.clients[index].in_flight.is_some() {
             return;
         }
         let partition = usize::from(choice) % PARTITIONS;
@@ -305,7 +305,7 @@ impl Sim {
                 }
             }
             (Step::Open, Some(producer)) => {
-                let token = self.ask(index, RequestKind::Add(partition));
+                let token = self.submit(index, RequestKind::Add(partition));
                 let request = Add {
                     id: "id".to_owned(),
                     producer,
@@ -320,15 +320,15 @@ impl Sim {
         }
     }
 
-    fn ask(&mut self, index: usize, asked: RequestKind) -> u64 {
+    fn submit(&mut self, index: usize, requested: RequestKind) -> u64 {
         let token = self.fresh();
         self.tokens.insert(token);
-        self.clients[index].asked = Some((token, asked));
+        self.clients[index].in_flight = Some((token, requested));
         token
     }
 
     fn init(&mut self, index: usize) {
-        let token = self.ask(index, RequestKind::Init);
+        let token = self.submit(index, RequestKind::Init);
         let new_id = i64::try_from(1_000 + token).unwrap();
         let producer = self.clients[index].producer;
         let request = Init { id: "id".to_owned(), timeout_ms: Some(TIMEOUT_MS), producer, new_id };
@@ -338,7 +338,7 @@ impl Sim {
 
     fn end(&mut self, index: usize) {
         let Step::Ending { is_commit } = self.clients[index].step else { return };
-        let token = self.ask(index, RequestKind::End);
+        let token = self.submit(index, RequestKind::End);
         let request = End {
             id: "id".to_owned(),
             producer: self.clients[index].producer.unwrap(),
@@ -350,12 +350,12 @@ impl Sim {
         self.call(|coordinator, now, effects| coordinator.end(&request, token, now, effects));
     }
 
-    fn answered(&mut self, token: u64, response: Response) {
+    fn on_response(&mut self, token: u64, response: Response) {
         assert!(self.tokens.remove(&token), "answered twice");
-        let is_asked = |client: &Client| client.asked.is_some_and(|(asked, _)| asked == token);
-        let Some(client) = self.clients.iter_mut().find(|client| is_asked(client)) else { return };
-        let (_, asked) = client.asked.take().unwrap();
-        match (response, asked) {
+        let was_sent = |client: &Client| client.in_flight.is_some_and(|(requested, _)| requested == token);
+        let Some(client) = self.clients.iter_mut().find(|client| was_sent(client)) else { return };
+        let (_, requested) = client.in_flight.take().unwrap();
+        match (response, requested) {
             (Ok(producer), RequestKind::Init) => {
                 (client.producer, client.step) = (Some(producer), Step::Idle);
             }
@@ -378,7 +378,7 @@ impl Sim {
             (Err(Error::ProducerFenced | Error::InvalidProducerIdMapping | Error::InvalidTxnState), _) => {
                 (client.producer, client.step) = (None, Step::Init);
             }
-            (Err(error), asked) => panic!("{asked:?}: {error}"),
+            (Err(error), requested) => panic!("{requested:?}: {error}"),
         }
     }
 
@@ -386,12 +386,16 @@ impl Sim {
     /// flight.
     fn send(&mut self, choice: usize) {
         let mut due = Vec::new();
-        for untold in self.coordinator.markers() {
-            for partition in (0..PARTITIONS).filter(|one| untold.partitions.contains_key(&name(*one))) {
+        for unwritten in self.coordinator.markers() {
+            for partition in (0..PARTITIONS).filter(|one| unwritten.partitions.contains_key(&name(*one))) {
                 let waits =
                     |sent: &Sent| sent.incarnation == Some(self.incarnation) && sent.partition == partition;
                 if !self.network.iter().any(waits) {
-                    due.push(Sent { marker: untold.marker, partition, incarnation: Some(self.incarnation) });
+                    due.push(Sent {
+                        marker: unwritten.marker,
+                        partition,
+                        incarnation: Some(self.incarnation),
+                    });
                 }
             }
         }
@@ -441,7 +445,7 @@ impl Sim {
     /// Runs without faults until every transaction has ended or timed out.
     fn run_until_stable(&mut self) {
         for client in &mut self.clients {
-            client.asked = None;
+            client.in_flight = None;
         }
         for _ in 0..20 {
             while !self.writes.is_empty() {

@@ -58,7 +58,7 @@ impl Authority {
 /// A server that echoes a summary of each request. It responds with 429 if the first request is for `/busy`.
 struct Server {
     access: Access,
-    asked: Arc<Mutex<Vec<String>>>,
+    requests: Arc<Mutex<Vec<String>>>,
 }
 
 impl Server {
@@ -85,34 +85,34 @@ impl Server {
         let listener =
             TcpListener::bind(if name == "::1" { "[::1]:0" } else { "127.0.0.1:0" }).await.unwrap();
         let address = listener.local_addr().unwrap();
-        let asked = Arc::default();
-        tokio::spawn(serve(listener, tls, Arc::clone(&asked)));
+        let requests = Arc::default();
+        tokio::spawn(serve(listener, tls, Arc::clone(&requests)));
         let access = Access {
             trust: Trust::Authorities(authority.pem()),
             ..Access::to(format!("https://{address}/below").parse().unwrap())
         };
-        Server { access, asked }
+        Server { access, requests }
     }
 
-    fn asked(&self) -> Vec<String> {
-        std::mem::take(&mut self.asked.lock().unwrap())
+    fn requests(&self) -> Vec<String> {
+        std::mem::take(&mut self.requests.lock().unwrap())
     }
 }
 
-async fn serve(listener: TcpListener, tls: TlsAcceptor, asked: Arc<Mutex<Vec<String>>>) {
+async fn serve(listener: TcpListener, tls: TlsAcceptor, requests: Arc<Mutex<Vec<String>>>) {
     loop {
         let (socket, _) = listener.accept().await.unwrap();
-        let (tls, asked) = (tls.clone(), asked.clone());
+        let (tls, requests) = (tls.clone(), requests.clone());
         tokio::spawn(async move {
             let Ok(stream) = tls.accept(socket).await else { return };
-            let answer = service_fn(|request: Request<Incoming>| {
+            let response = service_fn(|request: Request<Incoming>| {
                 let header = |name| {
                     request.headers().get(name).map_or("", |value: &HeaderValue| value.to_str().unwrap())
                 };
                 let line = format!("{} {}, {}", request.uri(), header(AUTHORIZATION), header(USER_AGENT));
-                let mut asked = asked.lock().unwrap();
-                asked.push(line.clone());
-                let busy = asked.len() == 1 && line.contains("busy");
+                let mut requests = requests.lock().unwrap();
+                requests.push(line.clone());
+                let busy = requests.len() == 1 && line.contains("busy");
                 let status = if busy {
                     429
                 } else if line.contains("/later Bearer stale") {
@@ -120,7 +120,7 @@ async fn serve(listener: TcpListener, tls: TlsAcceptor, asked: Arc<Mutex<Vec<Str
                 } else {
                     200
                 };
-                let answer = Response::builder().status(status).header(RETRY_AFTER, "0");
+                let response = Response::builder().status(status).header(RETRY_AFTER, "0");
                 let slow = request.uri().path().ends_with("slow");
                 let body = stream::once(async move {
                     if slow {
@@ -128,37 +128,39 @@ async fn serve(listener: TcpListener, tls: TlsAcceptor, asked: Arc<Mutex<Vec<Str
                     }
                     Ok::<_, Infallible>(Frame::data(Bytes::from(line)))
                 });
-                let answer = answer.body(StreamBody::new(body)).unwrap();
+                let response = response.body(StreamBody::new(body)).unwrap();
                 let silent = request.uri().path().ends_with("silent");
                 async move {
                     if silent {
                         std::future::pending::<()>().await;
                     }
-                    Ok::<_, Infallible>(answer)
+                    Ok::<_, Infallible>(response)
                 }
             });
             // One response per connection, so that every request needs a new handshake.
-            let _ =
-                http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(stream), answer).await;
+            let _ = http1::Builder::new()
+                .keep_alive(false)
+                .serve_connection(TokioIo::new(stream), response)
+                .await;
         });
     }
 }
 
 /// Returns the response body for `path`.
-async fn ask(client: &kube::Client, path: &str) -> Result<String, kube::Error> {
+async fn get_body(client: &kube::Client, path: &str) -> Result<String, kube::Error> {
     client.request_text(Request::get(path).body(Vec::new()).unwrap()).await
 }
 
 /// Retries until a response arrives, because the client's timeout may be too short for a slow machine.
-async fn ask_until_answered(client: &kube::Client, path: &str) -> String {
-    let answered = async {
+async fn get_with_retries(client: &kube::Client, path: &str) -> String {
+    let receiver = async {
         loop {
-            if let Ok(answer) = ask(client, path).await {
-                return answer;
+            if let Ok(response) = get_body(client, path).await {
+                return response;
             }
         }
     };
-    timeout(TEST_TIMEOUT, answered).await.expect("never answered")
+    timeout(TEST_TIMEOUT, receiver).await.expect("never answered")
 }
 
 fn connect(access: &Access) -> kube::Client {
@@ -171,7 +173,7 @@ async fn requests_go_below_the_servers_path_with_token_and_agent() {
     let token = tempfile::NamedTempFile::new().unwrap();
     fs::write(token.path(), "one").unwrap();
     let client = connect(&Access { token: Token::File(token.path().to_owned()), ..server.access.clone() });
-    assert_eq!(ask(&client, "/api?watch=1").await.unwrap(), "/below/api?watch=1 Bearer one, test/1");
+    assert_eq!(get_body(&client, "/api?watch=1").await.unwrap(), "/below/api?watch=1 Bearer one, test/1");
 }
 
 #[tokio::test]
@@ -183,7 +185,7 @@ async fn rejected_token_file_is_read_again() {
         let client =
             connect(&Access { token: Token::File(token.path().to_owned()), ..server.access.clone() });
         fs::write(&token, format!("fresh{newline}")).unwrap();
-        assert_eq!(ask(&client, "/later").await.unwrap(), "/below/later Bearer fresh, test/1");
+        assert_eq!(get_body(&client, "/later").await.unwrap(), "/below/later Bearer fresh, test/1");
     }
 }
 
@@ -193,37 +195,37 @@ async fn server_may_have_an_ipv6_address() {
         return;
     }
     let server = Server::start(&Authority::new(), "::1", None).await;
-    ask(&connect(&server.access), "/api").await.unwrap();
+    get_body(&connect(&server.access), "/api").await.unwrap();
 }
 
 #[tokio::test]
 async fn a_server_that_is_busy_is_asked_again() {
     let server = Server::start(&Authority::new(), "127.0.0.1", None).await;
-    assert_eq!(ask(&connect(&server.access), "/busy").await.unwrap(), "/below/busy , test/1");
-    assert_eq!(server.asked().len(), 2);
+    assert_eq!(get_body(&connect(&server.access), "/busy").await.unwrap(), "/below/busy , test/1");
+    assert_eq!(server.requests().len(), 2);
 }
 
 #[tokio::test]
 async fn silent_server_times_out() {
     let server = Server::start(&Authority::new(), "127.0.0.1", None).await;
     let client = connect(&Access { silence: Some(Duration::from_millis(100)), ..server.access.clone() });
-    assert!(matches!(ask(&client, "/silent").await, Err(kube::Error::Service(_))));
-    assert_eq!(ask_until_answered(&client, "/api").await, "/below/api , test/1");
+    assert!(matches!(get_body(&client, "/silent").await, Err(kube::Error::Service(_))));
+    assert_eq!(get_with_retries(&client, "/api").await, "/below/api , test/1");
 }
 
 #[tokio::test]
 async fn never_connected_is_true_only_for_connect_errors() {
     let server = Server::start(&Authority::new(), "127.0.0.1", None).await;
     let client = connect(&Access { answer: Some(Duration::from_millis(100)), ..server.access.clone() });
-    assert!(!never_connected(&ask(&client, "/silent").await.unwrap_err()));
+    assert!(!never_connected(&get_body(&client, "/silent").await.unwrap_err()));
     // The kernel accepts the connection, but no handshake follows.
     let mute = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = format!("https://{}", mute.local_addr().unwrap()).parse().unwrap();
     let access = Access { server: address, connect: Duration::from_millis(100), ..server.access.clone() };
     let client = connect(&access);
-    assert!(never_connected(&ask(&client, "/api").await.unwrap_err()));
+    assert!(never_connected(&get_body(&client, "/api").await.unwrap_err()));
     drop(mute);
-    let error = ask(&client, "/api").await.unwrap_err();
+    let error = get_body(&client, "/api").await.unwrap_err();
     assert!(never_connected(&error) && error.to_string().contains("Connection refused"), "{error}");
 }
 
@@ -231,10 +233,10 @@ async fn never_connected_is_true_only_for_connect_errors() {
 async fn response_timeout_covers_headers_but_not_body() {
     let server = Server::start(&Authority::new(), "127.0.0.1", None).await;
     let client = connect(&Access { answer: Some(SLOW / 2), ..server.access.clone() });
-    let refused = timeout(TEST_TIMEOUT, ask(&client, "/silent")).await.unwrap().unwrap_err();
+    let refused = timeout(TEST_TIMEOUT, get_body(&client, "/silent")).await.unwrap().unwrap_err();
     assert!(format!("{refused:?}").contains("did not respond within"), "{refused:?}");
     // The headers arrive at once but the body is delayed, as for a watch without events.
-    assert_eq!(ask_until_answered(&client, "/slow").await, "/below/slow , test/1");
+    assert_eq!(get_with_retries(&client, "/slow").await, "/below/slow , test/1");
 }
 
 #[tokio::test]
@@ -245,11 +247,11 @@ async fn only_the_ca_in_the_file_is_trusted() {
     let access = Access { trust: Trust::File(file.path().to_owned()), ..server.access.clone() };
     assert!(client_of(&access).is_err());
     fs::write(&file, Authority::new().pem()).unwrap();
-    let error = ask(&connect(&access), "/api").await.unwrap_err();
+    let error = get_body(&connect(&access), "/api").await.unwrap_err();
     assert!(error.to_string().contains("invalid peer certificate"), "{error}");
     fs::write(&file, ca.pem()).unwrap();
-    ask(&connect(&access), "/api").await.unwrap();
-    ask(&connect(&Access { trust: Trust::Anyone, ..server.access.clone() }), "/api").await.unwrap();
+    get_body(&connect(&access), "/api").await.unwrap();
+    get_body(&connect(&Access { trust: Trust::Anyone, ..server.access.clone() }), "/api").await.unwrap();
 }
 
 #[tokio::test]
@@ -265,7 +267,7 @@ async fn rotated_ca_and_token_files_are_reloaded() {
     fs::write(&ca_file, ca.pem()).unwrap();
     fs::write(&token_file, "two").unwrap();
     let reloaded = async {
-        while !ask(&client, "/api").await.is_ok_and(|response| response.contains("Bearer two")) {
+        while !get_body(&client, "/api").await.is_ok_and(|response| response.contains("Bearer two")) {
             sleep(SLOW).await;
         }
     };
@@ -305,7 +307,7 @@ async fn requests_pass_through_http_and_socks_proxies() {
         let proxy = Some(Secret(format!("{scheme}://a:b@{}", start_proxy(&server, dialog).await)));
         let access =
             Access { server: "https://api.invalid".parse().unwrap(), proxy, ..server.access.clone() };
-        assert_eq!(ask(&connect(&access), "/api").await.unwrap(), "/api , test/1");
+        assert_eq!(get_body(&connect(&access), "/api").await.unwrap(), "/api , test/1");
     }
 }
 
@@ -324,9 +326,9 @@ async fn plugin_errors_do_not_show_secrets() {
             "installHint": "Ask for it.",
         });
         let access = Access { plugin: serde_json::from_value(plugin).unwrap(), ..server.access.clone() };
-        let error = ask(&connect(&access), "/api").await.unwrap_err();
-        let shown = format!("{error} {error:?} {access:?}");
-        assert!(shown.contains(expected) && !shown.contains("s3cret"), "{shown}");
+        let error = get_body(&connect(&access), "/api").await.unwrap_err();
+        let formatted = format!("{error} {error:?} {access:?}");
+        assert!(formatted.contains(expected) && !formatted.contains("s3cret"), "{formatted}");
     }
 }
 
@@ -337,19 +339,19 @@ fn client_of(access: &Access) -> Result<kube::Client, Error> {
 #[tokio::test]
 async fn certificate_must_match_server_name() {
     let server = Server::start(&Authority::new(), "kubernetes", None).await;
-    let refused = ask(&connect(&server.access), "/api").await.unwrap_err();
+    let refused = get_body(&connect(&server.access), "/api").await.unwrap_err();
     assert!(format!("{refused:?}").contains("NotValidForName"), "{refused:?}");
     let named = Access { server_name: Some("kubernetes".to_owned()), ..server.access.clone() };
-    ask(&connect(&named), "/api").await.unwrap();
+    get_body(&connect(&named), "/api").await.unwrap();
 }
 
 #[tokio::test]
 async fn a_client_shows_its_certificate() {
     let (servers, clients) = (Authority::new(), Authority::new());
     let server = Server::start(&servers, "127.0.0.1", Some(&clients)).await;
-    assert!(ask(&connect(&server.access), "/api").await.is_err());
+    assert!(get_body(&connect(&server.access), "/api").await.is_err());
     let identity = Some(clients.certify("me"));
-    ask(&connect(&Access { identity, ..server.access.clone() }), "/api").await.unwrap();
+    get_body(&connect(&Access { identity, ..server.access.clone() }), "/api").await.unwrap();
     let identity = Some(Identity { certificates: b"no PEM".to_vec(), ..clients.certify("me") });
     assert!(matches!(client_of(&Access { identity, ..server.access.clone() }), Err(Error::Pem { .. })));
 }
@@ -373,11 +375,11 @@ async fn a_plugin_gives_a_certificate_and_another_when_that_has_expired() {
     let client =
         connect(&Access { plugin: serde_json::from_value(plugin).unwrap(), ..server.access.clone() });
     gives(&authority, "2001-01-01T00:00:00Z");
-    assert!(ask(&client, "/api").await.is_err(), "the server does not trust that certificate");
+    assert!(get_body(&client, "/api").await.is_err(), "the server does not trust that certificate");
     gives(&clients, "2999-01-01T00:00:00+02:00");
-    ask(&client, "/api").await.unwrap();
+    get_body(&client, "/api").await.unwrap();
     fs::write(&file, "it is not asked again").unwrap();
-    ask(&client, "/api").await.unwrap();
+    get_body(&client, "/api").await.unwrap();
 }
 
 #[tokio::test]
@@ -396,10 +398,10 @@ async fn rejected_plugin_token_is_renewed() {
     let client =
         connect(&Access { plugin: serde_json::from_value(plugin).unwrap(), ..server.access.clone() });
     gives("stale");
-    assert!(ask(&client, "/later").await.is_err());
-    assert_eq!(server.asked().len(), 1, "a token that was just made is not made again");
-    ask(&client, "/first").await.unwrap();
+    assert!(get_body(&client, "/later").await.is_err());
+    assert_eq!(server.requests().len(), 1, "a token that was just made is not made again");
+    get_body(&client, "/first").await.unwrap();
     gives("fresh");
-    assert!(ask(&client, "/first").await.unwrap().contains("Bearer stale"), "it is kept");
-    assert!(ask(&client, "/later").await.unwrap().contains("Bearer fresh"));
+    assert!(get_body(&client, "/first").await.unwrap().contains("Bearer stale"), "it is kept");
+    assert!(get_body(&client, "/later").await.unwrap().contains("Bearer fresh"));
 }

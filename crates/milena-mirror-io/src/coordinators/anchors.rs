@@ -47,8 +47,8 @@ pub fn unreadable(id: &str, error: &milena_admin::Error) -> NotProxied {
 }
 
 /// Returns a request of the same producer that adds only this partition.
-fn with_partition(asked: &Add, name: &str, index: i32) -> Add {
-    Add { partitions: [(Arc::<str>::from(name), BTreeSet::from([index]))].into(), ..asked.clone() }
+fn with_partition(request: &Add, name: &str, index: i32) -> Add {
+    Add { partitions: [(Arc::<str>::from(name), BTreeSet::from([index]))].into(), ..request.clone() }
 }
 
 fn is_compacted(topic: &Topic) -> bool {
@@ -62,21 +62,21 @@ pub fn is_overdue(transaction: &Transaction, least_ms: i64) -> bool {
 }
 
 impl CoordinatorLink {
-    /// Stores an anchor if the producer's transaction, together with the partitions in `asked`, has a local
-    /// topic. Call this after adding the other partitions of `asked`, and before adding its local partitions.
+    /// Stores an anchor if the producer's transaction, together with the partitions in `request`, has a local
+    /// topic. Call this after adding the other partitions of `request`, and before adding its local partitions.
     /// `has_local_offsets` is true if the transaction commits group offsets that only this cluster stores.
     pub fn anchor<'a>(
         &'a self,
-        asked: &'a Add,
+        request: &'a Add,
         has_local_offsets: bool,
     ) -> BoxFuture<'a, Result<(), NotProxied>> {
         Box::pin(async move {
-            let (id, producer, image) = (asked.id.as_str(), asked.producer, self.image());
+            let (id, producer, image) = (request.id.as_str(), request.producer, self.image());
             let here = self.look_up(id).await?;
             let here = here.filter(|here| here.state == State::Ongoing && here.producer == producer);
             let added = here.as_ref().map(|here| here.partitions.clone()).unwrap_or_default();
             let has_local = here.as_ref().is_some_and(|here| has_local_offsets || here.anchor.is_some())
-                || added.keys().chain(asked.partitions.keys()).any(|name| self.is_local(&image, name));
+                || added.keys().chain(request.partitions.keys()).any(|name| self.is_local(&image, name));
             if !has_local {
                 return Ok(());
             }
@@ -88,7 +88,7 @@ impl CoordinatorLink {
             if known.is_some_and(|known| known.position.is_some() || mirrored.is_none()) {
                 return Ok(());
             }
-            let mirrored = match self.begin_at_source(asked, mirrored).await {
+            let mirrored = match self.begin_at_source(request, mirrored).await {
                 // The producer was initialized before its id was mirrored, so it cannot commit at the source.
                 Err(UNKNOWN_PRODUCER) => return Ok(()),
                 begun => begun?,
@@ -108,7 +108,7 @@ impl CoordinatorLink {
                         self.end_at_source(&name, index).await.map_err(|error| unreadable(id, &error))?;
                     // Add the partition to the transaction at the source again. If that succeeds, the
                     // transaction is still open, so its commit or abort marker will be at or after `offset`.
-                    self.add_at_source(asked, &name, index).await?;
+                    self.add_at_source(request, &name, index).await?;
                     Some((name, index, offset))
                 }
                 None if started_ms < 0 => return Err(Error::ConcurrentTransactions.into()),
@@ -126,11 +126,11 @@ impl CoordinatorLink {
     /// now has one.
     async fn begin_at_source(
         &self,
-        asked: &Add,
+        request: &Add,
         mirrored: Option<(Arc<str>, i32)>,
     ) -> Result<Option<(Arc<str>, i32)>, NotProxied> {
-        let id = asked.id.as_str();
-        if mirrored.as_ref().is_some_and(|(name, _)| asked.partitions.contains_key(name)) {
+        let id = request.id.as_str();
+        if mirrored.as_ref().is_some_and(|(name, _)| request.partitions.contains_key(name)) {
             return Ok(mirrored);
         }
         let version = self
@@ -141,7 +141,7 @@ impl CoordinatorLink {
             // Adding a group opens the transaction without creating the group or touching a user's topic.
             let group_id = format!("{OWN_IDS}{}", self.mirror.name);
             let index = self.relay.coordinators.groups.index(&group_id).ok_or(UNAVAILABLE)?;
-            let add = with_partition(asked, OFFSETS_TOPIC, index);
+            let add = with_partition(request, OFFSETS_TOPIC, index);
             let added = self.relay.add_in_both(i16::MAX, &add, Some(group_id.as_str())).await;
             if added != Err(NotProxied::from(ResponseError::GroupAuthorizationFailed)) {
                 return added.map(|()| None);
@@ -157,7 +157,7 @@ impl CoordinatorLink {
             self.report_trouble("TransactionNotPassedOn", message);
             return Err(UNAVAILABLE);
         };
-        self.relay.add_in_both(i16::MAX, &with_partition(asked, &name, index), None).await?;
+        self.relay.add_in_both(i16::MAX, &with_partition(request, &name, index), None).await?;
         Ok(Some((name, index)))
     }
 
@@ -170,10 +170,10 @@ impl CoordinatorLink {
         Some((topic.name.clone(), 0))
     }
 
-    async fn add_at_source(&self, asked: &Add, name: &str, index: i32) -> Result<(), NotProxied> {
+    async fn add_at_source(&self, request: &Add, name: &str, index: i32) -> Result<(), NotProxied> {
         let topic = AddPartitionsToTxnTopic::default().with_name(text(name).into());
-        let mut call = self.call(CoordinatorKind::Transaction, &asked.id).await?;
-        add_partitions(&mut call, i16::MAX, asked, vec![topic.with_partitions(vec![index])]).await
+        let mut call = self.call(CoordinatorKind::Transaction, &request.id).await?;
+        add_partitions(&mut call, i16::MAX, request, vec![topic.with_partitions(vec![index])]).await
     }
 
     async fn store_anchor(
@@ -195,17 +195,17 @@ impl CoordinatorLink {
         Ok(())
     }
 
-    /// Fails with a retriable error unless `asked` belongs to the transaction that is open here, if any. A
+    /// Fails with a retriable error unless `request` belongs to the transaction that is open here, if any. A
     /// producer that ended that transaction at the source begins its next transaction with the same request.
-    pub fn check_same_transaction<'a>(&'a self, asked: &'a Add) -> BoxFuture<'a, Result<(), NotProxied>> {
+    pub fn check_same_transaction<'a>(&'a self, request: &'a Add) -> BoxFuture<'a, Result<(), NotProxied>> {
         Box::pin(async move {
-            let here = self.look_up(&asked.id).await?.filter(|here| here.producer == asked.producer);
+            let here = self.look_up(&request.id).await?.filter(|here| here.producer == request.producer);
             if here.as_ref().is_some_and(|here| here.is_in_doubt) {
                 return Err(Error::ConcurrentTransactions.into());
             }
             let Some(here) = here else { return Ok(()) };
             let Some(anchor) = here.usable_anchor() else {
-                return match self.blank_outcome(&asked.id, &here).await? {
+                return match self.blank_outcome(&request.id, &here).await? {
                     Some(SourceOutcome::Committed | SourceOutcome::Aborted) => Err(UNAVAILABLE),
                     _ => Ok(()),
                 };
@@ -215,9 +215,9 @@ impl CoordinatorLink {
             if anchor.started_ms < 0
                 && let Some((name, index, _)) = &anchor.position
             {
-                self.add_at_source(asked, name, *index).await?;
+                self.add_at_source(request, name, *index).await?;
             }
-            self.follow_anchor(&asked.id).await
+            self.follow_anchor(&request.id).await
         })
     }
 

@@ -67,7 +67,7 @@ struct Carrier {
     /// The status message about the open transactions that would make a cutover attempt fail, and when they
     /// were last seen.
     finding: Option<(String, Instant)>,
-    source_asked: Option<Instant>,
+    source_queried_at: Option<Instant>,
     /// The partitions and log end offsets that were checked in the current phase of this cutover attempt.
     checked: Option<Vec<(Arc<Slot>, i64)>>,
     /// The anchored transactions that are open in this cutover attempt. The cutover removes their anchors.
@@ -97,7 +97,7 @@ pub fn carry_transactions(
         let mut carrier = Carrier {
             link: link.clone(),
             finding: None,
-            source_asked: None,
+            source_queried_at: None,
             checked: None,
             anchored: BTreeMap::new(),
             watchers: JoinSet::new(),
@@ -281,7 +281,8 @@ impl Carrier {
         }
         let snapshots: Vec<Snapshot> = slots.into_iter().filter_map(Snapshot::take).collect();
         let is_routine = plan.phase == Phase::Following && self.finding.is_none();
-        let is_source_due = !is_routine || self.source_asked.is_none_or(|at| at.elapsed() >= SOURCE_INTERVAL);
+        let is_source_due =
+            !is_routine || self.source_queried_at.is_none_or(|at| at.elapsed() >= SOURCE_INTERVAL);
         let has_open = |snapshot: &Snapshot| snapshot.producers.iter().any(|one| one.open_from.is_some());
         if !is_source_due && !snapshots.iter().any(has_open) {
             return Ok(());
@@ -328,7 +329,7 @@ impl Carrier {
             }
         }
         if source.is_none() && !plan.without_source && (is_source_due || !blockers.is_empty()) {
-            self.source_asked = Some(Instant::now());
+            self.source_queried_at = Some(Instant::now());
             source = Some(link.open_at_source().await);
         }
         let source = source.and_then(Result::ok).flatten().unwrap_or_default();

@@ -70,14 +70,14 @@ impl CoordinatorLink {
     }
 
     /// Commits an open transaction in both clusters. Returns the producer's next epoch, if the source gave it one.
-    pub async fn commit(&self, lock: &EndingLock<'_>, asked: &End) -> Result<Option<Producer>, NotProxied> {
+    pub async fn commit(&self, lock: &EndingLock<'_>, request: &End) -> Result<Option<Producer>, NotProxied> {
         self.change(
             lock.id,
-            Box::new(|here, token, now_ms, effects| here.begin_commit(asked, token, now_ms, effects)),
+            Box::new(|here, token, now_ms, effects| here.begin_commit(request, token, now_ms, effects)),
         )
         .await?;
-        match self.commit_at_source(asked).await {
-            Ok(next) => self.commit_here(asked.clone(), next).await.map(|()| next),
+        match self.commit_at_source(request).await {
+            Ok(next) => self.commit_here(request.clone(), next).await.map(|()| next),
             Err(error) if is_not_open(error) => {
                 // The transaction is no longer open at the source. If it writes to both clusters (it has an
                 // anchor), the producer may have committed it directly at the source, so find out the outcome

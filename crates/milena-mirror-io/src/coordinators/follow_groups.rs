@@ -96,12 +96,12 @@ impl CoordinatorLink {
                 && self.owns(&image, CoordinatorKind::Group, id)
         };
         let (mut listed, mut is_list_complete) = (BTreeMap::new(), true);
-        for (broker, answer) in
+        for (broker, response) in
             self.mirror.source().await?.ask_all(&ListGroupsRequest::default(), i16::MAX).await?
         {
-            let answer =
-                answer.and_then(|answer| check(answer.error_code, "the list of groups").map(|()| answer));
-            let groups = answer.map(|answer| answer.groups).unwrap_or_else(|error| {
+            let response = response
+                .and_then(|response| check(response.error_code, "the list of groups").map(|()| response));
+            let groups = response.map(|response| response.groups).unwrap_or_else(|error| {
                 is_list_complete = false;
                 // Without wildcards in `spec.groups`, the groups can be found without ListGroups.
                 if plan.groups.has_wildcard() || is_transient(&error) {
@@ -209,17 +209,17 @@ impl CoordinatorLink {
         stable: bool,
         outcome: &mut Result<(), Unfinished>,
     ) -> Vec<(i32, &'a Group, SourceOffsets)> {
-        let asked =
+        let pending =
             groups.by_broker.iter().map(|(broker, groups)| self.fetch_offsets_at(*broker, groups, stable));
-        let answers = join_all(asked.collect::<Vec<_>>()).await;
+        let responses = join_all(pending.collect::<Vec<_>>()).await;
         let (image, mut fetched) = (self.image(), Vec::new());
-        for ((broker, groups), answers) in groups.by_broker.iter().zip(answers) {
-            let answers = answers.unwrap_or_else(|error| {
+        for ((broker, groups), responses) in groups.by_broker.iter().zip(responses) {
+            let responses = responses.unwrap_or_else(|error| {
                 groups.iter().for_each(|group| self.forget_coordinator(CoordinatorKind::Group, &group.id));
                 keep_first_error(outcome, Err(error.into()));
                 Vec::new()
             });
-            for (group, (code, mut theirs)) in groups.iter().zip(answers) {
+            for (group, (code, mut theirs)) in groups.iter().zip(responses) {
                 if code == 0 || code == Error::GroupIdNotFound.code() {
                     if group.is_unlisted {
                         self.track_unlisted(&group.id, &theirs);
@@ -244,15 +244,15 @@ impl CoordinatorLink {
         groups: &[Group],
         stable: bool,
     ) -> milena_admin::Result<Vec<(i16, SourceOffsets)>> {
-        let (connection, mut answers) = (self.connect(broker).await?, Vec::new());
+        let (connection, mut responses) = (self.connect(broker).await?, Vec::new());
         for groups in groups.chunks(GROUPS_AT_A_TIME) {
             let wanted: Vec<OffsetQuery<'_>> = groups
                 .iter()
                 .map(|group| OffsetQuery { group_id: &group.id, member: (None, -1), topics: None })
                 .collect();
-            answers.extend(fetch(&connection, &wanted, stable).await?);
+            responses.extend(fetch(&connection, &wanted, stable).await?);
         }
-        Ok(answers)
+        Ok(responses)
     }
 
     /// Copies the source's committed offsets to the local groups.
@@ -358,11 +358,11 @@ impl CoordinatorLink {
     pub async fn survey_members(&self, groups: &Groups) -> Result<Vec<String>, Unfinished> {
         let mut groups_with_source_members = Vec::new();
         for (broker, groups) in &groups.by_broker {
-            let asked: Vec<&Group> = groups
+            let requested: Vec<&Group> = groups
                 .iter()
                 .filter(|group| !group.is_empty_at_source || !group.members.is_empty())
                 .collect();
-            for groups in asked.chunks(GROUPS_AT_A_TIME) {
+            for groups in requested.chunks(GROUPS_AT_A_TIME) {
                 let described =
                     self.describe_members(*broker, groups.iter().map(|group| &*group.id).collect());
                 let mut described = described.await?;

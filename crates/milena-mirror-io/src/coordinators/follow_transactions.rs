@@ -178,8 +178,8 @@ impl CoordinatorLink {
 
     async fn probe_producer(&self, id: &str, producer: Producer) -> Result<(), Unfinished> {
         let connection = self.connect(self.find_coordinator(CoordinatorKind::Transaction, id).await?).await;
-        let answer = async { connection?.ask(&probe(id, producer), PROBE_VERSION).await }.await;
-        match answer.map(|answer| ResponseError::try_from_code(answer.error_code)) {
+        let response = async { connection?.ask(&probe(id, producer), PROBE_VERSION).await }.await;
+        match response.map(|response| ResponseError::try_from_code(response.error_code)) {
             Ok(None | Some(ResponseError::InvalidTxnState | ResponseError::InvalidProducerIdMapping)) => {
                 Ok(())
             }

@@ -319,13 +319,13 @@ impl Call<'_> {
         R::Response: Send,
     {
         let (connection, response_timeout) = (self.connection.clone(), self.response_timeout);
-        let mut answer = None;
+        let mut response = None;
         self.run(Box::pin(async {
-            answer = Some(connection.ask_within(request, newest, response_timeout).await?);
+            response = Some(connection.ask_within(request, newest, response_timeout).await?);
             Ok(())
         }))
         .await?;
-        answer.ok_or(UNAVAILABLE)
+        response.ok_or(UNAVAILABLE)
     }
 
     /// Sends a request on this connection and waits for the response. The request is never retried, because

@@ -99,9 +99,9 @@ impl CoordinatorProxy {
             return Ok(());
         }
         let link = self.route(CoordinatorKind::Transaction, id).await?;
-        let asked =
+        let request =
             Add { id: id.to_owned(), producer, partitions: Topics::new(), generation: Generation::First };
-        link.check_same_transaction(&asked).await?;
-        link.anchor(&asked, true).await
+        link.check_same_transaction(&request).await?;
+        link.anchor(&request, true).await
     }
 }

@@ -49,73 +49,73 @@ impl CoordinatorProxy {
     pub async fn join(
         &self,
         version: i16,
-        asked: &JoinGroupRequest,
+        requested: &JoinGroupRequest,
         member: impl FnOnce() -> JoinRequest,
     ) -> Result<(i16, JoinResponse), NotProxied> {
-        let link = self.route(CoordinatorKind::Group, &asked.group_id).await?;
-        let mut call = link.call(CoordinatorKind::Group, &asked.group_id).await?;
-        let (mut request, newest) = (asked.clone(), version.max(PLAIN_JOIN));
+        let link = self.route(CoordinatorKind::Group, &requested.group_id).await?;
+        let mut call = link.call(CoordinatorKind::Group, &requested.group_id).await?;
+        let (mut request, newest) = (requested.clone(), version.max(PLAIN_JOIN));
         request.group_instance_id.take_if(|_| call.version::<JoinGroupRequest>(newest) < STATIC_JOIN);
         if request.rebalance_timeout_ms < 0 {
             request.rebalance_timeout_ms = request.session_timeout_ms;
         }
         call.response_timeout = REBALANCE_TIMEOUT;
-        let answer = call.ask(&request, newest).await?;
-        let has_joined = call.check(answer.error_code).is_ok();
+        let reply = call.ask(&request, newest).await?;
+        let has_joined = call.check(reply.error_code).is_ok();
         drop(call);
-        let members = answer.members.into_iter().map(|member| JoinedMember {
+        let members = reply.members.into_iter().map(|member| JoinedMember {
             member_id: member.member_id.to_string(),
             group_instance_id: member.group_instance_id.map(|id| id.to_string()),
             metadata: member.metadata,
         });
         let response = JoinResponse {
             error: None,
-            generation_id: answer.generation_id,
-            protocol_type: has_joined.then(|| asked.protocol_type.to_string()),
-            protocol_name: answer.protocol_name.filter(|_| has_joined).map(|name| name.to_string()),
-            leader: answer.leader.to_string(),
-            skip_assignment: answer.skip_assignment,
-            member_id: answer.member_id.to_string(),
+            generation_id: reply.generation_id,
+            protocol_type: has_joined.then(|| requested.protocol_type.to_string()),
+            protocol_name: reply.protocol_name.filter(|_| has_joined).map(|name| name.to_string()),
+            leader: reply.leader.to_string(),
+            skip_assignment: reply.skip_assignment,
+            member_id: reply.member_id.to_string(),
             members: members.collect(),
         };
         if has_joined {
             link.copy_members(
-                &asked.group_id,
+                &requested.group_id,
                 SourceResponse::Joined(Box::new((member(), response.clone()))),
             )
             .await?;
         }
-        Ok((answer.error_code, response))
+        Ok((reply.error_code, response))
     }
 
     /// Proxies SyncGroup.
-    pub async fn sync(&self, asked: &SyncGroupRequest) -> Result<SyncGroupResponse, NotProxied> {
-        let link = self.route(CoordinatorKind::Group, &asked.group_id).await?;
-        let mut call = link.call(CoordinatorKind::Group, &asked.group_id).await?;
-        let mut request = asked.clone();
+    pub async fn sync(&self, requested: &SyncGroupRequest) -> Result<SyncGroupResponse, NotProxied> {
+        let link = self.route(CoordinatorKind::Group, &requested.group_id).await?;
+        let mut call = link.call(CoordinatorKind::Group, &requested.group_id).await?;
+        let mut request = requested.clone();
         request.group_instance_id.take_if(|_| call.version::<SyncGroupRequest>(i16::MAX) < STATIC_MEMBER);
         call.response_timeout = REBALANCE_TIMEOUT;
         // The newest SyncGroup version requires the protocol type and name. Use an older version if the
         // client did not send them.
-        let newest = if asked.protocol_type.is_some() { i16::MAX } else { STATIC_MEMBER };
-        let answer = call.ask(&request, newest).await?;
-        call.check(answer.error_code)?;
+        let newest = if requested.protocol_type.is_some() { i16::MAX } else { STATIC_MEMBER };
+        let response = call.ask(&request, newest).await?;
+        call.check(response.error_code)?;
         drop(call);
-        let (member_id, generation_id) = (asked.member_id.to_string(), asked.generation_id);
-        let told =
-            SourceResponse::Assigned { member_id, generation_id, assignment: answer.assignment.clone() };
-        link.copy_members(&asked.group_id, told).await?;
-        Ok(answer.with_protocol_type(request.protocol_type).with_protocol_name(request.protocol_name))
+        let (member_id, generation_id) = (requested.member_id.to_string(), requested.generation_id);
+        let source_response =
+            SourceResponse::Assigned { member_id, generation_id, assignment: response.assignment.clone() };
+        link.copy_members(&requested.group_id, source_response).await?;
+        Ok(response.with_protocol_type(request.protocol_type).with_protocol_name(request.protocol_name))
     }
 
     /// Proxies Heartbeat.
-    pub async fn heartbeat(&self, asked: &HeartbeatRequest) -> Result<(), NotProxied> {
-        let link = self.route(CoordinatorKind::Group, &asked.group_id).await?;
-        let mut call = link.call(CoordinatorKind::Group, &asked.group_id).await?;
-        let mut request = asked.clone();
+    pub async fn heartbeat(&self, requested: &HeartbeatRequest) -> Result<(), NotProxied> {
+        let link = self.route(CoordinatorKind::Group, &requested.group_id).await?;
+        let mut call = link.call(CoordinatorKind::Group, &requested.group_id).await?;
+        let mut request = requested.clone();
         request.group_instance_id.take_if(|_| call.version::<HeartbeatRequest>(i16::MAX) < STATIC_MEMBER);
-        let answer = call.ask(&request, i16::MAX).await?;
-        call.check(answer.error_code)
+        let response = call.ask(&request, i16::MAX).await?;
+        call.check(response.error_code)
     }
 
     /// Proxies LeaveGroup.
@@ -146,13 +146,13 @@ impl CoordinatorProxy {
     pub async fn consumer_heartbeat(
         &self,
         version: i16,
-        asked: &ConsumerGroupHeartbeatRequest,
+        requested: &ConsumerGroupHeartbeatRequest,
         member: &consumer::HeartbeatRequest,
     ) -> Result<ConsumerGroupHeartbeatResponse, NotProxied> {
-        let group_id = asked.group_id.as_str();
+        let group_id = requested.group_id.as_str();
         let link = self.route(CoordinatorKind::Group, group_id).await?;
         let mut call = link.call(CoordinatorKind::Group, group_id).await?;
-        let (image, mut request) = (link.image(), asked.clone());
+        let (image, mut request) = (link.image(), requested.clone());
         request.subscribed_topic_regex.take_if(|regex| regex.is_empty() && member.member_epoch == JOINING);
         let needs = i16::from(request.subscribed_topic_regex.is_some());
         if call.version::<ConsumerGroupHeartbeatRequest>(version) < needs {
@@ -171,26 +171,27 @@ impl CoordinatorProxy {
         for topic in request.topic_partitions.iter_mut().flatten() {
             topic.topic_id = image.topic_by_id(topic.topic_id).map_or(topic.topic_id, |own| own.source_id());
         }
-        let mut answer = call.ask(&request, version).await?;
-        if call.check(answer.error_code).is_err() {
+        let mut response = call.ask(&request, version).await?;
+        if call.check(response.error_code).is_err() {
             // After a failback, the source may not have the group. Only `UNKNOWN_MEMBER_ID` makes a member
             // rejoin.
-            if answer.error_code == Error::GroupIdNotFound.code() && member.member_epoch != JOINING {
-                answer.error_code = Error::UnknownMemberId.code();
+            if response.error_code == Error::GroupIdNotFound.code() && member.member_epoch != JOINING {
+                response.error_code = Error::UnknownMemberId.code();
             }
-            return Ok(answer);
+            return Ok(response);
         }
         drop(call);
-        let mut assignment = answer.assignment.as_ref().map(|_| Partitions::new());
-        for topic in answer.assignment.iter_mut().flat_map(|all| &mut all.topic_partitions) {
+        let mut assignment = response.assignment.as_ref().map(|_| Partitions::new());
+        for topic in response.assignment.iter_mut().flat_map(|all| &mut all.topic_partitions) {
             topic.topic_id = link.own_topic_id(&image, topic.topic_id);
             assignment.get_or_insert_default().entry(topic.topic_id).or_default().extend(&topic.partitions);
         }
-        let member_id = answer.member_id.as_ref().filter(|id| !id.is_empty()).unwrap_or(&asked.member_id);
-        let (member_id, member_epoch) = (member_id.to_string(), answer.member_epoch);
-        let told = Heartbeat { member_id, member_epoch, interval_ms: 0, assignment };
-        link.copy_members(group_id, SourceResponse::Heartbeat(Box::new((member.clone(), told)))).await?;
-        Ok(answer)
+        let member_id =
+            response.member_id.as_ref().filter(|id| !id.is_empty()).unwrap_or(&requested.member_id);
+        let (member_id, member_epoch) = (member_id.to_string(), response.member_epoch);
+        let heartbeat = Heartbeat { member_id, member_epoch, interval_ms: 0, assignment };
+        link.copy_members(group_id, SourceResponse::Heartbeat(Box::new((member.clone(), heartbeat)))).await?;
+        Ok(response)
     }
 
     /// Proxies DescribeGroups for one group. This cluster describes the group itself if the source lacks it
@@ -340,9 +341,9 @@ pub async fn leave(
         let identity = MemberIdentity::default().with_member_id(text(&member.member_id));
         request.members.push(identity.with_group_instance_id(member.group_instance_id.as_deref().map(text)));
     }
-    let answer = connection.ask(&request, i16::MAX).await?;
-    let own = answer.members.first().map_or(0, |member| member.error_code);
-    Ok(if answer.error_code == 0 { own } else { answer.error_code })
+    let response = connection.ask(&request, i16::MAX).await?;
+    let own = response.members.first().map_or(0, |member| member.error_code);
+    Ok(if response.error_code == 0 { own } else { response.error_code })
 }
 
 /// Removes a member from a consumer-protocol group at the source.
@@ -359,12 +360,12 @@ pub async fn leave_consumer_group(
 impl CoordinatorLink {
     /// Applies the response that the source sent to a group member to the local copy of that group, and
     /// persists the copy in `__consumer_offsets`.
-    pub async fn copy_members(&self, group_id: &str, told: SourceResponse) -> Result<(), NotProxied> {
-        let gathers = matches!(told, SourceResponse::Joined(_) | SourceResponse::Assigned { .. });
+    pub async fn copy_members(&self, group_id: &str, response: SourceResponse) -> Result<(), NotProxied> {
+        let gathers = matches!(response, SourceResponse::Joined(_) | SourceResponse::Assigned { .. });
         self.change_group(
             group_id,
             Box::new(move |coordinator, token, now_ms, effects| {
-                match coordinator.copy_members(group_id, told, now_ms, effects) {
+                match coordinator.copy_members(group_id, response, now_ms, effects) {
                     Ok(()) if !gathers => coordinator.write_copy(group_id, token, now_ms, effects),
                     noted => effects.replies.push((token, Response::Copied(noted))),
                 }

@@ -81,12 +81,12 @@ impl CoordinatorProxy {
     /// See [`NotProxied`]. The same applies to the other proxied requests.
     pub async fn commit(
         &self,
-        asked: &CommitRequest,
+        request: &CommitRequest,
         transaction: Option<InTransaction<'_>>,
     ) -> Result<Codes, NotProxied> {
-        let group_id = asked.group_id.as_str();
+        let group_id = request.group_id.as_str();
         if let Some(transaction) = transaction
-            && let Some(codes) = self.commit_during_failback(asked, transaction).await?
+            && let Some(codes) = self.commit_during_failback(request, transaction).await?
         {
             return Ok(codes);
         }
@@ -94,7 +94,7 @@ impl CoordinatorProxy {
         let (image, groups) = (self.node.view().image.clone(), &self.coordinators.groups);
         if let Some(InTransaction { id, producer, .. }) = transaction {
             let has_local = match &routed {
-                Ok(link) => asked.topics.iter().any(|topic| link.topic(&image, &topic.name).is_none()),
+                Ok(link) => request.topics.iter().any(|topic| link.topic(&image, &topic.name).is_none()),
                 Err(why) => *why == NotProxied::Here,
             };
             if has_local {
@@ -102,10 +102,10 @@ impl CoordinatorProxy {
             }
         }
         let link = routed?;
-        let mut mirrored = asked.clone();
+        let mut mirrored = request.clone();
         mirrored.topics.retain(|topic| link.topic(&image, &topic.name).is_some());
         let validate =
-            || groups.with(group_id, |here, _, _| here.validate_commit(asked, transaction.is_some()));
+            || groups.with(group_id, |here, _, _| here.validate_commit(request, transaction.is_some()));
         let mut codes = Codes::new();
         if mirrored.topics.is_empty() {
             validate().await??;
@@ -136,7 +136,7 @@ impl CoordinatorProxy {
             }
             codes.retain(|_, code| call.check(*code).is_err());
         }
-        let mut taken = asked.clone();
+        let mut taken = request.clone();
         for topic in &mut taken.topics {
             let name: Arc<str> = topic.name.as_str().into();
             topic.partitions.retain(|one| !codes.contains_key(&(name.clone(), one.partition)));
@@ -163,7 +163,7 @@ impl CoordinatorProxy {
         {
             // Skipping the local write does not lose the offsets that the source accepted. The next periodic
             // sync copies them to this cluster.
-            let has_own = mirrored.topics.len() < asked.topics.len();
+            let has_own = mirrored.topics.len() < request.topics.len();
             return if has_own { Err(Error::InvalidProducerEpoch.into()) } else { Ok(codes) };
         }
         let transaction = transaction.map(|transaction| (transaction.producer, transaction.guard));
@@ -182,10 +182,10 @@ impl CoordinatorProxy {
     /// write group offsets to the source.
     async fn commit_during_failback(
         &self,
-        asked: &CommitRequest,
+        request: &CommitRequest,
         InTransaction { id, producer, guard, .. }: InTransaction<'_>,
     ) -> Result<Option<Codes>, NotProxied> {
-        let (group_id, groups) = (asked.group_id.as_str(), &self.coordinators.groups);
+        let (group_id, groups) = (request.group_id.as_str(), &self.coordinators.groups);
         let Some((Stage::Returning, Some(link))) = self.stage_of(CoordinatorKind::Group, group_id) else {
             return Ok(None);
         };
@@ -205,7 +205,7 @@ impl CoordinatorProxy {
             is_admitted = link.owns(&image, CoordinatorKind::Transaction, id)
                 && plan.is_some_and(|plan| plan.phase == Phase::Returning && frozen_in < plan.round);
             if is_admitted {
-                here.commit_in_transaction(asked.clone(), producer, guard, token, now_ms, effects);
+                here.commit_in_transaction(request.clone(), producer, guard, token, now_ms, effects);
             }
         });
         let committed = committed.await;
@@ -246,14 +246,14 @@ impl CoordinatorProxy {
             Err(UNAVAILABLE) if !stable => return Ok(found),
             call => call?,
         };
-        let (connection, mut answer) = (call.connection.clone(), None);
+        let (connection, mut response) = (call.connection.clone(), None);
         let wanted = [OffsetQuery { group_id, member, topics: mirrored.as_deref() }];
         call.run(Box::pin(async {
-            answer = fetch(&connection, &wanted, stable).await?.pop();
+            response = fetch(&connection, &wanted, stable).await?.pop();
             Ok(())
         }))
         .await?;
-        let (code, mut theirs) = answer.ok_or(UNAVAILABLE)?;
+        let (code, mut theirs) = response.ok_or(UNAVAILABLE)?;
         call.check(code)?;
         for topic in found.iter_mut().filter(|topic| is_mirrored(&topic.name)) {
             let name: Arc<str> = topic.name.as_str().into();
@@ -297,13 +297,13 @@ impl CoordinatorProxy {
             return Err(NotProxied::Here);
         }
         let mut call = link.call(CoordinatorKind::Group, group_id).await?;
-        let answer = call.ask(&request, i16::MAX).await?;
-        if answer.error_code == Error::GroupIdNotFound.code() {
+        let response = call.ask(&request, i16::MAX).await?;
+        if response.error_code == Error::GroupIdNotFound.code() {
             return Err(NotProxied::Here);
         }
-        call.check(answer.error_code)?;
+        call.check(response.error_code)?;
         let mut codes = Codes::new();
-        for topic in answer.topics {
+        for topic in response.topics {
             let refused = topic.partitions.iter().filter(|one| one.error_code != 0);
             codes.extend(
                 refused.map(|one| ((topic.name.as_str().into(), one.partition_index), one.error_code)),
@@ -314,16 +314,16 @@ impl CoordinatorProxy {
 }
 
 /// Commits offsets at the source, and returns the error code of each partition.
-pub async fn commit(connection: &Connection, asked: &CommitRequest) -> milena_admin::Result<Codes> {
-    let newest = if asked.knows_group_id_not_found { i16::MAX } else { CLASSIC_COMMIT };
+pub async fn commit(connection: &Connection, requested: &CommitRequest) -> milena_admin::Result<Codes> {
+    let newest = if requested.knows_group_id_not_found { i16::MAX } else { CLASSIC_COMMIT };
     let is_static = connection.version::<OffsetCommitRequest>(newest)? >= STATIC_COMMIT;
     let mut request = OffsetCommitRequest::default()
-        .with_group_id(text(&asked.group_id).into())
-        .with_generation_id_or_member_epoch(asked.generation_id)
-        .with_member_id(text(&asked.member_id))
-        .with_group_instance_id(asked.group_instance_id.as_deref().filter(|_| is_static).map(text))
-        .with_retention_time_ms(asked.retention_time_ms.unwrap_or(-1));
-    for topic in &asked.topics {
+        .with_group_id(text(&requested.group_id).into())
+        .with_generation_id_or_member_epoch(requested.generation_id)
+        .with_member_id(text(&requested.member_id))
+        .with_group_instance_id(requested.group_instance_id.as_deref().filter(|_| is_static).map(text))
+        .with_retention_time_ms(requested.retention_time_ms.unwrap_or(-1));
+    for topic in &requested.topics {
         let partitions = topic.partitions.iter().map(|one| {
             OffsetCommitRequestPartition::default()
                 .with_partition_index(one.partition)
@@ -355,21 +355,21 @@ fn rejected_partitions(response: Response) -> Result<Codes, NotProxied> {
 
 async fn commit_in_transaction(
     call: &mut Call<'_>,
-    asked: &CommitRequest,
+    requested: &CommitRequest,
     transaction: InTransaction<'_>,
 ) -> Result<Codes, NotProxied> {
     let newest = transaction.version.min(EXPLICIT_TXN_COMMIT);
     let mut request = TxnOffsetCommitRequest::default()
         .with_transactional_id(text(transaction.id).into())
-        .with_group_id(text(&asked.group_id).into())
+        .with_group_id(text(&requested.group_id).into())
         .with_producer_id(transaction.producer.id.into())
         .with_producer_epoch(transaction.producer.epoch);
     if call.version::<TxnOffsetCommitRequest>(newest) >= FENCED_TXN_COMMIT {
-        request.generation_id = asked.generation_id;
-        request.member_id = text(&asked.member_id);
-        request.group_instance_id = asked.group_instance_id.as_deref().map(text);
+        request.generation_id = requested.generation_id;
+        request.member_id = text(&requested.member_id);
+        request.group_instance_id = requested.group_instance_id.as_deref().map(text);
     }
-    for topic in &asked.topics {
+    for topic in &requested.topics {
         let partitions = topic.partitions.iter().map(|one| {
             TxnOffsetCommitRequestPartition::default()
                 .with_partition_index(one.partition)
@@ -397,8 +397,8 @@ pub async fn fetch(
     let version = connection.version::<OffsetFetchRequest>(i16::MAX)?;
     let request = OffsetFetchRequest::default().with_require_stable(stable && version >= STABLE_FETCH);
     if version < BATCHED_FETCH {
-        let asked = wanted.iter().map(|group| fetch_one(connection, request.clone(), *group));
-        return try_join_all(asked.collect::<Vec<_>>()).await;
+        let requested = wanted.iter().map(|group| fetch_one(connection, request.clone(), *group));
+        return try_join_all(requested.collect::<Vec<_>>()).await;
     }
     let group = |group: &OffsetQuery<'_>| {
         let topic = |topic: &FetchTopic| {
@@ -412,7 +412,7 @@ pub async fn fetch(
             .with_topics(group.topics.map(|topics| topics.iter().map(topic).collect()))
     };
     let request = request.with_groups(wanted.iter().map(group).collect());
-    let mut answers = BTreeMap::new();
+    let mut responses = BTreeMap::new();
     for group in connection.ask(&request, version).await?.groups {
         let mut theirs = SourceOffsets::new();
         for topic in group.topics {
@@ -422,12 +422,12 @@ pub async fn fetch(
                 theirs.insert((name.clone(), offset.partition), offset);
             }
         }
-        answers.insert(group.group_id.to_string(), (group.error_code, theirs));
+        responses.insert(group.group_id.to_string(), (group.error_code, theirs));
     }
-    let unanswered = (Error::CoordinatorNotAvailable.code(), SourceOffsets::new());
+    let unavailable = (Error::CoordinatorNotAvailable.code(), SourceOffsets::new());
     Ok(wanted
         .iter()
-        .map(|group| answers.remove(group.group_id).unwrap_or_else(|| unanswered.clone()))
+        .map(|group| responses.remove(group.group_id).unwrap_or_else(|| unavailable.clone()))
         .collect())
 }
 
@@ -442,15 +442,15 @@ async fn fetch_one(
     };
     let topics = group.topics.map(|topics| topics.iter().map(topic).collect());
     let request = request.with_group_id(text(group.group_id).into()).with_topics(topics);
-    let (answer, mut theirs) = (connection.ask(&request, i16::MAX).await?, SourceOffsets::new());
-    for topic in answer.topics {
+    let (response, mut theirs) = (connection.ask(&request, i16::MAX).await?, SourceOffsets::new());
+    for topic in response.topics {
         let name: Arc<str> = topic.name.as_str().into();
         for one in topic.partitions {
             let offset = fetched(one.partition_index, one.committed_offset, one.metadata, one.error_code);
             theirs.insert((name.clone(), offset.partition), offset);
         }
     }
-    Ok((answer.error_code, theirs))
+    Ok((response.error_code, theirs))
 }
 
 fn fetched(partition: i32, offset: i64, metadata: Option<StrBytes>, code: i16) -> FetchedOffset {

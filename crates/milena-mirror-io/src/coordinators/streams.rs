@@ -33,10 +33,10 @@ impl CoordinatorProxy {
     pub async fn streams_heartbeat(
         &self,
         version: i16,
-        asked: &StreamsGroupHeartbeatRequest,
+        request: &StreamsGroupHeartbeatRequest,
     ) -> Result<StreamsGroupHeartbeatResponse, NotProxied> {
-        let link = self.route(CoordinatorKind::Group, &asked.group_id).await?;
-        let mut call = link.call(CoordinatorKind::Group, &asked.group_id).await?;
+        let link = self.route(CoordinatorKind::Group, &request.group_id).await?;
+        let mut call = link.call(CoordinatorKind::Group, &request.group_id).await?;
         if call.version::<StreamsGroupHeartbeatRequest>(version) < 0 {
             let message = "the mirror's source does not support Streams groups: set group.protocol=classic until cutover";
             return Ok(StreamsGroupHeartbeatResponse {
@@ -45,14 +45,14 @@ impl CoordinatorProxy {
                 ..Default::default()
             });
         }
-        let mut answer = call.ask(asked, version).await?;
+        let mut response = call.ask(request, version).await?;
         // Call `check` only for its side effects. Even a response with an error is forwarded to the member,
         // so that the member gets the source's error message.
-        let _ = call.check(answer.error_code);
+        let _ = call.check(response.error_code);
         // Clear the source's request for the topology description. The member would send the description to
         // this cluster, which does not have the group.
-        answer.topology_description_required = false;
-        Ok(answer)
+        response.topology_description_required = false;
+        Ok(response)
     }
 
     /// Proxies StreamsGroupDescribe for one group. This cluster describes the group itself if the source

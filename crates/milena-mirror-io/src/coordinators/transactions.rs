@@ -131,9 +131,9 @@ impl CoordinatorProxy {
 
     /// Returns the result for a request that adds partitions and is not proxied. Like a request in
     /// [`Self::end_locally`], it must wait while the transaction has a usable anchor.
-    async fn add_locally(&self, asked: &Add) -> Result<(), NotProxied> {
-        let waits = self.coordinators.transactions.with(&asked.id, |here, _, _| {
-            let own = here.describe(&asked.id).filter(|one| one.producer == asked.producer);
+    async fn add_locally(&self, request: &Add) -> Result<(), NotProxied> {
+        let waits = self.coordinators.transactions.with(&request.id, |here, _, _| {
+            let own = here.describe(&request.id).filter(|one| one.producer == request.producer);
             own.and_then(Transaction::usable_anchor).is_some()
         });
         Err(if waits.await? { UNAVAILABLE } else { NotProxied::Here })
@@ -143,28 +143,28 @@ impl CoordinatorProxy {
     ///
     /// # Errors
     /// See [`NotProxied`]. The same applies to the other proxied requests.
-    pub async fn init(&self, version: i16, asked: &Init) -> Result<Producer, NotProxied> {
-        match self.proxy_init(version, asked).await {
-            Err(NotProxied::Here) => self.end_locally(&asked.id, asked.producer, false).await,
+    pub async fn init(&self, version: i16, request: &Init) -> Result<Producer, NotProxied> {
+        match self.proxy_init(version, request).await {
+            Err(NotProxied::Here) => self.end_locally(&request.id, request.producer, false).await,
             result => result,
         }
     }
 
-    async fn proxy_init(&self, version: i16, asked: &Init) -> Result<Producer, NotProxied> {
-        let counted = self.admit_ending(&asked.id).await?;
+    async fn proxy_init(&self, version: i16, requested: &Init) -> Result<Producer, NotProxied> {
+        let counted = self.admit_ending(&requested.id).await?;
         let link = &counted.0;
-        let timeout_ms = asked.timeout_ms.ok_or(ResponseError::UnsupportedVersion)?;
+        let timeout_ms = requested.timeout_ms.ok_or(ResponseError::UnsupportedVersion)?;
         // If the outcome of this id's last commit is unknown, resolve it first. InitProducerId bumps the
         // producer epoch, after which the source no longer shows whether it committed.
-        let ending = link.lock_ending(&asked.id)?;
+        let ending = link.lock_ending(&requested.id)?;
         link.resolve_commit(&ending).await?;
-        link.prepare_init(&ending, &asked.id, asked.producer).await?;
+        link.prepare_init(&ending, &requested.id, requested.producer).await?;
         drop(ending);
-        let mut call = link.call(CoordinatorKind::Transaction, &asked.id).await?;
+        let mut call = link.call(CoordinatorKind::Transaction, &requested.id).await?;
         let mut request = InitProducerIdRequest::default()
-            .with_transactional_id(Some(text(&asked.id).into()))
+            .with_transactional_id(Some(text(&requested.id).into()))
             .with_transaction_timeout_ms(timeout_ms);
-        match asked.producer {
+        match requested.producer {
             Some(producer) if call.version::<InitProducerIdRequest>(version) >= RESUMING_INIT => {
                 (request.producer_id, request.producer_epoch) = (producer.id.into(), producer.epoch);
             }
@@ -172,50 +172,51 @@ impl CoordinatorProxy {
             // current epoch. The source would then give a new epoch even to a fenced producer. So first send
             // EndTxn, which fails if the producer is fenced.
             Some(producer) => {
-                let code = call.ask(&probe(&asked.id, producer), PLAIN_END).await?.error_code;
+                let code = call.ask(&probe(&requested.id, producer), PLAIN_END).await?.error_code;
                 if code != Error::InvalidTxnState.code() {
                     call.check(code)?;
                 }
             }
             None => {}
         }
-        let answer = call.ask(&request, version).await?;
-        call.check(answer.error_code)?;
-        let producer = Producer { id: answer.producer_id.0, epoch: answer.producer_epoch };
-        let last_epoch = asked.producer.map(|last| last.epoch);
+        let response = call.ask(&request, version).await?;
+        call.check(response.error_code)?;
+        let producer = Producer { id: response.producer_id.0, epoch: response.producer_epoch };
+        let last_epoch = requested.producer.map(|last| last.epoch);
         // End the previous local transaction if the source has ended it. Ignore errors, because `adopt` waits
         // for that transaction to end anyway.
-        let _ = link.follow_anchor(&asked.id).await;
-        link.adopt(Adopt { last_epoch, timeout_ms: Some(timeout_ms), ..adoption(&asked.id, producer) })
+        let _ = link.follow_anchor(&requested.id).await;
+        link.adopt(Adopt { last_epoch, timeout_ms: Some(timeout_ms), ..adoption(&requested.id, producer) })
             .await?;
         Ok(producer)
     }
 
     /// Proxies AddPartitionsToTxn, or AddOffsetsToTxn if `group_id` is set.
-    pub async fn add(&self, version: i16, asked: &Add, group_id: Option<&str>) -> Result<(), NotProxied> {
-        self.check_partitions(asked)?;
-        let id = asked.id.as_str();
+    pub async fn add(&self, version: i16, request: &Add, group_id: Option<&str>) -> Result<(), NotProxied> {
+        self.check_partitions(request)?;
+        let id = request.id.as_str();
         // During a failback, requests are normally delayed. Handle this one locally instead if its
         // transaction is already open. The failback waits for that transaction to end, so a delay would
         // deadlock.
         if let Some((Stage::Returning, Some(link))) = self.stage_of(CoordinatorKind::Transaction, id)
-            && link.look_up(id).await?.is_some_and(|here| link.is_open_at_source(&here, asked.producer))
+            && link.look_up(id).await?.is_some_and(|here| link.is_open_at_source(&here, request.producer))
         {
             return Err(NotProxied::Here);
         }
         let link = match self.route(CoordinatorKind::Transaction, id).await {
-            Err(NotProxied::Here) => return self.add_locally(asked).await,
+            Err(NotProxied::Here) => return self.add_locally(request).await,
             link => link?,
         };
-        link.check_same_transaction(asked).await?;
-        let (image, mut shared) = (link.image(), asked.clone());
+        link.check_same_transaction(request).await?;
+        let (image, mut shared) = (link.image(), request.clone());
         shared.partitions.retain(|name, _| !link.is_local(&image, name));
         if !shared.partitions.is_empty() {
             Box::pin(self.add_in_both(version, &shared, group_id)).await?;
         }
-        link.anchor(asked, false).await?;
+        link.anchor(request, false).await?;
         // The local coordinator adds the local partitions last, so that they are never without an anchor.
-        let is_complete = !shared.partitions.is_empty() && shared.partitions.len() == asked.partitions.len();
+        let is_complete =
+            !shared.partitions.is_empty() && shared.partitions.len() == request.partitions.len();
         if is_complete { Ok(()) } else { Err(NotProxied::Here) }
     }
 
@@ -223,13 +224,13 @@ impl CoordinatorProxy {
     pub(super) async fn add_in_both(
         &self,
         version: i16,
-        asked: &Add,
+        request: &Add,
         group_id: Option<&str>,
     ) -> Result<(), NotProxied> {
-        let (id, deadline) = (asked.id.as_str(), Instant::now() + MAX_HOLD);
+        let (id, deadline) = (request.id.as_str(), Instant::now() + MAX_HOLD);
         let (link, here, _counted) = loop {
             let link = self.route(CoordinatorKind::Transaction, id).await?;
-            if link.is_aborting(id, asked.producer).await? {
+            if link.is_aborting(id, request.producer).await? {
                 return Err(Error::ProducerFenced.into());
             }
             let here = link.look_up_settled(id).await?;
@@ -243,37 +244,40 @@ impl CoordinatorProxy {
             self.node.wait_for(left, |_| (link.stage() != stage).then_some(())).await.ok_or(UNAVAILABLE)?;
         };
         let known = here.as_ref().map(|here| here.producer);
-        if known.is_some_and(|known| known.id == asked.producer.id && known.epoch > asked.producer.epoch) {
+        if known.is_some_and(|known| known.id == request.producer.id && known.epoch > request.producer.epoch)
+        {
             return Err(Error::ProducerFenced.into());
         }
-        let open = here.filter(|here| here.state == State::Ongoing && here.producer == asked.producer);
+        let open = here.filter(|here| here.state == State::Ongoing && here.producer == request.producer);
         let (image, mut topics) = (link.image(), Vec::new());
-        for (name, indexes) in asked.partitions.iter().filter(|(name, _)| link.topic(&image, name).is_some())
+        for (name, indexes) in
+            request.partitions.iter().filter(|(name, _)| link.topic(&image, name).is_some())
         {
             let added = open.as_ref().and_then(|open| open.partitions.get(name));
             // A producer that keeps its epoch may have ended the open transaction at the source, and be adding
             // the same partitions to its next transaction.
-            if asked.generation == Generation::First || added.is_none_or(|added| !indexes.is_subset(added)) {
+            if request.generation == Generation::First || added.is_none_or(|added| !indexes.is_subset(added))
+            {
                 let topic = AddPartitionsToTxnTopic::default().with_name(text(name).into());
                 topics.push(topic.with_partitions(indexes.iter().copied().collect()));
             }
         }
         if let Some(group_id) = group_id {
-            link.add_offsets(version, id, asked.producer, group_id).await?;
+            link.add_offsets(version, id, request.producer, group_id).await?;
         } else if !topics.is_empty() {
             let mut call = link.call(CoordinatorKind::Transaction, id).await?;
-            add_partitions(&mut call, version, asked, topics).await?;
+            add_partitions(&mut call, version, request, topics).await?;
         } else if open.is_none() {
             // The request adds only `__consumer_offsets` partitions, so handle it locally. The source learns
             // of the transaction later: once it is open in this cluster, the group's coordinator sends
             // AddOffsetsToTxn to the source.
             return Err(NotProxied::Here);
         }
-        if known != Some(asked.producer) {
+        if known != Some(request.producer) {
             link.follow_anchor(id).await?;
-            link.adopt(adoption(id, asked.producer)).await?;
+            link.adopt(adoption(id, request.producer)).await?;
         }
-        let add = asked.clone();
+        let add = request.clone();
         link.change(
             id,
             Box::new(|here, token, now_ms, effects| here.add_partitions(add, token, now_ms, effects)),
@@ -284,15 +288,15 @@ impl CoordinatorProxy {
 
     /// Rejects a request that adds mirrored partitions to a transaction if the mirror does not include the
     /// transactional id. The source cluster would receive the records without knowing their transaction.
-    fn check_partitions(&self, asked: &Add) -> Result<(), NotProxied> {
+    fn check_partitions(&self, request: &Add) -> Result<(), NotProxied> {
         let image = &self.node.view().image;
-        for name in asked.partitions.keys().filter(|_| !image.mirrors.is_empty()) {
+        for name in request.partitions.keys().filter(|_| !image.mirrors.is_empty()) {
             let mirror = image.topic(name).and_then(|topic| topic.mirror.as_deref());
             let Some(link) = mirror.and_then(|mirror| self.link(mirror)) else { continue };
             if link.stage().accepts_source_state()
-                && !link.owns(image, CoordinatorKind::Transaction, &asked.id)
+                && !link.owns(image, CoordinatorKind::Transaction, &request.id)
             {
-                link.report_not_proxied(&asked.id);
+                link.report_not_proxied(&request.id);
                 return Err(ResponseError::PolicyViolation.into());
             }
         }
@@ -312,24 +316,26 @@ impl CoordinatorProxy {
     }
 
     /// Proxies EndTxn. Returns the producer's next id and epoch, if the source bumped the epoch.
-    pub async fn end(&self, version: i16, asked: &End) -> Result<Option<Producer>, NotProxied> {
-        match self.proxy_end(version, asked).await {
-            Err(NotProxied::Here) => self.end_locally(&asked.id, Some(asked.producer), asked.is_commit).await,
+    pub async fn end(&self, version: i16, request: &End) -> Result<Option<Producer>, NotProxied> {
+        match self.proxy_end(version, request).await {
+            Err(NotProxied::Here) => {
+                self.end_locally(&request.id, Some(request.producer), request.is_commit).await
+            }
             result => result,
         }
     }
 
-    async fn proxy_end(&self, version: i16, asked: &End) -> Result<Option<Producer>, NotProxied> {
+    async fn proxy_end(&self, version: i16, request: &End) -> Result<Option<Producer>, NotProxied> {
         if matches!(
-            self.stage_of(CoordinatorKind::Transaction, &asked.id),
+            self.stage_of(CoordinatorKind::Transaction, &request.id),
             None | Some((Stage::Returning, _))
         ) {
             return Err(NotProxied::Here);
         }
-        let (counted, asked) = (self.admit_ending(&asked.id).await?, asked.clone());
+        let (counted, request) = (self.admit_ending(&request.id).await?, request.clone());
         // Proxy the request in a separate task, which keeps running if the client disconnects. The outcome of
         // the transaction at the source is then always recorded in this cluster too.
-        tokio::spawn(async move { counted.0.end(version, asked).await }).await.unwrap_or(Err(UNAVAILABLE))
+        tokio::spawn(async move { counted.0.end(version, request).await }).await.unwrap_or(Err(UNAVAILABLE))
     }
 
     /// Proxies DescribeTransactions for one id. This cluster describes the id itself if the source cannot.
@@ -337,8 +343,9 @@ impl CoordinatorProxy {
         let link = self.route(CoordinatorKind::Transaction, id).await?;
         let mut call = link.call(CoordinatorKind::Transaction, id).await.map_err(|_| NotProxied::Here)?;
         let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![text(id).into()]);
-        let answer = call.ask(&request, i16::MAX).await.ok().and_then(|mut all| all.transaction_states.pop());
-        answer.filter(|state| call.check(state.error_code).is_ok()).ok_or(NotProxied::Here)
+        let response =
+            call.ask(&request, i16::MAX).await.ok().and_then(|mut all| all.transaction_states.pop());
+        response.filter(|state| call.check(state.error_code).is_ok()).ok_or(NotProxied::Here)
     }
 
     /// Returns the highest `transaction.version` to advertise: 1 while a mirror proxies transactions. At
@@ -351,11 +358,11 @@ impl CoordinatorProxy {
 }
 
 impl PartitionRelay for CoordinatorProxy {
-    fn add_partitions<'a>(&'a self, asked: &'a Add) -> Option<BoxFuture<'a, Option<i16>>> {
+    fn add_partitions<'a>(&'a self, request: &'a Add) -> Option<BoxFuture<'a, Option<i16>>> {
         let image = &self.node.view().image;
         (!image.mirrors.is_empty() || image.from_memory).then(|| {
             let added = async move {
-                super::proxied_response(self.add(i16::MAX, asked, None).await.map(|()| 0), |code| code)
+                super::proxied_response(self.add(i16::MAX, request, None).await.map(|()| 0), |code| code)
             };
             Box::pin(added) as BoxFuture<'a, Option<i16>>
         })
@@ -386,13 +393,13 @@ pub fn adoption(id: &str, producer: Producer) -> Adopt {
 pub async fn add_partitions(
     call: &mut Call<'_>,
     version: i16,
-    asked: &Add,
+    requested: &Add,
     topics: Vec<AddPartitionsToTxnTopic>,
 ) -> Result<(), NotProxied> {
     let request = AddPartitionsToTxnRequest::default()
-        .with_v3_and_below_transactional_id(text(&asked.id).into())
-        .with_v3_and_below_producer_id(asked.producer.id.into())
-        .with_v3_and_below_producer_epoch(asked.producer.epoch)
+        .with_v3_and_below_transactional_id(text(&requested.id).into())
+        .with_v3_and_below_producer_id(requested.producer.id.into())
+        .with_v3_and_below_producer_epoch(requested.producer.epoch)
         .with_v3_and_below_topics(topics);
     let topics = call.ask(&request, version.min(CLIENT_ADD)).await?.results_by_topic_v3_and_below;
     let codes =
@@ -419,18 +426,18 @@ impl CoordinatorLink {
             .with_producer_id(producer.id.into())
             .with_producer_epoch(producer.epoch)
             .with_group_id(text(group_id).into());
-        let answer = call.ask(&request, version).await?;
+        let response = call.ask(&request, version).await?;
         // Access to the mirror's own group is optional, so do not report that it is denied.
         if group_id.starts_with(OWN_IDS)
-            && answer.error_code == ResponseError::GroupAuthorizationFailed.code()
+            && response.error_code == ResponseError::GroupAuthorizationFailed.code()
         {
-            return Err(NotProxied::Failed(answer.error_code));
+            return Err(NotProxied::Failed(response.error_code));
         }
-        call.check(answer.error_code)
+        call.check(response.error_code)
     }
 
-    async fn end(&self, version: i16, mut asked: End) -> Result<Option<Producer>, NotProxied> {
-        let id = asked.id.clone();
+    async fn end(&self, version: i16, mut request: End) -> Result<Option<Producer>, NotProxied> {
+        let id = request.id.clone();
         let ending = self.lock_ending(&id)?;
         self.resolve_commit(&ending).await?;
         if let Some(here) = self.look_up(&id).await? {
@@ -438,29 +445,29 @@ impl CoordinatorLink {
             // apply this request to a later transaction. A commit normally makes that check after it is
             // recorded as in doubt, so that it is recorded even if the source is unreachable.
             let is_unknown = self.unknown_outcomes.lock().contains_key(id.as_str());
-            if here.usable_anchor().is_some() && (is_unknown || !asked.is_commit) {
+            if here.usable_anchor().is_some() && (is_unknown || !request.is_commit) {
                 self.follow_anchor(&id).await?;
-            } else if !asked.is_commit {
+            } else if !request.is_commit {
                 self.check_abort(&id, &here).await?;
             }
         }
-        if self.is_aborting(&id, asked.producer).await? {
-            self.abort_at_source(&ending, asked.producer, version).await?;
+        if self.is_aborting(&id, request.producer).await? {
+            self.abort_at_source(&ending, request.producer, version).await?;
         }
-        let here = self.look_up_settled(&id).await?.filter(|here| here.producer.id == asked.producer.id);
-        let is_open = here.as_ref().is_some_and(|here| self.is_open_at_source(here, asked.producer));
+        let here = self.look_up_settled(&id).await?.filter(|here| here.producer.id == request.producer.id);
+        let is_open = here.as_ref().is_some_and(|here| self.is_open_at_source(here, request.producer));
         // The local coordinator responds if the producer is fenced, or if the source knows nothing of the open
         // transaction. A request that looks like a retry is proxied, because it may instead end a transaction
         // that the producer began at the source.
-        let is_answered_here = |here: &Transaction| {
-            here.producer.epoch > asked.producer.epoch
-                || (here.producer == asked.producer && here.state == State::Ongoing)
+        let is_decided_here = |here: &Transaction| {
+            here.producer.epoch > request.producer.epoch
+                || (here.producer == request.producer && here.state == State::Ongoing)
         };
-        if !is_open && here.as_ref().is_some_and(is_answered_here) {
+        if !is_open && here.as_ref().is_some_and(is_decided_here) {
             return Err(NotProxied::Here);
         }
-        if is_open && asked.is_commit {
-            return self.commit(&ending, &asked).await;
+        if is_open && request.is_commit {
+            return self.commit(&ending, &request).await;
         }
         let transactions = &self.relay.coordinators.transactions;
         let is_still_open = transactions
@@ -469,27 +476,28 @@ impl CoordinatorLink {
             return Err(Error::ConcurrentTransactions.into());
         }
         let mut call = self.call(CoordinatorKind::Transaction, &id).await?;
-        let answer = call.ask(&probe(&id, asked.producer).with_committed(asked.is_commit), version).await?;
+        let response =
+            call.ask(&probe(&id, request.producer).with_committed(request.is_commit), version).await?;
         // If the source has no such producer or nothing to abort, the request can only be a local retry.
-        let has_nothing_to_end = answer.error_code == Error::InvalidProducerIdMapping.code()
-            || (!asked.is_commit && answer.error_code == Error::InvalidTxnState.code());
+        let has_nothing_to_end = response.error_code == Error::InvalidProducerIdMapping.code()
+            || (!request.is_commit && response.error_code == Error::InvalidTxnState.code());
         if has_nothing_to_end && !is_open && here.is_some() {
             return Err(NotProxied::Here);
         }
-        call.check(answer.error_code)?;
-        let next = Producer { id: answer.producer_id.0, epoch: answer.producer_epoch };
-        let next = Some(next).filter(|next| next.id >= 0 && *next != asked.producer);
+        call.check(response.error_code)?;
+        let next = Producer { id: response.producer_id.0, epoch: response.producer_epoch };
+        let next = Some(next).filter(|next| next.id >= 0 && *next != request.producer);
         if is_open {
-            asked.generation =
+            request.generation =
                 if next.is_some() { Generation::EpochPerTransaction } else { Generation::First };
-            asked.new_id = next.map_or(asked.new_id, |next| next.id);
+            request.new_id = next.map_or(request.new_id, |next| next.id);
             self.change(
                 &id,
-                Box::new(|here, token, now_ms, effects| here.end(&asked, token, now_ms, effects)),
+                Box::new(|here, token, now_ms, effects| here.end(&request, token, now_ms, effects)),
             )
             .await?;
         } else if let Some(next) = next {
-            let (last_epoch, is_committed) = (Some(asked.producer.epoch), Some(asked.is_commit));
+            let (last_epoch, is_committed) = (Some(request.producer.epoch), Some(request.is_commit));
             self.adopt(Adopt { last_epoch, is_committed, ..adoption(&id, next) }).await?;
         }
         Ok(next)

@@ -85,18 +85,18 @@ async fn read_final_offsets(mirror: &Mirror, round: i64) {
         sleep(CUTOVER_INTERVAL).await;
     }
     loop {
-        let mut unasked = BTreeMap::<i32, (Arc<FetchLink>, Vec<_>)>::new();
+        let mut pending = BTreeMap::<i32, (Arc<FetchLink>, Vec<_>)>::new();
         for slot in mirror.records.slots() {
             let status = slot.status.lock();
             if let Some(route) =
-                status.verified_route().filter(|_| status.asked_end.is_none_or(|(of, _)| of != round))
+                status.verified_route().filter(|_| status.final_end.is_none_or(|(of, _)| of != round))
             {
                 let (_, slots) =
-                    unasked.entry(route.link.broker).or_insert_with(|| (route.link.clone(), Vec::new()));
+                    pending.entry(route.link.broker).or_insert_with(|| (route.link.clone(), Vec::new()));
                 slots.push((slot.clone(), status.ticket, route.leader_epoch));
             }
         }
-        join_all(unasked.values().map(|(link, slots)| read_final_offsets_from_leader(link, slots, round)))
+        join_all(pending.values().map(|(link, slots)| read_final_offsets_from_leader(link, slots, round)))
             .await;
         sleep(CUTOVER_INTERVAL * 4).await;
     }
@@ -106,13 +106,13 @@ async fn read_final_offsets(mirror: &Mirror, round: i64) {
 /// stopped proxying requests there. Errors are ignored, because the caller retries and the mirror's fetch
 /// tasks report the cause.
 async fn read_final_offsets_from_leader(link: &FetchLink, slots: &[(Arc<Slot>, u64, i32)], round: i64) {
-    let asked: Vec<_> = slots.iter().map(|(slot, _, epoch)| (key_of(&slot.replica), *epoch)).collect();
+    let requested: Vec<_> = slots.iter().map(|(slot, _, epoch)| (key_of(&slot.replica), *epoch)).collect();
     let Ok(connection) = link.cluster.broker(link.broker).await else { return };
-    let Ok(ends) = list_offsets(&connection, &asked, LATEST).await else { return };
-    for ((slot, ticket, _), (key, _)) in slots.iter().zip(&asked) {
+    let Ok(ends) = list_offsets(&connection, &requested, LATEST).await else { return };
+    for ((slot, ticket, _), (key, _)) in slots.iter().zip(&requested) {
         let mut status = slot.status.lock();
         if let Some(Ok(end)) = ends.get(key).filter(|_| status.ticket == *ticket) {
-            status.asked_end = Some((round, *end));
+            status.final_end = Some((round, *end));
         }
     }
 }
@@ -133,7 +133,7 @@ pub async fn wait_for_source_end(
         let mut end = None;
         while replica.is_mirrored() {
             if end.is_none() {
-                end = ask_source_end(&mirror, replica).await;
+                end = fetch_source_end(&mirror, replica).await;
             }
             if end.is_some_and(|end| replica.high_watermark() >= end) {
                 break;
@@ -147,12 +147,12 @@ pub async fn wait_for_source_end(
 }
 
 /// Returns the source's end offset, or `None` if the partition is not following or the request fails.
-async fn ask_source_end(mirror: &Mirror, replica: &Partition) -> Option<i64> {
+async fn fetch_source_end(mirror: &Mirror, replica: &Partition) -> Option<i64> {
     let slot = mirror.records.slots.read().get(&replica.key()).cloned()?;
     let route = slot.status.lock().verified_route().cloned()?;
     let connection = route.link.cluster.broker(route.link.broker).await.ok()?;
-    let asked = [(key_of(replica), route.leader_epoch)];
-    let mut ends = list_offsets(&connection, &asked, LATEST).await.ok()?;
+    let requested = [(key_of(replica), route.leader_epoch)];
+    let mut ends = list_offsets(&connection, &requested, LATEST).await.ok()?;
     ends.remove(&key_of(replica))?.ok()
 }
 
@@ -169,9 +169,9 @@ pub(super) async fn list_offsets(
     let version = connection.version::<ListOffsetsRequest>(LIST_OFFSETS_VERSIONS.1)?;
     let mut topics = BTreeMap::<&str, Vec<_>>::new();
     for ((topic, index), epoch) in partitions {
-        let asked = ListOffsetsPartition::default().with_partition_index(*index).with_timestamp(at);
+        let requested = ListOffsetsPartition::default().with_partition_index(*index).with_timestamp(at);
         let epoch = if version >= LIST_OFFSETS_VERSIONS.0 { *epoch } else { -1 };
-        topics.entry(topic).or_default().push(asked.with_current_leader_epoch(epoch));
+        topics.entry(topic).or_default().push(requested.with_current_leader_epoch(epoch));
     }
     let topics = topics.into_iter().map(|(name, partitions)| {
         ListOffsetsTopic::default().with_name(topic_name(name)).with_partitions(partitions)
@@ -211,7 +211,7 @@ impl SourceWatcher {
             // Ignore failed requests to the source cluster, because it may have been shut down after the
             // cutover.
             if !led.is_empty()
-                && let Ok(found) = SourceTopics::ask(mirror, led.iter().copied()).await
+                && let Ok(found) = SourceTopics::fetch_metadata(mirror, led.iter().copied()).await
             {
                 let mut by_leader = BTreeMap::<i32, Vec<&Partition>>::new();
                 for replica in &led {
@@ -239,11 +239,11 @@ impl SourceWatcher {
         connection: &Connection,
         replicas: &[&Partition],
     ) -> milena_admin::Result<()> {
-        let asked: Vec<_> = replicas.iter().map(|replica| (key_of(replica), -1)).collect();
-        let ends = list_offsets(connection, &asked, LATEST).await?;
+        let requested: Vec<_> = replicas.iter().map(|replica| (key_of(replica), -1)).collect();
+        let ends = list_offsets(connection, &requested, LATEST).await?;
         let (mut request, mut grown) =
             (FetchRequest::default().with_max_bytes(WATCH_BYTES.1), HashMap::new());
-        for (replica, (key, _)) in replicas.iter().zip(asked) {
+        for (replica, (key, _)) in replicas.iter().zip(requested) {
             let Some(&Ok(end)) = ends.get(&key) else { continue };
             let cut_at = replica.cut_at().filter(|_| !self.was_in_step);
             let seen = self.seen.entry(replica.key()).or_insert_with(|| SourceWriteCheck::first(cut_at, end));

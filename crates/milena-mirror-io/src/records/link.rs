@@ -235,16 +235,16 @@ impl Fetcher {
             let requested_at = monotonic_ms();
             self.link.requested_at.store(requested_at, Ordering::Relaxed);
             let (pending, limit) = sent?;
-            let answer = pending.answer().await?;
+            let response = pending.answer().await?;
             self.link.requested_at.store(NEVER, Ordering::Relaxed);
             let now = monotonic_ms();
             if Session::uses_topic_names(version) && now - self.link.last_response_at() > MAX_RESPONSE_GAP_MS
             {
                 self.session.entries().for_each(|(_, entry)| entry.cursor.request_check());
             }
-            self.adapt_limits(&answer, limit, now - requested_at);
-            let throttled = duration(answer.throttle_time_ms.into());
-            let has_moved = self.handle_response(&connection, answer, &mut due).await?;
+            self.adapt_limits(&response, limit, now - requested_at);
+            let throttled = duration(response.throttle_time_ms.into());
+            let has_moved = self.handle_response(&connection, response, &mut due).await?;
             self.link.last_response_at.store(now, Ordering::Relaxed);
             let is_hasty = !has_moved && duration(now - requested_at) < IDLE_BACKOFF;
             pause = if is_hasty { throttled.max(IDLE_BACKOFF) } else { throttled };
@@ -267,8 +267,8 @@ impl Fetcher {
         Ok((connection.send(&request, version).await?, limit))
     }
 
-    fn adapt_limits(&mut self, answer: &FetchResponse, limit: usize, took_ms: i64) {
-        let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
+    fn adapt_limits(&mut self, response: &FetchResponse, limit: usize, took_ms: i64) {
+        let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
         let bytes: usize =
             partitions.filter_map(|partition| partition.records.as_ref()).map(Bytes::len).sum();
         self.mirror.records.throttle.took(bytes);
@@ -280,7 +280,7 @@ impl Fetcher {
         } else {
             self.rewritten = Vec::new();
         }
-        if bytes <= limit / 2 && answer.throttle_time_ms == 0 {
+        if bytes <= limit / 2 && response.throttle_time_ms == 0 {
             self.link.had_spare_capacity_at.store(monotonic_ms(), Ordering::Relaxed);
         }
     }
@@ -289,22 +289,22 @@ impl Fetcher {
     async fn handle_response(
         &mut self,
         connection: &Connection,
-        answer: FetchResponse,
+        response: FetchResponse,
         due: &mut Vec<PendingAppend>,
     ) -> milena_admin::Result<bool> {
-        self.session.on_response(&answer);
+        self.session.on_response(&response);
         let ends_session = [
             ResponseError::FetchSessionIdNotFound,
             ResponseError::InvalidFetchSessionEpoch,
             ResponseError::FetchSessionTopicIdError,
         ];
-        if let Some(error) = milena_admin::KafkaError::new(answer.error_code, None)
+        if let Some(error) = milena_admin::KafkaError::new(response.error_code, None)
             && !ends_session.into_iter().any(|code| error.is(code))
         {
             return Err(milena_admin::Error::Refused { what: "a fetch from the source".to_owned(), error });
         }
         let (mut has_moved, mut out_of_range) = (false, Vec::new());
-        for topic in answer.responses {
+        for topic in response.responses {
             let Some(mut key) = self.session.topic_of(&topic) else { continue };
             for data in topic.partitions {
                 key.1 = data.partition_index;
@@ -325,11 +325,11 @@ impl Fetcher {
 
     fn handle_partition(&mut self, key: &Key, data: PartitionData, due: &mut Vec<PendingAppend>) -> bool {
         let Some(Entry { slot, ticket, cursor, .. }) = self.session.entry(key) else { return false };
-        let (records, asked, log) =
+        let (records, requested, log) =
             (data.records.unwrap_or_default(), cursor.next_offset(), ReplicaLog(&slot.replica));
-        let answer =
+        let response =
             FetchedPartition { start: data.log_start_offset, end: data.high_watermark, records: &records };
-        let taken = match cursor.on_response(&answer, &log) {
+        let taken = match cursor.on_response(&response, &log) {
             Step::Stop(fault) => {
                 self.fail(key, fault);
                 return false;
@@ -385,7 +385,7 @@ impl Fetcher {
         if cursor.follows() {
             slot.replica.follow_log_start(data.log_start_offset);
         }
-        let has_moved = cursor.next_offset() != asked;
+        let has_moved = cursor.next_offset() != requested;
         if has_moved {
             self.session.note_moved(key);
         }
@@ -398,9 +398,10 @@ impl Fetcher {
         connection: &Connection,
         lacking: &[(Key, SourcePartition)],
     ) -> milena_admin::Result<()> {
-        let asked: Vec<_> = lacking.iter().map(|(key, place)| (key.clone(), place.leader_epoch)).collect();
-        let starts = list_offsets(connection, &asked, EARLIEST).await?;
-        let ends = list_offsets(connection, &asked, LATEST).await?;
+        let requested: Vec<_> =
+            lacking.iter().map(|(key, place)| (key.clone(), place.leader_epoch)).collect();
+        let starts = list_offsets(connection, &requested, EARLIEST).await?;
+        let ends = list_offsets(connection, &requested, LATEST).await?;
         for (key, _) in lacking {
             let range = starts.get(key).cloned().zip(ends.get(key).cloned());
             let range = range.map_or(Err(Fault::Missing), |(start, end)| Ok((start?, end?)));

@@ -399,13 +399,13 @@ async fn await_mirrored(
     deadline: Instant,
     _connection_guard: Arc<()>,
 ) -> Vec<(usize, Result<(Arc<Partition>, Produced), PartitionError>)> {
-    let answer = pending.answer().await;
+    let reply = pending.answer().await;
     let mirror = in_flight.0.clone();
     drop(in_flight);
     let mut outcomes = Vec::with_capacity(batches.len());
     for expected in &batches {
         let replica = &expected.batch.replica;
-        let outcome = match answer.as_ref().map(|answer| partition_response(answer, replica)) {
+        let outcome = match reply.as_ref().map(|reply| partition_response(reply, replica)) {
             Ok(Some(response)) => {
                 match milena_admin::KafkaError::new(response.error_code, response.error_message.as_deref()) {
                     None => expected.committed(response, deadline).await,
@@ -427,9 +427,9 @@ async fn await_mirrored(
 }
 
 fn partition_response<'a>(
-    answer: &'a ProduceResponse,
+    response: &'a ProduceResponse,
     replica: &Partition,
 ) -> Option<&'a PartitionProduceResponse> {
-    let topic = answer.responses.iter().find(|topic| topic.name.as_str() == &*replica.topic)?;
+    let topic = response.responses.iter().find(|topic| topic.name.as_str() == &*replica.topic)?;
     topic.partition_responses.iter().find(|partition| partition.index == replica.index)
 }

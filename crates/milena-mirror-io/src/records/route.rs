@@ -37,7 +37,7 @@ const METADATA_BACKOFF: Duration = Duration::from_millis(25);
 /// Assigns each mirrored partition to the fetch task of its leader at the source, until this task is dropped.
 pub(super) async fn route_slots(mirror: Arc<Mirror>) {
     let (records, mut plans) = (&mirror.records, mirror.plan_changes());
-    let (mut links, mut client, mut asked_all_at) = (Links::default(), mirror.plan().client.clone(), 0);
+    let (mut links, mut client, mut refreshed_all_at) = (Links::default(), mirror.plan().client.clone(), 0);
     loop {
         let (mut slots, plan) = (records.slots(), plans.borrow_and_update().clone());
         if plan.client != client {
@@ -49,14 +49,14 @@ pub(super) async fn route_slots(mirror: Arc<Mirror>) {
             }
         }
         let now = monotonic_ms();
-        let asks_all =
-            records.leaders_stale.swap(false, Ordering::AcqRel) || now >= asked_all_at + METADATA_MAX_AGE_MS;
-        if asks_all {
-            asked_all_at = now;
+        let refreshes_all = records.leaders_stale.swap(false, Ordering::AcqRel)
+            || now >= refreshed_all_at + METADATA_MAX_AGE_MS;
+        if refreshes_all {
+            refreshed_all_at = now;
         }
-        let mut next = asked_all_at + METADATA_MAX_AGE_MS;
+        let mut next = refreshed_all_at + METADATA_MAX_AGE_MS;
         slots.retain(|slot| match &*slot.status.lock() {
-            status if status.route.is_some() => asks_all,
+            status if status.route.is_some() => refreshes_all,
             status => {
                 next = next.min(status.retry_at);
                 status.retry_at <= now
@@ -85,7 +85,7 @@ struct Links {
 
 impl Links {
     async fn route(&mut self, mirror: &Arc<Mirror>, slots: &[Arc<Slot>]) {
-        let found = SourceTopics::ask(mirror, slots.iter().map(|slot| &*slot.replica)).await;
+        let found = SourceTopics::fetch_metadata(mirror, slots.iter().map(|slot| &*slot.replica)).await;
         let view = mirror.node.view();
         for slot in slots {
             let place = match &found {
@@ -150,7 +150,7 @@ pub(super) struct SourceTopics {
 
 impl SourceTopics {
     /// Fetches the metadata for the topics of these replicas.
-    pub async fn ask(
+    pub async fn fetch_metadata(
         mirror: &Mirror,
         replicas: impl Iterator<Item = &Partition>,
     ) -> Result<SourceTopics, Fault> {
@@ -160,14 +160,14 @@ impl SourceTopics {
         // Connect before starting the Metadata timeout. Otherwise two unresponsive source addresses would use
         // up the timeout on every attempt, and a working address would never be tried.
         cluster.any_broker().await.map_err(|error| fault_of(&error))?;
-        let Ok(answer) = timeout(METADATA_TIMEOUT, cluster.metadata(&Topics::Named(&names))).await else {
+        let Ok(response) = timeout(METADATA_TIMEOUT, cluster.metadata(&Topics::Named(&names))).await else {
             cluster.disconnect_any_broker();
             return Err(Fault::Unreachable(format!(
                 "the source did not respond to a Metadata request within {} s",
                 METADATA_TIMEOUT.as_secs()
             )));
         };
-        let MetadataResponse { cluster_id, topics, .. } = answer.map_err(|error| fault_of(&error))?;
+        let MetadataResponse { cluster_id, topics, .. } = response.map_err(|error| fault_of(&error))?;
         let topics = topics.into_iter().filter_map(|mut topic| {
             topic.partitions.sort_by_key(|partition| partition.partition_index);
             Some((topic.name.as_ref()?.to_string(), topic))

@@ -146,8 +146,8 @@ impl Session {
     }
 
     /// Updates the session id and epoch from a response.
-    pub fn on_response(&mut self, answer: &FetchResponse) {
-        self.id = if answer.error_code == 0 { answer.session_id } else { 0 };
+    pub fn on_response(&mut self, response: &FetchResponse) {
+        self.id = if response.error_code == 0 { response.session_id } else { 0 };
         self.epoch = if self.id == 0 { 0 } else { self.epoch.checked_add(1).unwrap_or(1) };
     }
 

@@ -76,7 +76,7 @@ pub(super) struct Status {
     pub of_others: Option<(i64, i64)>,
     /// The number of a cutover attempt, and the source's final log end offset in that attempt. The offset is
     /// read after proxying of writes to the source has stopped.
-    pub asked_end: Option<(i64, i64)>,
+    pub final_end: Option<(i64, i64)>,
     /// The number of a cutover attempt, and the offset up to which the attempt has checked the log. All
     /// transactions that are open below that offset can stay open across the cutover.
     pub checked_end: Option<(i64, i64)>,
@@ -102,7 +102,7 @@ impl Slot {
             undecided: None,
             proxied: Vec::new(),
             of_others: None,
-            asked_end: None,
+            final_end: None,
             checked_end: None,
         };
         Slot { leader_epoch: replica.state().leader_epoch, replica, status: Mutex::new(status) }
@@ -188,7 +188,7 @@ impl Status {
     /// Records that the log must be compared with the source's again.
     pub fn note_unverified(&mut self) {
         self.unverified_since.get_or_insert_with(monotonic_ms);
-        self.asked_end = None;
+        self.final_end = None;
     }
 
     /// Returns the route to the partition's leader at the source, if the local log is verified as a prefix of

@@ -65,7 +65,7 @@ pub(super) async fn supervise_slots(mirror: Arc<Mirror>) {
         mirror,
         returning_since: None,
         held: Vec::new(),
-        shown: BTreeSet::new(),
+        exported: BTreeSet::new(),
         logged: BTreeSet::new(),
     };
     loop {
@@ -91,7 +91,7 @@ struct Supervisor {
     returning_since: Option<i64>,
     held: Vec<Arc<Partition>>,
     /// Topics that currently have metrics.
-    shown: BTreeSet<Arc<str>>,
+    exported: BTreeSet<Arc<str>>,
     /// Reasons of the mirror's current problems, which have already been logged.
     logged: BTreeSet<String>,
 }
@@ -244,12 +244,12 @@ impl Supervisor {
 
     fn update_metrics(&mut self, topics: &BTreeMap<Arc<str>, (Lag, i64)>) {
         let (metrics, name) = (&self.mirror.node.metrics.mirrors, &self.mirror.name);
-        self.shown
+        self.exported
             .iter()
             .filter(|topic| !topics.contains_key(*topic))
             .for_each(|topic| metrics.hide(name, topic));
         topics.iter().for_each(|(topic, (lag, stopped))| metrics.show(name, topic, *lag, *stopped));
-        self.shown = topics.keys().cloned().collect();
+        self.exported = topics.keys().cloned().collect();
     }
 }
 
@@ -294,10 +294,14 @@ fn note_undecided(replica: &Partition, status: &mut Status, now: i64) {
 }
 
 fn readiness(slot: &Slot, status: &Status, plan: &MirrorPlan, now: i64) -> Readiness {
-    let asked = status.asked_end.filter(|(round, _)| plan.phase == Phase::Holding && *round == plan.round);
-    let Some(((_, asked), fetched)) = asked.zip(status.lag.source_end()) else { return Readiness::Waits };
+    let requested =
+        status.final_end.filter(|(round, _)| plan.phase == Phase::Holding && *round == plan.round);
+    let Some(((_, requested), fetched)) = requested.zip(status.lag.source_end()) else {
+        return Readiness::Waits;
+    };
     let checked = status.checked_end.filter(|(round, _)| *round == plan.round);
     let stable = checked.map_or(-1, |(_, end)| end.min(slot.replica.high_watermark()));
     let of_others = status.of_others.map(|(end, at)| (end, now - at));
-    EndOffsets { asked, fetched, log: slot.replica.reader().log_end_offset(), stable, of_others }.readiness()
+    EndOffsets { asked: requested, fetched, log: slot.replica.reader().log_end_offset(), stable, of_others }
+        .readiness()
 }

@@ -115,12 +115,13 @@ impl Claimer {
                 } else {
                     Some(ClaimOutcome::Differs)
                 };
-                let shown_epoch = topic.partition(key.partition).map(|shown| shown.partition_epoch);
+                let published_epoch =
+                    topic.partition(key.partition).map(|published| published.partition_epoch);
                 match outcome {
                     // Only the leader reports a result. It also waits until its replica and the metadata
                     // image have the same partition epoch, because the decision to take over the topic
                     // (`is_allowed`) was based on that image.
-                    _ if !replica.is_leader() || shown_epoch != Some(state.partition_epoch) => {}
+                    _ if !replica.is_leader() || published_epoch != Some(state.partition_epoch) => {}
                     Some(outcome) => {
                         outcomes.push((
                             ComparedPartition(key.topic_id, key.partition, state.partition_epoch),

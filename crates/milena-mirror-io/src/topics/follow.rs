@@ -254,9 +254,9 @@ impl Follower {
         let mut fates = Vec::new();
         for some in unlisted.chunks(TOPICS_PER_REQUEST) {
             let request = requests::metadata_of(some.iter().map(|topic| &*topic.name), false);
-            let answers = pass.source.ask_all(&request, i16::MAX).await?;
-            let answers: Vec<_> = answers.into_iter().map(|(_, answer)| answer.ok()).collect();
-            fates.extend(some.iter().map(|topic| (*topic, source_topic_state(topic, &answers))));
+            let responses = pass.source.ask_all(&request, i16::MAX).await?;
+            let responses: Vec<_> = responses.into_iter().map(|(_, response)| response.ok()).collect();
+            fates.extend(some.iter().map(|topic| (*topic, source_topic_state(topic, &responses))));
         }
         let by_id: Vec<_> = fates.iter().map(|(topic, fate)| (topic.id, *fate)).collect();
         let due = self.deletions.decide(&by_id, pass.listing, self.begun.elapsed());

@@ -130,8 +130,8 @@ impl<'a> Log<'a> {
         let topic =
             ListOffsetsTopic::default().with_name(topic_name(place.topic)).with_partitions(vec![partition]);
         let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
-        let answer = only(only(self.ask(&request, LIST_OFFSETS_VERSION).await?.topics)?.partitions)?;
-        check(answer.error_code, None, place.topic).map(|()| answer.offset)
+        let response = only(only(self.ask(&request, LIST_OFFSETS_VERSION).await?.topics)?.partitions)?;
+        check(response.error_code, None, place.topic).map(|()| response.offset)
     }
 
     async fn read_once(self, offsets: Range<i64>) -> Result<Bytes> {
@@ -161,8 +161,8 @@ impl<'a> Log<'a> {
             .await;
             response = self.ask(&request, FETCH_VERSION).await?;
         }
-        let answer = only(only(response.responses)?.partitions)?;
-        check(answer.error_code, None, place.topic).map(|()| answer.records.unwrap_or_default())
+        let reply = only(only(response.responses)?.partitions)?;
+        check(reply.error_code, None, place.topic).map(|()| reply.records.unwrap_or_default())
     }
 
     /// Passes the batches that contain these offsets to `show`, in order. Deleted offsets are skipped.

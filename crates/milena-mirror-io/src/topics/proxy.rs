@@ -192,14 +192,14 @@ impl TopicProxy {
     /// Returns the source's error, or `REQUEST_TIMED_OUT`.
     pub async fn create(
         &self,
-        asked: &CreatableTopic,
+        requested: &CreatableTopic,
         validate_only: bool,
     ) -> Result<Option<Arc<Topic>>, Refusal> {
-        let (mut topic, listing) = (asked.clone(), self.listing().await?);
+        let (mut topic, listing) = (requested.clone(), self.listing().await?);
         // Local broker ids are meaningless at the source, so an assignment is reduced to its partition and
         // replica counts.
-        if let Some(first) = asked.assignments.first() {
-            topic.num_partitions = i32::try_from(asked.assignments.len()).unwrap_or(i32::MAX);
+        if let Some(first) = requested.assignments.first() {
+            topic.num_partitions = i32::try_from(requested.assignments.len()).unwrap_or(i32::MAX);
             topic.replication_factor = i16::try_from(first.broker_ids.len()).unwrap_or(i16::MAX);
             topic.assignments.clear();
         }
@@ -275,10 +275,9 @@ impl TopicProxy {
             };
             let response =
                 controller.ask(&request.with_timeout_ms(requests::change_timeout_ms()), i16::MAX).await;
-            let answer = response.and_then(|response| only(response.responses)).map_err(client_error)?;
-            if answer.error_code != ResponseError::UnknownTopicOrPartition.code() {
-                check(answer.error_code, answer.error_message.as_deref(), &self.name)
-                    .map_err(client_error)?;
+            let reply = response.and_then(|response| only(response.responses)).map_err(client_error)?;
+            if reply.error_code != ResponseError::UnknownTopicOrPartition.code() {
+                check(reply.error_code, reply.error_message.as_deref(), &self.name).map_err(client_error)?;
             }
             // Wait until the source stops listing the topic before deleting it locally. Otherwise the mirror
             // would re-create the local topic.
@@ -311,9 +310,9 @@ impl TopicProxy {
             .with_topics(vec![topic])
             .with_timeout_ms(requests::change_timeout_ms());
         let response = self.source.ask(place.leader, &request, i16::MAX).await;
-        let answer =
+        let reply =
             response.and_then(|response| only(only(response.topics)?.partitions)).map_err(client_error)?;
-        check(answer.error_code, None, &self.name).map(|()| answer.low_watermark).map_err(client_error)
+        check(reply.error_code, None, &self.name).map(|()| reply.low_watermark).map_err(client_error)
     }
 
     /// Proxies a config change, and returns the changes made. `changes` computes them from the topic's

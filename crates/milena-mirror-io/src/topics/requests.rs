@@ -51,8 +51,8 @@ pub fn is_transient(error: &Error) -> bool {
 }
 
 /// Returns the single result of a request for one resource.
-pub fn only<T>(answers: impl IntoIterator<Item = T>) -> Result<T> {
-    answers.into_iter().next().ok_or_else(|| Error::Missing("response from the source".to_owned()))
+pub fn only<T>(responses: impl IntoIterator<Item = T>) -> Result<T> {
+    responses.into_iter().next().ok_or_else(|| Error::Missing("response from the source".to_owned()))
 }
 
 /// Lists all topics that the mirror's principal may describe.
@@ -106,8 +106,8 @@ pub async fn configs_of(source: &Cluster, name: &str) -> Result<SourceConfigs> {
 /// Returns whether the source is a Milena cluster that syncs the topic with this cluster. Mirroring it would
 /// create a loop.
 pub async fn mirrors_this_cluster(source: &Cluster, name: &str, our_id: &str) -> Result<bool> {
-    let told = describe_configs(source, &[name], Some(PEER_SETTING)).await?;
-    let mut peers = told.values().flatten().filter_map(|settings| settings.0.get(PEER_SETTING));
+    let response = describe_configs(source, &[name], Some(PEER_SETTING)).await?;
+    let mut peers = response.values().flatten().filter_map(|settings| settings.0.get(PEER_SETTING));
     Ok(peers.any(|peer| peer.value.contains(our_id)))
 }
 
@@ -133,8 +133,8 @@ pub async fn alter_configs(
         let request = IncrementalAlterConfigsRequest::default()
             .with_resources(vec![resource])
             .with_validate_only(validate_only);
-        let answer = only(controller.ask(&request, i16::MAX).await?.responses)?;
-        return check(answer.error_code, answer.error_message.as_deref(), name);
+        let response = only(controller.ask(&request, i16::MAX).await?.responses)?;
+        return check(response.error_code, response.error_message.as_deref(), name);
     }
     // Before Kafka 2.3 there is only AlterConfigs, which resets every config that the request omits.
     let mut all: ConfigChanges =
@@ -151,8 +151,8 @@ pub async fn alter_configs(
         .with_configs(all.iter().filter_map(set).collect());
     let request =
         AlterConfigsRequest::default().with_resources(vec![resource]).with_validate_only(validate_only);
-    let answer = only(controller.ask(&request, i16::MAX).await?.responses)?;
-    check(answer.error_code, answer.error_message.as_deref(), name)
+    let response = only(controller.ask(&request, i16::MAX).await?.responses)?;
+    check(response.error_code, response.error_message.as_deref(), name)
 }
 
 /// Creates a topic.
@@ -161,8 +161,8 @@ pub async fn create_topic(source: &Cluster, topic: CreatableTopic, validate_only
         .with_topics(vec![topic])
         .with_timeout_ms(change_timeout_ms())
         .with_validate_only(validate_only);
-    let answer = only(source.ask_controller(&request, i16::MAX).await?.topics)?;
-    check(answer.error_code, answer.error_message.as_deref(), &answer.name)
+    let response = only(source.ask_controller(&request, i16::MAX).await?.topics)?;
+    check(response.error_code, response.error_message.as_deref(), &response.name)
 }
 
 /// Increases a topic's partition count.
@@ -173,6 +173,6 @@ pub async fn grow_topic(source: &Cluster, name: &str, count: i32, validate_only:
         .with_topics(vec![topic])
         .with_timeout_ms(change_timeout_ms())
         .with_validate_only(validate_only);
-    let answer = only(source.ask_controller(&request, i16::MAX).await?.results)?;
-    check(answer.error_code, answer.error_message.as_deref(), name)
+    let response = only(source.ask_controller(&request, i16::MAX).await?.results)?;
+    check(response.error_code, response.error_message.as_deref(), name)
 }

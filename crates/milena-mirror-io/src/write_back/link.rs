@@ -75,7 +75,7 @@ struct Job {
     index: i32,
     batches: Vec<Bytes>,
     /// The offset of each acknowledged batch.
-    answer: oneshot::Sender<Vec<Result<i64>>>,
+    reply: oneshot::Sender<Vec<Result<i64>>>,
 }
 
 impl WriteBackLink {
@@ -105,7 +105,7 @@ impl WriteBackLink {
     /// Returns whether the source cluster has its own mirror that syncs `topic` with this cluster. Writing
     /// records back would then create a loop.
     pub async fn is_loop(&self, source: &Cluster, topic: &str) -> Result<bool> {
-        let answer = {
+        let response = {
             let mut loops = self.loops.lock();
             let known = loops.entry(topic.to_owned()).or_insert_with(|| (Instant::now(), Arc::default()));
             if known.1.initialized() && known.0.elapsed() > METADATA_CACHE_TIME * 10 {
@@ -114,7 +114,7 @@ impl WriteBackLink {
             known.1.clone()
         };
         let our_id = self.mirror.node.view().image.cluster_id.clone();
-        answer.get_or_try_init(|| requests::mirrors_this_cluster(source, topic, &our_id)).await.copied()
+        response.get_or_try_init(|| requests::mirrors_this_cluster(source, topic, &our_id)).await.copied()
     }
 
     /// Produces batches in order, and returns the offset of each.
@@ -134,15 +134,15 @@ impl WriteBackLink {
         batches: Vec<Bytes>,
         delivery: Delivery,
     ) -> Vec<Result<i64>> {
-        let (answer, answered) = oneshot::channel();
-        let job = Job { topic: place.topic.to_owned(), index: place.index, batches, answer };
+        let (reply, receiver) = oneshot::channel();
+        let job = Job { topic: place.topic.to_owned(), index: place.index, batches, reply };
         let start = || {
             let (queue, jobs) = mpsc::unbounded_channel();
             tokio::spawn(send_jobs(self.mirror.clone(), place.leader, delivery, jobs));
             queue
         };
         let _ = self.queues.lock().entry((place.leader, delivery)).or_insert_with(start).send(job);
-        answered.await.unwrap_or_else(|_| vec![Err(no_response())])
+        receiver.await.unwrap_or_else(|_| vec![Err(no_response())])
     }
 }
 
@@ -167,11 +167,11 @@ pub fn produce_request<'a>(batches: impl Iterator<Item = (&'a str, i32, &'a Byte
 
 /// Returns the offset that the source assigned to a partition's batch.
 pub fn offset_in(response: &ProduceResponse, topic: &str, index: i32) -> Result<i64> {
-    let topics = response.responses.iter().filter(|answer| *answer.name.0 == *topic);
-    let answer = topics.flat_map(|topic| &topic.partition_responses).find(|answer| answer.index == index);
-    let answer = answer.ok_or_else(no_response)?;
-    check(answer.error_code, answer.error_message.as_deref(), "the source rejected a batch")
-        .map(|()| answer.base_offset)
+    let topics = response.responses.iter().filter(|reply| *reply.name.0 == *topic);
+    let reply = topics.flat_map(|topic| &topic.partition_responses).find(|reply| reply.index == index);
+    let reply = reply.ok_or_else(no_response)?;
+    check(reply.error_code, reply.error_message.as_deref(), "the source rejected a batch")
+        .map(|()| reply.base_offset)
 }
 
 async fn send_jobs(
@@ -192,16 +192,16 @@ async fn send_jobs(
         }
         // Drop the batches whose write-back task has stopped. The partition may already have a new task,
         // whose batches would otherwise share a Produce request with the old task's.
-        jobs.retain(|job| !job.answer.is_closed());
+        jobs.retain(|job| !job.reply.is_closed());
         let responses = match delivery {
             Delivery::Sequenced => send_round(&mirror, broker, &jobs).await,
             Delivery::Chained => vec![send_chains(&mirror, broker, &mut chain_connection, &jobs).await],
         };
-        for Job { topic, index, batches, answer } in jobs {
+        for Job { topic, index, batches, reply } in jobs {
             let offset = |response: &Result<ProduceResponse>| {
                 offset_in(response.as_ref().map_err(Clone::clone)?, &topic, index)
             };
-            let _ = answer.send(responses.iter().take(batches.len()).map(offset).collect());
+            let _ = reply.send(responses.iter().take(batches.len()).map(offset).collect());
         }
     }
 }
@@ -219,8 +219,8 @@ async fn send_round(mirror: &Mirror, broker: i32, jobs: &[Job]) -> Vec<Result<Pr
             jobs.iter().filter_map(|job| Some((&*job.topic, job.index, job.batches.get(turn)?))),
         ));
     }
-    let asked: Vec<_> = requests.iter().map(|request| connection.ask(request, PRODUCE_VERSION)).collect();
-    join_all(asked).await
+    let pending: Vec<_> = requests.iter().map(|request| connection.ask(request, PRODUCE_VERSION)).collect();
+    join_all(pending).await
 }
 
 /// Sends each partition's batches in a series of Produce requests, of which only the last is acknowledged.

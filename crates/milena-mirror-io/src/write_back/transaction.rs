@@ -69,11 +69,11 @@ impl Aborter {
             .with_transactional_id(Some(id.clone()))
             .with_transaction_timeout_ms(TRANSACTION_TIMEOUT_MS);
         loop {
-            let answer = source.ask(coordinator, &request, CLASSIC_VERSION).await?;
-            if !is_busy(answer.error_code, &mut attempts).await {
-                check(answer.error_code, None, &what)?;
+            let response = source.ask(coordinator, &request, CLASSIC_VERSION).await?;
+            if !is_busy(response.error_code, &mut attempts).await {
+                check(response.error_code, None, &what)?;
                 let producer =
-                    Producer { id: answer.producer_id.0, epoch: answer.producer_epoch, sequence: 0 };
+                    Producer { id: response.producer_id.0, epoch: response.producer_epoch, sequence: 0 };
                 return Ok(Aborter { id, coordinator, producer });
             }
         }

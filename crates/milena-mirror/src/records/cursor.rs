@@ -129,11 +129,11 @@ impl Cursor {
 
     /// Handles the response to a fetch at [`Cursor::next_offset`]. The caller must have applied the previous
     /// [`Step`] to the local log.
-    pub fn on_response(&mut self, answer: &FetchedPartition<'_>, log: &dyn LocalLog) -> Step {
-        self.source_start = self.source_start.max(answer.start);
+    pub fn on_response(&mut self, response: &FetchedPartition<'_>, log: &dyn LocalLog) -> Step {
+        self.source_start = self.source_start.max(response.start);
         let step = match self.check {
-            Some(check) => self.continue_check(check, answer, log),
-            None => self.continue_following(answer, log),
+            Some(check) => self.continue_check(check, response, log),
+            None => self.continue_following(response, log),
         };
         step.unwrap_or_else(Step::Stop)
     }
@@ -178,11 +178,11 @@ impl Cursor {
     fn continue_check(
         &mut self,
         mut check: Check,
-        answer: &FetchedPartition<'_>,
+        response: &FetchedPartition<'_>,
         log: &dyn LocalLog,
     ) -> Result<Step, Fault> {
         let (end, mut compared) = (log.end(), 0);
-        for batch in whole_batches(answer.records) {
+        for batch in whole_batches(response.records) {
             let batch = batch.map_err(|error| unreadable(self.next, &error))?;
             let header = &batch.header;
             // Stop comparing at the first batch beyond the local log. If the local log is empty, a batch that
@@ -207,7 +207,7 @@ impl Cursor {
         self.check = Some(check);
         // Wait if the source seems to end before the local log. After an election at the source, the new
         // leader's high watermark may lag briefly.
-        if self.next < end || answer.end < end {
+        if self.next < end || response.end < end {
             return Ok(Step::Nothing);
         }
         if !check.found_same {
@@ -222,16 +222,16 @@ impl Cursor {
         }
         (self.next, self.check, self.loss) = (end, None, None);
         (self.needs_check, self.has_stored) = (false, false);
-        self.take(answer.records, compared)
+        self.take(response.records, compared)
     }
 
     fn continue_following(
         &mut self,
-        answer: &FetchedPartition<'_>,
+        response: &FetchedPartition<'_>,
         log: &dyn LocalLog,
     ) -> Result<Step, Fault> {
-        let mut has_break = answer.end < self.next || log.end() != self.next;
-        if let Some(Ok(Batch { header, .. })) = whole_batches(answer.records).next() {
+        let mut has_break = response.end < self.next || log.end() != self.next;
+        if let Some(Ok(Batch { header, .. })) = whole_batches(response.records).next() {
             // Detect a leader change at the source from the leader epoch in its batches. Old Kafka versions
             // do not check the leader epoch of a fetch, so they return no error after a leader change.
             let before = self.source_epoch.replace(header.partition_leader_epoch);
@@ -243,7 +243,7 @@ impl Cursor {
             self.check_last_batch(log);
             return Ok(Step::Nothing);
         }
-        self.take(answer.records, 0)
+        self.take(response.records, 0)
     }
 
     /// Selects the complete batches of a fetch response, from byte `position` onward, to be appended to the

@@ -49,17 +49,20 @@ impl SourceTopicState {
 /// Returns a topic's state, given one response per source broker. `None` stands for a broker that did not
 /// respond.
 #[must_use]
-pub fn source_topic_state(topic: &Topic, answers: &[Option<MetadataResponse>]) -> SourceTopicState {
-    let fates: Vec<SourceTopicState> = answers
+pub fn source_topic_state(topic: &Topic, responses: &[Option<MetadataResponse>]) -> SourceTopicState {
+    let fates: Vec<SourceTopicState> = responses
         .iter()
-        .map(|answer| answer.as_ref().map_or(SourceTopicState::Unclear, |it| state_in_response(topic, it)))
+        .map(|response| {
+            response.as_ref().map_or(SourceTopicState::Unclear, |it| state_in_response(topic, it))
+        })
         .collect();
     // Conclude that a topic was deleted only if all source brokers were queried, judging by the broker list
     // in each response. A broker that was left out may be the only one with current metadata.
-    let are_all_asked = answers.iter().flatten().all(|answer| answer.brokers.len() == answers.len());
+    let were_all_queried =
+        responses.iter().flatten().all(|response| response.brokers.len() == responses.len());
     match () {
         () if fates.contains(&SourceTopicState::Hidden) => SourceTopicState::Hidden,
-        () if fates.is_empty() || fates.contains(&SourceTopicState::Unclear) || !are_all_asked => {
+        () if fates.is_empty() || fates.contains(&SourceTopicState::Unclear) || !were_all_queried => {
             SourceTopicState::Unclear
         }
         () if fates.contains(&SourceTopicState::MadeAnew) => SourceTopicState::MadeAnew,
@@ -67,12 +70,12 @@ pub fn source_topic_state(topic: &Topic, answers: &[Option<MetadataResponse>]) -
     }
 }
 
-fn state_in_response(topic: &Topic, answer: &MetadataResponse) -> SourceTopicState {
+fn state_in_response(topic: &Topic, response: &MetadataResponse) -> SourceTopicState {
     let Some(origin) = &topic.origin else { return SourceTopicState::Unclear };
     let is_same_cluster =
-        !origin.cluster.is_empty() && answer.cluster_id.as_deref() == Some(&*origin.cluster);
-    let named = answer.topics.iter().find(|it| it.name.as_ref().is_some_and(|name| *name.0 == *topic.name));
-    let Some(named) = named.filter(|_| is_same_cluster && answer.controller_id.0 >= 0) else {
+        !origin.cluster.is_empty() && response.cluster_id.as_deref() == Some(&*origin.cluster);
+    let named = response.topics.iter().find(|it| it.name.as_ref().is_some_and(|name| *name.0 == *topic.name));
+    let Some(named) = named.filter(|_| is_same_cluster && response.controller_id.0 >= 0) else {
         return SourceTopicState::Unclear;
     };
     match ResponseError::try_from_code(named.error_code) {

@@ -59,8 +59,13 @@ fn topic(name: &str, id: Uuid, partitions: usize, mirrored: Option<Mirrored>) ->
 /// Topic id and partition count, by topic name.
 type Topics = BTreeMap<&'static str, (u128, usize)>;
 
-/// Returns the Metadata response of one of three brokers, for all topics or only for `asked`.
-fn answer(cluster: &str, topics: &Topics, hidden: Option<&str>, asked: Option<&str>) -> MetadataResponse {
+/// Returns the Metadata response of one of three brokers, for all topics or only for `requested`.
+fn metadata_response(
+    cluster: &str,
+    topics: &Topics,
+    hidden: Option<&str>,
+    requested: Option<&str>,
+) -> MetadataResponse {
     let named =
         |name: &str| MetadataResponseTopic::default().with_name(Some(StrBytes::from(name.to_owned()).into()));
     let described = |name: &str| match topics.get(name) {
@@ -75,7 +80,7 @@ fn answer(cluster: &str, topics: &Topics, hidden: Option<&str>, asked: Option<&s
                 .with_partitions((0..).take(*count).map(partition).collect())
         }
     };
-    let topics = match asked {
+    let topics = match requested {
         Some(name) => vec![described(name)],
         None => topics.keys().filter(|name| hidden != Some(**name)).map(|name| described(name)).collect(),
     };
@@ -112,11 +117,11 @@ fn topics_converge_and_existing_source_topics_are_never_deleted() {
             let plan = plan(if fault() { &["!a"] } else { &["*"] });
             let (hidden, is_other, is_silent) =
                 (fault().then_some("b"), fault() && !image.topics.is_empty(), fault());
-            let ask = |broker: usize, name: Option<&str>| match is_other {
-                true => answer("other", &Topics::new(), None, name),
-                false => answer("source", &history[known[broker]], hidden, name),
+            let query = |broker: usize, name: Option<&str>| match is_other {
+                true => metadata_response("other", &Topics::new(), None, name),
+                false => metadata_response("source", &history[known[broker]], hidden, name),
             };
-            let (listing, before) = (Listing::of(&ask(random.random_range(0..3), None)), image.clone());
+            let (listing, before) = (Listing::of(&query(random.random_range(0..3), None)), image.clone());
             let mut fates = Vec::new();
             for difference in compare(&plan, &before, &listing).unwrap_or_default() {
                 let id = before.topic(difference.name()).map_or(Uuid::from_u128(random.random()), |it| it.id);
@@ -126,9 +131,9 @@ fn topics_converge_and_existing_source_topics_are_never_deleted() {
                         image.put_topic(topic(difference.name(), id, there.leaders.len(), mirrored));
                     }
                     Difference::Unlisted(here) => {
-                        let answers =
-                            [0, 1, 2].map(|it| (it > 0 || !is_silent).then(|| ask(it, Some(&here.name))));
-                        fates.push((id, source_topic_state(here, &answers)));
+                        let responses =
+                            [0, 1, 2].map(|it| (it > 0 || !is_silent).then(|| query(it, Some(&here.name))));
+                        fates.push((id, source_topic_state(here, &responses)));
                     }
                     _ => {}
                 }
@@ -150,7 +155,7 @@ fn topics_converge_and_existing_source_topics_are_never_deleted() {
 
 #[test]
 fn only_this_mirrors_topics_of_this_source_can_be_unlisted() {
-    let listing = Listing::of(&answer("source", &[("a", (1, 1))].into(), None, None));
+    let listing = Listing::of(&metadata_response("source", &[("a", (1, 1))].into(), None, None));
     let (plan, mut image) = (plan(&["*"]), ClusterImage::default());
     image.put_topic(topic(
         "a",
@@ -165,8 +170,8 @@ fn only_this_mirrors_topics_of_this_source_can_be_unlisted() {
     let applied_again = MirrorPlan { uid: "2".into(), ..plan.clone() };
     assert_eq!(compare(&applied_again, &image, &empty), Ok(Vec::new()));
     assert!(matches!(compare(&applied_again, &image, &listing).unwrap()[..], [Difference::Unclaimed(..)]));
-    let anew = Listing { cluster: "other".into(), ..empty };
-    assert_eq!(compare(&plan, &image, &anew).unwrap_err().reason, "SourceMadeAnew");
+    let recreated = Listing { cluster: "other".into(), ..empty };
+    assert_eq!(compare(&plan, &image, &recreated).unwrap_err().reason, "SourceMadeAnew");
     image.cluster_id = "source".into();
     assert_eq!(compare(&plan, &image, &listing).unwrap_err().reason, "SourceIsThisCluster");
 }
@@ -212,7 +217,7 @@ fn claim_is_refused_if_following_would_empty_a_local_log() {
 
 #[test]
 fn cut_over_topic_is_claimed_only_by_another_mirror_on_request() {
-    let listing = Listing::of(&answer("source", &[("a", (1, 1))].into(), None, None));
+    let listing = Listing::of(&metadata_response("source", &[("a", (1, 1))].into(), None, None));
     let (first, mut image) = (plan(&["*"]), ClusterImage::default());
     let mirrored = listing.mirrored(&first, listing.topic("a").unwrap());
     image.put_topic(Arc::new(served_here(&topic("a", Uuid::from_u128(1), 1, Some(mirrored)))));

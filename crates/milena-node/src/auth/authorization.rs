@@ -36,7 +36,7 @@ pub struct Authorizer {
     /// The current authorization config, or `None` while authorization is disabled.
     access: ArcSwapOption<AuthorizationConfig>,
     kubernetes: ArcSwapOption<RbacAuthorizer>,
-    trail: Arc<AuditLog>,
+    audit_log: Arc<AuditLog>,
 }
 
 /// A snapshot of the authorization config.
@@ -64,7 +64,7 @@ struct ClientPermissions {
     access: Arc<AuthorizationConfig>,
     principal: Arc<Principal>,
     address: SocketAddr,
-    trail: Arc<AuditLog>,
+    audit_log: Arc<AuditLog>,
     rules: UserAcls,
     is_super: bool,
     granted: Option<Arc<RbacGrants>>,
@@ -90,10 +90,10 @@ pub fn unauthorized(kind: AclResourceType) -> Refusal {
 }
 
 impl Authorizer {
-    /// Creates an authorizer that records denials in `trail`. It allows everything until authorization is
+    /// Creates an authorizer that records denials in `audit_log`. It allows everything until authorization is
     /// configured.
-    pub fn new(trail: Arc<AuditLog>) -> Authorizer {
-        Authorizer { trail, ..Authorizer::default() }
+    pub fn new(audit_log: Arc<AuditLog>) -> Authorizer {
+        Authorizer { audit_log, ..Authorizer::default() }
     }
 
     /// Replaces the authorizer's ACLs and super users with those in `users`. If `open` is true, resources
@@ -120,7 +120,7 @@ impl Authorizer {
 
     /// Returns the cached RBAC grants of connected users as ACL bindings.
     pub fn granted(&self) -> Vec<Binding> {
-        self.kubernetes.load().as_ref().map(|asked| asked.allowed()).unwrap_or_default()
+        self.kubernetes.load().as_ref().map(|authorizer| authorizer.allowed()).unwrap_or_default()
     }
 
     /// Returns a client's permissions from the cache `kept`, which is refreshed after the ACLs or the
@@ -149,10 +149,13 @@ impl Authorizer {
             access: access.clone(),
             principal: Arc::clone(&principal),
             address: peer.remote,
-            trail: self.trail.clone(),
+            audit_log: self.audit_log.clone(),
             rules: access.users.acls.of_principal(&principal),
             is_super: principal.acl_names().any(|name| access.super_users.contains(name)),
-            granted: kubernetes.as_ref().filter(|_| is_known).map(|asked| asked.granted_to(&principal)),
+            granted: kubernetes
+                .as_ref()
+                .filter(|_| is_known)
+                .map(|authorizer| authorizer.granted_to(&principal)),
         });
         kept.0.store(Some(limited.clone()));
         Permissions(Some(limited))
@@ -194,7 +197,7 @@ impl Permissions {
     pub fn allow(&self, operation: AclOperation, kind: AclResourceType, name: &str) -> bool {
         let is_allowed = self.would_allow(operation, kind, name);
         if let (false, Some(limited)) = (is_allowed, &self.0) {
-            limited.trail.refused(&limited.principal, limited.address, operation, (kind, name));
+            limited.audit_log.refused(&limited.principal, limited.address, operation, (kind, name));
         }
         is_allowed
     }

@@ -28,7 +28,7 @@ pub struct Requester {
     pub carries_records: AtomicBool,
     /// Created when this broker first forwards a batch of the connection to a leader.
     pub producer_session: OnceLock<Box<ProducerSession>>,
-    rights: CachedPermissions,
+    permissions: CachedPermissions,
 }
 
 impl Requester {
@@ -40,12 +40,12 @@ impl Requester {
             held: OnceLock::new(),
             producer_session: OnceLock::new(),
             carries_records: AtomicBool::new(false),
-            rights: CachedPermissions::default(),
+            permissions: CachedPermissions::default(),
         })
     }
 
     /// Returns the client's current permissions.
     pub fn rights(&self, authorizer: &Authorizer) -> Permissions {
-        authorizer.of(&self.peer, &self.rights)
+        authorizer.of(&self.peer, &self.permissions)
     }
 }

@@ -30,11 +30,11 @@ const MAX_DECOMPRESSED_BYTES: usize = 64 * 1024 * 1024;
 
 /// Handles a lag request from the operator.
 pub async fn handle_lag_request(coordinators: &Coordinators, question: Request) -> Response {
-    let answer = match question {
+    let response = match question {
         Request::Offsets { group, topic } => offsets(coordinators, &group, topic.as_deref()),
         Request::Behind { positions, with_age } => behind(&coordinators.node, &positions, with_age).await,
     };
-    answer.unwrap_or_else(Response::Unknown)
+    response.unwrap_or_else(Response::Unknown)
 }
 
 fn offsets(coordinators: &Coordinators, name: &GroupName, only: Option<&str>) -> Result<Response, String> {

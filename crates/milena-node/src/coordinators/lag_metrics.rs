@@ -41,7 +41,7 @@ const LATEST: i64 = -1;
 #[derive(Default)]
 pub struct Lags {
     records: Family<Labels, Gauge>,
-    shown: Mutex<BTreeSet<Labels>>,
+    exported: Mutex<BTreeSet<Labels>>,
     under_way: AtomicBool,
 }
 
@@ -62,14 +62,14 @@ impl Lags {
     }
 
     fn show(&self, found: BTreeMap<Labels, i64>) {
-        let mut shown = self.shown.lock();
-        shown.iter().filter(|labels| !found.contains_key(labels)).for_each(|labels| {
+        let mut exported = self.exported.lock();
+        exported.iter().filter(|labels| !found.contains_key(labels)).for_each(|labels| {
             self.records.remove(labels);
         });
         for (labels, lag) in &found {
             self.records.get_or_create(labels).set(*lag);
         }
-        *shown = found.into_keys().collect();
+        *exported = found.into_keys().collect();
     }
 
     /// Starts a background refresh unless one is in progress.
@@ -128,8 +128,9 @@ pub async fn log_ends(
             None => {}
         }
     }
-    let answers = elsewhere.into_iter().map(|(id, partitions)| ends_elsewhere(coordinators, id, partitions));
-    ends.extend(join_all(answers).await.into_iter().flatten());
+    let responses =
+        elsewhere.into_iter().map(|(id, partitions)| ends_elsewhere(coordinators, id, partitions));
+    ends.extend(join_all(responses).await.into_iter().flatten());
     ends
 }
 
@@ -152,20 +153,23 @@ async fn ends_elsewhere(
         ListOffsetsTopic::default().with_name(name).with_partitions(partitions)
     });
     let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(topics.collect());
-    let answer = match coordinators.peers.ask(leader, LIST_OFFSETS_VERSION, &request, LOG_ENDS_TIMEOUT).await
+    let response = match coordinators
+        .peers
+        .ask(leader, LIST_OFFSETS_VERSION, &request, LOG_ENDS_TIMEOUT)
+        .await
     {
-        Ok(answer) => answer,
+        Ok(response) => response,
         Err(error) => {
             debug!(leader, %error, "cannot get end offsets from the leader; omitting its partitions from consumer lag");
             return Vec::new();
         }
     };
-    let told = answer.topics.into_iter().flat_map(|topic| {
+    let reported = response.topics.into_iter().flat_map(|topic| {
         let name: Arc<str> = Arc::from(topic.name.0.as_str());
         let ends = topic.partitions.into_iter().filter(|partition| partition.error_code == 0);
         ends.map(move |partition| ((name.clone(), partition.partition_index), partition.offset))
     });
-    told.collect()
+    reported.collect()
 }
 
 /// Returns the lag by group and topic, omitting partitions whose end offset is unknown.

@@ -52,19 +52,19 @@ type InFlightMarkers = HashMap<i32, HashMap<Arc<str>, PendingMarkers>>;
 pub async fn send(coordinators: Arc<Coordinators>, shard: Arc<Shard<TransactionCoordinator>>) {
     let mut views = coordinators.node.view_changes();
     let mut owed = InFlightMarkers::new();
-    let mut telling = FuturesUnordered::new();
+    let mut in_flight = FuturesUnordered::new();
     loop {
         for (leader, pending_markers) in due(&coordinators, &shard, &owed) {
             if let Entry::Vacant(free) = owed.entry(leader) {
                 free.insert(pending_markers.iter().map(|one| (one.id.clone(), one.clone())).collect());
-                telling.push(send_to_leader(coordinators.clone(), leader, pending_markers));
+                in_flight.push(send_to_leader(coordinators.clone(), leader, pending_markers));
             }
         }
         tokio::select! {
-            Some(told) = telling.next(), if !telling.is_empty() => {
-                owed.remove(&told.leader);
-                mark_markers_written(&shard, &told.done);
-                mark_markers_lost(&shard, &told.lost);
+            Some(result) = in_flight.next(), if !in_flight.is_empty() => {
+                owed.remove(&result.leader);
+                mark_markers_written(&shard, &result.done);
+                mark_markers_lost(&shard, &result.lost);
             }
             () = shard.news.notified() => {}
             _ = views.changed() => {}
@@ -222,20 +222,20 @@ async fn send_to_leader(
             WriteTxnMarkersRequest::default().with_markers(pending_markers.iter().map(marker_of).collect());
         coordinators.peers.ask(leader, WRITE_TXN_MARKERS_VERSION, &request, RESPONSE_TIMEOUT).await.map(codes)
     };
-    let mut told = SendResult { leader, done: Vec::new(), lost: Vec::new() };
+    let mut result = SendResult { leader, done: Vec::new(), lost: Vec::new() };
     let mut all_written = true;
     match outcomes {
         Ok(outcomes) => {
             for (one, codes) in pending_markers.into_iter().zip(outcomes) {
                 let partitions = written(&one.partitions, &codes);
                 all_written &= partitions == one.partitions;
-                told.done.push(PendingMarkers { partitions, ..one });
+                result.done.push(PendingMarkers { partitions, ..one });
             }
         }
         Err(error) => {
             debug!(me = coordinators.node.id, leader, %error, "cannot send transaction markers; retrying");
             if matches!(error, PeerRequestError::Lost(_)) {
-                told.lost = pending_markers;
+                result.lost = pending_markers;
             }
             all_written = false;
         }
@@ -243,7 +243,7 @@ async fn send_to_leader(
     if !all_written {
         sleep(REFUSED_MARKER_DELAY).await;
     }
-    told
+    result
 }
 
 fn codes(response: WriteTxnMarkersResponse) -> Vec<Codes> {

@@ -45,12 +45,12 @@ pub struct Membership {
 
 /// Verifies or adds the partitions of a transaction, and returns an error code for each. Retries are safe,
 /// because the producer epoch is checked every time.
-pub async fn join(coordinators: &Coordinators, asked: &Membership) -> Codes {
+pub async fn join(coordinators: &Coordinators, membership: &Membership) -> Codes {
     let deadline = Instant::now() + FAILOVER_TIMEOUT;
     let mut changes = coordinators.node.view_changes();
     loop {
         changes.mark_unchanged();
-        let codes = ask(coordinators, asked).await;
+        let codes = send_request(coordinators, membership).await;
         let now = Instant::now();
         if now >= deadline || !codes.values().any(|code| is_transient(*code)) {
             return codes;
@@ -71,24 +71,24 @@ fn is_transient(code: i16) -> bool {
     passing.iter().any(|error| error.code() == code)
 }
 
-async fn ask(coordinators: &Coordinators, asked: &Membership) -> Codes {
-    let leader = coordinator_of(&coordinators.node.view().image, TRANSACTIONS_TOPIC, &asked.id);
+async fn send_request(coordinators: &Coordinators, membership: &Membership) -> Codes {
+    let leader = coordinator_of(&coordinators.node.view().image, TRANSACTIONS_TOPIC, &membership.id);
     let all = |code: i16| {
-        let partitions = asked.partitions.iter();
+        let partitions = membership.partitions.iter();
         partitions
             .flat_map(|(topic, all)| all.iter().map(move |index| ((topic.clone(), *index), code)))
             .collect()
     };
     match leader {
         None => all(Error::CoordinatorNotAvailable.code()),
-        Some(leader) if leader == coordinators.node.id => match asked.generation {
+        Some(leader) if leader == coordinators.node.id => match membership.generation {
             Generation::First => {
-                let verified = coordinators.transactions.with(&asked.id, |coordinator, _, _| {
-                    let partitions = asked.partitions.iter();
+                let verified = coordinators.transactions.with(&membership.id, |coordinator, _, _| {
+                    let partitions = membership.partitions.iter();
                     let each =
                         partitions.flat_map(|(topic, all)| all.iter().map(move |index| (topic, *index)));
                     let code = |(topic, index): (&Arc<str>, i32)| {
-                        let verified = coordinator.verify(&asked.id, asked.producer, topic, index);
+                        let verified = coordinator.verify(&membership.id, membership.producer, topic, index);
                         ((topic.clone(), index), verified.map_or_else(Error::code, |()| 0))
                     };
                     each.map(code).collect()
@@ -96,7 +96,7 @@ async fn ask(coordinators: &Coordinators, asked: &Membership) -> Codes {
                 verified.await.unwrap_or_else(|error| all(error.code()))
             }
             Generation::EpochPerTransaction => {
-                let Membership { id, producer, partitions, generation } = asked.clone();
+                let Membership { id, producer, partitions, generation } = membership.clone();
                 let add = Add { id, producer, partitions, generation };
                 let relay = coordinators.relay.get().and_then(Weak::upgrade);
                 if let Some(passed) = relay.as_ref().and_then(|relay| relay.add_partitions(&add))
@@ -105,7 +105,7 @@ async fn ask(coordinators: &Coordinators, asked: &Membership) -> Codes {
                     return all(code);
                 }
                 let added =
-                    coordinators.transactions.ask(&asked.id, |coordinator, token, now_ms, effects| {
+                    coordinators.transactions.ask(&membership.id, |coordinator, token, now_ms, effects| {
                         coordinator.add_partitions(add, token, now_ms, effects);
                     });
                 all(added.await.and_then(|added| added).map_or_else(Error::code, |_| 0))
@@ -114,11 +114,11 @@ async fn ask(coordinators: &Coordinators, asked: &Membership) -> Codes {
         Some(leader) => {
             match coordinators
                 .peers
-                .ask(leader, ADD_PARTITIONS_VERSION, &request(asked), RESPONSE_TIMEOUT)
+                .ask(leader, ADD_PARTITIONS_VERSION, &request(membership), RESPONSE_TIMEOUT)
                 .await
             {
-                Ok(answer) if answer.error_code == 0 => codes(answer),
-                Ok(answer) => all(answer.error_code),
+                Ok(response) if response.error_code == 0 => codes(response),
+                Ok(response) => all(response.error_code),
                 Err(error) => {
                     debug!(me = coordinators.node.id, leader, %error, "request to the transaction coordinator failed");
                     all(Error::CoordinatorNotAvailable.code())
@@ -128,23 +128,23 @@ async fn ask(coordinators: &Coordinators, asked: &Membership) -> Codes {
     }
 }
 
-fn request(asked: &Membership) -> AddPartitionsToTxnRequest {
-    let topics = asked.partitions.iter().map(|(topic, partitions)| {
+fn request(membership: &Membership) -> AddPartitionsToTxnRequest {
+    let topics = membership.partitions.iter().map(|(topic, partitions)| {
         AddPartitionsToTxnTopic::default()
             .with_name(TopicName(StrBytes::from_string(topic.to_string())))
             .with_partitions(partitions.iter().copied().collect())
     });
     let transaction = AddPartitionsToTxnTransaction::default()
-        .with_transactional_id(TransactionalId(StrBytes::from_string(asked.id.clone())))
-        .with_producer_id(ProducerId(asked.producer.id))
-        .with_producer_epoch(asked.producer.epoch)
-        .with_verify_only(asked.generation == Generation::First)
+        .with_transactional_id(TransactionalId(StrBytes::from_string(membership.id.clone())))
+        .with_producer_id(ProducerId(membership.producer.id))
+        .with_producer_epoch(membership.producer.epoch)
+        .with_verify_only(membership.generation == Generation::First)
         .with_topics(topics.collect());
     AddPartitionsToTxnRequest::default().with_transactions(vec![transaction])
 }
 
-fn codes(answer: AddPartitionsToTxnResponse) -> Codes {
-    let topics = answer.results_by_transaction.into_iter().flat_map(|one| one.topic_results);
+fn codes(response: AddPartitionsToTxnResponse) -> Codes {
+    let topics = response.results_by_transaction.into_iter().flat_map(|one| one.topic_results);
     let partitions = topics.flat_map(|topic| {
         let name: Arc<str> = topic.name.as_str().into();
         let partitions = topic.results_by_partition.into_iter();
@@ -202,18 +202,18 @@ mod tests {
         let coordinators = testing::coordinators(folder.path());
         let (_stop, stopped) = watch::channel(false);
         tokio::spawn(follow::<TransactionCoordinator>(coordinators.clone(), stopped));
-        let asked = Membership {
+        let membership = Membership {
             id: "t".to_owned(),
             producer: Producer { id: 7, epoch: 0 },
             partitions: Topics::from([("a".into(), [0].into())]),
             generation: Generation::First,
         };
-        let answer: Codes = [(("a".into(), 0), Error::InvalidProducerIdMapping.code())].into();
+        let response: Codes = [(("a".into(), 0), Error::InvalidProducerIdMapping.code())].into();
         let elected = async {
             sleep(ADD_PARTITIONS_RETRY_DELAY * 3).await;
             coordinators.peers.set_view(takes_over());
         };
-        assert_eq!(join!(join(&coordinators, &asked), elected).0, answer);
+        assert_eq!(join!(join(&coordinators, &membership), elected).0, response);
     }
 
     #[tokio::test(start_paused = true)]

@@ -31,7 +31,7 @@ pub trait PartitionRelay: Send + Sync {
     /// Adds the partitions to the transaction in the mirror's source cluster, and returns that cluster's
     /// error code. If the method or its future returns `None`, only the local transaction coordinator handles
     /// the request.
-    fn add_partitions<'a>(&'a self, asked: &'a Add) -> Option<BoxFuture<'a, Option<i16>>>;
+    fn add_partitions<'a>(&'a self, request: &'a Add) -> Option<BoxFuture<'a, Option<i16>>>;
 }
 
 /// Waits until the commit or abort marker of the producer's transaction has been mirrored from the source
@@ -153,8 +153,8 @@ async fn open_producers(coordinators: &Coordinators, topic: Option<&Topic>) -> O
                 open.extend(all.map(|(_, transaction)| transaction.producer.id));
             });
         } else {
-            let answer = coordinators.peers.ask(leader, 0, &request, LIST_TIMEOUT).await.ok();
-            let listed = answer.filter(|answer| answer.error_code == 0)?.transaction_states;
+            let response = coordinators.peers.ask(leader, 0, &request, LIST_TIMEOUT).await.ok();
+            let listed = response.filter(|response| response.error_code == 0)?.transaction_states;
             open.extend(listed.iter().map(|one| one.producer_id.0));
         }
     }

@@ -126,12 +126,12 @@ impl Coordinators {
     ) -> Result<State, Refusal> {
         let (began, mut delays) = (Instant::now(), RETRY_DELAYS.build());
         loop {
-            match self.ask_share_coordinator_once(key, request).await {
+            match self.call_share_coordinator_once(key, request).await {
                 Err(refusal) if is_transient(refusal.code) && began.elapsed() < RETRY_TIMEOUT => {
                     sleep(delays.next().unwrap_or_default()).await
                 }
                 Err(refusal) if is_transient(refusal.code) => return Err(unavailable(refusal.message)),
-                answer => return answer,
+                response => return response,
             }
         }
     }
@@ -145,26 +145,26 @@ impl Coordinators {
         key: &SharePartitionKey,
         request: &Request,
     ) -> Result<State, Refusal> {
-        self.ask_share_shard(self.share_index(key)?, key, request).await
+        self.call_share_shard(self.share_index(key)?, key, request).await
     }
 
     fn share_index(&self, key: &SharePartitionKey) -> Result<i32, Refusal> {
         self.share_state.index(&key.coordinator_key()).ok_or_else(|| refusal(Error::NotCoordinator))
     }
 
-    async fn ask_share_shard(
+    async fn call_share_shard(
         &self,
         index: i32,
         key: &SharePartitionKey,
         request: &Request,
     ) -> Result<State, Refusal> {
-        let asked = self.share_state.ask_at(index, |coordinator, token, now_ms, effects| {
+        let pending = self.share_state.ask_at(index, |coordinator, token, now_ms, effects| {
             coordinator.handle(key, request, token, now_ms, effects);
         });
-        asked.await.and_then(|answer| answer).map_err(refusal)
+        pending.await.and_then(|response| response).map_err(refusal)
     }
 
-    async fn ask_share_coordinator_once(
+    async fn call_share_coordinator_once(
         &self,
         key: &SharePartitionKey,
         request: &Request,
@@ -190,20 +190,20 @@ impl Coordinators {
         let leader = self.node.view().image.leader(SHARE_STATE_TOPIC, index);
         match leader {
             None => Err(unavailable(format!("{SHARE_STATE_TOPIC}-{index} has no leader"))),
-            Some(leader) if leader == self.node.id => self.ask_share_shard(index, key, request).await,
+            Some(leader) if leader == self.node.id => self.call_share_shard(index, key, request).await,
             Some(leader) => {
                 let new = || Arc::new(Semaphore::new(MAX_REQUESTS_PER_BROKER));
                 let turns = self.share_request_limits.0.lock().entry(leader).or_insert_with(new).clone();
-                let asked = Box::pin(async {
+                let pending = Box::pin(async {
                     let _turn = turns.acquire().await;
-                    remote::ask(&self.peers, leader, key, request).await
+                    remote::send_request(&self.peers, leader, key, request).await
                 });
                 // Stop waiting for an unresponsive broker once another broker leads the coordinator's
                 // partition.
                 let has_moved =
                     |view: &View| (view.image.leader(SHARE_STATE_TOPIC, index) != Some(leader)).then_some(());
                 tokio::select! {
-                    answer = asked => answer,
+                    response = pending => response,
                     Some(()) = self.node.wait_for(RETRY_TIMEOUT, has_moved) => Err(refusal(Error::NotCoordinator)),
                 }
             }

@@ -36,10 +36,10 @@ fn commit_request(partition: i32, offset: i64) -> CommitRequest {
 }
 
 async fn commit(shard: &Shard<GroupCoordinator>, partition: i32, offset: i64) -> Result<(), Error> {
-    let (token, answer) = oneshot::channel();
+    let (token, response) = oneshot::channel();
     let request = commit_request(partition, offset);
     shard.act(|coordinator, now_ms, effects| coordinator.commit(request, token, now_ms, effects))?;
-    match timeout(TEST_TIMEOUT, answer).await.unwrap().unwrap() {
+    match timeout(TEST_TIMEOUT, response).await.unwrap().unwrap() {
         Response::Commit(outcome) => outcome.map(|_| ()),
         other => panic!("{other:?}"),
     }
@@ -53,7 +53,7 @@ fn committed(shard: &Shard<GroupCoordinator>, partition: i32) -> (i64, String) {
 }
 
 fn join(shard: &Shard<GroupCoordinator>, session_timeout_ms: i32) -> oneshot::Receiver<Response> {
-    let (token, answer) = oneshot::channel();
+    let (token, response) = oneshot::channel();
     let request = JoinRequest {
         group_id: "g".to_owned(),
         member_id: String::new(),
@@ -69,11 +69,11 @@ fn join(shard: &Shard<GroupCoordinator>, session_timeout_ms: i32) -> oneshot::Re
         member_id_suffix: Uuid::new_v4(),
     };
     shard.act(|coordinator, now_ms, effects| coordinator.join(request, token, now_ms, effects)).unwrap();
-    answer
+    response
 }
 
-async fn joined(answer: oneshot::Receiver<Response>) -> (String, i32) {
-    match timeout(TEST_TIMEOUT, answer).await.unwrap().unwrap() {
+async fn joined(reply: oneshot::Receiver<Response>) -> (String, i32) {
+    match timeout(TEST_TIMEOUT, reply).await.unwrap().unwrap() {
         Response::Join(response) => {
             assert_eq!(response.error, None);
             (response.member_id, response.generation_id)
@@ -83,7 +83,7 @@ async fn joined(answer: oneshot::Receiver<Response>) -> (String, i32) {
 }
 
 async fn sync(shard: &Shard<GroupCoordinator>, member_id: &str, generation_id: i32) -> Response {
-    let (token, answer) = oneshot::channel();
+    let (token, response) = oneshot::channel();
     let request = SyncRequest {
         group_id: "g".to_owned(),
         generation_id,
@@ -94,7 +94,7 @@ async fn sync(shard: &Shard<GroupCoordinator>, member_id: &str, generation_id: i
         assignments: vec![(member_id.to_owned(), bytes::Bytes::from_static(b"all"))],
     };
     shard.act(|coordinator, now_ms, effects| coordinator.sync(request, token, now_ms, effects)).unwrap();
-    timeout(TEST_TIMEOUT, answer).await.unwrap().unwrap()
+    timeout(TEST_TIMEOUT, response).await.unwrap().unwrap()
 }
 
 fn state(shard: &Shard<GroupCoordinator>) -> &'static str {
@@ -180,15 +180,15 @@ async fn rejected_append_reloads_state_from_the_log() {
     commit(&shard, 0, 7).await.unwrap();
     // To make the log reject an append, end a transaction and then append an offset commit that belongs to
     // it.
-    let asked = partition.guard(PRODUCER).unwrap();
+    let guard = partition.guard(PRODUCER).unwrap();
     end_transaction(&partition);
-    let (token, answer) = oneshot::channel();
+    let (token, response) = oneshot::channel();
     let request = commit_request(0, 9);
     let late = shard.act(|coordinator, now_ms, effects| {
-        coordinator.commit_in_transaction(request, PRODUCER, asked, token, now_ms, effects);
+        coordinator.commit_in_transaction(request, PRODUCER, guard, token, now_ms, effects);
     });
     late.unwrap();
-    let refused = timeout(TEST_TIMEOUT, answer).await.unwrap().unwrap();
+    let refused = timeout(TEST_TIMEOUT, response).await.unwrap().unwrap();
     assert!(matches!(refused, Response::Commit(Err(Error::CoordinatorNotAvailable))), "{refused:?}");
     assert_eq!(commit(&shard, 0, 8).await, Err(Error::CoordinatorLoadInProgress));
     begin(&shard).await;
@@ -206,11 +206,11 @@ async fn records_wait_until_enough_replicas_are_in_sync() {
     };
     partition.act_on(&with_isr(2, ME), milena_replication::Source::Store);
     let shard = start(&partition).await;
-    let (token, mut answer) = oneshot::channel();
+    let (token, mut response) = oneshot::channel();
     let request = commit_request(0, 7);
     shard.act(|coordinator, now_ms, effects| coordinator.commit(request, token, now_ms, effects)).unwrap();
     shard.resume_writes();
-    assert!(answer.try_recv().is_err() && partition.reader().log_end_offset() == 0);
+    assert!(response.try_recv().is_err() && partition.reader().log_end_offset() == 0);
     partition.act_on(&with_isr(3, &format!("{ME},1.00000001-0")), milena_replication::Source::Store);
     shard.resume_writes();
     assert_eq!(partition.reader().log_end_offset(), 1);
@@ -238,7 +238,7 @@ async fn request_applies_changed_config() {
     let changed = Values::new([("group.min.session.timeout.ms".to_owned(), "50000".into())].into()).unwrap();
     peers.node.set_config(Arc::new(BrokerConfig::new(changed)));
     let _ = shards.shard(0).await;
-    let answer = timeout(TEST_TIMEOUT, join(&shard, 40_000)).await.unwrap().unwrap();
-    let Response::Join(answer) = answer else { panic!("{answer:?}") };
-    assert_eq!(answer.error, Some(Error::InvalidSessionTimeout));
+    let response = timeout(TEST_TIMEOUT, join(&shard, 40_000)).await.unwrap().unwrap();
+    let Response::Join(response) = response else { panic!("{response:?}") };
+    assert_eq!(response.error, Some(Error::InvalidSessionTimeout));
 }

@@ -111,9 +111,9 @@ mod tests {
     #[test]
     fn offset_commit_after_transaction_marker_is_rejected() {
         let partition = leads(4);
-        let asked = partition.guard(PRODUCER).unwrap();
+        let guard = partition.guard(PRODUCER).unwrap();
         end_transaction(&partition);
-        let refused = write_records(&partition, 5, &commit(asked)).map(drop).map_err(|error| error.code);
+        let refused = write_records(&partition, 5, &commit(guard)).map(drop).map_err(|error| error.code);
         assert_eq!(refused, Err(ResponseError::NotLeaderOrFollower));
         write_records(&partition, 5, &commit(partition.guard(PRODUCER).unwrap())).unwrap();
     }

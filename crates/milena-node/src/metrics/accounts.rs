@@ -245,7 +245,7 @@ impl Collector for Accounts {
         for Statement { application, topic, bytes, .. } in self.statements() {
             // Export the catch-all series even at 0, so that a PromQL sum returns 0 instead of no data when
             // there is no traffic.
-            let is_always_shown = *application == *OTHERS && topic.is_none();
+            let is_always_exported = *application == *OTHERS && topic.is_none();
             let (application, topic) =
                 (super::escape_label(&application), topic.as_deref().unwrap_or(OTHERS));
             for (direction, counts) in DIRECTION_LABELS.into_iter().zip(bytes) {
@@ -256,7 +256,7 @@ impl Collector for Accounts {
                         ("direction", direction),
                         ("crossed_zones", crossing),
                     ];
-                    if count > 0 || is_always_shown {
+                    if count > 0 || is_always_exported {
                         family.encode_family(&labels)?.encode_counter::<NoLabelSet, _, u64>(&count, None)?;
                     }
                 }

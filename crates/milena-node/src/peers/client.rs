@@ -49,9 +49,9 @@ impl Peers {
         patience: Duration,
     ) -> Result<R::Response, PeerRequestError> {
         let mut caller = self.caller(other).await?;
-        let answer = caller.ask(version, request, patience).await.map_err(PeerRequestError::Lost)?;
+        let response = caller.ask(version, request, patience).await.map_err(PeerRequestError::Lost)?;
         self.callers.release(other, caller);
-        Ok(answer)
+        Ok(response)
     }
 
     /// Like [`Peers::ask`], for a client's request. Such requests take turns on a few connections. Returns `None`
@@ -86,9 +86,9 @@ impl Peers {
         patience: Duration,
     ) -> Result<Bytes, PeerRequestError> {
         let mut caller = self.caller(other).await?;
-        let answer = caller.exchange(frame, patience).await.map_err(PeerRequestError::Lost)?;
+        let response = caller.exchange(frame, patience).await.map_err(PeerRequestError::Lost)?;
         self.callers.release(other, caller);
-        Ok(answer)
+        Ok(response)
     }
 
     async fn caller(&self, other: i32) -> Result<PeerClient, PeerRequestError> {
@@ -160,15 +160,15 @@ impl PeerClient {
         let mut bytes = BytesMut::new();
         header.encode(&mut bytes, R::header_version(version)).map_err(io::Error::other)?;
         request.encode(&mut bytes, version).map_err(io::Error::other)?;
-        let mut answer = self.exchange(bytes.freeze(), patience).await?;
-        let header = ResponseHeader::decode(&mut answer, R::Response::header_version(version));
+        let mut response = self.exchange(bytes.freeze(), patience).await?;
+        let header = ResponseHeader::decode(&mut response, R::Response::header_version(version));
         if header.map_err(io::Error::other)?.correlation_id != self.correlation_id {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 "response has an unexpected correlation id",
             ));
         }
-        R::Response::decode(&mut answer, version).map_err(io::Error::other)
+        R::Response::decode(&mut response, version).map_err(io::Error::other)
     }
 
     async fn exchange(&mut self, frame: Bytes, patience: Duration) -> io::Result<Bytes> {

@@ -92,7 +92,7 @@ pub struct Fetcher {
 
 struct Followed {
     partition: Arc<Partition>,
-    asked: Option<FollowerFetch>,
+    in_flight: Option<FollowerFetch>,
     /// Whether the leader sent records that start beyond this follower's fetch offset, and must be asked to
     /// resend from that offset.
     needs_reset: bool,
@@ -193,7 +193,7 @@ impl Fetcher {
                 let followed = self.followed.entry(number);
                 let followed = followed.or_insert_with(|| Followed {
                     partition: partition.clone(),
-                    asked: None,
+                    in_flight: None,
                     needs_reset: false,
                 });
                 followed.partition = partition;
@@ -237,7 +237,7 @@ impl Fetcher {
         self.stuck.clear();
         self.unreadable.clear();
         self.due = self.followed.keys().copied().collect();
-        self.followed.values_mut().for_each(|one| one.asked = None);
+        self.followed.values_mut().for_each(|one| one.in_flight = None);
         let (broker, leader, key) =
             (self.peers.clone(), Member::Broker(self.leader), key_of(&connection).ok());
         let encrypted = OptionFuture::from(key.map(|_| until_encrypted(&broker, &connection)));
@@ -304,16 +304,16 @@ impl Fetcher {
 
     /// Sends all pending partition requests.
     async fn send_requests(&mut self, connection: &Connection) -> io::Result<()> {
-        let mut asks = RequestFrame::default();
+        let mut requests = RequestFrame::default();
         for (number, successor) in std::mem::take(&mut self.left) {
             let successor = successor.filter(|_| self.supports_successors);
-            asks.push(number, &successor.map_or(PartitionRequest::Leave, PartitionRequest::Replaced));
-            if asks.len() >= MAX_REQUESTS_PER_FRAME {
-                frame::write(connection, &[asks.take_frame().freeze()]).await?;
+            requests.push(number, &successor.map_or(PartitionRequest::Leave, PartitionRequest::Replaced));
+            if requests.len() >= MAX_REQUESTS_PER_FRAME {
+                frame::write(connection, &[requests.take_frame().freeze()]).await?;
             }
         }
         for number in std::mem::take(&mut self.unreadable) {
-            asks.push(number, &PartitionRequest::Unreadable);
+            requests.push(number, &PartitionRequest::Unreadable);
         }
         for number in std::mem::take(&mut self.due) {
             let Some(one) = self.followed.get_mut(&number) else { continue };
@@ -328,31 +328,31 @@ impl Fetcher {
             let next = one.partition.next_fetch().filter(|(leader, _)| *leader == self.leader);
             let next = next.map(|(_, fetch)| fetch);
             let (topic, partition) = (one.partition.topic_id, one.partition.index);
-            let is_new_to_leader = one.asked.is_none() || one.needs_reset;
+            let is_new_to_leader = one.in_flight.is_none() || one.needs_reset;
             if std::mem::take(&mut one.needs_reset) {
-                asks.push(number, &PartitionRequest::Leave);
+                requests.push(number, &PartitionRequest::Leave);
             }
             match next {
                 Some(fetch) => {
                     let log_start = one.partition.reader().log_start_offset();
-                    asks.push(number, &PartitionRequest::Fetch { topic, partition, fetch, log_start });
+                    requests.push(number, &PartitionRequest::Fetch { topic, partition, fetch, log_start });
                     if is_new_to_leader && self.supports_full_copies && one.partition.copies_anew() {
-                        asks.push(number, &PartitionRequest::FullCopy);
+                        requests.push(number, &PartitionRequest::FullCopy);
                     }
                 }
-                None if one.asked.is_some() => asks.push(number, &PartitionRequest::Leave),
+                None if one.in_flight.is_some() => requests.push(number, &PartitionRequest::Leave),
                 None => {}
             }
-            one.asked = next;
-            if asks.len() >= MAX_REQUESTS_PER_FRAME {
-                frame::write(connection, &[asks.take_frame().freeze()]).await?;
+            one.in_flight = next;
+            if requests.len() >= MAX_REQUESTS_PER_FRAME {
+                frame::write(connection, &[requests.take_frame().freeze()]).await?;
             }
         }
         for number in std::mem::take(&mut self.stuck) {
-            asks.push(number, &PartitionRequest::CannotAppend);
+            requests.push(number, &PartitionRequest::CannotAppend);
         }
-        if !asks.is_empty() {
-            frame::write(connection, &[asks.take_frame().freeze()]).await?;
+        if !requests.is_empty() {
+            frame::write(connection, &[requests.take_frame().freeze()]).await?;
             self.last_sent_at = Instant::now();
         } else if self.last_sent_at.elapsed() >= HEARTBEAT_INTERVAL {
             frame::write(connection, &[wire::encode_heartbeat().freeze()]).await?;
@@ -390,20 +390,22 @@ impl Fetcher {
         bytes
     }
 
-    fn apply_response(&mut self, told: &PartitionResponse<impl AsRef<[u8]>>) {
-        let records = told.records.as_ref();
-        let Some(one) = self.followed.get_mut(&told.slot) else { return };
-        let matches =
-            |asked: &FollowerFetch| (asked.leader_epoch, asked.offset) == (told.leader_epoch, told.offset);
-        let Some(asked) = one.asked.filter(matches) else {
-            let is_ahead =
-                |asked: FollowerFetch| asked.leader_epoch == told.leader_epoch && asked.offset < told.offset;
+    fn apply_response(&mut self, response: &PartitionResponse<impl AsRef<[u8]>>) {
+        let records = response.records.as_ref();
+        let Some(one) = self.followed.get_mut(&response.slot) else { return };
+        let matches = |fetch: &FollowerFetch| {
+            (fetch.leader_epoch, fetch.offset) == (response.leader_epoch, response.offset)
+        };
+        let Some(fetch) = one.in_flight.filter(matches) else {
+            let is_ahead = |fetch: FollowerFetch| {
+                fetch.leader_epoch == response.leader_epoch && fetch.offset < response.offset
+            };
             // The leader sent records that start beyond this follower's fetch offset, so appending them
             // would leave a gap. Ask the leader to resend from the fetch offset.
-            if !records.is_empty() && one.asked.is_some_and(is_ahead) {
+            if !records.is_empty() && one.in_flight.is_some_and(is_ahead) {
                 one.needs_reset = true;
-                if !self.failed.contains(&told.slot) {
-                    self.due.push(told.slot);
+                if !self.failed.contains(&response.slot) {
+                    self.due.push(response.slot);
                 }
             }
             return;
@@ -411,14 +413,16 @@ impl Fetcher {
         if is_throttled(&one.partition) {
             self.peers.node.throttles.follower.took(records.len());
         }
-        match one.partition.take_answer(&asked, &told.answer, records) {
-            Taken::Again => self.due.push(told.slot),
+        match one.partition.take_answer(&fetch, &response.answer, records) {
+            Taken::Again => self.due.push(response.slot),
             Taken::Failed => {
-                self.failed.insert(told.slot);
-                self.stuck.push(told.slot);
+                self.failed.insert(response.slot);
+                self.stuck.push(response.slot);
             }
-            Taken::Nothing if matches!(told.answer, LeaderResponse::Refused(_)) || !records.is_empty() => {
-                self.failed.insert(told.slot);
+            Taken::Nothing
+                if matches!(response.answer, LeaderResponse::Refused(_)) || !records.is_empty() =>
+            {
+                self.failed.insert(response.slot);
             }
             Taken::Nothing => {}
         }

@@ -286,13 +286,13 @@ impl Health {
         if down.peek().is_none() {
             return image.clone();
         }
-        let mut shown = image.as_ref().clone();
+        let mut published = image.as_ref().clone();
         for id in down {
-            if let Some(info) = shown.brokers.get_mut(&id) {
+            if let Some(info) = published.brokers.get_mut(&id) {
                 info.alive = false;
             }
         }
-        Arc::new(shown)
+        Arc::new(published)
     }
 
     /// Returns whether a broker went down so recently that metadata responses should still list it.

@@ -133,7 +133,11 @@ pub fn encrypts(peers: &Peers) -> bool {
         let served = wanted.borrow().served.clone();
         served.is_some_and(|served| served.listeners.iter().any(|listener| listener.tls.is_some()))
     };
-    peers.node.config().between_brokers.map_or_else(for_clients, |told| told == SecurityProtocol::Ssl)
+    peers
+        .node
+        .config()
+        .between_brokers
+        .map_or_else(for_clients, |advertised| advertised == SecurityProtocol::Ssl)
 }
 
 /// Waits until an authenticated plaintext connection must be replaced by an encrypted one.
@@ -151,8 +155,8 @@ pub async fn until_encrypted(peers: &Peers, connection: &Connection) {
 /// # Errors
 /// The peer presented no key.
 pub fn key_of(connection: &Connection) -> io::Result<PublicKey> {
-    let shown = connection.peer().certificates.get().and_then(|shown| proven_key(shown));
-    shown.ok_or_else(|| invalid("the peer presented no key"))
+    let certificate = connection.peer().certificates.get().and_then(|certificate| proven_key(certificate));
+    certificate.ok_or_else(|| invalid("the peer presented no key"))
 }
 
 fn invalid(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {

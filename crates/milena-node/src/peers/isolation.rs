@@ -44,14 +44,14 @@ pub enum Reachability {
 pub struct IsolationDetector {
     /// Number of health check ticks since this broker began asking to give up leadership.
     rounds: Option<u32>,
-    asks: watch::Sender<bool>,
+    sender: watch::Sender<bool>,
 }
 
 impl IsolationDetector {
-    /// Creates the detector. It sets `asks` to true while this broker is isolated from its followers and asks
+    /// Creates the detector. It sets `sender` to true while this broker is isolated from its followers and asks
     /// for its partitions to get other leaders.
-    pub fn new(asks: watch::Sender<bool>) -> IsolationDetector {
-        IsolationDetector { rounds: None, asks }
+    pub fn new(sender: watch::Sender<bool>) -> IsolationDetector {
+        IsolationDetector { rounds: None, sender }
     }
 
     /// Runs on each health check tick, and calls `listen` to learn whether followers are reachable. Returns
@@ -66,8 +66,8 @@ impl IsolationDetector {
                 (hears, _) => (hears == Reachability::Nothing).then_some(0),
             },
         };
-        let asks = self.rounds.is_some_and(|rounds| rounds < REQUEST_TICKS);
-        self.asks.send_if_modified(|before| std::mem::replace(before, asks) != asks);
+        let is_requested = self.rounds.is_some_and(|rounds| rounds < REQUEST_TICKS);
+        self.sender.send_if_modified(|before| std::mem::replace(before, is_requested) != is_requested);
         match self.rounds {
             Some(0) => warn!("no follower is reachable; giving up leadership"),
             Some(REQUEST_TICKS) => info!("accepting leadership again"),
@@ -119,38 +119,38 @@ mod tests {
     }
 
     fn relief() -> (IsolationDetector, watch::Receiver<bool>) {
-        let (asks, asked) = watch::channel(false);
-        (IsolationDetector::new(asks), asked)
+        let (sender, receiver) = watch::channel(false);
+        (IsolationDetector::new(sender), receiver)
     }
 
     #[test]
     fn request_to_give_up_leadership_has_a_cooldown() {
-        let (mut relief, asked) = relief();
+        let (mut relief, receiver) = relief();
         assert!(!relief.count_round(|| Reachability::Unclear));
-        assert!(!*asked.borrow());
+        assert!(!*receiver.borrow());
         let waits: u32 = (0..REQUEST_TICKS)
-            .map(|_| u32::from(relief.count_round(|| Reachability::Nothing) && *asked.borrow()))
+            .map(|_| u32::from(relief.count_round(|| Reachability::Nothing) && *receiver.borrow()))
             .sum();
         assert_eq!(waits, KEEP_IN_ISR_TICKS);
-        assert!(*asked.borrow());
+        assert!(*receiver.borrow());
         for _ in 0..=COOLDOWN_TICKS {
             assert!(!relief.count_round(|| Reachability::Nothing), "others are not waited for");
-            assert!(!*asked.borrow());
+            assert!(!*receiver.borrow());
         }
-        assert!(relief.count_round(|| Reachability::Nothing) && *asked.borrow(), "asks again");
+        assert!(relief.count_round(|| Reachability::Nothing) && *receiver.borrow(), "asks again");
     }
 
     #[test]
     fn reachable_follower_resets_the_cooldown() {
-        let (mut relief, asked) = relief();
+        let (mut relief, receiver) = relief();
         relief.count_round(|| Reachability::Nothing);
         for _ in 0..REQUEST_TICKS {
-            assert!(*asked.borrow(), "whatever it hears meanwhile");
+            assert!(*receiver.borrow(), "whatever it hears meanwhile");
             relief.count_round(|| Reachability::One);
         }
         relief.count_round(|| Reachability::Unclear);
         relief.count_round(|| Reachability::One);
-        assert!(!*asked.borrow());
-        assert!(relief.count_round(|| Reachability::Nothing) && *asked.borrow());
+        assert!(!*receiver.borrow());
+        assert!(relief.count_round(|| Reachability::Nothing) && *receiver.borrow());
     }
 }

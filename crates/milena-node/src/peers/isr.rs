@@ -210,7 +210,7 @@ async fn propose_changes(
     let made = AtomicUsize::new(0);
     // This callback gives each partition the outcome of its ISR change at once, without waiting for the rest
     // of the batch.
-    let answered = |index: usize, outcome: Outcome| {
+    let on_outcome = |index: usize, outcome: Outcome| {
         let Some((partition, change)) = proposed.get(index) else { return };
         let result = match outcome {
             Outcome::Succeeded => "succeeded",
@@ -229,7 +229,7 @@ async fn propose_changes(
         }
         partition.answered(change, outcome);
     };
-    peers.node.control.change_isr(changes, Box::new(answered)).await;
+    peers.node.control.change_isr(changes, Box::new(on_outcome)).await;
     // Close the replication sessions of followers that were removed from an ISR as dead, so that they send
     // new fetches. A follower that reconnected while it was being removed would otherwise never fetch its
     // idle partitions again, and so never rejoin their ISRs.

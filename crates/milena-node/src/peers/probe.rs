@@ -170,8 +170,9 @@ mod tests {
         health.lock().on_hang_up(1, begun);
         let [(_, end)] = health.lock().elections(begun)[..] else { panic!("one has hung up") };
         let wait = end - begun;
-        let asked = |id| wait_while(&health, changes.subscribe(), move |other| other == id && leads.get());
-        asked(0).await;
+        let wait_for_peer =
+            |id| wait_while(&health, changes.subscribe(), move |other| other == id && leads.get());
+        wait_for_peer(0).await;
         assert!(begun.elapsed().is_zero(), "that one has not gone");
         let elected = async {
             sleep(wait / 5).await;
@@ -181,11 +182,11 @@ mod tests {
             leads.set(false);
             changes.send_replace(2);
         };
-        join!(asked(1), elected);
+        join!(wait_for_peer(1), elected);
         let took = begun.elapsed();
         assert!(took >= wait * 2 / 5 && took < wait, "{took:?}");
         leads.set(true);
-        asked(1).await;
+        wait_for_peer(1).await;
         assert!(begun.elapsed() >= wait, "no other broker was elected");
     }
 
@@ -193,8 +194,8 @@ mod tests {
     async fn request_concurrent_with_disconnect_also_waits() {
         let health = Arc::new(Mutex::new(Health::default()));
         let (changes, _) = watch::channel(0);
-        let (begun, news) = (Instant::now(), health.clone());
-        tokio::spawn(async move { news.lock().on_hang_up(1, begun) });
+        let (begun, shared_health) = (Instant::now(), health.clone());
+        tokio::spawn(async move { shared_health.lock().on_hang_up(1, begun) });
         wait_while(&health, changes.subscribe(), |other| other == 1).await;
         assert!(!begun.elapsed().is_zero());
     }

@@ -121,12 +121,12 @@ pub(super) async fn resolve(peers: Arc<Peers>, responses: Vec<ReferenceResponse>
 impl Resolved {
     /// Rebuilds the leader's records in `buffer`. Returns `None` if a batch is unreadable.
     pub fn rebuild<'a>(&self, buffer: &'a mut Vec<u8>) -> Option<PartitionResponse<&'a [u8]>> {
-        let PartitionResponse { slot, leader_epoch, offset, answer, .. } = self.response;
+        let PartitionResponse { slot, leader_epoch, offset, answer: response, .. } = self.response;
         buffer.clear();
         let mut next_offset = offset;
         for (reference, bytes) in self.response.records.iter().zip(&self.batches) {
             next_offset = reference.rebuild(bytes.as_ref()?, next_offset, leader_epoch, buffer).ok()?;
         }
-        Some(PartitionResponse { slot, leader_epoch, offset, answer, records: buffer })
+        Some(PartitionResponse { slot, leader_epoch, offset, answer: response, records: buffer })
     }
 }

@@ -142,8 +142,8 @@ impl Session {
             let length = frame.len();
             peers.replication.health.lock().on_follower_frame(self.follower.broker);
             let mut replaced = 0;
-            for (number, ask) in wire::decode_requests(frame, self.follower).map_err(invalid)? {
-                replaced += usize::from(self.apply_request(peers, number, ask)?);
+            for (number, request) in wire::decode_requests(frame, self.follower).map_err(invalid)? {
+                replaced += usize::from(self.apply_request(peers, number, request)?);
             }
             if replaced > 0 {
                 let follower = self.follower.broker;
@@ -158,10 +158,10 @@ impl Session {
 
     /// Applies a follower's request for the partition with this `number` in the session. Returns true if the
     /// request reported a newer leader and this broker stepped down.
-    fn apply_request(&self, peers: &Peers, number: u32, ask: PartitionRequest) -> io::Result<bool> {
+    fn apply_request(&self, peers: &Peers, number: u32, request: PartitionRequest) -> io::Result<bool> {
         let mut slots = self.slots.lock();
         let slots = &mut *slots;
-        let (topic, index, fetch, log_start) = match ask {
+        let (topic, index, fetch, log_start) = match request {
             PartitionRequest::Fetch { topic, partition, fetch, log_start } => {
                 (topic, partition, fetch, log_start)
             }
@@ -193,15 +193,15 @@ impl Session {
             ));
         }
         let new = || {
-            let news = FollowerSlot::new(number, self.follower.broker, self.signal.clone());
-            Slot::new(topic, index, fetch, Arc::new(news))
+            let follower_slot = FollowerSlot::new(number, self.follower.broker, self.signal.clone());
+            Slot::new(topic, index, fetch, Arc::new(follower_slot))
         };
         let slot = slots.by_number.entry(number).or_insert_with(new);
         if !slot.is_of(topic, index) {
             *slot = new();
         }
         slot.note_fetch(&fetch);
-        slot.news.begins_at(log_start);
+        slot.follower_slot.begins_at(log_start);
         if fetch.offset == log_start {
             slot.mark_full_copy();
         }
@@ -304,7 +304,7 @@ impl Session {
                     continue;
                 }
             }
-            let sent = match slot.next_answer(peers, number, most, prefers_references) {
+            let sent = match slot.next_response(peers, number, most, prefers_references) {
                 None => continue,
                 Some(Outgoing::Direct(response)) => {
                     let bytes = response.encoded_len();
@@ -362,22 +362,22 @@ mod tests {
                 offset,
                 last_epoch: if offset > 1 { 6 } else { 2 },
             };
-            let ask =
+            let request =
                 PartitionRequest::Fetch { topic: self.partition.topic_id, partition: 0, fetch, log_start: 0 };
-            let mut asks = wire::RequestFrame::default();
-            asks.push(0, &ask);
-            frame::write(&self.connection, &[asks.take_frame().freeze()]).await.unwrap();
+            let mut requests = wire::RequestFrame::default();
+            requests.push(0, &request);
+            frame::write(&self.connection, &[requests.take_frame().freeze()]).await.unwrap();
         }
 
         /// Reads frames until the high watermark is `offset`.
         async fn wait_for_high_watermark(&mut self, offset: i64) {
-            let tells = |told: wire::PartitionResponse<Bytes>| match told.answer {
+            let is_at_offset = |response: wire::PartitionResponse<Bytes>| match response.answer {
                 LeaderResponse::Records { high_watermark, .. } => high_watermark == offset,
                 _ => false,
             };
             loop {
                 let frame = self.frames.next(&self.connection).await.unwrap();
-                if wire::decode_responses(frame).unwrap().into_iter().any(tells) {
+                if wire::decode_responses(frame).unwrap().into_iter().any(is_at_offset) {
                     return;
                 }
             }

@@ -31,12 +31,12 @@ pub(super) struct Slot {
     index: i32,
     fetch: FollowerFetch,
     pub(super) partition: Option<Arc<Partition>>,
-    pub(super) news: Arc<FollowerSlot>,
+    pub(super) follower_slot: Arc<FollowerSlot>,
     state: State,
     /// End offsets of the responses sent since the last fetch, oldest first.
     sent: VecDeque<i64>,
     /// The high watermark and log start offset last sent to the follower.
-    told: (i64, i64),
+    sent_offsets: (i64, i64),
     /// Whether the follower is rebuilding the replica: its log started empty, and it has not been in the ISR
     /// since.
     is_rebuilding: bool,
@@ -70,17 +70,22 @@ enum State {
 
 impl Slot {
     /// Creates the state for a partition whose fetch has not been validated yet.
-    pub(super) fn new(topic: Uuid, index: i32, fetch: FollowerFetch, news: Arc<FollowerSlot>) -> Slot {
-        let (state, sent, told) = (State::Parked, VecDeque::new(), (-1, -1));
+    pub(super) fn new(
+        topic: Uuid,
+        index: i32,
+        fetch: FollowerFetch,
+        follower_slot: Arc<FollowerSlot>,
+    ) -> Slot {
+        let (state, sent, sent_offsets) = (State::Parked, VecDeque::new(), (-1, -1));
         Slot {
             topic,
             index,
             fetch,
             partition: None,
-            news,
+            follower_slot,
             state,
             sent,
-            told,
+            sent_offsets,
             is_rebuilding: false,
             growth: Growth::default(),
             direct_until: 0,
@@ -184,7 +189,7 @@ impl Slot {
         if self.partition.as_ref().is_none_or(|known| !Arc::ptr_eq(known, &partition)) {
             self.sent.clear();
             // Register for the partition's notifications before reading the log, so that no append is missed.
-            partition.add_exchange(&self.news);
+            partition.add_exchange(&self.follower_slot);
             self.partition = Some(partition.clone());
         }
         let served = partition.serve_follower(&self.fetch);
@@ -196,38 +201,44 @@ impl Slot {
             LeaderResponse::Records { high_watermark, log_start } => {
                 self.state = State::Ready;
                 if self.next_offset() < partition.reader().log_end_offset() {
-                    self.news.urgent();
-                } else if self.told != (high_watermark, log_start) {
-                    self.news.queue();
+                    self.follower_slot.urgent();
+                } else if self.sent_offsets != (high_watermark, log_start) {
+                    self.follower_slot.queue();
                 }
             }
-            answer => {
+            response => {
                 self.sent.clear();
-                self.state = State::Respond(answer);
-                self.news.urgent();
+                self.state = State::Respond(response);
+                self.follower_slot.urgent();
             }
         }
     }
 
     /// Returns the next response for this partition, if any. `prefers_references` is true for a follower in
     /// another zone.
-    pub(super) fn next_answer(
+    pub(super) fn next_response(
         &mut self,
         peers: &Peers,
         number: u32,
         max_bytes: usize,
         prefers_references: bool,
     ) -> Option<Outgoing> {
-        self.news.taken();
+        self.follower_slot.taken();
         let (leader_epoch, offset) = (self.fetch.leader_epoch, self.next_offset());
-        let told = |answer, records| {
-            Outgoing::Direct(PartitionResponse { slot: number, leader_epoch, offset, answer, records })
+        let respond = |response, records| {
+            Outgoing::Direct(PartitionResponse {
+                slot: number,
+                leader_epoch,
+                offset,
+                answer: response,
+                records,
+            })
         };
         match self.state {
             State::AwaitingFetch => return None,
-            State::Respond(answer) => {
+            State::Respond(response) => {
                 self.state = State::AwaitingFetch;
-                return Some(told(answer, Records::NONE));
+                return Some(respond(response, Records::NONE));
             }
             State::Parked => {
                 self.evaluate_fetch(peers);
@@ -264,12 +275,12 @@ impl Slot {
             }
             NextResponse::References(records) => {
                 self.state = State::AwaitingFetch;
-                let answer = LeaderResponse::Records { high_watermark, log_start };
+                let response = LeaderResponse::Records { high_watermark, log_start };
                 return Some(Outgoing::References(PartitionResponse {
                     slot: number,
                     leader_epoch,
                     offset,
-                    answer,
+                    answer: response,
                     records,
                 }));
             }
@@ -294,20 +305,20 @@ impl Slot {
             self.state = State::Parked;
             return None;
         }
-        if found.is_none() && self.told == (high_watermark, log_start) {
+        if found.is_none() && self.sent_offsets == (high_watermark, log_start) {
             return None;
         }
-        self.told = (high_watermark, log_start);
+        self.sent_offsets = (high_watermark, log_start);
         let records = found.map_or(Records::NONE, |(records, next_offset)| {
             self.sent.push_back(next_offset);
             if self.sent.len() >= MAX_IN_FLIGHT {
                 self.state = State::AwaitingFetch;
             } else if next_offset < partition.reader().log_end_offset() {
-                self.news.urgent();
+                self.follower_slot.urgent();
             }
             records
         });
-        Some(told(LeaderResponse::Records { high_watermark, log_start }, records))
+        Some(respond(LeaderResponse::Records { high_watermark, log_start }, records))
     }
 }
 
@@ -332,8 +343,8 @@ mod tests {
         for (follower, is_throttled) in [("1.00000002-0", false), ("1.00000003-0", true)] {
             let replica = follower.parse().unwrap();
             let fetch = FollowerFetch { replica, leader_epoch: 6, offset: 0, last_epoch: -1 };
-            let news = Arc::new(FollowerSlot::new(0, 1, Arc::new(Signal::default())));
-            let mut slot = Slot::new(partition.topic_id, 0, fetch, news);
+            let follower_slot = Arc::new(FollowerSlot::new(0, 1, Arc::new(Signal::default())));
+            let mut slot = Slot::new(partition.topic_id, 0, fetch, follower_slot);
             slot.mark_full_copy();
             slot.evaluate_fetch(&peers);
             assert_eq!(slot.throttled_by().is_some(), is_throttled, "{follower}");

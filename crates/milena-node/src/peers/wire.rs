@@ -209,13 +209,13 @@ impl RequestFrame {
     }
 
     /// Adds the request for the partition in `slot`.
-    pub fn push(&mut self, slot: u32, ask: &PartitionRequest) {
+    pub fn push(&mut self, slot: u32, request: &PartitionRequest) {
         if self.count == 0 {
             self.bytes.put_u32(0);
         }
         self.count += 1;
         self.bytes.put_u32(slot);
-        match ask {
+        match request {
             PartitionRequest::Leave => self.bytes.put_u8(LEAVE),
             PartitionRequest::CannotAppend => self.bytes.put_u8(CANNOT_APPEND),
             PartitionRequest::FullCopy => self.bytes.put_u8(FULL_COPY),
@@ -256,10 +256,10 @@ pub fn encode_heartbeat() -> BytesMut {
 /// Decodes the partition requests of the follower `replica`.
 pub fn decode_requests(mut frame: Bytes, replica: Member) -> Result<Vec<(u32, PartitionRequest)>, WireError> {
     let count = frame.try_get_u32()?;
-    let mut asks = Vec::new();
+    let mut requests = Vec::new();
     for _ in 0..count {
         let slot = frame.try_get_u32()?;
-        let ask = match frame.try_get_u8()? {
+        let request = match frame.try_get_u8()? {
             LEAVE => PartitionRequest::Leave,
             CANNOT_APPEND => PartitionRequest::CannotAppend,
             FULL_COPY => PartitionRequest::FullCopy,
@@ -283,9 +283,9 @@ pub fn decode_requests(mut frame: Bytes, replica: Member) -> Result<Vec<(u32, Pa
             }
             other => return Err(WireError::InvalidValue(other.into())),
         };
-        asks.push((slot, ask));
+        requests.push((slot, request));
     }
-    Ok(asks)
+    Ok(requests)
 }
 
 /// A leader's response for one partition. `R` holds or locates the records.
@@ -317,12 +317,12 @@ impl PartitionResponse<Records> {
 pub fn encode_responses(all: Vec<PartitionResponse<Records>>) -> Result<ResponseFrame, EncodeError> {
     let mut frame = FrameWriter::default();
     frame.tail().put_u32(u32::try_from(all.len()).unwrap_or(u32::MAX));
-    for told in all {
+    for response in all {
         let head = frame.tail();
-        head.put_u32(told.slot);
-        head.put_i32(told.leader_epoch);
-        head.put_i64(told.offset);
-        match told.answer {
+        head.put_u32(response.slot);
+        head.put_i32(response.leader_epoch);
+        head.put_i64(response.offset);
+        match response.answer {
             LeaderResponse::Refused(_) => head.put_u8(REFUSED),
             LeaderResponse::Diverging { epoch, end_offset } => {
                 head.put_u8(DIVERGING);
@@ -337,8 +337,8 @@ pub fn encode_responses(all: Vec<PartitionResponse<Records>>) -> Result<Response
                 head.put_u8(RECORDS);
                 head.put_i64(high_watermark);
                 head.put_i64(log_start);
-                head.put_u32(u32::try_from(told.records.len()).unwrap_or(u32::MAX));
-                match told.records {
+                head.put_u32(u32::try_from(response.records.len()).unwrap_or(u32::MAX));
+                match response.records {
                     Records::Memory(bytes) => frame.put_memory(bytes),
                     Records::File(range) => frame.put_file(range),
                 }
@@ -357,7 +357,7 @@ pub fn decode_responses(mut frame: Bytes) -> Result<Vec<PartitionResponse<Bytes>
         let leader_epoch = frame.try_get_i32()?;
         let offset = frame.try_get_i64()?;
         let mut records = Bytes::new();
-        let answer = match frame.try_get_u8()? {
+        let response = match frame.try_get_u8()? {
             // The frame does not say why the leader refused the fetch. The follower needs no reason, because
             // it learns of leader changes from the cluster metadata.
             REFUSED => LeaderResponse::Refused(Refusal::NotLeader),
@@ -377,7 +377,7 @@ pub fn decode_responses(mut frame: Bytes) -> Result<Vec<PartitionResponse<Bytes>
             }
             other => return Err(WireError::InvalidValue(other.into())),
         };
-        all.push(PartitionResponse { slot, leader_epoch, offset, answer, records });
+        all.push(PartitionResponse { slot, leader_epoch, offset, answer: response, records });
     }
     Ok(all)
 }
@@ -390,11 +390,12 @@ mod tests {
 
     /// The frame as a follower gets it, without its length.
     fn encoded(all: &[PartitionResponse<Bytes>]) -> Bytes {
-        let placed =
-            all.iter().cloned().map(|PartitionResponse { slot, leader_epoch, offset, answer, records }| {
+        let placed = all.iter().cloned().map(
+            |PartitionResponse { slot, leader_epoch, offset, answer: response, records }| {
                 let records = Records::Memory(records);
-                PartitionResponse { slot, leader_epoch, offset, answer, records }
-            });
+                PartitionResponse { slot, leader_epoch, offset, answer: response, records }
+            },
+        );
         let mut frame = encode_responses(placed.collect()).unwrap();
         let mut bytes = BytesMut::new();
         while let Some(piece) = frame.pop_piece() {
@@ -418,36 +419,36 @@ mod tests {
         assert_eq!(Welcome::decode(Welcome::new(7).encode().freeze()), Ok(Welcome::new(7)));
 
         let fetch = FollowerFetch { replica: member(), leader_epoch: 4, offset: 9, last_epoch: -1 };
-        let asked = [
+        let requested = [
             (1, PartitionRequest::Fetch { topic: Uuid::from_u128(5), partition: 6, fetch, log_start: 3 }),
             (2, PartitionRequest::Leave),
             (3, PartitionRequest::CannotAppend),
             (4, PartitionRequest::Replaced(Successor { leader: 8, epoch: 5 })),
         ];
-        let mut asks = RequestFrame::default();
-        asked.iter().for_each(|(slot, ask)| asks.push(*slot, ask));
-        assert_eq!(decode_requests(asks.take_frame().freeze(), member()).unwrap(), asked);
-        assert!(asks.is_empty());
+        let mut requests = RequestFrame::default();
+        requested.iter().for_each(|(slot, request)| requests.push(*slot, request));
+        assert_eq!(decode_requests(requests.take_frame().freeze(), member()).unwrap(), requested);
+        assert!(requests.is_empty());
         assert_eq!(decode_requests(encode_heartbeat().freeze(), member()).unwrap(), []);
 
-        let answers = [
+        let responses = [
             (LeaderResponse::Refused(Refusal::NotLeader), ""),
             (LeaderResponse::Diverging { epoch: -1, end_offset: 3 }, ""),
             (LeaderResponse::Records { high_watermark: 8, log_start: 1 }, "batches"),
             (LeaderResponse::StartsLater { log_start: 2 }, ""),
             (LeaderResponse::Records { high_watermark: 9, log_start: 1 }, ""),
         ];
-        let told = answers.map(|(answer, records)| PartitionResponse {
+        let reported = responses.map(|(response, records)| PartitionResponse {
             slot: 1,
             leader_epoch: 4,
             offset: 9,
-            answer,
+            answer: response,
             records: Bytes::from_static(records.as_bytes()),
         });
-        assert_eq!(decode_responses(encoded(&told)).unwrap(), told);
+        assert_eq!(decode_responses(encoded(&reported)).unwrap(), reported);
         assert_eq!(decode_responses(encoded(&[])).unwrap(), []);
-        let large = PartitionResponse { records: Bytes::from(vec![7; 100_000]), ..told[2].clone() };
-        let all = [told[2].clone(), large, told[0].clone()];
+        let large = PartitionResponse { records: Bytes::from(vec![7; 100_000]), ..reported[2].clone() };
+        let all = [reported[2].clone(), large, reported[0].clone()];
         assert_eq!(decode_responses(encoded(&all)).unwrap(), all);
     }
 
@@ -470,12 +471,12 @@ mod tests {
 
     #[test]
     fn truncated_frames_and_huge_counts_are_rejected() {
-        let answer = LeaderResponse::Records { high_watermark: 8, log_start: 1 };
+        let response = LeaderResponse::Records { high_watermark: 8, log_start: 1 };
         let whole = encoded(&[PartitionResponse {
             slot: 1,
             leader_epoch: 4,
             offset: 9,
-            answer,
+            answer: response,
             records: "abc".into(),
         }]);
         for end in 0..whole.len() {

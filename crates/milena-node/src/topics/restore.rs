@@ -38,11 +38,14 @@ impl RestoreRequest {
     ///
     /// # Errors
     /// INVALID_CONFIG if an id is invalid, or INVALID_REQUEST if the request sets anything besides the ids.
-    pub fn of(asked: &TopicRequest) -> Result<Option<RestoreRequest>, Refusal> {
-        let read = |name: &str| read_id(&asked.config, name);
+    pub fn of(request: &TopicRequest) -> Result<Option<RestoreRequest>, Refusal> {
+        let read = |name: &str| read_id(&request.config, name);
         let Some(id) = read(ID)? else { return Ok(None) };
-        let has_more = asked.config.keys().any(|name| name != ID && name != REPLACES);
-        if has_more || asked.partitions.is_some() || asked.replicas.is_some() || !asked.assignment.is_empty()
+        let has_more = request.config.keys().any(|name| name != ID && name != REPLACES);
+        if has_more
+            || request.partitions.is_some()
+            || request.replicas.is_some()
+            || !request.assignment.is_empty()
         {
             let message = "A restored topic keeps its partitions, replicas and config. Specify only its id.";
             return Err(Refusal::new(ResponseError::InvalidRequest, message));
@@ -145,7 +148,7 @@ fn read_id(config: &Config, name: &str) -> Result<Option<Uuid>, Refusal> {
 mod tests {
     use super::*;
 
-    fn asked(config: &[(&str, &str)]) -> TopicRequest {
+    fn topic_request(config: &[(&str, &str)]) -> TopicRequest {
         let config = config.iter().map(|(name, value)| ((*name).to_owned(), (*value).into())).collect();
         TopicRequest { name: "a".to_owned(), config, ..TopicRequest::default() }
     }
@@ -153,19 +156,22 @@ mod tests {
     #[test]
     fn restore_request_may_contain_only_ids() {
         let id = Uuid::from_u128(7);
-        assert_eq!(RestoreRequest::of(&asked(&[("retention.ms", "1")])).unwrap(), None);
+        assert_eq!(RestoreRequest::of(&topic_request(&[("retention.ms", "1")])).unwrap(), None);
         let text = id.to_string();
         assert_eq!(
-            RestoreRequest::of(&asked(&[(ID, &text)])).unwrap(),
+            RestoreRequest::of(&topic_request(&[(ID, &text)])).unwrap(),
             Some(RestoreRequest { id, replaces: None })
         );
         let kafkas = milena_storage::ids::encode(id);
-        let both = RestoreRequest::of(&asked(&[(ID, &kafkas), (REPLACES, &text)])).unwrap();
+        let both = RestoreRequest::of(&topic_request(&[(ID, &kafkas), (REPLACES, &text)])).unwrap();
         assert_eq!(both, Some(RestoreRequest { id, replaces: Some(id) }));
-        let refused = |asked: &TopicRequest| RestoreRequest::of(asked).unwrap_err().code;
-        assert_eq!(refused(&asked(&[(ID, "x")])), ResponseError::InvalidConfig);
-        assert_eq!(refused(&asked(&[(ID, &text), ("retention.ms", "1")])), ResponseError::InvalidRequest);
-        let more = TopicRequest { partitions: Some(3), ..asked(&[(ID, &text)]) };
+        let refused = |request: &TopicRequest| RestoreRequest::of(request).unwrap_err().code;
+        assert_eq!(refused(&topic_request(&[(ID, "x")])), ResponseError::InvalidConfig);
+        assert_eq!(
+            refused(&topic_request(&[(ID, &text), ("retention.ms", "1")])),
+            ResponseError::InvalidRequest
+        );
+        let more = TopicRequest { partitions: Some(3), ..topic_request(&[(ID, &text)]) };
         assert_eq!(refused(&more), ResponseError::InvalidRequest);
     }
 }

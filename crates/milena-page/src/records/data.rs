@@ -26,13 +26,13 @@ impl Data {
     /// Keeps at most the first `most` bytes.
     pub fn new(bytes: Option<&Bytes>, most: usize) -> Option<Data> {
         let bytes = bytes?;
-        let shown = bytes.get(..most).unwrap_or(bytes);
+        let visible = bytes.get(..most).unwrap_or(bytes);
         let content = match str::from_utf8(bytes) {
             // Drop a character that the truncation splits.
-            Ok(_) => Content::Text(shown.utf8_chunks().next().map_or("", |chunk| chunk.valid()).to_owned()),
-            Err(_) => Content::Base64(STANDARD.encode(shown)),
+            Ok(_) => Content::Text(visible.utf8_chunks().next().map_or("", |chunk| chunk.valid()).to_owned()),
+            Err(_) => Content::Base64(STANDARD.encode(visible)),
         };
-        Some(Data { size: bytes.len(), content, cut: shown.len() < bytes.len() })
+        Some(Data { size: bytes.len(), content, cut: visible.len() < bytes.len() })
     }
 }
 

@@ -10,8 +10,8 @@ use milena_admin::{Record, Span, schemas::Decoder};
 
 use super::MAX_READ_PASSES;
 use crate::{
-    answer::{self, ApiError, ApiResult},
     call::ApiRequest,
+    response::{self, ApiError, ApiResult},
     sessions::Session,
 };
 
@@ -65,7 +65,7 @@ pub async fn export(session: &Session, call: &ApiRequest, memory_bytes: usize) -
         body.extend(lines.remove(&(partition, from)).ok_or_else(gone)?);
         body.push(b'\n');
     }
-    let mut response = answer::respond(StatusCode::OK, "application/x-ndjson", body.into());
+    let mut response = response::respond(StatusCode::OK, "application/x-ndjson", body.into());
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     Ok(response)
 }

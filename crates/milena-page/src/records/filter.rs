@@ -4,7 +4,7 @@ use bytes::Bytes;
 use milena_admin::Record;
 use regex::bytes::{Regex, RegexBuilder};
 
-use crate::answer::ApiError;
+use crate::response::ApiError;
 
 /// Maximum size of a compiled search text in bytes, which is enough for thousands of characters.
 const MAX_PATTERN_BYTES: usize = 1 << 20;

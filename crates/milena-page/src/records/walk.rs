@@ -5,7 +5,7 @@ use std::{cmp::Reverse, collections::BTreeMap, fmt, str::FromStr};
 
 use milena_admin::Span;
 
-use crate::answer::ApiError;
+use crate::response::ApiError;
 
 /// Maximum number of offsets that one call of [`Walk::next`] asks to read, across all partitions.
 const MAX_OFFSETS_PER_STEP: usize = 10_000;
@@ -260,20 +260,20 @@ mod tests {
             logs in logs(), backwards: bool, wanted in 1..20_usize, only_even: bool,
         ) {
             let takes = |time: i64| !only_even || time % 2 == 0;
-            let mut shown = pages(&logs, backwards, wanted, takes);
-            let times: Vec<i64> = shown.iter().map(|(time, ..)| *time).collect();
+            let mut visible = pages(&logs, backwards, wanted, takes);
+            let times: Vec<i64> = visible.iter().map(|(time, ..)| *time).collect();
             let mut sorted = times.clone();
             sorted.sort_unstable();
             if backwards { sorted.reverse(); }
             prop_assert_eq!(times, sorted);
-            shown.sort_unstable();
+            visible.sort_unstable();
             let mut there: Vec<(i64, i32, i64)> = Vec::new();
             for (log, partition) in logs.iter().zip(0..) {
                 there.extend(log.iter().zip(0..).filter_map(|(time, offset)| Some(((*time)?, partition, offset))));
             }
             there.retain(|(time, ..)| takes(*time));
             there.sort_unstable();
-            prop_assert_eq!(shown, there);
+            prop_assert_eq!(visible, there);
         }
 
         #[test]
@@ -281,9 +281,9 @@ mod tests {
             logs in proptest::collection::vec(proptest::collection::vec((0..50_i64).prop_map(Some), 0..40), 1..4),
             backwards: bool, wanted in 1..20_usize,
         ) {
-            let shown = pages(&logs, backwards, wanted, |_| true);
+            let visible = pages(&logs, backwards, wanted, |_| true);
             for (log, partition) in logs.iter().zip(0..) {
-                let mut offsets: Vec<i64> = shown.iter().filter(|it| it.1 == partition).map(|it| it.2).collect();
+                let mut offsets: Vec<i64> = visible.iter().filter(|it| it.1 == partition).map(|it| it.2).collect();
                 if backwards { offsets.reverse(); }
                 prop_assert_eq!(offsets, (0..).take(log.len()).collect::<Vec<i64>>());
             }

@@ -13,8 +13,8 @@ use super::{Reader, WireError, Writer};
 use crate::api::ApiRequest;
 
 /// Returns the maximum number of offsets that a v0 request asks for in this partition.
-pub fn max_num_offsets(asked: &ListOffsetsPartition) -> usize {
-    usize::try_from(asked.current_leader_epoch).unwrap_or(0)
+pub fn max_num_offsets(requested: &ListOffsetsPartition) -> usize {
+    usize::try_from(requested.current_leader_epoch).unwrap_or(0)
 }
 
 fn is_same_partition(one: &ListOffsetsPartitionResponse, next: &ListOffsetsPartitionResponse) -> bool {
@@ -50,11 +50,11 @@ impl ApiRequest for ListOffsetsRequest {
         out.array(&response.topics, |out, topic| {
             out.string(&topic.name)?;
             let partitions: Vec<_> = topic.partitions.chunk_by(is_same_partition).collect();
-            out.array(&partitions, |out, answers| {
-                let [first, ..] = answers else { return Ok(()) };
+            out.array(&partitions, |out, responses| {
+                let [first, ..] = responses else { return Ok(()) };
                 out.int32(first.partition_index);
                 out.int16(first.error_code);
-                let offsets = answers.iter().map(|answer| answer.offset).filter(|offset| *offset >= 0);
+                let offsets = responses.iter().map(|reply| reply.offset).filter(|offset| *offset >= 0);
                 out.array(&offsets.collect::<Vec<_>>(), |out, offset| {
                     out.int64(*offset);
                     Ok(())

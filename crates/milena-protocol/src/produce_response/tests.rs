@@ -89,13 +89,13 @@ fn every_version_matches_the_schema_encoder() {
     let mut ours = vec![1; 100];
     for version in 0..=TOPIC_IDS {
         for counts in [&[][..], &[0], &[1], &[3, 0, 2]] {
-            let mut answer = ProduceResponseWriter::begin(&mut ours, version, 5, counts.len());
+            let mut response = ProduceResponseWriter::begin(&mut ours, version, 5, counts.len());
             let mut topics = Vec::new();
             for count in counts {
-                answer.topic(b"orders", ID, *count).unwrap();
+                response.topic(b"orders", ID, *count).unwrap();
                 let partitions = (0..*count).map(|index| {
                     let (ours, theirs) = partition(version, i32::try_from(index).unwrap(), &refused);
-                    answer.partition(&ours).unwrap();
+                    response.partition(&ours).unwrap();
                     theirs
                 });
                 let topic = TopicProduceResponse::default().with_partition_responses(partitions.collect());
@@ -105,7 +105,7 @@ fn every_version_matches_the_schema_encoder() {
                 });
             }
             let endpoints = &endpoints[..counts.len().min(2)];
-            answer.end(endpoints, 0).unwrap();
+            response.end(endpoints, 0).unwrap();
             assert_eq!(ours, theirs(version, topics, endpoints), "version {version}, partitions {counts:?}");
             assert_eq!(usize::try_from(Bytes::copy_from_slice(&ours).get_i32()).unwrap(), ours.len() - 4);
         }

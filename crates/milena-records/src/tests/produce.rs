@@ -12,10 +12,10 @@ fn rules() -> ProduceRules {
 }
 
 #[track_caller]
-fn refused(bytes: &[u8], rules: &ProduceRules, expected: RecordsError, answered: KafkaError) {
+fn refused(bytes: &[u8], rules: &ProduceRules, expected: RecordsError, code: KafkaError) {
     let error = validate_produce(bytes, rules).unwrap_err();
     assert_eq!(error, expected);
-    assert_eq!(error.kafka_error(), answered);
+    assert_eq!(error.kafka_error(), code);
 }
 
 #[test]
@@ -95,8 +95,8 @@ fn header_faults() {
             KafkaError::UnsupportedCompressionType,
         ),
     ];
-    for (change, expected, answered) in cases {
-        refused(&with_header(&produced(Compression::None), change), &rules(), expected, answered);
+    for (change, expected, code) in cases {
+        refused(&with_header(&produced(Compression::None), change), &rules(), expected, code);
     }
 }
 

@@ -49,11 +49,11 @@ impl Handler<'_> {
         let mut stored = config.0.clone();
         stored.insert("subject".to_owned(), scope.into());
         let record = (old != Some(&config)).then(|| Key::Config(scope).with(without_empty(stored.into())));
-        let mut shown = config.0;
-        if let Some(level) = shown.remove(LEVEL) {
-            shown.insert(LEVEL_IN_UPDATES.to_owned(), level);
+        let mut described = config.0;
+        if let Some(level) = described.remove(LEVEL) {
+            described.insert(LEVEL_IN_UPDATES.to_owned(), level);
         }
-        Ok(Outcome::json(shown).after(record.into_iter().collect()))
+        Ok(Outcome::json(described).after(record.into_iter().collect()))
     }
 
     pub(super) fn delete_config(&self, scope: &str) -> Result<Outcome> {

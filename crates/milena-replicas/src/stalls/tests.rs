@@ -48,7 +48,7 @@ async fn serve(listener: TcpListener) {
     }
 }
 
-fn is_answered(client: &mut TcpStream) {
+fn assert_responds(client: &mut TcpStream) {
     client.read_exact(&mut [0]).expect("no answer");
 }
 
@@ -56,7 +56,7 @@ fn connect(address: SocketAddr) -> TcpStream {
     let mut client = TcpStream::connect(address).unwrap();
     client.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
     client.write_all(&[0]).unwrap();
-    is_answered(&mut client);
+    assert_responds(&mut client);
     client
 }
 
@@ -78,12 +78,12 @@ fn others_are_answered_while_some_wait_for_the_disk() {
         })
         .collect();
     other.write_all(&[0]).unwrap();
-    is_answered(&mut other);
+    assert_responds(&mut other);
     for client in &mut waiting {
         client.set_nonblocking(true).unwrap();
         assert_eq!(client.read(&mut [0]).unwrap_err().kind(), ErrorKind::WouldBlock, "it waits");
         client.set_nonblocking(false).unwrap();
     }
     drop(busy);
-    waiting.iter_mut().for_each(is_answered);
+    waiting.iter_mut().for_each(assert_responds);
 }

@@ -76,7 +76,7 @@ struct History {
     /// - A leader that is unaware of the loss acknowledges it, provided that no client had seen it committed.
     doomed: BTreeSet<(i64, Record)>,
     /// By leader epoch: the highest value that was reported to clients as the partition's latest offset.
-    told: BTreeMap<i32, i64>,
+    reported: BTreeMap<i32, i64>,
     /// By leader epoch: the broker that acknowledged records in it.
     acknowledgers: BTreeMap<i32, usize>,
     /// By leader epoch and offset: the value that was written.
@@ -247,14 +247,14 @@ impl Checker {
 
     fn check_latest_offset(&mut self, partition: usize, epoch: i32, latest: i64) {
         let seen = &mut self.seen[partition];
-        let back = seen.told.range(..=epoch).find(|(_, told)| **told > latest);
-        let back = back.map(|(e, told)| {
-            format!("partition {partition}: latest offset {told} in epoch {e}, {latest} in epoch {epoch}")
+        let back = seen.reported.range(..=epoch).find(|(_, reported)| **reported > latest);
+        let back = back.map(|(e, reported)| {
+            format!("partition {partition}: latest offset {reported} in epoch {e}, {latest} in epoch {epoch}")
         });
         let sure =
             seen.excused.iter().position(|excused| *excused).map_or(latest, |at| i64::try_from(at).unwrap());
-        let told = seen.told.entry(epoch).or_default();
-        *told = (*told).max(latest.min(sure));
+        let reported = seen.reported.entry(epoch).or_default();
+        *reported = (*reported).max(latest.min(sure));
         if let Some(what) = back {
             self.record_in(partition, Violation::WatermarkBack, what);
         }
@@ -314,7 +314,7 @@ impl Checker {
             let state = store.true_state(partition);
             let end = logs_end(members_logs(state, nodes, partition));
             if end < before.end {
-                seen.told.values_mut().for_each(|told| *told = (*told).min(end));
+                seen.reported.values_mut().for_each(|reported| *reported = (*reported).min(end));
                 // Every ISR and ELR member has lost the offsets from `end` on, so exempt the committed
                 // records at those offsets from the durability check. Include records that retention had
                 // already deleted, because new records may reuse their offsets.
@@ -329,7 +329,7 @@ impl Checker {
                 }
                 if seen.records.get(at(*offset)).copied().flatten() == Some(*record) {
                     seen.excused[at(*offset)] = true;
-                    seen.told.values_mut().for_each(|told| *told = (*told).min(*offset));
+                    seen.reported.values_mut().for_each(|reported| *reported = (*reported).min(*offset));
                 }
                 seen.doomed.insert((*offset, *record));
             }

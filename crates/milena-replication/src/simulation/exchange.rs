@@ -114,11 +114,11 @@ impl World {
         let process = self.process(broker);
         let over: Vec<Patch> = process.patches.extract_if(.., |patch| patch.until <= now).collect();
         for patch in over {
-            self.answered(broker, &patch.changes, Outcome::Unknown);
+            self.on_isr_outcome(broker, &patch.changes, Outcome::Unknown);
         }
     }
 
-    fn answered(&mut self, broker: usize, changes: &[(usize, Change)], outcome: Outcome) {
+    fn on_isr_outcome(&mut self, broker: usize, changes: &[(usize, Change)], outcome: Outcome) {
         for (partition, change) in changes {
             self.trace(|| {
                 format!("broker {broker}'s ISR change for partition {partition} ends with {outcome:?}")
@@ -186,16 +186,16 @@ impl World {
             {
                 self.read_for_follower(partition, life, leader, fetch);
             }
-            Message::FetchResponse { partition, to, life, asked, answer, records, .. }
+            Message::FetchResponse { partition, to, life, request, answer: response, records, .. }
                 if self.lives(to, life) =>
             {
-                self.handle_fetch_response(partition, to, asked, answer, &records);
+                self.handle_fetch_response(partition, to, request, response, &records);
             }
             Message::PatchResponse { to, life, id, done } if self.lives(to, life) => {
                 let process = self.process(to);
                 let Some(at) = process.patches.iter().position(|patch| patch.id == id) else { return };
                 let Patch { changes, .. } = process.patches.swap_remove(at);
-                self.answered(to, &changes, if done { Outcome::Succeeded } else { Outcome::Conflict });
+                self.on_isr_outcome(to, &changes, if done { Outcome::Succeeded } else { Outcome::Conflict });
             }
             Message::ReadResponse { to, life, version } if self.lives(to, life) => {
                 self.see(to, version, Source::Store);
@@ -218,10 +218,10 @@ impl World {
         match served.answer {
             LeaderResponse::Records { .. } => {
                 let leaders_life = process.life;
-                let tell = Message::ReadRecords { partition, leader: broker, leaders_life, life, fetch };
-                self.net.send(tell, self.now, &mut self.rng);
+                let request = Message::ReadRecords { partition, leader: broker, leaders_life, life, fetch };
+                self.net.send(request, self.now, &mut self.rng);
             }
-            answer => self.answer(partition, life, broker, fetch, answer, Vec::new()),
+            response => self.respond(partition, life, broker, fetch, response, Vec::new()),
         }
         self.publish(broker, partition);
     }
@@ -235,22 +235,22 @@ impl World {
             return;
         }
         let high_watermark = self.nodes[broker].process.as_ref().unwrap().parts[partition].high_watermark;
-        let answer = LeaderResponse::Records { high_watermark, log_start: log.log_start() };
-        let Some(up_to) = self.send_references(partition, life, broker, fetch, answer) else { return };
+        let response = LeaderResponse::Records { high_watermark, log_start: log.log_start() };
+        let Some(up_to) = self.send_references(partition, life, broker, fetch, response) else { return };
         let log = &self.nodes[broker].disk.logs[partition];
         let most = self.rng.within(0, self.max_fetch_records);
         let records =
             (fetch.offset..up_to.min(fetch.offset + most)).map_while(|offset| log.record(offset)).collect();
-        self.answer(partition, life, broker, fetch, answer, records);
+        self.respond(partition, life, broker, fetch, response, records);
     }
 
-    fn answer(
+    fn respond(
         &mut self,
         partition: usize,
         life: u32,
         broker: usize,
         fetch: FollowerFetch,
-        answer: LeaderResponse,
+        response: LeaderResponse,
         records: Vec<Record>,
     ) {
         let to = usize::try_from(fetch.replica.broker).unwrap();
@@ -259,11 +259,18 @@ impl World {
             let values: Vec<u32> = records.iter().map(|record| record.value).collect();
             format!(
                 "broker {to} fetches partition {partition} from broker {broker} at offset {offset} (last epoch \
-                 {last_epoch}, leader epoch {leader_epoch}): {answer:?} {values:?}"
+                 {last_epoch}, leader epoch {leader_epoch}): {response:?} {values:?}"
             )
         });
-        let message =
-            Message::FetchResponse { partition, from: broker, to, life, asked: fetch, answer, records };
+        let message = Message::FetchResponse {
+            partition,
+            from: broker,
+            to,
+            life,
+            request: fetch,
+            answer: response,
+            records,
+        };
         self.net.send(message, self.now, &mut self.rng);
     }
 
@@ -272,8 +279,8 @@ impl World {
         &mut self,
         partition: usize,
         broker: usize,
-        asked: FollowerFetch,
-        answer: LeaderResponse,
+        request: FollowerFetch,
+        response: LeaderResponse,
         records: &[Record],
     ) {
         let synced = self.broken != Some(Broken::TruncationSynced);
@@ -282,12 +289,12 @@ impl World {
         let part = &mut node.process.as_mut().unwrap().parts[partition];
         part.fetching_until = 0;
         if let LeaderResponse::Refused(Refusal::LowerEpoch { current } | Refusal::HigherEpoch { current }) =
-            answer
+            response
         {
             part.replica.saw_epoch(current);
         }
         let Some(follower) = part.replica.follower_mut() else { return };
-        match follower.apply_response(&asked, &answer, log) {
+        match follower.apply_response(&request, &response, log) {
             FollowerStep::Ignore => return,
             FollowerStep::Truncate(end) => {
                 self.checker.cuts += u64::from(end < log.log_end());
@@ -300,11 +307,11 @@ impl World {
             }
             FollowerStep::Append if node.full && !records.is_empty() => {
                 let to = usize::try_from(follower.leader()).unwrap();
-                let cannot = Message::CannotAppend { partition, to, fetch: asked };
+                let cannot = Message::CannotAppend { partition, to, fetch: request };
                 return self.net.send(cannot, self.now, &mut self.rng);
             }
             FollowerStep::Append => {
-                let LeaderResponse::Records { high_watermark, log_start } = answer else { return };
+                let LeaderResponse::Records { high_watermark, log_start } = response else { return };
                 for record in records {
                     self.checker.copied(partition, log.log_end(), *record);
                     log.append(*record);

@@ -24,24 +24,24 @@ impl World {
     pub fn request_reassignment(&mut self, _: usize) {
         let brokers = self.nodes.len();
         if self.rng.percent(20) {
-            self.asked.replicas = 1 + self.rng.below(brokers);
-            self.trace(|| format!("replication factor {} is requested", self.asked.replicas));
+            self.request.replicas = 1 + self.rng.below(brokers);
+            self.trace(|| format!("replication factor {} is requested", self.request.replicas));
             return;
         }
         let mut ids: Vec<i32> = (0..i32::try_from(brokers).unwrap()).collect();
         for at in 0..brokers {
             ids.swap(at, at + self.rng.below(brokers - at));
         }
-        ids.truncate(self.asked.replicas);
+        ids.truncate(self.request.replicas);
         let partition = i32::try_from(self.rng.below(self.partitions)).unwrap();
         self.trace(|| format!("reassignment of partition {partition} to {ids:?} is requested"));
-        self.asked.moves.0.insert(partition, ids);
+        self.request.moves.0.insert(partition, ids);
     }
 
     /// Clears the reassignment request that an operator has handled, unless the request has changed since.
-    pub fn clear_request(&mut self, answer: &HandledAnnotation) {
-        if self.asked.moves.to_string() == answer.value {
-            self.asked.moves.0.clear();
+    pub fn clear_request(&mut self, response: &HandledAnnotation) {
+        if self.request.moves.to_string() == response.value {
+            self.request.moves.0.clear();
         }
     }
 

@@ -42,7 +42,7 @@ pub enum Message {
         from: usize,
         to: usize,
         life: u32,
-        asked: FollowerFetch,
+        request: FollowerFetch,
         answer: LeaderResponse,
         records: Vec<Record>,
     },
@@ -108,7 +108,7 @@ pub enum Message {
         life: u32,
         to: usize,
         partition: usize,
-        asked: PartitionRequest,
+        request: PartitionRequest,
     },
     KnownStateResponse {
         to: usize,

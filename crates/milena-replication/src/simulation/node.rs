@@ -258,7 +258,7 @@ impl World {
             lease.epoch += i64::from(new);
             (lease.generation, lease.draining, lease.released) = (generation, draining, false);
             lease.older = older;
-            lease.believed_dead = false;
+            lease.presumed_dead = false;
         });
         if draining && process.parts.iter().all(|part| part.replica.leader().is_none()) {
             self.stop(broker);
@@ -348,14 +348,14 @@ impl World {
     /// Delivers a version of the KafkaPartitions object to a broker. The broker saves and applies each
     /// partition's state, unless it already knows a newer state of that partition.
     pub fn see(&mut self, broker: usize, version: usize, source: Source) {
-        let shown = self.store.version(version);
+        let published = self.store.version(version);
         let process = self.nodes[broker].process.as_mut().unwrap();
         let late = process.seen > Some(version);
         process.seen = process.seen.max(Some(version));
         let generation = process.me.generation;
         let holds = self.broken != Some(Broken::RestoreHolds);
-        let held: BTreeSet<&String> = shown.spec.not_settled(shown.declared.as_deref()).collect();
-        for (partition, state) in shown.states.iter().enumerate() {
+        let held: BTreeSet<&String> = published.spec.not_settled(published.declared.as_deref()).collect();
+        for (partition, state) in published.states.iter().enumerate() {
             let node = &mut self.nodes[broker];
             let process = node.process.as_mut().unwrap();
             let disk = &mut node.disk;

@@ -33,7 +33,7 @@ pub struct Operator {
     /// The latest version of the KafkaPartitions object that this operator has seen.
     known: usize,
     /// By broker: the last version of its Lease that the watch delivered.
-    shown: Vec<usize>,
+    delivered: Vec<usize>,
     /// The write in flight and its deadline.
     writing: Option<(ChunkWrite, i64)>,
     /// Sequence number of the last write.
@@ -55,7 +55,7 @@ impl Operator {
             leases: Leases::default(),
             facts: BTreeMap::new(),
             known: 0,
-            shown: vec![0; brokers],
+            delivered: vec![0; brokers],
             writing: None,
             writes: 0,
             topic: None,
@@ -117,22 +117,23 @@ impl Operator {
         self.facts.iter().map(broker).collect()
     }
 
-    fn topic(&mut self, min_in_sync: usize, partitions: usize, asked: &RequestedAssignment) {
-        if self.topic.as_ref().is_some_and(|(min, known)| *min == min_in_sync && known == asked) {
+    fn topic(&mut self, min_in_sync: usize, partitions: usize, requested: &RequestedAssignment) {
+        if self.topic.as_ref().is_some_and(|(min, known)| *min == min_in_sync && known == requested) {
             return;
         }
-        self.topic = Some((min_in_sync, asked.clone()));
+        self.topic = Some((min_in_sync, requested.clone()));
         let spec = KafkaTopicSpec {
             cluster: "demo".to_owned(),
             topic_name: None,
             partitions: i32::try_from(partitions).unwrap(),
-            replicas: Some(i32::try_from(asked.replicas).unwrap()),
+            replicas: Some(i32::try_from(requested.replicas).unwrap()),
             config: [("min.insync.replicas".to_owned(), min_in_sync.to_string().into())].into(),
         };
         let mut topic = KafkaTopic::new("demo", spec);
         topic.metadata.uid = Some(TOPIC.to_string());
-        if !asked.moves.0.is_empty() {
-            topic.metadata.annotations = Some([(names::REASSIGN.to_owned(), asked.moves.to_string())].into());
+        if !requested.moves.0.is_empty() {
+            topic.metadata.annotations =
+                Some([(names::REASSIGN.to_owned(), requested.moves.to_string())].into());
         }
         self.controller.apply_topic(Arc::new(topic));
     }
@@ -179,13 +180,13 @@ impl World {
         self.show_object(at, version);
         for broker in 0..self.nodes.len() {
             let lease = self.store.lease(broker).clone();
-            self.operators[at].shown[broker] = self.store.leases[broker].len() - 1;
+            self.operators[at].delivered[broker] = self.store.leases[broker].len() - 1;
             self.operators[at].observe(broker, &lease, false, self.now);
         }
     }
 
     fn watch_topic(&mut self, at: usize) {
-        self.operators[at].topic(self.min_in_sync, self.partitions, &self.asked);
+        self.operators[at].topic(self.min_in_sync, self.partitions, &self.request);
     }
 
     fn watch_object(&mut self, at: usize) {
@@ -198,8 +199,8 @@ impl World {
     }
 
     fn show_object(&mut self, at: usize, version: usize) {
-        let shown = self.store.version(version);
-        let mut spec = shown.spec.clone();
+        let published = self.store.version(version);
+        let mut spec = published.spec.clone();
         if self.broken == Some(Broken::ElrGeneration) {
             let facts = &self.operators[at].facts;
             for text in spec.partitions.values_mut() {
@@ -224,9 +225,10 @@ impl World {
         let operator = &mut self.operators[at];
         let versions = &self.store.leases[broker];
         let newest = versions.len() - 1;
-        if operator.shown[broker] < newest {
-            operator.shown[broker] = newest - self.rng.below((newest - operator.shown[broker]).min(3));
-            let lease = versions[operator.shown[broker]].clone();
+        if operator.delivered[broker] < newest {
+            operator.delivered[broker] =
+                newest - self.rng.below((newest - operator.delivered[broker]).min(3));
+            let lease = versions[operator.delivered[broker]].clone();
             operator.observe(broker, &lease, true, self.now);
         }
     }
@@ -276,7 +278,7 @@ impl World {
         operator.controller.confirm_alive(word);
         let mut plan = operator.controller.plan(Timestamp::UNIX_EPOCH);
         let (decided_on, life) = (operator.known, operator.life);
-        plan.answers.iter().for_each(|answer| self.clear_request(answer));
+        plan.answers.iter().for_each(|response| self.clear_request(response));
         self.request_log_ends(at);
         self.request_known_states(at);
         if let Some(text) = &plan.restored {
@@ -314,10 +316,10 @@ impl World {
     fn mark_dead_brokers(&mut self, at: usize, brokers: &Brokers) {
         for (id, _) in brokers.iter().filter(|(_, broker)| broker.liveness == Liveness::Dead) {
             let broker = usize::try_from(*id).unwrap();
-            let seen = self.operators[at].shown[broker] == self.store.leases[broker].len() - 1;
-            if seen && !self.store.lease(broker).believed_dead {
+            let seen = self.operators[at].delivered[broker] == self.store.leases[broker].len() - 1;
+            if seen && !self.store.lease(broker).presumed_dead {
                 self.trace(|| format!("operator {at} tells leaders that broker {broker} is dead"));
-                self.store.note_on_lease(broker, |lease| lease.believed_dead = true);
+                self.store.note_on_lease(broker, |lease| lease.presumed_dead = true);
             }
         }
     }

@@ -14,12 +14,12 @@ impl World {
             return;
         }
         let life = self.operators[at].life;
-        for (broker, asked) in self.operators[at].controller.wanted_log_ends() {
-            for (key, epoch) in asked {
+        for (broker, requested) in self.operators[at].controller.wanted_log_ends() {
+            for (key, epoch) in requested {
                 let (to, partition) =
                     (usize::try_from(broker).unwrap(), usize::try_from(key.partition).unwrap());
-                let ask = Message::LogEndRequest { from: at, life, to, partition, epoch };
-                self.net.send(ask, self.now, &mut self.rng);
+                let request = Message::LogEndRequest { from: at, life, to, partition, epoch };
+                self.net.send(request, self.now, &mut self.rng);
             }
         }
     }
@@ -39,8 +39,8 @@ impl World {
         let Some(report) = replica.report(epoch, &node.disk.logs[partition]) else { return };
         self.trace(|| format!("broker {broker} reports its log end for partition {partition}: {report:?}"));
         self.publish(broker, partition);
-        let told = Message::LogEndResponse { to: from, life, broker, partition, report };
-        self.net.send(told, self.now, &mut self.rng);
+        let response = Message::LogEndResponse { to: from, life, broker, partition, report };
+        self.net.send(response, self.now, &mut self.rng);
     }
 
     /// Handles a log end response at an operator.

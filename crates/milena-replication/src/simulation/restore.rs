@@ -121,11 +121,11 @@ impl World {
     pub fn request_known_states(&mut self, at: usize) {
         let life = self.operators[at].life;
         for (broker, wanted) in self.operators[at].controller.wanted_known_states() {
-            for (key, asked) in wanted {
+            for (key, request) in wanted {
                 let (to, partition) =
                     (usize::try_from(broker).unwrap(), usize::try_from(key.partition).unwrap());
                 self.net.send(
-                    Message::KnownStateRequest { from: at, life, to, partition, asked },
+                    Message::KnownStateRequest { from: at, life, to, partition, request },
                     self.now,
                     &mut self.rng,
                 );
@@ -140,18 +140,18 @@ impl World {
         life: u32,
         broker: usize,
         partition: usize,
-        asked: PartitionRequest,
+        request: PartitionRequest,
     ) {
         let node = &mut self.nodes[broker];
         let state = node.disk.memory[partition].clone();
         let Some(process) = &mut node.process else { return };
-        if asked.refuse && !process.held.contains(&partition) && self.broken != Some(Broken::RestoreHolds) {
+        if request.refuse && !process.held.contains(&partition) && self.broken != Some(Broken::RestoreHolds) {
             // Ignore a late request: the partition's state has already been recovered after the etcd restore.
             return;
         }
         let generation = process.me.generation;
-        let known = state.as_ref().map_or(-1, |state| state.leader_epoch).max(asked.leader_epoch);
-        let refuses = match asked.refuse {
+        let known = state.as_ref().map_or(-1, |state| state.leader_epoch).max(request.leader_epoch);
+        let refuses = match request.refuse {
             true => process.parts[partition].replica.freeze(known),
             false => known,
         };

@@ -257,7 +257,7 @@ pub fn power_lost_after_a_hand_over(world: &mut World) {
     (0..2).for_each(|broker| world.learn(broker));
     (0..2).for_each(|broker| world.store.write_lease(broker, |_| {}));
     world.write(leader, 1);
-    world.asked.moves.0.insert(0, vec![i32::try_from(other).unwrap()]);
+    world.request.moves.0.insert(0, vec![i32::try_from(other).unwrap()]);
     let operate = |world: &mut World| {
         world.operate_all(0);
         world.deliver_all();
@@ -281,7 +281,7 @@ pub fn late_fetch_of_a_removed_replica(world: &mut World) {
     world.fetch(other, 2);
     world.late(|world| world.fetch_all(other));
     let send = |world: &mut World, to: [usize; 2]| {
-        world.asked.moves.0.insert(0, to.map(|broker| i32::try_from(broker).unwrap()).into());
+        world.request.moves.0.insert(0, to.map(|broker| i32::try_from(broker).unwrap()).into());
         world.operate_all(0);
         world.deliver_all();
         [leader, third].into_iter().for_each(|broker| world.learn(broker));

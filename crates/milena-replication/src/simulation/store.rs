@@ -38,7 +38,7 @@ pub struct Lease {
     pub older: BTreeSet<usize>,
     /// Whether an operator has marked this Lease to say that its broker is dead. The broker's next renewal
     /// clears the mark.
-    pub believed_dead: bool,
+    pub presumed_dead: bool,
 }
 
 #[derive(Debug)]

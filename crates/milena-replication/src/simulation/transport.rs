@@ -36,7 +36,7 @@ pub enum TransportMessage {
     References {
         partition: usize,
         life: u32,
-        asked: FollowerFetch,
+        request: FollowerFetch,
         answer: LeaderResponse,
         batches: Vec<Reference>,
     },
@@ -82,8 +82,8 @@ impl World {
     /// Sends a produce request to the ingress of `zone`, according to the metadata of a random broker.
     pub fn produce_in_zone(&mut self, zone: usize, partition: usize, acks_all: bool) {
         let state_at = |world: &World, broker: usize| world.nodes[broker].disk.memory[partition].clone();
-        let asked = self.rng.below(self.nodes.len());
-        let ingress = state_at(self, asked)
+        let chosen = self.rng.below(self.nodes.len());
+        let ingress = state_at(self, chosen)
             .and_then(|state| choose_ingress(&state, |id| usize::try_from(id) == Ok(zone)));
         let Some(ingress) =
             ingress.map(|id| usize::try_from(id).unwrap()).filter(|id| self.nodes[*id].acts())
@@ -104,22 +104,28 @@ impl World {
         partition: usize,
         life: u32,
         leader: usize,
-        asked: FollowerFetch,
-        answer: LeaderResponse,
+        fetch: FollowerFetch,
+        response: LeaderResponse,
     ) -> Option<i64> {
-        let follower = usize::try_from(asked.replica.broker).unwrap();
+        let follower = usize::try_from(fetch.replica.broker).unwrap();
         let log_end = self.nodes[leader].disk.logs[partition].log_end();
         let part = self.part(leader, partition);
-        if let Some(end) = part.direct_until.get(&follower).filter(|end| asked.offset < **end) {
+        if let Some(end) = part.direct_until.get(&follower).filter(|end| fetch.offset < **end) {
             return Some(*end);
         }
-        match part.references.next_response(asked.leader_epoch, asked.offset..log_end, |_| true) {
+        match part.references.next_response(fetch.leader_epoch, fetch.offset..log_end, |_| true) {
             NextResponse::Records { up_to } => Some(up_to),
             NextResponse::References(batches) => {
                 self.send_transport(
                     leader,
                     follower,
-                    TransportMessage::References { partition, life, asked, answer, batches },
+                    TransportMessage::References {
+                        partition,
+                        life,
+                        request: fetch,
+                        answer: response,
+                        batches,
+                    },
                 );
                 None
             }
@@ -144,12 +150,12 @@ impl World {
                 self.send_transport(to, from, TransportMessage::Forward(Write { reference: None, ..write }));
             }
             TransportMessage::References { life, .. } if !self.lives(to, life) => {}
-            TransportMessage::References { partition, asked, answer, batches, .. } => {
-                let rebuild = |one| Some(Record { epoch: asked.leader_epoch, value: self.read(one)? });
+            TransportMessage::References { partition, request: fetch, answer: response, batches, .. } => {
+                let rebuild = |one| Some(Record { epoch: fetch.leader_epoch, value: self.read(one)? });
                 match batches.into_iter().map(rebuild).collect::<Option<Vec<_>>>() {
                     Some(records) => {
                         self.bucket.rebuilt += records.len() as u64;
-                        self.handle_fetch_response(partition, to, asked, answer, &records);
+                        self.handle_fetch_response(partition, to, fetch, response, &records);
                     }
                     None => {
                         self.part(to, partition).fetching_until = 0;

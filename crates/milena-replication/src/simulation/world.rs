@@ -33,7 +33,7 @@ pub struct World {
     /// `min.insync.replicas` in the KafkaTopic.
     pub min_in_sync: usize,
     /// The assignment that the KafkaTopic requests.
-    pub asked: RequestedAssignment,
+    pub request: RequestedAssignment,
     pub retention: bool,
     /// Maximum number of records in a fetch response.
     pub max_fetch_records: i64,
@@ -80,7 +80,7 @@ impl World {
             draining: false,
             released: false,
             older: Default::default(),
-            believed_dead: false,
+            presumed_dead: false,
         };
         let leases = all.iter().map(|id| lease(*id)).collect();
         let node = |broker: &i32| Node {
@@ -113,7 +113,7 @@ impl World {
             broken,
             partitions,
             min_in_sync,
-            asked: RequestedAssignment { moves: Default::default(), replicas: count },
+            request: RequestedAssignment { moves: Default::default(), replicas: count },
             retention: profile.retention,
             max_fetch_records: profile.records,
             values: 0,
@@ -237,8 +237,8 @@ impl World {
             Message::LogEndResponse { to, life, broker, partition, report } => {
                 self.handle_log_end_response(to, life, broker, partition, report);
             }
-            Message::KnownStateRequest { from, life, to, partition, asked } => {
-                self.handle_known_state_request(from, life, to, partition, asked);
+            Message::KnownStateRequest { from, life, to, partition, request } => {
+                self.handle_known_state_request(from, life, to, partition, request);
             }
             Message::KnownStateResponse { to, life, remembered } => {
                 self.handle_known_state_response(to, life, remembered)
@@ -316,7 +316,7 @@ impl World {
     /// marked its Lease as dead, or if it seems dead to the leader, which is sometimes wrong.
     pub fn belief(&mut self, broker: usize) -> PeerHealth {
         let wrong = self.rng.percent(self.profile.misjudged);
-        let dead = self.store.lease(broker).believed_dead || self.nodes[broker].process.is_none() != wrong;
+        let dead = self.store.lease(broker).presumed_dead || self.nodes[broker].process.is_none() != wrong;
         let silent = !dead && self.profile.misjudged > 0 && self.rng.percent(50);
         match (dead, silent) {
             (true, _) => PeerHealth::Dead,

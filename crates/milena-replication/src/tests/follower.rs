@@ -19,23 +19,23 @@ fn fetch_of(offset: i64, last_epoch: i32) -> crate::FollowerFetch {
 fn late_and_duplicate_responses_are_ignored() {
     let mut follower = follow(B);
     let mut log = FakeLog::of(&[1, 1]);
-    let asked = follower.next_fetch(&log);
-    let answer = LeaderResponse::Records { high_watermark: 2, log_start: 0 };
-    assert_eq!(follower.apply_response(&asked, &answer, &log), FollowerStep::Append);
+    let fetch = follower.next_fetch(&log);
+    let response = LeaderResponse::Records { high_watermark: 2, log_start: 0 };
+    assert_eq!(follower.apply_response(&fetch, &response, &log), FollowerStep::Append);
     log.epochs.push(2);
-    assert_eq!(follower.apply_response(&asked, &answer, &log), FollowerStep::Ignore);
+    assert_eq!(follower.apply_response(&fetch, &response, &log), FollowerStep::Ignore);
     let mut older = follower.next_fetch(&log);
     older.leader_epoch = 2;
-    assert_eq!(follower.apply_response(&older, &answer, &log), FollowerStep::Ignore);
+    assert_eq!(follower.apply_response(&older, &response, &log), FollowerStep::Ignore);
 }
 
 #[test]
 fn truncates_to_end_of_last_common_epoch() {
     let mut follower = follow(B);
     let log = FakeLog::of(&[1, 1, 1, 2, 2]);
-    let asked = follower.next_fetch(&log);
+    let fetch = follower.next_fetch(&log);
     let cut = |follower: &mut crate::Follower, epoch, end_offset| {
-        follower.apply_response(&asked, &LeaderResponse::Diverging { epoch, end_offset }, &log)
+        follower.apply_response(&fetch, &LeaderResponse::Diverging { epoch, end_offset }, &log)
     };
     assert_eq!(cut(&mut follower, 2, 4), FollowerStep::Truncate(4));
     assert_eq!(cut(&mut follower, 1, 10), FollowerStep::Truncate(3));
@@ -49,17 +49,17 @@ fn truncates_to_end_of_last_common_epoch() {
 fn restarts_log_only_at_or_beyond_its_end() {
     let mut follower = follow(B);
     let log = FakeLog::of(&[1, 1, 1]);
-    let asked = follower.next_fetch(&log);
+    let fetch = follower.next_fetch(&log);
     assert_eq!(
-        follower.apply_response(&asked, &LeaderResponse::StartsLater { log_start: 8 }, &log),
+        follower.apply_response(&fetch, &LeaderResponse::StartsLater { log_start: 8 }, &log),
         FollowerStep::StartAt(8)
     );
     assert_eq!(
-        follower.apply_response(&asked, &LeaderResponse::StartsLater { log_start: 3 }, &log),
+        follower.apply_response(&fetch, &LeaderResponse::StartsLater { log_start: 3 }, &log),
         FollowerStep::StartAt(3)
     );
     assert_eq!(
-        follower.apply_response(&asked, &LeaderResponse::StartsLater { log_start: 2 }, &log),
+        follower.apply_response(&fetch, &LeaderResponse::StartsLater { log_start: 2 }, &log),
         FollowerStep::Ignore
     );
     follower.truncated(8);
@@ -114,9 +114,9 @@ proptest! {
         let mut follower = follow(B);
         let common = FakeLog::of(&common).log_end();
         for _ in 0..40 {
-            let asked = follower.next_fetch(&log);
-            let served = leader.fetch(&asked, &leader_log, 0);
-            let step = follower.apply_response(&asked, &served.answer, &log);
+            let fetch = follower.next_fetch(&log);
+            let served = leader.fetch(&fetch, &leader_log, 0);
+            let step = follower.apply_response(&fetch, &served.answer, &log);
             let behind = matches!(step, FollowerStep::StartAt(_));
             log.apply_step(step, &leader_log);
             let has_what_both_had = log.log_end() >= common || common <= leader_log.start;

@@ -175,8 +175,8 @@ fn follower_ending_at_log_start_needs_matching_epoch() {
     let log = FakeLog { start: 100, epochs: vec![2; 10] };
     leader.appended(110, 110, 0);
     let mut ends_there = |last_epoch| {
-        let asked = FollowerFetch { last_epoch, ..fetch(C, 100) };
-        leader.fetch(&asked, &log, 0).answer
+        let request = FollowerFetch { last_epoch, ..fetch(C, 100) };
+        leader.fetch(&request, &log, 0).answer
     };
     // The follower's log ends in leader epoch 1, but the leader has deleted all its records of that epoch.
     // The leader cannot tell whether the follower's last records were truncated by a later leader, so the

@@ -41,10 +41,10 @@ fn older_state_is_rejected() {
 fn a_higher_epoch_ends_a_leadership() {
     let mut replica = new();
     learn(&mut replica, 0, 3, 5);
-    let mut ask = fetch(B, 10);
-    ask.leader_epoch = 4;
+    let mut request = fetch(B, 10);
+    request.leader_epoch = 4;
     assert_eq!(
-        replica.fetch(&ask, &log(), 0).answer,
+        replica.fetch(&request, &log(), 0).answer,
         LeaderResponse::Refused(Refusal::HigherEpoch { current: 3 })
     );
     assert!(replica.leader().is_none());

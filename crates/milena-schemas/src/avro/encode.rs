@@ -223,7 +223,7 @@ impl Encoder<'_> {
                 }
                 // Without a wrapper, this is not Avro's JSON encoding, so the string may have been meant as text.
                 (Ok(()), _) if branch.is_decimal() && value.as_str().is_some() => {
-                    return Err(ask_for_wrapper("a decimal string is ambiguous in a union", branch));
+                    return Err(missing_wrapper("a decimal string is ambiguous in a union", branch));
                 }
                 (Ok(()), None) => matched = Some(candidate),
                 (Ok(()), Some(first)) => {
@@ -232,7 +232,7 @@ impl Encoder<'_> {
                         return Ok(());
                     }
                     let (first, second) = (schema.get(first.of).label(), branch.label());
-                    return Err(ask_for_wrapper(
+                    return Err(missing_wrapper(
                         &format!("the value matches both {first} and {second}"),
                         branch,
                     ));
@@ -305,6 +305,6 @@ struct Candidate<'v> {
     has_full_name: bool,
 }
 
-fn ask_for_wrapper(problem: &str, branch: &Type) -> Mismatch {
+fn missing_wrapper(problem: &str, branch: &Type) -> Mismatch {
     Mismatch::new(format!("{problem}; name the type, as in {{\"{}\": ...}}", branch.label()))
 }

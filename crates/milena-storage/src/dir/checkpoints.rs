@@ -175,9 +175,9 @@ impl Checkpoint {
         if change(&mut content) || content.may_be_stale {
             content.may_be_stale = true;
             if content.is_malformed {
-                let mut aside = self.path.as_os_str().to_owned();
-                aside.push(".malformed");
-                fs::rename(&self.path, Path::new(&aside))?;
+                let mut renamed = self.path.as_os_str().to_owned();
+                renamed.push(".malformed");
+                fs::rename(&self.path, Path::new(&renamed))?;
                 content.is_malformed = false;
             }
             self.store(&content.entries)?;

@@ -26,9 +26,9 @@ thread_local! {
     static DISK: RefCell<Option<Disk>> = const { RefCell::new(None) };
 }
 
-/// Runs `ask` on this thread's disk, if one is mounted.
-fn with<T>(ask: impl FnOnce(&mut Disk) -> T) -> Option<T> {
-    DISK.with_borrow_mut(|disk| disk.as_mut().map(ask))
+/// Runs `action` on this thread's disk, if one is mounted.
+fn with<T>(action: impl FnOnce(&mut Disk) -> T) -> Option<T> {
+    DISK.with_borrow_mut(|disk| disk.as_mut().map(action))
 }
 
 /// Guard that keeps this thread's disk mounted.

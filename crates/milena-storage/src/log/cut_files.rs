@@ -213,11 +213,11 @@ impl Log {
         let is_full = self.shared.disk.get().is_some_and(|disk| disk.is_full());
         let kept_ms = if is_full { FULL_DISK_RETENTION_MS } else { RETENTION_MS };
         // Forget the `.cut` files that an administrator has deleted by hand.
-        self.set_aside.files.retain(|file| file.path.exists());
-        for CutFile { path, .. } in self.set_aside.take_expired(now_ms, kept_ms) {
+        self.cut_files.files.retain(|file| file.path.exists());
+        for CutFile { path, .. } in self.cut_files.take_expired(now_ms, kept_ms) {
             tracing::info!(path = %path.display(), "deleting an old file with data that log recovery truncated");
             garbage.add_cut_file(path);
         }
-        self.shared.set_cut_file_bytes(self.set_aside.bytes());
+        self.shared.set_cut_file_bytes(self.cut_files.bytes());
     }
 }

@@ -110,8 +110,8 @@ impl Log {
         segments.iter().for_each(|segment| segment.close_file());
         let offsets = Offsets { log_start: 0, log_end: 0, recovery_point: 0 };
         let shared = Shared::new(dir, segments, offsets, LeaderEpochs::default());
-        let (snapshots, set_aside) = (Snapshots::default(), CutFiles::default());
-        Log::from_parts(shared, config, topic_id, ProducerState::default(), (snapshots, set_aside), now_ms)
+        let (snapshots, cut_files) = (Snapshots::default(), CutFiles::default());
+        Log::from_parts(shared, config, topic_id, ProducerState::default(), (snapshots, cut_files), now_ms)
     }
 
     fn from_parts(
@@ -119,7 +119,7 @@ impl Log {
         config: Arc<LogConfig>,
         topic_id: Option<Uuid>,
         producers: ProducerState,
-        (snapshots, set_aside): (Snapshots, CutFiles),
+        (snapshots, cut_files): (Snapshots, CutFiles),
         now_ms: i64,
     ) -> Result<Log, StorageError> {
         let Some(active) = shared.segments().last().cloned() else {
@@ -128,7 +128,7 @@ impl Log {
         };
         let clock = RollClock::new(now_ms);
         let first_dirty = shared.log_start_offset();
-        shared.set_cut_file_bytes(set_aside.bytes());
+        shared.set_cut_file_bytes(cut_files.bytes());
         let shared = Arc::new(shared);
         Ok(Log {
             first_dirty,
@@ -138,7 +138,7 @@ impl Log {
             active,
             producers,
             snapshots,
-            set_aside,
+            cut_files,
             clock,
             preallocation: Preallocation::default(),
             epochs_due: 0,

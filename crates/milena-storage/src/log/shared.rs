@@ -250,9 +250,9 @@ impl Shared {
 
     fn change_undecided<T>(&self, change: impl FnOnce(&mut Undecided) -> T) -> T {
         let mut undecided = self.undecided.lock();
-        let answer = change(&mut undecided);
+        let response = change(&mut undecided);
         self.has_undecided.store(!undecided.is_empty(), Ordering::Release);
-        answer
+        response
     }
 
     /// Returns the last stable offset: the high watermark, or the first offset of an undecided transaction if

@@ -232,17 +232,17 @@ impl World {
             return;
         }
         let probe = build(None, self.clock, &[(b"probe".to_vec(), None)]);
-        let answers = [
+        let responses = [
             log.append(&Batch::parse(&probe).unwrap(), Origin::Client, self.epoch, NOW).map(drop),
             log.append_as_follower(&probe, NOW).map(drop),
             log.flush().map(drop),
             log.close_clean().map(drop),
             log.truncate_to(0, NOW).map(drop),
         ];
-        for answer in answers {
+        for response in responses {
             assert!(
-                matches!(answer, Err(StorageError::Poisoned { .. } | StorageError::DirOffline { .. })),
-                "{answer:?} after {error}"
+                matches!(response, Err(StorageError::Poisoned { .. } | StorageError::DirOffline { .. })),
+                "{response:?} after {error}"
             );
         }
         assert!(log.flush_task().is_none());

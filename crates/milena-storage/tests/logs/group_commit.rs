@@ -49,11 +49,11 @@ fn logs_that_wait_for_the_disk_are_synced_together() {
         let sub = folder.path().join(format!("{count}"));
         let dir_of_logs = if count == 1 { &dir } else { &LogDir::open(&sub, OWNER).unwrap() };
         let mut logs = logs(dir_of_logs, count, config);
-        let told = Arc::new(AtomicUsize::new(0));
+        let notified = Arc::new(AtomicUsize::new(0));
         for log in &logs {
-            let told = told.clone();
+            let notified = notified.clone();
             log.on_flush(move || {
-                told.fetch_add(1, Ordering::SeqCst);
+                notified.fetch_add(1, Ordering::SeqCst);
             });
         }
         for round in 1..=5i64 {
@@ -63,7 +63,7 @@ fn logs_that_wait_for_the_disk_are_synced_together() {
             wait_until("everything is on disk", || logs.iter().all(|log| log.durable_end() == round));
             assert!(logs.iter().all(|log| log.recovery_point() == round));
         }
-        wait_until("every listener is notified", || told.load(Ordering::SeqCst) >= logs.len());
+        wait_until("every listener is notified", || notified.load(Ordering::SeqCst) >= logs.len());
     }
 }
 
@@ -120,8 +120,8 @@ fn failed_directory_rejects_writes_with_the_reason() {
     let bytes = batch(NOW, &[b"before"]);
     append(&mut logs[0], &bytes).unwrap();
     wait_until("the batch is on disk", || logs[0].durable_end() == 1);
-    let told = Arc::new(AtomicUsize::new(0));
-    let count = told.clone();
+    let notified = Arc::new(AtomicUsize::new(0));
+    let count = notified.clone();
     dir.on_failure(move || {
         count.fetch_add(1, Ordering::SeqCst);
     });
@@ -130,7 +130,7 @@ fn failed_directory_rejects_writes_with_the_reason() {
     assert_eq!(dir.failure(), None, "a full disk is not a failure");
     dir.fail(&broken(folder.path()));
     dir.fail(&broken(folder.path()));
-    assert_eq!(told.load(Ordering::SeqCst), 1, "notified once");
+    assert_eq!(notified.load(Ordering::SeqCst), 1, "notified once");
     let why = dir.failure().unwrap();
     assert!(why.contains("cannot sync") && why.contains("os error 5"), "{why}");
     for log in &mut logs {

@@ -69,10 +69,13 @@ fn bytes_after_an_offset_are_estimated() {
     let (reader, length) = (log.reader(), one.len() as u64);
     assert_eq!((reader.bytes_from(0), reader.bytes_from(50)), (50 * length, 0));
     for (offset, left) in (0..50).zip((1..=50).rev()) {
-        let (told, exact) = (reader.bytes_from(offset), left * length);
+        let (estimate, exact) = (reader.bytes_from(offset), left * length);
         // `bytes_from` uses the index, so it may overestimate by the distance between index entries (100
         // bytes plus a batch), plus one more batch.
-        assert!(told >= exact && told <= exact + 100 + 2 * length, "{offset}: {told} for {exact}");
+        assert!(
+            estimate >= exact && estimate <= exact + 100 + 2 * length,
+            "{offset}: {estimate} for {exact}"
+        );
     }
 }
 

@@ -289,7 +289,7 @@ impl Model {
         self.log = log;
         assert_eq!(
             report.lost_bytes(),
-            lost_from.is_some_and(|(_, shown)| shown) || matches!(fault, Fault::Garbage(_)),
+            lost_from.is_some_and(|(_, visible)| visible) || matches!(fault, Fault::Garbage(_)),
             "{report:?}"
         );
     }

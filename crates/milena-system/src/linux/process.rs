@@ -123,12 +123,12 @@ mod tests {
 
     /// Spawns a thread that runs `work`, and returns its handle.
     fn with(work: impl FnOnce() + Send + 'static) -> Thread {
-        let (tell, told) = mpsc::channel();
+        let (sender, receiver) = mpsc::channel();
         thread::spawn(move || {
-            tell.send(Thread::current()).unwrap();
+            sender.send(Thread::current()).unwrap();
             work();
         });
-        told.recv().unwrap()
+        receiver.recv().unwrap()
     }
 
     #[test]

@@ -137,7 +137,7 @@ impl<C: Cluster> Server<C> {
         };
         let stat = || self.node(path, &requester.ends).map(|(_, stat)| stat).unwrap_or_default();
         Ok(match (effect, wants) {
-            (Effect::ClusterChange(wish), wants) => Outcome::Wait(wish, wants),
+            (Effect::ClusterChange(change), wants) => Outcome::Wait(change, wants),
             (Effect::Done, ResponseKind::Path) => Outcome::Reply(Reply::Path(Arc::from(path), None)),
             (Effect::Done, ResponseKind::PathAndStat) => {
                 Outcome::Reply(Reply::Path(Arc::from(path), Some(stat())))

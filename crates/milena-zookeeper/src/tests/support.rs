@@ -79,7 +79,7 @@ pub struct Harness {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Received {
     /// A response: xid, error code and body.
-    Answer(i32, i32, Vec<u8>),
+    Response(i32, i32, Vec<u8>),
     /// A watch event: type and path.
     Event(i32, String),
     /// The connection is closed.
@@ -116,7 +116,7 @@ impl Harness {
     }
 
     /// Sends a request, and calls `fulfil` if it requests a cluster change.
-    pub fn ask_and(
+    pub fn call_and(
         &mut self,
         id: ConnectionId,
         kind: i32,
@@ -126,9 +126,9 @@ impl Harness {
         let mut frame = Frame::new();
         write(frame.int(77).int(kind));
         let now = self.time();
-        if let Some(asked) = self.server.receive(id, &frame.finish()[4..], now).unwrap() {
-            let outcome = fulfil(&mut self.server, &asked.wish);
-            self.server.answer(asked, outcome, now);
+        if let Some(request) = self.server.receive(id, &frame.finish()[4..], now).unwrap() {
+            let outcome = fulfil(&mut self.server, &request.wish);
+            self.server.answer(request, outcome, now);
         }
         self.sent.extend(self.server.take_output());
         let position = self.sent.iter().position(|output| {
@@ -140,34 +140,34 @@ impl Harness {
         if error == 0 { Ok(reader.rest().to_vec()) } else { Err(error) }
     }
 
-    pub fn ask(
+    pub fn call(
         &mut self,
         id: ConnectionId,
         kind: i32,
         write: impl FnOnce(&mut Frame),
     ) -> Result<Vec<u8>, i32> {
-        self.ask_and(id, kind, write, |_, wish| panic!("{wish:?}"))
+        self.call_and(id, kind, write, |_, change| panic!("{change:?}"))
     }
 
     /// Creates a node and returns its path.
     pub fn create(&mut self, id: ConnectionId, path: &str, flags: i32) -> Result<String, i32> {
-        let made = self.ask(id, 1, |frame| create(frame, path, b"data", flags))?;
+        let made = self.call(id, 1, |frame| create(frame, path, b"data", flags))?;
         Ok(Reader::new(&made).text().unwrap().to_owned())
     }
 
     pub fn data(&mut self, id: ConnectionId, path: &str, watch: bool) -> Result<String, i32> {
-        let told = self.ask(id, 4, |frame| {
+        let response = self.call(id, 4, |frame| {
             frame.text(path).bool(watch);
         })?;
-        let data = Reader::new(&told).buffer().unwrap().unwrap_or_default();
+        let data = Reader::new(&response).buffer().unwrap().unwrap_or_default();
         Ok(String::from_utf8(data.to_vec()).unwrap())
     }
 
     pub fn children(&mut self, id: ConnectionId, path: &str, watch: bool) -> Result<Vec<String>, i32> {
-        let told = self.ask(id, 8, |frame| {
+        let response = self.call(id, 8, |frame| {
             frame.text(path).bool(watch);
         })?;
-        Ok(Reader::new(&told).list(Reader::text).unwrap().into_iter().map(str::to_owned).collect())
+        Ok(Reader::new(&response).list(Reader::text).unwrap().into_iter().map(str::to_owned).collect())
     }
 
     /// Returns what a connection has received since the last call.
@@ -187,7 +187,7 @@ impl Harness {
                             let (kind, _) = (reader.int().unwrap(), reader.int());
                             Received::Event(kind, reader.text().unwrap().to_owned())
                         }
-                        _ => Received::Answer(xid, error, reader.rest().to_vec()),
+                        _ => Received::Response(xid, error, reader.rest().to_vec()),
                     }
                 }
             })

@@ -200,12 +200,12 @@ mod tests {
 
     #[test]
     fn parses_resources_operations_and_principals() {
-        let told = |text: &str| target(text).map(|target| (target.kind, target.pattern, target.name));
-        assert_eq!(told("topic/a"), Ok((ResourceKind::Topic, Pattern::Literal, "a".to_owned())));
-        assert_eq!(told("topic/*"), Ok((ResourceKind::Topic, Pattern::Literal, "*".to_owned())));
-        assert_eq!(told("group/a-*"), Ok((ResourceKind::Group, Pattern::Prefixed, "a-".to_owned())));
+        let parsed = |text: &str| target(text).map(|target| (target.kind, target.pattern, target.name));
+        assert_eq!(parsed("topic/a"), Ok((ResourceKind::Topic, Pattern::Literal, "a".to_owned())));
+        assert_eq!(parsed("topic/*"), Ok((ResourceKind::Topic, Pattern::Literal, "*".to_owned())));
+        assert_eq!(parsed("group/a-*"), Ok((ResourceKind::Group, Pattern::Prefixed, "a-".to_owned())));
         for text in ["topic", "topic/", "queue/a", ""] {
-            assert!(told(text).is_err(), "{text}");
+            assert!(parsed(text).is_err(), "{text}");
         }
         assert!(operation("fly").unwrap_err().contains("describe-configs"));
         assert!(principal("alice").is_err());

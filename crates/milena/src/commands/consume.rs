@@ -107,7 +107,7 @@ struct Printer<'a> {
     seen: usize,
     /// Earliest timestamp of the records seen, in milliseconds since the Unix epoch.
     oldest: Option<i64>,
-    shown: usize,
+    printed: usize,
     progress: Progress,
 }
 
@@ -143,7 +143,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult 
         left: args.limit.unwrap_or(usize::MAX),
         seen: 0,
         oldest: None,
-        shown: 0,
+        printed: 0,
     };
     let mut source = match args.tail {
         Some(tail) => {
@@ -168,7 +168,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult 
         }
     }
     drop(printer.progress);
-    if printer.shown == 0 && io::stderr().is_terminal() {
+    if printer.printed == 0 && io::stderr().is_terminal() {
         eprintln!("{}", no_records_message(printer.seen, printer.oldest, start, args.to));
     }
     Ok(())
@@ -216,7 +216,9 @@ impl Printer<'_> {
             let hint = hint
                 .then_some("it appears to have a schema id; pass the registry with -X schema.registry.url=…");
             let Some(why) = decoded.trouble(part).or(hint) else { continue };
-            if self.warnings.len() < MAX_DECODING_WARNINGS && !self.warnings.iter().any(|told| told == why) {
+            if self.warnings.len() < MAX_DECODING_WARNINGS
+                && !self.warnings.iter().any(|reported| reported == why)
+            {
                 let Record { partition, offset, .. } = record;
                 eprintln!(
                     "warning: cannot decode the {} at {partition}:{offset}: {}",
@@ -241,7 +243,7 @@ impl Printer<'_> {
                 continue;
             }
             self.left -= 1;
-            self.shown += 1;
+            self.printed += 1;
             let topic = self.topics.get(*place).map(String::as_str).unwrap_or_default();
             let among_others = (self.topics.len() > 1).then_some(topic);
             match (&self.template, out.format()) {

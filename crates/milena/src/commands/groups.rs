@@ -122,19 +122,19 @@ pub async fn with_lag_summary(
     if let Err(error) = look.await {
         eprintln!("warning: cannot determine group lag: {}", escape::line(&error.to_string()));
     }
-    let mut standings: HashMap<_, _> =
+    let mut summaries: HashMap<_, _> =
         described.into_iter().map(|it| (it.name, LagSummary::of(&it.progress))).collect();
     let listed =
-        |group: Group| ListedGroup { standing: standings.remove(&group.name).unwrap_or_default(), group };
+        |group: Group| ListedGroup { standing: summaries.remove(&group.name).unwrap_or_default(), group };
     groups.into_iter().map(listed).collect()
 }
 
 /// Builds the table of groups. The BEHIND and NOTE columns appear only if a group needs attention.
 pub fn groups_table(groups: &[ListedGroup], wide: bool) -> Table {
-    let note = |standing: &LagSummary| {
+    let note = |summary: &LagSummary| {
         let still =
-            standing.reason.as_ref().filter(|_| standing.stands_still).map(|why| format!("stalled in {why}"));
-        let begun = standing.begun.is_partly().then(|| standing.begun.to_string());
+            summary.reason.as_ref().filter(|_| summary.stands_still).map(|why| format!("stalled in {why}"));
+        let begun = summary.begun.is_partly().then(|| summary.begun.to_string());
         begun.into_iter().chain(still).reduce(|begun, still| format!("{begun}; {still}"))
     };
     let with_time = wide || groups.iter().any(|it| it.standing.behind_ms >= Some(GroupWatch::STILL_AFTER_MS));
@@ -144,13 +144,13 @@ pub fn groups_table(groups: &[ListedGroup], wide: bool) -> Table {
     titles.extend(with_time.then_some(">BEHIND"));
     titles.extend(with_notes.then_some("NOTE"));
     let mut table = Table::new(&titles);
-    for ListedGroup { group, standing } in groups {
-        let mut row = vec![group.name.as_str().into(), state(&group.state), Cell::maybe(standing.lag)];
+    for ListedGroup { group, standing: summary } in groups {
+        let mut row = vec![group.name.as_str().into(), state(&group.state), Cell::maybe(summary.lag)];
         let more = [group.kind.as_str().into(), group.protocol.as_str().into(), group.coordinator.into()];
         row.extend(more.into_iter().filter(|_| wide));
-        row.extend(with_time.then(|| Cell::maybe(standing.behind_ms.map(duration))));
+        row.extend(with_time.then(|| Cell::maybe(summary.behind_ms.map(duration))));
         row.extend(with_notes.then(|| {
-            note(standing).map_or(Cell::maybe(None::<&str>), |note| Cell::styled(note, Style::Warn))
+            note(summary).map_or(Cell::maybe(None::<&str>), |note| Cell::styled(note, Style::Warn))
         }));
         table.row(row);
     }
@@ -183,10 +183,10 @@ async fn delete(
         eprintln!("There are no groups with a matching name.");
         return Ok(());
     }
-    let shown = names.join(", ");
+    let formatted = names.join(", ");
     confirm(
         confirmation.yes,
-        &format!("Delete {} and all committed offsets: {shown}?", count(names.len(), "group")),
+        &format!("Delete {} and all committed offsets: {formatted}?", count(names.len(), "group")),
     )?;
     super::report_outcomes(out, cluster.delete_groups(&names).await?, "group", "deleted")
 }

@@ -50,12 +50,12 @@ pub async fn run(args: Args, connect: &Connect, cluster: &Cluster, out: &mut Out
     let is_offline = health.ailing.iter().any(|ailing| ailing.condition == Condition::Offline);
     let is_outage = is_offline || !unresponsive.is_empty() || !headlines.is_empty();
     let groups = if is_outage { Vec::new() } else { cluster.groups().await.unwrap_or_default() };
-    let mut standing_still = with_lag_summary(groups, args.still_after, cluster).await;
-    standing_still.retain(|group| group.standing.stands_still);
+    let mut stalled = with_lag_summary(groups, args.still_after, cluster).await;
+    stalled.retain(|group| group.standing.stands_still);
     let has_down_pods = !health.missing.is_empty() && uses_kubernetes(connect, cluster);
     let pods = if has_down_pods { pod_problems(connect).await } else { Vec::new() };
     let mirrors = find_problems(cluster).await;
-    let report = HealthReport { health, topics_hidden, standing_still, mirrors, conditions, pods };
+    let report = HealthReport { health, topics_hidden, standing_still: stalled, mirrors, conditions, pods };
     let (ailing, still) = (&report.health.ailing, &report.standing_still);
     match out.format() {
         Output::Json | Output::Yaml => out.value(&report)?,

@@ -136,7 +136,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult 
                 Err(stop) if is_about_setting => Err(stop.with_advice(
                     "To list the valid config keys, run `milena configs topic/NAME` on any existing topic.",
                 )),
-                told => told,
+                result => result,
             }
         }
         Some(Action::Alter { topic, partitions, set, unset, confirmation }) => {
@@ -292,11 +292,11 @@ async fn delete(
         eprintln!("There are no topics with a matching name.");
         return Ok(());
     }
-    let shown = names.iter().take(10).map(String::as_str).collect::<Vec<_>>().join(", ");
+    let formatted = names.iter().take(10).map(String::as_str).collect::<Vec<_>>().join(", ");
     let more = if names.len() > 10 { ", …" } else { "" };
     confirm(
         confirmation.yes,
-        &format!("Delete {} and all records: {shown}{more}?", count(names.len(), "topic")),
+        &format!("Delete {} and all records: {formatted}{more}?", count(names.len(), "topic")),
     )?;
     let mut outcomes = Vec::new();
     let mut progress = Progress::new(true);

@@ -16,9 +16,9 @@ pub fn confirm(yes: bool, question: &str) -> CommandResult {
         ));
     }
     eprint!("{} [y/N] ", escape::lines(question));
-    let mut answer = String::new();
-    io::stdin().lock().read_line(&mut answer)?;
-    if ["y", "yes"].contains(&answer.trim().to_lowercase().as_str()) {
+    let mut response = String::new();
+    io::stdin().lock().read_line(&mut response)?;
+    if ["y", "yes"].contains(&response.trim().to_lowercase().as_str()) {
         return Ok(());
     }
     eprintln!("Nothing was changed.");

@@ -76,14 +76,14 @@ mod tests {
 
     #[test]
     fn control_characters_are_escaped() {
-        for (bytes, shown) in [
+        for (bytes, expected) in [
             (&b"plain \xc3\xa9"[..], "plain é"),
             (b"\x1b[31mred\x07", "\\u{1b}[31mred\\u{7}"),
             (b"a\r\nb\tc", "a\\r\\nb\\tc"),
             (b"\xff\x00", "\\xff\\u{0}"),
             ("\u{9b}31m\u{202e}".as_bytes(), "\\u{9b}31m\\u{202e}"),
         ] {
-            assert_eq!(super::bytes(bytes), shown);
+            assert_eq!(super::bytes(bytes), expected);
         }
         assert_eq!(json("{\"a\": \"\u{9b}\"}\n"), "{\"a\": \"\\u009b\"}\n");
         assert_eq!(lines("a\n\u{1b}b"), "a\n\\u{1b}b");

@@ -11,7 +11,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A line that is overwritten in place, and erased on drop.
 pub struct Progress {
-    shown: bool,
+    is_visible: bool,
     next: Option<Instant>,
 }
 
@@ -19,7 +19,7 @@ impl Progress {
     /// Creates a progress line, which is shown only if `wanted` is true and standard error is a terminal.
     pub fn new(wanted: bool) -> Progress {
         let next = (wanted && io::stderr().is_terminal()).then(|| Instant::now() + PROGRESS_DELAY);
-        Progress { shown: false, next }
+        Progress { is_visible: false, next }
     }
 
     /// Updates the line, at most once per `PROGRESS_INTERVAL`.
@@ -27,7 +27,7 @@ impl Progress {
         if self.next.is_some_and(|next| Instant::now() >= next) {
             eprint!("\r{}\x1b[K", text());
             let _ = io::stderr().flush();
-            self.shown = true;
+            self.is_visible = true;
             self.next = Some(Instant::now() + PROGRESS_INTERVAL);
         }
     }
@@ -35,7 +35,7 @@ impl Progress {
 
 impl Drop for Progress {
     fn drop(&mut self) {
-        if self.shown {
+        if self.is_visible {
             eprint!("\r\x1b[K");
         }
     }

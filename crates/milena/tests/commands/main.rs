@@ -107,8 +107,8 @@ fn topics_are_created_altered_and_deleted() {
     let missing = milena(&broker, &["topics", "delete", "order"], "");
     assert!(missing.error.contains("there is no topic order"), "fails before prompting: {}", missing.error);
     assert_eq!(run_ok(&broker, &["get", "topics", "-o", "name"], ""), "orders\n");
-    let asked = milena(&broker, &["topics", "delete", "ord*"], "");
-    assert!(!asked.ok && asked.error.contains("--yes"), "{}", asked.error);
+    let output = milena(&broker, &["topics", "delete", "ord*"], "");
+    assert!(!output.ok && output.error.contains("--yes"), "{}", output.error);
     assert_eq!(run_ok(&broker, &["topics", "delete", "ord*", "--yes"], ""), "topic/orders deleted\n");
     assert_eq!(run_ok(&broker, &["topics", "-o", "json"], ""), "[]\n");
 }
@@ -213,8 +213,8 @@ fn group_reset_previews_and_applies_changes() {
     run_ok(&broker, &["topics", "create", "sample", "-p", "1", ALLOW_FUTURE_TIMESTAMPS], "");
     run_ok(&broker, &["produce", "sample", "--json"], &four_records());
     let reset = |words: &[&str]| milena(&broker, &[&["groups", "reset", "billing"], words].concat(), "");
-    let shown = reset(&["--topic", "sample", "--to", "beginning", "--dry-run"]);
-    assert_eq!(columns(&shown.out)[1], "sample 0 - 0 -");
+    let output = reset(&["--topic", "sample", "--to", "beginning", "--dry-run"]);
+    assert_eq!(columns(&output.out)[1], "sample 0 - 0 -");
     assert_eq!(run_ok(&broker, &["groups", "-o", "name"], ""), "");
     let nowhere = reset(&["--to", "beginning", "--yes"]);
     assert!(!nowhere.ok && nowhere.error.contains("--topic"), "{}", nowhere.error);

@@ -151,9 +151,9 @@ fn default_replication_factor_counts_stopped_brokers() {
     assert!(run(&broker, "health").starts_with("1 broker down"));
     run(&broker, "topics create orders");
     assert_eq!(columns(&run(&broker, "topics"))[1], "orders 1 3 1 under-replicated");
-    let told = Broker::start(3, &["--config", "default.replication.factor=1"]);
-    run(&told, "topics create orders");
-    assert_eq!(columns(&run(&told, "topics"))[1], "orders 1 1 ok");
+    let configured = Broker::start(3, &["--config", "default.replication.factor=1"]);
+    run(&configured, "topics create orders");
+    assert_eq!(columns(&run(&configured, "topics"))[1], "orders 1 1 ok");
 }
 
 #[test]

@@ -77,9 +77,9 @@ fn subjects_are_registered_compared_and_deleted() {
     let diff = columns(&run(&broker, "schemas diff orders-value", ""));
     assert_eq!(diff[0], "version 1 version 2");
     assert!(diff.iter().any(|line| line == "> \"name\": \"note\","), "{diff:#?}");
-    let shown: Value =
+    let output: Value =
         serde_json::from_str(&run(&broker, "schemas show orders-value --version 1", "")).unwrap();
-    assert_eq!(shown, serde_json::from_str::<Value>(&order(&[TOTAL])).unwrap());
+    assert_eq!(output, serde_json::from_str::<Value>(&order(&[TOTAL])).unwrap());
 
     run(&broker, "groups reset billing --topic orders --to beginning --yes", "");
     assert_contains_all(&run(&broker, "groups describe billing --stalled-after 0s", ""), &["{\"total\":1}"]);
@@ -200,8 +200,8 @@ fn protobuf_json_schema_and_schemas_in_headers() {
         &["schema with id 3"],
     );
 
-    let shown: Value = serde_json::from_str(&run(&broker, "schemas show orders-value -o json", "")).unwrap();
-    let guid = u128::from_str_radix(&shown["guid"].as_str().unwrap().replace('-', ""), 16).unwrap();
+    let output: Value = serde_json::from_str(&run(&broker, "schemas show orders-value -o json", "")).unwrap();
+    let guid = u128::from_str_radix(&output["guid"].as_str().unwrap().replace('-', ""), 16).unwrap();
     // Build a `__value_schema_id` record header: the magic byte, the schema's GUID, and the message indexes
     // that select the schema's second Protobuf message type.
     let header = [&[1][..], &guid.to_be_bytes(), &[2, 2]].concat();

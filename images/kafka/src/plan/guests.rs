@@ -21,9 +21,9 @@ pub struct Guest {
 impl Guest {
     /// Encodes the guest as two tab-separated fields.
     pub fn to_words(&self) -> String {
-        let told: Vec<String> =
-            self.advertised.iter().map(|(name, told)| format!("{name}://{told}")).collect();
-        format!("{}\t{}", told.join(","), self.rack.replace(['\t', '\n'], " "))
+        let advertised: Vec<String> =
+            self.advertised.iter().map(|(name, advertised)| format!("{name}://{advertised}")).collect();
+        format!("{}\t{}", advertised.join(","), self.rack.replace(['\t', '\n'], " "))
     }
 
     /// Decodes a guest container's advertised listeners and rack, as encoded by `to_words`.

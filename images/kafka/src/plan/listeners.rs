@@ -131,13 +131,16 @@ pub fn take_from(settings: &mut Settings, role: &Role) -> Result<(Vec<Listener>,
         {
             return Err(format!("listeners: {} and {name} must have different names and ports", other.name));
         }
-        let told =
-            advertised.iter().find(|(known, _)| *known == name).map_or(&address, |(_, told)| told).clone();
+        let endpoint = advertised
+            .iter()
+            .find(|(known, _)| *known == name)
+            .map_or(&address, |(_, endpoint)| endpoint)
+            .clone();
         listeners.push(Listener {
             protocol: protocol_of(&name, &protocols)?,
             name,
             address,
-            advertised: told,
+            advertised: endpoint,
             mechanisms: Vec::new(),
             requires_certificate: false,
             principal_rules: None,
@@ -160,8 +163,8 @@ fn default_listeners(
         let is_bitnamis = settings.for_bitnami || settings.get("allow.plaintext.listener").is_some();
         let usual = if is_bitnamis { "" } else { "localhost" };
         let host = settings.take("advertised.host.name").unwrap_or_else(|| usual.to_owned());
-        let told = settings.take("advertised.port").and_then(|port| port.parse().ok()).unwrap_or(port);
-        advertised.push(plain(&host, told));
+        let endpoint = settings.take("advertised.port").and_then(|port| port.parse().ok()).unwrap_or(port);
+        advertised.push(plain(&host, endpoint));
         return vec![plain("", port)];
     }
     if settings.for_bitnami && advertised.iter().all(|(name, _)| name == "PLAINTEXT") {
@@ -169,7 +172,7 @@ fn default_listeners(
     }
     advertised
         .iter()
-        .map(|(name, told)| (name.clone(), Address { host: String::new(), port: told.port }))
+        .map(|(name, endpoint)| (name.clone(), Address { host: String::new(), port: endpoint.port }))
         .collect()
 }
 

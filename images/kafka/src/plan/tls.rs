@@ -48,8 +48,8 @@ pub fn take_from(
         let of_bitnami = settings.take(&format!("tls.{}.client.auth", listener.name));
         let own = listener.take_own(settings, "ssl.client.auth").or(of_bitnami);
         // As in Kafka, the global `ssl.client.auth` does not apply to SASL listeners.
-        let asks = own.or_else(|| usual.clone().filter(|_| !listener.has_sasl()));
-        listener.requires_certificate = requires_certificate(listener, asks.as_deref(), notes)?;
+        let client_auth = own.or_else(|| usual.clone().filter(|_| !listener.has_sasl()));
+        listener.requires_certificate = requires_certificate(listener, client_auth.as_deref(), notes)?;
         if !listener.has_sasl() {
             listener.principal_rules =
                 listener.take_own(settings, "ssl.principal.mapping.rules").or_else(|| rules.clone());
@@ -58,11 +58,11 @@ pub fn take_from(
     let of_bitnami = settings.take("certificate.password").unwrap_or_default();
     let mut finder = Finder { said: settings.clone(), settings, listener: &first, file_system, of_bitnami };
     let keys = finder.store("keystore", &["key", "certificate.chain"])?;
-    let mut asking = listeners.iter().filter(|listener| listener.requires_certificate);
-    let Some(one) = asking.next() else { return Ok(Stores { keys, trusted: None }) };
+    let mut with_client_auth = listeners.iter().filter(|listener| listener.requires_certificate);
+    let Some(one) = with_client_auth.next() else { return Ok(Stores { keys, trusted: None }) };
     finder.listener = one;
     let trusted = finder.store("truststore", &["certificates"])?;
-    for other in asking {
+    for other in with_client_auth {
         finder.listener = other;
         let its = finder.store("truststore", &["certificates"])?;
         if its.as_ref().map(|store| &store.bytes) != trusted.as_ref().map(|store| &store.bytes) {
@@ -79,11 +79,11 @@ pub fn take_from(
 /// Interprets a listener's `ssl.client.auth`.
 fn requires_certificate(
     listener: &Listener,
-    asks: Option<&str>,
+    client_auth: Option<&str>,
     notes: &mut Vec<String>,
 ) -> Result<bool, String> {
     let setting = format!("ssl.client.auth of listener {}", listener.name);
-    match asks.unwrap_or("none").to_ascii_lowercase().as_str() {
+    match client_auth.unwrap_or("none").to_ascii_lowercase().as_str() {
         "none" => Ok(false),
         "required" if listener.has_sasl() => Err(format!(
             "{setting}: a listener supports client certificates or SASL, not both. Set it to none, or change the protocol to SSL"

@@ -18,13 +18,13 @@ const MAX_LINE_BYTES: u64 = 16 << 10;
 pub struct ControlRequest {
     /// The request line: `stop`, `address`, `zookeeper`, or `advertise LISTENERS`.
     pub text: String,
-    answer: oneshot::Sender<Result<String, String>>,
+    reply: oneshot::Sender<Result<String, String>>,
 }
 
 impl ControlRequest {
     /// Sends the response if the requester is still waiting.
-    pub fn answer(self, answer: Result<String, String>) {
-        let _ = self.answer.send(answer);
+    pub fn respond(self, reply: Result<String, String>) {
+        let _ = self.reply.send(reply);
     }
 }
 
@@ -42,11 +42,11 @@ pub fn listen(events: mpsc::UnboundedSender<Event>) {
         return;
     };
     let handle = async move |stream: UnixStream| {
-        let (mut stream, (answer, answered)) = (BufReader::new(stream), oneshot::channel());
+        let (mut stream, (reply, receiver)) = (BufReader::new(stream), oneshot::channel());
         events
-            .send(Event::ControlRequest(ControlRequest { text: read_line(&mut stream).await, answer }))
+            .send(Event::ControlRequest(ControlRequest { text: read_line(&mut stream).await, reply }))
             .ok()?;
-        let line = answered.await.ok()?.map_or_else(|why| format!("-{why}\n"), |text| format!("+{text}\n"));
+        let line = receiver.await.ok()?.map_or_else(|why| format!("-{why}\n"), |text| format!("+{text}\n"));
         stream.write_all(line.as_bytes()).await.ok()
     };
     tokio::spawn(async move {
@@ -68,7 +68,7 @@ pub async fn send(order: &str) -> CliResult<String> {
     let mut stream = BufReader::new(UnixStream::connect(state::path(SOCKET)).await.map_err(absent)?);
     stream.write_all(format!("{}\n", order.replace('\n', " ")).as_bytes()).await.map_err(absent)?;
     match read_line(&mut stream).await.split_at_checked(1) {
-        Some(("+", answer)) => Ok(answer.to_owned()),
+        Some(("+", response)) => Ok(response.to_owned()),
         Some((_, why)) => Err(why.into()),
         None => Err("this container's broker has exited".into()),
     }

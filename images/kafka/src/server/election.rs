@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     peers::{HERE, PeerPort},
-    sockets::{Lines, RECONNECT_PAUSE, ask, connect},
+    sockets::{Lines, RECONNECT_PAUSE, connect, send_request},
     znodes::Session,
 };
 use crate::{
@@ -77,7 +77,7 @@ impl HostElection {
     /// the host. This container tries to become the host once there has been no host for `claim_after`. If
     /// `claim_after` is `None`, it never tries.
     pub async fn find_host(&mut self, claim_after: Option<Duration>) -> Option<Address> {
-        let (begun, mut vacant_since, mut mute_since, mut has_told) = (Instant::now(), None, None, false);
+        let (begun, mut vacant_since, mut mute_since, mut has_warned) = (Instant::now(), None, None, false);
         loop {
             let finding = self.read_record().await;
             let (now, place) = (Instant::now(), self.point.address.clone());
@@ -108,8 +108,8 @@ impl HostElection {
                     self.peers.is_host.store(true, Ordering::Relaxed);
                     return None;
                 }
-                (finding, _) if !has_told && now - begun >= QUIET_WAIT => {
-                    has_told = true;
+                (finding, _) if !has_warned && now - begun >= QUIET_WAIT => {
+                    has_warned = true;
                     match finding {
                         RecordState::Vacant(_) => say!(
                             "milena: waiting for the container that has this broker's data. If it was removed permanently, \
@@ -175,7 +175,7 @@ impl HostElection {
         }
         let Some(address) = Address::parse(&address) else { return RecordState::Vacant(version) };
         let address = address.or_host(&self.point.address.host);
-        match async { ask(&mut connect(&address).await?, "hello").await }.await {
+        match async { send_request(&mut connect(&address).await?, "hello").await }.await {
             Some(greeting) if greeting == self.peers.greeting => RecordState::Mine,
             Some(greeting) if greeting.starts_with("hosts\t") => RecordState::Host(address),
             _ => RecordState::Vacant(version),
@@ -215,9 +215,9 @@ impl HostElection {
         let address = Address { host, port: self.peers.port }.to_string();
         let claimed = match self.connection.as_mut()? {
             Connection::ZooKeeper(session, path) => session.replace(path, version, &address).await,
-            Connection::Container(stream) => {
-                ask(stream, &format!("claim\t{version}\t{address}")).await.map(|answer| answer == "yes")
-            }
+            Connection::Container(stream) => send_request(stream, &format!("claim\t{version}\t{address}"))
+                .await
+                .map(|response| response == "yes"),
         };
         if claimed.is_none() {
             self.connection = None;
@@ -231,8 +231,8 @@ impl Connection {
         match self {
             Connection::ZooKeeper(session, path) => session.read(path).await,
             Connection::Container(stream) => {
-                let answer = ask(stream, "host").await?;
-                let (version, address) = answer.split_once('\t')?;
+                let response = send_request(stream, "host").await?;
+                let (version, address) = response.split_once('\t')?;
                 Some((version.parse().ok()?, address.to_owned()))
             }
         }

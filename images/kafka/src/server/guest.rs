@@ -13,7 +13,7 @@ use super::{
     control::read_line,
     election::{CLAIM_DELAY, HostElection},
     log_started,
-    sockets::{RECONNECT_PAUSE, ask, bind, connect, relay, spawn_accept_loop, write_line},
+    sockets::{RECONNECT_PAUSE, bind, connect, relay, send_request, spawn_accept_loop, write_line},
     znodes,
 };
 use crate::{
@@ -53,12 +53,12 @@ pub async fn serve_unless_host(plan: &Plan, point: &Rendezvous, election: &mut H
         let id = if plan.has_id { plan.id.to_string() } else { String::new() };
         if let Some(mut stream) = connect(&host).await {
             write_line(&mut stream, &format!("join\t{id}\t{directory}\t{}", guest.to_words())).await;
-            let answer = read_line(&mut stream).await;
-            let served = answer.strip_prefix("serves\t").and_then(|words| words.split_once('\t'));
+            let response = read_line(&mut stream).await;
+            let served = response.strip_prefix("serves\t").and_then(|words| words.split_once('\t'));
             match (served.and_then(|(id, directory)| Some((id.parse().ok()?, directory))), &joined) {
-                (None, _) if answer.is_empty() => {}
+                (None, _) if response.is_empty() => {}
                 (None, _) => {
-                    return Err(format!("the container at {host} rejected this container: {answer}").into());
+                    return Err(format!("the container at {host} rejected this container: {response}").into());
                 }
                 (Some((id, _)), Some(joined)) => drop(joined.send_replace((host, id))),
                 (Some((id, of_host)), None) => {
@@ -79,7 +79,7 @@ pub async fn serve_unless_host(plan: &Plan, point: &Rendezvous, election: &mut H
             // Keep pinging the container that runs all brokers until it exits. That container only ever
             // responds to pings, so if a read completes between two pings, it has closed the connection.
             while timeout(PING_INTERVAL, read_line(&mut stream)).await.is_err()
-                && ask(&mut stream, "ping").await.is_some()
+                && send_request(&mut stream, "ping").await.is_some()
             {}
         }
         sleep(RECONNECT_PAUSE).await;

@@ -131,9 +131,9 @@ impl Host<'_> {
                     self.phase = Phase::Ending(Ok(()));
                 }
             }
-            Event::Joins { id, guest, reached, answer } => {
+            Event::Joins { id, guest, reached, reply } => {
                 self.own_ip.get_or_insert(reached);
-                if let Err(Ok(id)) = answer.send(self.guests.admit(id, guest)) {
+                if let Err(Ok(id)) = reply.send(self.guests.admit(id, guest)) {
                     self.guests.record_disconnect(id);
                 }
             }
@@ -147,25 +147,25 @@ impl Host<'_> {
         match order.text.split_once(' ').unwrap_or((&order.text, "")) {
             ("stop", _) => {
                 self.stop_process(Phase::Ending(Ok(())));
-                order.answer(Ok(String::new()));
+                order.respond(Ok(String::new()));
             }
-            ("advertise", told) => {
-                let changed = endpoints("advertised.listeners", told).and_then(|mut told| {
-                    told.retain(|(name, _)| !self.plan.disabled_listeners.contains(name));
-                    self.launch.advertise(&told)
+            ("advertise", advertised) => {
+                let changed = endpoints("advertised.listeners", advertised).and_then(|mut advertised| {
+                    advertised.retain(|(name, _)| !self.plan.disabled_listeners.contains(name));
+                    self.launch.advertise(&advertised)
                 });
                 match changed {
                     Ok(()) => {
                         self.stop_process(Phase::Restarting);
                         self.waiting.push(order);
                     }
-                    Err(why) => order.answer(Err(why)),
+                    Err(why) => order.respond(Err(why)),
                 }
             }
             ("zookeeper", _) => {
-                order.answer(self.launch.zookeeper.map(|port| port.to_string()).ok_or_else(String::new))
+                order.respond(self.launch.zookeeper.map(|port| port.to_string()).ok_or_else(String::new))
             }
-            _ => order.answer(unauthenticated_address(&self.plan.listeners)),
+            _ => order.respond(unauthenticated_address(&self.plan.listeners)),
         }
     }
 
@@ -226,8 +226,8 @@ impl Host<'_> {
         // see them, because a disconnected guest's broker is stopped before any client is admitted.
         let own = self.launch.listeners.iter().map(|one| (one.name.clone(), one.advertised.clone()));
         let away = Guest { advertised: own.collect(), rack: self.plan.rack.clone() };
-        let told = |(id, guest): (&i32, &Option<Guest>)| (*id, guest.as_ref().unwrap_or(&away).clone());
-        self.launch.guests = self.started.iter().map(told).collect();
+        let describe = |(id, guest): (&i32, &Option<Guest>)| (*id, guest.as_ref().unwrap_or(&away).clone());
+        self.launch.guests = self.started.iter().map(describe).collect();
         self.broker = Some(Broker::start(&self.launch, self.events.clone())?);
         self.phase = Phase::Starting;
         Ok(())
@@ -274,7 +274,7 @@ impl Host<'_> {
             // Imitate a Kafka log line. Testcontainers for Rust waits for it after changing the advertised
             // listeners.
             log_as_kafka(self.plan.id, "Checking need to trigger auto leader balancing");
-            order.answer(Ok(String::new()));
+            order.respond(Ok(String::new()));
         }
     }
 

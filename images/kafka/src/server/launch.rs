@@ -91,10 +91,10 @@ impl Launch {
         })
     }
 
-    /// Sets the advertised address of each listener named in `told`. The change takes effect when the broker
+    /// Sets the advertised address of each listener named in `advertised`. The change takes effect when the broker
     /// process next starts.
-    pub fn advertise(&mut self, told: &[(String, Address)]) -> Result<(), String> {
-        for (name, address) in told {
+    pub fn advertise(&mut self, advertised: &[(String, Address)]) -> Result<(), String> {
+        for (name, address) in advertised {
             let listener = self.listeners.iter_mut().find(|listener| listener.name == *name);
             listener.ok_or_else(|| format!("unknown listener {name}"))?.advertised = address.clone();
         }
@@ -106,7 +106,7 @@ impl Launch {
             self.listeners.iter().map(text).collect::<Vec<_>>().join(",")
         };
         let of_guests = self.guests.values().flat_map(|guest| &guest.advertised);
-        let further: String = of_guests.map(|(name, told)| format!(",{name}://{told}")).collect();
+        let further: String = of_guests.map(|(name, advertised)| format!(",{name}://{advertised}")).collect();
         let ids: String = self.guests.keys().map(|id| format!(",{id}")).collect();
         let racks: String = self.guests.values().map(|guest| format!(",{}", guest.rack)).collect();
         let mut all = vec![

@@ -54,7 +54,7 @@ pub struct HostRecord(Mutex<(i32, String)>);
 impl HostRecord {
     /// Handles a request to read (`host`) or replace (`claim`) the host container's address. Returns `None`
     /// for other requests.
-    pub fn answer(&self, words: &[&str]) -> Option<String> {
+    pub fn respond(&self, words: &[&str]) -> Option<String> {
         let mut record = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match words {
             ["host"] => Some(format!("{}\t{}", record.0, record.1)),
@@ -119,7 +119,7 @@ impl PeerPort {
     async fn handle(self: Arc<Self>, mut stream: Lines) -> Option<()> {
         loop {
             let line = read_line(&mut stream).await;
-            let answer = match line.split('\t').collect::<Vec<_>>().as_slice() {
+            let reply = match line.split('\t').collect::<Vec<_>>().as_slice() {
                 ["hello"] if self.is_host.load(Ordering::Relaxed) => self.greeting.clone(),
                 ["hello"] => "waits".to_owned(),
                 ["client", id, listener] => {
@@ -134,17 +134,17 @@ impl PeerPort {
                 ["join", id, _, advertised, rack] => {
                     let id = id.parse().ok().filter(|id| *id >= 0);
                     let guest = Guest::from_words(advertised, rack).ok()?;
-                    let (answer, answered) = oneshot::channel();
+                    let (reply, receiver) = oneshot::channel();
                     let reached = stream.get_ref().local_addr().ok()?.ip().to_canonical();
-                    self.events.send(Event::Joins { id, guest, reached, answer }).ok()?;
-                    match answered.await.ok()? {
+                    self.events.send(Event::Joins { id, guest, reached, reply }).ok()?;
+                    match receiver.await.ok()? {
                         Ok(id) => return self.keep_guest(stream, id).await,
                         Err(why) => why,
                     }
                 }
-                words => self.record.answer(words)?,
+                words => self.record.respond(words)?,
             };
-            write_line(&mut stream, &answer).await?;
+            write_line(&mut stream, &reply).await?;
         }
     }
 
@@ -199,6 +199,6 @@ mod tests {
     fn first_of_two_claims_wins() {
         let record = HostRecord::default();
         let lines: [&[&str]; 4] = [&["host"], &["claim", "0", "a:1"], &["claim", "0", "b:1"], &["host"]];
-        assert_eq!(lines.map(|words| record.answer(words).unwrap()), ["0\t", "yes", "no", "1\ta:1"]);
+        assert_eq!(lines.map(|words| record.respond(words).unwrap()), ["0\t", "yes", "no", "1\ta:1"]);
     }
 }

@@ -59,9 +59,9 @@ pub async fn write_line(stream: &mut Lines, line: &str) -> Option<()> {
 }
 
 /// Sends a line and returns the response line.
-pub async fn ask(stream: &mut Lines, line: &str) -> Option<String> {
+pub async fn send_request(stream: &mut Lines, line: &str) -> Option<String> {
     write_line(stream, line).await?;
-    timeout(RESPONSE_TIMEOUT, read_line(stream)).await.ok().filter(|answer| !answer.is_empty())
+    timeout(RESPONSE_TIMEOUT, read_line(stream)).await.ok().filter(|response| !response.is_empty())
 }
 
 /// Copies bytes in both directions until both sides have closed.

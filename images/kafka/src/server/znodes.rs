@@ -43,9 +43,9 @@ fn put_buffer(frame: &mut Vec<u8>, bytes: &[u8]) -> Option<()> {
 }
 
 /// Decodes a node's version and data from a `GET_DATA` response.
-fn decode_node(mut answer: Bytes) -> Option<(i32, String)> {
-    let length = usize::try_from(answer.try_get_i32().ok()?).unwrap_or(0);
-    let (text, stat) = answer.split_at_checked(length)?;
+fn decode_node(mut response: Bytes) -> Option<(i32, String)> {
+    let length = usize::try_from(response.try_get_i32().ok()?).unwrap_or(0);
+    let (text, stat) = response.split_at_checked(length)?;
     // The version follows two zxids and two timestamps.
     let version = stat.get(32..)?.try_get_i32().ok()?;
     Some((version, String::from_utf8_lossy(text).into_owned()))
@@ -71,9 +71,9 @@ impl Session {
         let exchange = async {
             self.0.write_all(&frame).await.ok()?;
             let length = usize::try_from(self.0.read_i32().await.ok()?).ok()?;
-            let mut answer = (length <= MAX_FRAME_BYTES).then(|| vec![0; length])?;
-            self.0.read_exact(&mut answer).await.ok()?;
-            Some(Bytes::from(answer))
+            let mut response = (length <= MAX_FRAME_BYTES).then(|| vec![0; length])?;
+            self.0.read_exact(&mut response).await.ok()?;
+            Some(Bytes::from(response))
         };
         timeout(RESPONSE_TIMEOUT, exchange).await.ok()?
     }
@@ -86,15 +86,15 @@ impl Session {
         request.put_i32(kind);
         put_buffer(&mut request, path.as_bytes())?;
         request.put_slice(rest);
-        let mut answer = self.exchange(&request).await?;
-        let (_number, _transaction) = (answer.try_get_i32().ok()?, answer.try_get_i64().ok()?);
-        Some((answer.try_get_i32().ok()?, answer))
+        let mut response = self.exchange(&request).await?;
+        let (_number, _transaction) = (response.try_get_i32().ok()?, response.try_get_i64().ok()?);
+        Some((response.try_get_i32().ok()?, response))
     }
 
     /// Returns a node's version and data.
     pub async fn read(&mut self, path: &str) -> Option<(i32, String)> {
         match self.request(GET_DATA, path, &[0]).await? {
-            (0, answer) => decode_node(answer),
+            (0, response) => decode_node(response),
             (NO_NODE, _) => Some((NO_VERSION, String::new())),
             _ => None,
         }
@@ -102,10 +102,11 @@ impl Session {
 
     /// Returns the names of a node's children.
     pub async fn children(&mut self, path: &str) -> Option<Vec<String>> {
-        let (0, mut answer) = self.request(GET_CHILDREN, path, &[0]).await? else { return None };
-        let names = (0..answer.try_get_i32().ok()?).map(|_| {
-            let length = usize::try_from(answer.try_get_i32().ok()?).ok()?;
-            (length <= answer.len()).then(|| String::from_utf8_lossy(&answer.split_to(length)).into_owned())
+        let (0, mut response) = self.request(GET_CHILDREN, path, &[0]).await? else { return None };
+        let names = (0..response.try_get_i32().ok()?).map(|_| {
+            let length = usize::try_from(response.try_get_i32().ok()?).ok()?;
+            (length <= response.len())
+                .then(|| String::from_utf8_lossy(&response.split_to(length)).into_owned())
         });
         names.collect()
     }
@@ -192,13 +193,13 @@ mod tests {
 
         #[test]
         fn truncated_node_is_rejected(text in "[a-z:0-9]{0,20}", version: i32, cut in 0..80usize) {
-            let mut answer = Vec::new();
-            put_buffer(&mut answer, text.as_bytes()).unwrap();
-            answer.put_bytes(7, 32);
-            answer.put_i32(version);
-            let is_whole = cut >= answer.len();
-            answer.truncate(cut);
-            prop_assert_eq!(decode_node(answer.into()), is_whole.then_some((version, text)));
+            let mut response = Vec::new();
+            put_buffer(&mut response, text.as_bytes()).unwrap();
+            response.put_bytes(7, 32);
+            response.put_i32(version);
+            let is_whole = cut >= response.len();
+            response.truncate(cut);
+            prop_assert_eq!(decode_node(response.into()), is_whole.then_some((version, text)));
         }
     }
 }

@@ -31,7 +31,7 @@ pub async fn run_stub(port: &str) -> CliResult {
     let address = Address::parse(&format!(":{port}"))
         .ok_or_else(|| format!("clientPort: '{port}' is not a valid port"))?;
     let record = Arc::new(HostRecord::default());
-    spawn_accept_loop(bind(&address).await?, move |client| answer(client, record.clone()));
+    spawn_accept_loop(bind(&address).await?, move |client| respond(client, record.clone()));
     say!(
         "milena: brokers need no ZooKeeper; binding to port 0.0.0.0/0.0.0.0:{port} for clients that wait for it"
     );
@@ -39,7 +39,7 @@ pub async fn run_stub(port: &str) -> CliResult {
     Ok(())
 }
 
-async fn answer(mut client: Lines, record: Arc<HostRecord>) -> Option<()> {
+async fn respond(mut client: Lines, record: Arc<HostRecord>) -> Option<()> {
     let begin = client.fill_buf().await.ok()?;
     if begin.ends_with(znodes::CONTAINER_SESSION_PASSWORD) {
         // The client is another container of this image, which tries ZooKeeper's protocol first. Close the
@@ -50,8 +50,8 @@ async fn answer(mut client: Lines, record: Arc<HostRecord>) -> Option<()> {
     if begin.starts_with(b"h") {
         loop {
             let line = control::read_line(&mut client).await;
-            let answer = record.answer(&line.split('\t').collect::<Vec<_>>())?;
-            write_line(&mut client, &answer).await?;
+            let response = record.respond(&line.split('\t').collect::<Vec<_>>())?;
+            write_line(&mut client, &response).await?;
         }
     }
     let mut first = [0; 4];

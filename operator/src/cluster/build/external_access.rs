@@ -114,8 +114,8 @@ fn slices(
     locations: &[&PodLocation],
 ) -> Vec<EndpointSlice> {
     let service = names::external_service(&cluster.name, &listener.name);
-    let asked = network::spec_with_ip_families([listener].into_iter());
-    let is_dual = asked.ip_family_policy.is_some_and(|policy| policy != "SingleStack");
+    let requested = network::spec_with_ip_families([listener].into_iter());
+    let is_dual = requested.ip_family_policy.is_some_and(|policy| policy != "SingleStack");
     // A pod's first address belongs to the cluster's primary IP family.
     let families = locations
         .first()
@@ -123,7 +123,8 @@ fn slices(
         .flat_map(|location| location.addresses.iter().map(family_of))
         .enumerate();
     let is_served = |(index, family): &(usize, &str)| {
-        is_dual || asked.ip_families.as_ref().map_or(*index == 0, |all| all.iter().any(|one| one == family))
+        is_dual
+            || requested.ip_families.as_ref().map_or(*index == 0, |all| all.iter().any(|one| one == family))
     };
     let slice = |(index, family): (usize, &str)| {
         let suffix = if index == 0 { String::new() } else { format!("-{}", family.to_lowercase()) };

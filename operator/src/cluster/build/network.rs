@@ -66,13 +66,13 @@ pub fn broker_service(cluster: &ResolvedCluster, broker: i32, pod: &str) -> Serv
 
 /// Builds the Service for legacy tools that need ZooKeeper, which brokers emulate. It routes only to the
 /// first broker, because the znodes that clients create are kept in one broker's memory.
-pub fn zookeeper_service(cluster: &ResolvedCluster, asked: &ZooKeeper) -> Service {
+pub fn zookeeper_service(cluster: &ResolvedCluster, requested: &ZooKeeper) -> Service {
     let first = cluster.pools.pods.values().next().cloned().unwrap_or_else(|| names::pod(&cluster.name, 0));
     Service {
         metadata: metadata(cluster, names::zookeeper_service(&cluster.name)),
         spec: Some(ServiceSpec {
             ports: Some(vec![ServicePort {
-                port: i32::from(asked.port),
+                port: i32::from(requested.port),
                 ..port("zookeeper", names::ZOOKEEPER_PORT)
             }]),
             selector: Some(pod_selector(cluster, &first)),

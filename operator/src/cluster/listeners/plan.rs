@@ -299,8 +299,9 @@ fn tls(
             (before.certificate.clone(), before.key.clone(), None)
         }
     };
-    let asks = listener.authentication.as_ref().is_some_and(|how| how.kind == AuthenticationType::Tls);
-    let client_authorities = if asks {
+    let requires_certificate =
+        listener.authentication.as_ref().is_some_and(|how| how.kind == AuthenticationType::Tls);
+    let client_authorities = if requires_certificate {
         let own = inputs.authority.map(Authority::anchors).unwrap_or_default();
         match trusted_certificates(listener, inputs, plan) {
             Ok(others) => Some(own.to_owned() + &others.unwrap_or_default()),

@@ -76,8 +76,8 @@ fn cluster(listeners: Value) -> ResolvedCluster {
     resolved(json!({ "brokers": 3, "storage": { "size": "1Gi" }, "listeners": listeners }))
 }
 
-fn names(shown: &ServerCertificate) -> Vec<String> {
-    validate_server_certificate(&shown.certificate, &shown.key, NOW).unwrap().names
+fn names(certificate: &ServerCertificate) -> Vec<String> {
+    validate_server_certificate(&certificate.certificate, &certificate.key, NOW).unwrap().names
 }
 
 fn reasons(plan: &Plan) -> Vec<&str> {
@@ -98,17 +98,17 @@ fn shared_certificate_is_reused_until_renewal() {
         fixture.served("plain").addresses[&2],
         HostPort { host: "demo-broker-2.ns.svc".to_owned(), port: 9092 }
     );
-    let shown = fixture.certificate("pods");
-    assert_eq!(shown.client_authorities, None, "no client certificate is requested");
+    let certificate = fixture.certificate("pods");
+    assert_eq!(certificate.client_authorities, None, "no client certificate is requested");
     assert_eq!(
         fixture.certificate("certs").client_authorities.as_deref(),
         Some(fixture.authority.certificates())
     );
-    assert_eq!(fixture.certificate("certs").certificate, shown.certificate);
+    assert_eq!(fixture.certificate("certs").certificate, certificate.certificate);
     for name in
         ["localhost", "demo-bootstrap", "demo-bootstrap.ns.svc", "demo-broker-0.ns.svc", "*.demo.ns.svc"]
     {
-        assert!(names(&shown).iter().any(|has| has == name), "{name}");
+        assert!(names(&certificate).iter().any(|has| has == name), "{name}");
     }
     let status = &first.statuses[1];
     assert_eq!(status.bootstrap_servers, "demo-bootstrap.ns.svc:9093");
@@ -153,8 +153,8 @@ fn certificate_is_reissued_only_for_new_names() {
         signed[0].tls,
         "the spelling of an address does not matter"
     );
-    let shown = names(&fixture.certificate("a"));
-    assert!(["kafka.example", "203.0.113.9"].iter().all(|name| shown.iter().any(|has| has == name)));
+    let presented = names(&fixture.certificate("a"));
+    assert!(["kafka.example", "203.0.113.9"].iter().all(|name| presented.iter().any(|has| has == name)));
     let before = fixture.certificate("a");
     fixture.cluster = cluster(listeners(json!(["no name"])));
     let refused = fixture.plan();

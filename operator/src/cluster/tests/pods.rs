@@ -59,8 +59,9 @@ fn object_storage_config_reaches_pods_only_if_set() {
     let variable = |name: &str| {
         broker["env"].as_array().unwrap().iter().find(|one| one["name"] == name).unwrap()["value"].clone()
     };
-    let told = ["MILENA_OBJECT_STORAGE", "MILENA_COPY_OF", "MILENA_MOMENT", "MILENA_TOPICS"].map(variable);
-    assert_eq!(told, ["az://b/pr", "az://b/prod", "2026-03-01T12:00:00Z", "a*,b"]);
+    let variables =
+        ["MILENA_OBJECT_STORAGE", "MILENA_COPY_OF", "MILENA_MOMENT", "MILENA_TOPICS"].map(variable);
+    assert_eq!(variables, ["az://b/pr", "az://b/prod", "2026-03-01T12:00:00Z", "a*,b"]);
     assert_eq!(template["spec"]["volumes"][1]["secret"]["secretName"], "keys");
     assert_eq!(broker["volumeMounts"][2]["mountPath"], variable("MILENA_OBJECT_STORAGE_CREDENTIALS"));
     assert_eq!(template["metadata"]["labels"]["azure.workload.identity/use"], "true");

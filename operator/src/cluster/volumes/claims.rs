@@ -77,21 +77,23 @@ impl PoolClaims {
             let pod = names::pod(&pool.set, id);
             survey.have_template_size &= of_pod(all, &pod).next().is_some();
             for claim in of_pod(all, &pod) {
-                let (asks, has) = (requested(claim), capacity(claim));
+                let (requested_size, has) = (requested(claim), capacity(claim));
                 survey.have_template_size &= has >= in_template;
                 // An unbound PVC cannot be resized, and a terminating PVC does not need to be.
                 let Some(bytes) = has.filter(|_| claim.metadata.deletion_timestamp.is_none()) else {
                     continue;
                 };
                 let resize = |size: String, is_growth| Resize { claim: claim.name_any(), size, is_growth };
-                if has < wanted && asks < wanted {
+                if has < wanted && requested_size < wanted {
                     survey.resize.push(resize(pool.storage.size.0.clone(), true));
-                } else if has < asks && wanted < asks && asks == in_template {
+                } else if has < requested_size && wanted < requested_size && requested_size == in_template {
                     // The user raised the storage size and then lowered it before the volume was expanded, so
                     // lower the PVC's request too. The request still equals the size in the volume claim
                     // template, which shows that no other controller has raised it.
                     let least = wanted.unwrap_or(0).max(bytes.saturating_add(MIN_GROWTH_BYTES));
-                    survey.resize.extend((Some(least) < asks).then(|| resize(least.to_string(), false)));
+                    survey
+                        .resize
+                        .extend((Some(least) < requested_size).then(|| resize(least.to_string(), false)));
                 } else if has < wanted {
                     small.push(claim);
                     let waits = restart_awaited_since(claim)
@@ -183,10 +185,10 @@ mod tests {
 
     const NOW: &str = "2026-01-01T00:10:00Z";
 
-    fn claim(asks: &str, has: Option<&str>, conditions: Value) -> PersistentVolumeClaim {
+    fn claim(requested_size: &str, has: Option<&str>, conditions: Value) -> PersistentVolumeClaim {
         serde_json::from_value(json!({
             "metadata": { "name": "data-demo-0" },
-            "spec": { "resources": { "requests": { "storage": asks } }, "storageClassName": "fast", "volumeName": has.map(|_| "pv") },
+            "spec": { "resources": { "requests": { "storage": requested_size } }, "storageClassName": "fast", "volumeName": has.map(|_| "pv") },
             "status": { "capacity": has.map(|has| json!({ "storage": has })), "conditions": conditions },
         }))
         .unwrap()
@@ -203,7 +205,7 @@ mod tests {
 
     #[test]
     fn claims_expand_and_pending_expansion_can_shrink() {
-        for (wanted, template, asks, has, resize, is_reached, why) in [
+        for (wanted, template, requested_size, has, resize, is_reached, why) in [
             ("2Gi", "1Gi", "1Gi", Some("1Gi"), Some(("2Gi", true)), true, "it grows"),
             ("2Gi", "1Gi", "1Gi", Some("5Gi"), None, true, "its volume is larger than requested"),
             ("2Gi", "1Gi", "1Gi", None, None, false, "it has no volume"),
@@ -220,7 +222,7 @@ mod tests {
             ),
             ("1Gi", "1Gi", "3Gi", Some("1Gi"), None, true, "another controller is expanding it"),
         ] {
-            let survey = survey(json!({ "size": wanted }), template, claim(asks, has, json!([])));
+            let survey = survey(json!({ "size": wanted }), template, claim(requested_size, has, json!([])));
             let found = survey.resize.first().map(|resize| (resize.size.as_str(), resize.is_growth));
             assert_eq!((found, survey.have_template_size), (resize, is_reached), "{why}");
         }

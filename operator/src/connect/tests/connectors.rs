@@ -94,8 +94,8 @@ fn secret_key_is_kept_while_in_use() {
 #[test]
 fn connector_stops_before_changes_and_resumes_after() {
     let (old, new) = (Settings::new(), Settings::from([("a".to_owned(), "b".to_owned())]));
-    let asking = |action| Request { annotation: RESTART, text: String::new(), action };
-    let (reset, restart) = (asking(Action::ResetOffsets), asking(Action::Restart));
+    let restart_request = |action| Request { annotation: RESTART, text: String::new(), action };
+    let (reset, restart) = (restart_request(Action::ResetOffsets), restart_request(Action::Restart));
     let (old, new, reset_step) = (Some(&old), Some(&new), Some(Step::Execute(reset.clone())));
     for (state, request, running, wanted, states, step) in [
         (Running, None, None, new, None, Some(Step::Create(Running))),

@@ -58,11 +58,11 @@ fn workers_choose_listener_with_supported_authentication() {
 
 #[test]
 fn custom_acls_replace_wildcard_acls() {
-    let rights = |more| {
+    let permissions = |more| {
         access::choose(&connect(more), &cluster(&["tls"]), None).unwrap().own_user.unwrap().to_string()
     };
-    assert!(rights("").contains("\"*\""));
-    let few = rights("acls: [{resource: {type: topic, name: orders}, operations: [Read], host: '::1'}]");
+    assert!(permissions("").contains("\"*\""));
+    let few = permissions("acls: [{resource: {type: topic, name: orders}, operations: [Read], host: '::1'}]");
     assert!(
         few.contains("orders") && few.contains("work-connect-offsets") && !few.contains("\"*\""),
         "{few}"

@@ -97,7 +97,7 @@ fn only_bound_delegate_is_deleted_with_its_original() {
 #[test]
 fn data_is_deleted_only_on_request() {
     let why = || Rejection::new("Why", String::new());
-    let anew = |rest: &str| {
+    let recreated = |rest: &str| {
         let mut topic: KafkaTopic = object("shop/a", rest);
         topic.metadata.uid = Some("another".to_owned());
         Some(topic)
@@ -108,8 +108,8 @@ fn data_is_deleted_only_on_request() {
         (None, Permit::Denied(why()), Some("patch")),
         (None, Permit::Unknown(why()), None),
         (Some(object("shop/a", "spec: {cluster: kafka/other}")), Permit::Allowed, Some("patch")),
-        (anew(NEW), Permit::Allowed, Some("delete")),
-        (anew(&topic_with_id()), Permit::Allowed, Some("patch")),
+        (recreated(NEW), Permit::Allowed, Some("delete")),
+        (recreated(&topic_with_id()), Permit::Allowed, Some("patch")),
     ] {
         let write = dispose(&served("shop/a", "", |_| {}), found.as_ref(), &permit);
         assert_eq!(write.as_ref().map(word), said, "{found:?} {permit:?}");
@@ -132,7 +132,7 @@ fn changes_of_both_sides_are_kept() {
 
 #[test]
 fn requests_move_one_at_a_time_and_not_while_paused() {
-    let asking = |annotations: &str, pending: Option<&str>| {
+    let with_annotations = |annotations: &str, pending: Option<&str>| {
         let original = object(
             "shop/a",
             &topic_with_id().replace("annotations: {", &format!("annotations: {{{annotations}, ")),
@@ -143,16 +143,16 @@ fn requests_move_one_at_a_time_and_not_while_paused() {
         decide(vec![original], vec![Delegate::read(&topic).unwrap()])
     };
     let request = "milena.dev/reassign: '0=1'";
-    assert_eq!(words(&asking(request, None)), ["patch", "take out"]);
-    assert_eq!(words(&asking(request, Some("0=1"))), ["take out"]);
-    assert!(asking(request, Some("0=2")).is_empty());
-    assert!(asking(&format!("{request}, milena.dev/paused: 'true'"), None).is_empty());
+    assert_eq!(words(&with_annotations(request, None)), ["patch", "take out"]);
+    assert_eq!(words(&with_annotations(request, Some("0=1"))), ["take out"]);
+    assert!(with_annotations(request, Some("0=2")).is_empty());
+    assert!(with_annotations(&format!("{request}, milena.dev/paused: 'true'"), None).is_empty());
 }
 
 #[test]
 fn new_delegate_does_not_repeat_handled_requests() {
-    let asked = "metadata: {annotations: {milena.dev/elect-leaders: 'unclean:0,unclean:1'}}";
+    let requested = "metadata: {annotations: {milena.dev/elect-leaders: 'unclean:0,unclean:1'}}";
     let done = "status: {carriedOut: {milena.dev/elect-leaders: ['unclean:0']}}";
-    let jobs = decide(vec![object("shop/a", &format!("{{{asked}, {NEW}, {done}}}"))], Vec::new());
+    let jobs = decide(vec![object("shop/a", &format!("{{{requested}, {NEW}, {done}}}"))], Vec::new());
     assert_eq!(written(&jobs)["metadata"]["annotations"][names::ELECT_LEADERS], "unclean:1");
 }

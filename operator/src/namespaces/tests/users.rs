@@ -111,8 +111,9 @@ fn delegate_has_no_password_reference() {
 /// spec, and whether any dropped ACLs are reported.
 fn restricted_spec(cluster: &str, fields: &str, topics: &[&str]) -> (milena_crds::KafkaUserSpec, bool) {
     let (mut spec, cluster) = (original("shop/a", fields).spec, policy(cluster, Scope::All).cluster.unwrap());
-    let told = restrict(&mut spec, &cluster.spec, "shop", &topics.iter().copied().collect::<BTreeSet<_>>());
-    (spec, told.is_some())
+    let reported =
+        restrict(&mut spec, &cluster.spec, "shop", &topics.iter().copied().collect::<BTreeSet<_>>());
+    (spec, reported.is_some())
 }
 
 #[test]
@@ -133,13 +134,13 @@ fn acls_are_restricted_to_own_resources() {
         ("type: cluster", ""),
     ] {
         let fields = format!("authorization: {{acls: [{{resource: {{{resource}}}, operations: [All]}}]}}");
-        let (spec, is_told) = restricted_spec(SELECTOR, &fields, &["orders", "orders.v2", "baskets"]);
+        let (spec, is_reported) = restricted_spec(SELECTOR, &fields, &["orders", "orders.v2", "baskets"]);
         let name = |rule: milena_crds::user::AclRule| {
             let rest = if rule.resource.pattern_type == AclPatternType::Prefix { "*" } else { "" };
             rule.resource.name.unwrap() + rest
         };
         let names: Vec<String> = spec.authorization.unwrap().acls.into_iter().map(name).collect();
-        assert_eq!((names.join(" ").as_str(), is_told), (left, left.is_empty()), "{resource}");
+        assert_eq!((names.join(" ").as_str(), is_reported), (left, left.is_empty()), "{resource}");
         let any = restricted_spec("namespaces: {selector: {}, rights: Any}", &fields, &[]);
         assert_eq!(any, (original("shop/a", &fields).spec, false));
     }
@@ -149,12 +150,12 @@ fn acls_are_restricted_to_own_resources() {
 fn quotas_and_acl_size_are_limited() {
     let quotas = "quotas: {producerByteRate: 1000000}";
     assert!(restricted_spec(SELECTOR, quotas, &[]).0.quotas.is_some());
-    let (spec, is_told) = restricted_spec("quotas: {users: {producerByteRate: 1}}", quotas, &[]);
-    assert!(spec.quotas.is_none() && is_told);
+    let (spec, is_reported) = restricted_spec("quotas: {users: {producerByteRate: 1}}", quotas, &[]);
+    assert!(spec.quotas.is_none() && is_reported);
 
     let topics: Vec<String> = (0..10_000).map(|number| format!("topic-{number}")).collect();
     let all = "authorization: {acls: [{resource: {type: topic, name: '*'}, operations: [Read]}]}";
-    let (spec, is_told) =
+    let (spec, is_reported) =
         restricted_spec(SELECTOR, all, &topics.iter().map(String::as_str).collect::<Vec<_>>());
-    assert!(is_told && (300_000..500_000).contains(&json!(spec).to_string().len()));
+    assert!(is_reported && (300_000..500_000).contains(&json!(spec).to_string().len()));
 }

@@ -194,10 +194,10 @@ impl TestNamespace {
             let served: ServedListeners =
                 serde_json::from_str(&read("demo-listeners", LISTENERS_KEY).await?).unwrap();
             let tls = served.listeners.into_iter().find(|one| one.name == "words")?.tls?;
-            let shown = validate_server_certificate(&tls.certificate, &tls.key, crate::now()).unwrap();
+            let presented = validate_server_certificate(&tls.certificate, &tls.key, crate::now()).unwrap();
             let trusted = self.get("ConfigMap", "demo-ca").await?;
-            let is_served = authority.has_signed(&shown)
-                && shown.names.contains(&format!("demo-bootstrap.{}.svc", self.name))
+            let is_served = authority.has_signed(&presented)
+                && presented.names.contains(&format!("demo-bootstrap.{}.svc", self.name))
                 && trusted["data"]["ca.crt"] == authority.certificates()
                 && is_password(Some(&entry), "alice", &password, &Decoys::new(b"test"));
             is_served.then_some(Identity {

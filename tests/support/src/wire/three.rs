@@ -91,8 +91,8 @@ impl Three {
             .with_configs(vec![config]);
         let request =
             CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TEST_TIMEOUT_MS);
-        let answer = self.any().ask(7, &request);
-        assert_eq!(answer.topics[0].error_code, 0, "{:?}", answer.topics[0].error_message);
+        let response = self.any().ask(7, &request);
+        assert_eq!(response.topics[0].error_code, 0, "{:?}", response.topics[0].error_message);
     }
 
     pub fn partitions(&self) -> Vec<MetadataResponsePartition> {
@@ -103,11 +103,11 @@ impl Three {
         let topic = MetadataRequestTopic::default().with_name(Some(topic));
         let request = MetadataRequest::default().with_topics(Some(vec![topic]));
         // Retry, because a broker that is stopping may close the connection without responding.
-        let answer = || self.any().ask_raw(9, &request).ok_or("no broker responds");
-        let mut body = wait_for("metadata is returned", answer);
-        let mut answer =
+        let response = || self.any().ask_raw(9, &request).ok_or("no broker responds");
+        let mut body = wait_for("metadata is returned", response);
+        let mut response =
             <MetadataResponse as kafka_protocol::protocol::Decodable>::decode(&mut body, 9).unwrap();
-        answer.topics.remove(0).partitions
+        response.topics.remove(0).partitions
     }
 
     /// Waits until every partition of the test topic satisfies `wanted`.
@@ -166,8 +166,9 @@ impl Writer {
             .with_timeout_ms(TEST_TIMEOUT_MS)
             .with_topic_data(vec![topic]);
         let mut body = client.ask_raw(9, &request)?;
-        let answer = <ProduceResponse as kafka_protocol::protocol::Decodable>::decode(&mut body, 9).unwrap();
-        Some(answer.responses[0].partition_responses[0].error_code)
+        let response =
+            <ProduceResponse as kafka_protocol::protocol::Decodable>::decode(&mut body, 9).unwrap();
+        Some(response.responses[0].partition_responses[0].error_code)
     }
 }
 
@@ -196,8 +197,9 @@ fn latest(client: &mut Client, partition: i32) -> Option<i64> {
     let topic = ListOffsetsTopic::default().with_name(name()).with_partitions(vec![wanted]);
     let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
     let mut body = client.ask_raw(5, &request)?;
-    let answer = <ListOffsetsResponse as kafka_protocol::protocol::Decodable>::decode(&mut body, 5).unwrap();
-    let found = &answer.topics[0].partitions[0];
+    let response =
+        <ListOffsetsResponse as kafka_protocol::protocol::Decodable>::decode(&mut body, 5).unwrap();
+    let found = &response.topics[0].partitions[0];
     (found.error_code == 0).then_some(found.offset)
 }
 
@@ -218,9 +220,9 @@ fn values(client: &mut Client, partition: i32, mut offset: i64, latest: i64) -> 
             .with_session_epoch(-1)
             .with_topics(vec![topic]);
         let mut body = client.ask_raw(11, &request)?;
-        let mut answer =
+        let mut response =
             <FetchResponse as kafka_protocol::protocol::Decodable>::decode(&mut body, 11).unwrap();
-        let found = answer.responses.remove(0).partitions.remove(0);
+        let found = response.responses.remove(0).partitions.remove(0);
         // Error code 6 is NOT_LEADER_OR_FOLLOWER.
         if found.error_code == 6 {
             return None;

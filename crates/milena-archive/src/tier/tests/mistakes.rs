@@ -340,14 +340,14 @@ impl World {
     async fn check(&mut self) -> bool {
         let leader = self.leader();
         let (remote, local_start) = (leader.remote(), leader.reader().log_start_offset());
-        let Some(shown) = leader.manifest().filter(|manifest| !remote.has_discarded(manifest)) else {
+        let Some(published) = leader.manifest().filter(|manifest| !remote.has_discarded(manifest)) else {
             let waits = remote.may_have_records(local_start);
             assert!(waits || local_start <= self.given_up, "consumers skip to offset {local_start}");
             return false;
         };
         assert!(leader.start() <= self.given_up, "the partition starts at {}", leader.start());
         let stored = Manifest::read(&self.bucket, FOLDER).await.unwrap();
-        if self.mistake.is_some() || stored.is_some_and(|(stored, _)| stored.sequence != shown.sequence) {
+        if self.mistake.is_some() || stored.is_some_and(|(stored, _)| stored.sequence != published.sequence) {
             return false;
         }
         let read = leader.consume(1 << 20).await;
@@ -359,7 +359,7 @@ impl World {
             let expected: Vec<_> = self.acknowledged.iter().filter(is_kept).collect();
             assert_eq!(read.iter().filter(is_kept).collect::<Vec<_>>(), expected);
         }
-        if shown.has_partial_baseline() {
+        if published.has_partial_baseline() {
             self.reached.insert("a baseline was partial");
         }
         if !self.policy.tier.enabled && leader.start() < local_start {

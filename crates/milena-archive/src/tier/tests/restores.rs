@@ -299,17 +299,17 @@ impl World {
         Response::Done(led)
     }
 
-    async fn answer(&mut self, broker: i32, question: &Request) -> Response {
+    async fn respond(&mut self, broker: i32, question: &Request) -> Response {
         match question {
             Request::Prepare => {}
             Request::Pause(sequence) if broker == 0 => {
                 self.end_pause();
                 self.pause = Some(*sequence);
-                let answer = self.coordinators(broker);
+                let response = self.coordinators(broker);
                 while self.pipelines.iter().any(|one| !one.is_held && matches!(one.ending, Some((true, _)))) {
                     self.step().await;
                 }
-                return answer;
+                return response;
             }
             Request::Resume(sequence) if broker == 0 => {
                 if self.pause != Some(*sequence) {
@@ -368,7 +368,7 @@ impl Cluster for Simulation {
     async fn ask(&self, broker: i32, question: &Request) -> Response {
         let mut world = self.world.lock().await;
         world.run(6).await;
-        world.answer(broker, question).await
+        world.respond(broker, question).await
     }
 
     async fn group_offsets(&self) -> Result<BTreeMap<String, GroupOffsets>, String> {

@@ -266,8 +266,8 @@ impl World {
                 "a replica deleted records that the bucket lacks"
             );
         }
-        if let Some(shown) = self.leader().manifest().filter(|shown| shown.sequence > 0) {
-            self.deleted.1 = self.deleted.1.max(shown.start.min(self.deleted.0));
+        if let Some(published) = self.leader().manifest().filter(|published| published.sequence > 0) {
+            self.deleted.1 = self.deleted.1.max(published.start.min(self.deleted.0));
         }
         for (what, happened) in [
             ("a segment was copied", now.end() > before.end()),
@@ -292,7 +292,7 @@ impl World {
         // Skip the check if the leader does not know yet that its last manifest write succeeded. The leader
         // then still uses the previous manifest, and the objects listed there may have been deleted after the
         // deletion delay.
-        if leader.manifest().is_none_or(|shown| shown.sequence != self.seen.sequence) {
+        if leader.manifest().is_none_or(|published| published.sequence != self.seen.sequence) {
             return;
         }
         assert!(leader.start() <= self.deleted.0, "records are gone that nobody has deleted");

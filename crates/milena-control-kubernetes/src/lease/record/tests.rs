@@ -102,8 +102,8 @@ fn a_lease_names_what_its_broker_cannot_serve() {
     let troubled = life.renewed(first, 4, &report, Timestamp::UNIX_EPOCH);
     assert_eq!(annotation(&troubled, names::OFFLINE_PARTITIONS), Some(text));
     assert_eq!(annotation(&troubled, names::DRAINING), None);
-    let mended = life.renewed(troubled, 4, &LeaseReport::default(), Timestamp::UNIX_EPOCH);
-    assert_eq!(annotation(&mended, names::OFFLINE_PARTITIONS), None);
+    let recovered = life.renewed(troubled, 4, &LeaseReport::default(), Timestamp::UNIX_EPOCH);
+    assert_eq!(annotation(&recovered, names::OFFLINE_PARTITIONS), None);
 }
 
 #[test]

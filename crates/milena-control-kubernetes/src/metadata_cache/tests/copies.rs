@@ -64,8 +64,12 @@ fn the_second_copy_replaces_a_lost_directory() {
     fs::remove_dir_all(disks.path(0)).unwrap();
     let (_dirs, mut memory) = disks.start();
     assert_eq!((memory.broker_epoch(), states(&memory.resume().unwrap())), (7, vec![Some(state(2, 2))]));
-    let shown = memory.remember(&seen(&[(1, 1)]));
-    assert_eq!((states(&shown), shown.older), (vec![None], 1), "the state is older than the cached one");
+    let published = memory.remember(&seen(&[(1, 1)]));
+    assert_eq!(
+        (states(&published), published.older),
+        (vec![None], 1),
+        "the state is older than the cached one"
+    );
     assert_eq!(disks.held(0), [Some(state(2, 2))], "the new directory has it, too");
 }
 
@@ -133,8 +137,8 @@ fn a_failing_copy_takes_only_its_directory_offline() {
         // Both appending to the file and replacing it fail.
         fs::remove_file(disks.file(failing)).unwrap();
         memory.copies.let_writes_be_refused(failing);
-        let shown = memory.remember(&seen(&[(2, 2)]));
-        assert_eq!((states(&shown), shown.unkept), (vec![Some(state(2, 2))], false));
+        let published = memory.remember(&seen(&[(2, 2)]));
+        assert_eq!((states(&published), published.unkept), (vec![Some(state(2, 2))], false));
         assert!(!memory.behind().load(Ordering::Acquire));
         assert_eq!(out_of_service(&dirs), [disks.path(failing)]);
         for kept in (0..3).filter(|number| *number != failing) {
@@ -154,8 +158,8 @@ fn a_copy_on_a_full_disk_is_rewritten_later() {
     let (dirs, mut memory) = disks.start();
     memory.remember(&seen(&[(1, 1)]));
     memory.copies.let_writes_fail(0);
-    let shown = memory.remember(&seen(&[(2, 2)]));
-    assert_eq!(states(&shown), [Some(state(2, 2))]);
+    let published = memory.remember(&seen(&[(2, 2)]));
+    assert_eq!(states(&published), [Some(state(2, 2))]);
     assert_eq!((disks.held(0), disks.held(1)), (vec![Some(state(1, 1))], vec![Some(state(2, 2))]));
     assert!(out_of_service(&dirs).is_empty(), "a full disk is no failure");
     memory.remember(&seen(&[(3, 3)]));
@@ -171,8 +175,8 @@ fn partitions_are_frozen_if_all_copies_fail() {
     let (dirs, mut memory) = disks.start();
     memory.remember(&seen(&[(1, 1)]));
     (0..2).for_each(|copy| memory.copies.let_writes_fail(copy));
-    let shown = memory.remember(&seen(&[(2, 2)]));
-    assert_eq!((states(&shown), shown.unkept), (vec![Some(state(1, 1))], true));
+    let published = memory.remember(&seen(&[(2, 2)]));
+    assert_eq!((states(&published), published.unkept), (vec![Some(state(1, 1))], true));
     assert!(memory.behind().load(Ordering::Acquire) && out_of_service(&dirs).is_empty());
     memory.remember(&seen(&[(2, 2)]));
     assert_eq!((disks.held(0), disks.held(1)), (vec![Some(state(2, 2))], vec![Some(state(2, 2))]));

@@ -92,14 +92,14 @@ impl Store {
         let is_as_before = |known: &&StoredMirror| {
             (known.applied.serving, known.applied.without_source) == (serving, without_source)
         };
-        let wish = known
+        let desired = known
             .filter(is_as_before)
             .map_or((serving, without_source), |known| desired_serving(&known.object));
         let cluster = self.cluster.metadata.name.clone().unwrap_or_default();
-        let spec = KafkaMirrorSpec { cluster, serving: wish.0, ..given.spec.clone() };
+        let spec = KafkaMirrorSpec { cluster, serving: desired.0, ..given.spec.clone() };
         let mut object =
             known.map_or_else(|| new_mirror(&name, spec.clone()), |known| known.object.as_ref().clone());
-        set_spec(&mut object, spec, wish.1);
+        set_spec(&mut object, spec, desired.1);
         for key in [names::CONFIRM_DELETIONS, names::RECLAIM_TOPICS, names::RESOLVE_COMMITS] {
             set_annotation(
                 &mut object,

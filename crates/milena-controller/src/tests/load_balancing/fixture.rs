@@ -33,7 +33,7 @@ pub(super) struct Fixture {
     /// A broker that does not respond.
     pub silent: Option<i32>,
     /// Number of usage requests so far.
-    pub asked: usize,
+    pub usage_requests: usize,
 }
 
 impl Fixture {
@@ -51,7 +51,8 @@ impl Fixture {
         annotate(&mut world, "a", names::PINNED, "");
         let disks = (0..).zip(disks.iter().map(|size| (size * GIB, 0))).collect();
         let loads = partitions.iter().map(|(_, size, traffic)| (*size, *traffic)).collect();
-        let mut fixture = Self { world, disks, loads, producers: BTreeMap::new(), silent: None, asked: 0 };
+        let mut fixture =
+            Self { world, disks, loads, producers: BTreeMap::new(), silent: None, usage_requests: 0 };
         fixture.change_brokers(|_, broker| broker.tells_usage = true);
         fixture
     }
@@ -73,7 +74,7 @@ impl Fixture {
         self.world.states("a")
     }
 
-    pub fn answer(&self, broker: i32) -> Response {
+    pub fn respond(&self, broker: i32) -> Response {
         let topic = self.world.id("a");
         let all = (0..).zip(self.states()).zip(&self.loads);
         let partitions: Vec<PartitionUsage> = all
@@ -106,23 +107,23 @@ impl Fixture {
     }
 
     /// Advances one minute and responds to the usage requests. Moves start but do not complete.
-    pub fn ask(&mut self) {
+    pub fn advance_and_report(&mut self) {
         // The controller asks the brokers for their load as soon as partition moves complete, so answer any
         // such requests before advancing the clock.
-        self.answer_questions();
+        self.respond_to_requests();
         self.world.now += SignedDuration::from_mins(1);
         self.world.settle();
-        self.answer_questions();
+        self.respond_to_requests();
     }
 
-    fn answer_questions(&mut self) {
-        let asked = self.world.controller.wanted_usage();
-        for broker in asked.iter().filter(|id| Some(**id) != self.silent) {
-            let answer = self.answer(*broker);
-            self.world.controller.apply_usage(answer);
+    fn respond_to_requests(&mut self) {
+        let requested = self.world.controller.wanted_usage();
+        for broker in requested.iter().filter(|id| Some(**id) != self.silent) {
+            let response = self.respond(*broker);
+            self.world.controller.apply_usage(response);
         }
-        if !asked.is_empty() {
-            self.asked += asked.len();
+        if !requested.is_empty() {
+            self.usage_requests += requested.len();
             self.world.settle();
             // Run the controller again, as the operator does when the next deadline has already passed.
             self.world.settle();
@@ -134,7 +135,7 @@ impl Fixture {
     pub fn pass(&mut self, minutes: usize) {
         for _ in 0..minutes {
             let before = self.moves().len();
-            self.ask();
+            self.advance_and_report();
             let most = usize::try_from(Balance::default().moves_at_a_time).unwrap();
             assert!(self.moves().len() - before <= most, "too many concurrent moves");
             let summary = self.world.controller.summary();
@@ -160,7 +161,7 @@ impl Fixture {
 
     /// Returns each broker's traffic, in MiB per second.
     pub fn traffic(&self) -> Vec<u64> {
-        self.disks.keys().map(|id| self.answer(*id).traffic / MIB).collect()
+        self.disks.keys().map(|id| self.respond(*id).traffic / MIB).collect()
     }
 
     /// Returns each broker's disk usage, in percent.

@@ -198,9 +198,9 @@ fn cutover_and_failback_lose_no_records() {
             run.work(0);
         }
         run.check(seed);
-        let wished =
+        let desired =
             if run.fixture.object().spec.serving == Serving::Here { Phase::Here } else { Phase::Following };
-        assert_eq!(run.fixture.plan().phase, wished, "seed {seed}");
+        assert_eq!(run.fixture.plan().phase, desired, "seed {seed}");
         run.fixture.notes.iter().for_each(|note| *done.entry(note.reason.clone()).or_default() += 1);
     }
     for reason in ["CutDone", "CutGivenUp", "ReturnDone", "ReturnGivenUp"] {

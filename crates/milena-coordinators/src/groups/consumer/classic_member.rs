@@ -111,7 +111,7 @@ impl<R> Group<R> {
         self.renew_session(&id, cx);
         self.set_deadline(&id, NEVER, cx, |deadlines| &mut deadlines.join_ms);
         let owned = Some(subscription.owned);
-        let waiting = PendingRequest { id, owned, subscription_changed, answer: ResponseKind::Join, token };
+        let waiting = PendingRequest { id, owned, subscription_changed, response: ResponseKind::Join, token };
         self.respond_when_assigned(waiting, records, cx);
     }
 

@@ -42,10 +42,10 @@ impl<R> Group<R> {
     pub(crate) fn copy_heartbeat(
         &mut self,
         mut request: HeartbeatRequest,
-        told: Heartbeat,
+        heartbeat: Heartbeat,
         cx: &mut Context<'_, R>,
     ) {
-        let id: Arc<str> = told.member_id.as_str().into();
+        let id: Arc<str> = heartbeat.member_id.as_str().into();
         let last = self.state.members.get(&id).map(|member| (**member).clone());
         if last.is_none() && request.topics.is_none() && request.regex.is_none() {
             return;
@@ -56,7 +56,7 @@ impl<R> Group<R> {
             self.delete_member(&replaced, &mut records);
         }
         let (is_new, last) = (last.is_none(), last.unwrap_or_default());
-        let current = last.current.after(&told, request.owned.take().as_ref());
+        let current = last.current.after(&heartbeat, request.owned.take().as_ref());
         let metadata = request.metadata(last.metadata.clone());
         let regex = metadata.subscription.regex.clone();
         if is_new || metadata != last.metadata {
@@ -139,12 +139,12 @@ impl<R> Group<R> {
 }
 
 impl CurrentAssignment {
-    /// Returns the member's assignment after the heartbeat response `told`. A partition that the response
+    /// Returns the member's assignment after the heartbeat response `heartbeat`. A partition that the response
     /// takes away stays pending revocation until the member no longer reports it as owned.
-    fn after(&self, told: &Heartbeat, owned: Option<&Partitions>) -> Self {
-        let epoch = told.member_epoch;
+    fn after(&self, heartbeat: &Heartbeat, owned: Option<&Partitions>) -> Self {
+        let epoch = heartbeat.member_epoch;
         let mut assigned = self.assigned.clone();
-        if let Some(topics) = told.assignment.as_ref().filter(|_| epoch != AWAY) {
+        if let Some(topics) = heartbeat.assignment.as_ref().filter(|_| epoch != AWAY) {
             assigned.clear();
             for (topic_id, partitions) in topics {
                 for partition in partitions {

@@ -158,7 +158,7 @@ impl<R> Group<R> {
         let is_full = request.is_full();
         let up_to_date = member.filter(|member| !is_full && request.member_epoch == member.current.epoch);
         let known = up_to_date.map(|member| member.current.assigned.clone());
-        let answer = ResponseKind::Heartbeat { known };
+        let response = ResponseKind::Heartbeat { known };
         let owned = request.owned.take();
         let viewer = request.viewer.take();
         let subscription_changed =
@@ -177,7 +177,7 @@ impl<R> Group<R> {
         self.offer_vacancy(&id, &mut records, cx);
         self.renew_session(&id, cx);
         self.set_topic_viewer(&id, viewer);
-        let waiting = PendingRequest { id, owned, subscription_changed, answer, token };
+        let waiting = PendingRequest { id, owned, subscription_changed, response, token };
         self.respond_when_assigned(waiting, records, cx);
     }
 

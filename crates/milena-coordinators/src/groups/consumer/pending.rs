@@ -26,7 +26,7 @@ pub(super) struct PendingRequest<R> {
     pub(super) owned: Option<Partitions>,
     /// Whether this request changed the subscription.
     pub(super) subscription_changed: bool,
-    pub(super) answer: ResponseKind,
+    pub(super) response: ResponseKind,
     pub(super) token: R,
 }
 
@@ -41,7 +41,7 @@ pub(super) enum ResponseKind {
 
 impl<R> PendingRequest<R> {
     pub(super) fn failed(self, error: Error) -> (R, Response) {
-        let response = match self.answer {
+        let response = match self.response {
             ResponseKind::Heartbeat { .. } => Response::ConsumerHeartbeat(Err(error.into())),
             ResponseKind::Join => Response::Join(JoinResponse::failed(error, self.id.to_string())),
         };
@@ -91,10 +91,10 @@ impl<R> Group<R> {
         mut records: Vec<ConsumerRecord>,
         cx: &mut Context<'_, R>,
     ) {
-        let PendingRequest { id, owned, subscription_changed, answer, token } = waiting;
+        let PendingRequest { id, owned, subscription_changed, response: reply, token } = waiting;
         let step = self.reconcile(&id, owned.as_ref(), subscription_changed, &mut records, cx);
         self.write(records, cx);
-        let response = match answer {
+        let response = match reply {
             ResponseKind::Heartbeat { known } => Response::ConsumerHeartbeat(
                 step.and_then(|()| self.heartbeat_response(&id, known.as_ref(), owned.as_ref(), cx)),
             ),

@@ -92,12 +92,12 @@ impl<R> Coordinator<R> {
     pub fn copy_members(
         &mut self,
         group_id: &str,
-        told: SourceResponse,
+        response: SourceResponse,
         now_ms: i64,
         effects: &mut Effects<R>,
     ) -> Result<(), Error> {
         self.admit_copy(group_id, now_ms)?;
-        self.run(group_id, now_ms, effects, |slot, cx| slot.copy_members(told, cx));
+        self.run(group_id, now_ms, effects, |slot, cx| slot.copy_members(response, cx));
         Ok(())
     }
 
@@ -249,8 +249,8 @@ impl<R> Coordinator<R> {
 }
 
 impl<R> Slot<R> {
-    fn copy_members(&mut self, told: SourceResponse, cx: &mut Context<'_, R>) {
-        match told {
+    fn copy_members(&mut self, response: SourceResponse, cx: &mut Context<'_, R>) {
+        match response {
             // Ignore a classic member's JoinGroup if the group uses the consumer protocol (KIP-848). In a
             // group with both kinds of members, only the consumer-protocol members are copied.
             SourceResponse::Joined(_) if matches!(self.copied.as_deref(), Some(Copied::Consumer)) => {}
@@ -325,12 +325,12 @@ impl<R> Slot<R> {
     }
 
     fn copy_offsets(&mut self, mut changes: Vec<OffsetChange>, token: R, cx: &mut Context<'_, R>) {
-        let asked = changes.len();
+        let count = changes.len();
         changes.retain(|OffsetChange { topic, partition, replaces, .. }| {
             !self.offsets.is_in_flight(topic, *partition)
                 && self.offsets.get(topic, *partition).map(|known| known.record_offset) == *replaces
         });
-        let outcome = if changes.len() == asked { Ok(()) } else { Err(Error::UnstableOffsetCommit) };
+        let outcome = if changes.len() == count { Ok(()) } else { Err(Error::UnstableOffsetCommit) };
         let group_id = self.group.group_id().clone();
         let deleted = changes.iter().filter(|change| change.value.is_none()).count();
         let all_go = deleted == changes.len() && deleted == self.offsets.keys().len();

@@ -195,7 +195,7 @@ impl Offsets {
         if require_stable && self.is_in_flight(topic, partition) {
             return FetchedOffset { error: Some(Error::UnstableOffsetCommit), ..none(partition) };
         }
-        let of_that_topic = |committed: &&CommittedOffset| !matches!((topic_id, committed.value.topic_id), (Some(asked), Some(known)) if asked != known);
+        let of_that_topic = |committed: &&CommittedOffset| !matches!((topic_id, committed.value.topic_id), (Some(requested), Some(known)) if requested != known);
         match self.get(topic, partition).filter(of_that_topic) {
             Some(committed) => FetchedOffset {
                 partition,

@@ -246,15 +246,15 @@ fn copartition(
     // All joined topics need the same partition count. Take it from the source topics. If there are none,
     // take it from a repartition topic with a configured count. Failing that, use the largest count among the
     // repartition topics.
-    let (binding, shown) = if sources.is_empty() { (&fixed, &repartitioned) } else { (&sources, &sources) };
+    let (binding, label) = if sources.is_empty() { (&fixed, &repartitioned) } else { (&sources, &sources) };
     let Some(wanted) = binding.values().next().or(repartitioned.values().max()).copied() else {
         return Ok(());
     };
     if binding.values().any(|count| *count != wanted) {
-        let shown: Vec<String> = shown.iter().map(|(name, count)| format!("{name}={count}")).collect();
+        let label: Vec<String> = label.iter().map(|(name, count)| format!("{name}={count}")).collect();
         return Err(badly_partitioned(format!(
             "Following topics do not have the same number of partitions: [{{{}}}]",
-            shown.join(", ")
+            label.join(", ")
         )));
     }
     if let Some((name, count)) = fixed.iter().find(|(_, count)| **count != wanted) {

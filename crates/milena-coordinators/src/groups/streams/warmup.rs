@@ -103,10 +103,11 @@ fn cold_moves(
         for (_, task) in member.running.iter().filter(|(role, _)| *role == Role::Active) {
             runners.insert(task, (slot, member));
         }
-        for told in member.progress.iter().flat_map(|progress| [&progress.offsets, &progress.end_offsets]) {
-            for task in told.keys() {
+        for reported in member.progress.iter().flat_map(|progress| [&progress.offsets, &progress.end_offsets])
+        {
+            for task in reported.keys() {
                 let end = ends.entry(task.clone()).or_default();
-                *end = known(told, task).unwrap_or(0).max(*end);
+                *end = known(reported, task).unwrap_or(0).max(*end);
             }
         }
     }

@@ -57,8 +57,8 @@ impl Server {
 
     fn init(&mut self, producer: Option<Producer>) -> Response {
         let init = Init { id: ID.to_owned(), timeout_ms: Some(TIMEOUT_MS), producer, new_id: NEW_ID };
-        let answer = self.call(|coordinator, now_ms, effects| coordinator.init(init, (), now_ms, effects));
-        answer.or_else(|| self.write_markers()).unwrap()
+        let response = self.call(|coordinator, now_ms, effects| coordinator.init(init, (), now_ms, effects));
+        response.or_else(|| self.write_markers()).unwrap()
     }
 
     fn add(&mut self, producer: Producer) -> Option<Response> {
@@ -152,8 +152,9 @@ impl Server {
     fn adopt(&mut self, producer: Producer, replaces: Option<Option<Producer>>) -> Response {
         let (id, timeout_ms) = (ID.to_owned(), Some(TIMEOUT_MS));
         let adopt = Adopt { id, producer, last_epoch: None, timeout_ms, is_committed: None, replaces };
-        let answer = self.call(|coordinator, now_ms, effects| coordinator.adopt(adopt, (), now_ms, effects));
-        answer.or_else(|| self.write_markers()).unwrap()
+        let response =
+            self.call(|coordinator, now_ms, effects| coordinator.adopt(adopt, (), now_ms, effects));
+        response.or_else(|| self.write_markers()).unwrap()
     }
 }
 

@@ -53,7 +53,7 @@ impl Classic {
     }
 
     /// Sends the consumer's next request. Returns true if the response will be delivered later, through
-    /// `answered`.
+    /// `on_response`.
     pub fn act(&mut self, client: Client<'_>, token: u64, world: &mut World<u64>) -> bool {
         let (group_id, member_id) = ("g".to_owned(), client.member_id.to_owned());
         let group_instance_id = client.instance.map(str::to_owned);
@@ -107,7 +107,7 @@ impl Classic {
     }
 
     /// Handles a response and returns the assignment, if it has one.
-    pub fn answered(
+    pub fn on_response(
         &mut self,
         response: Response,
         member_id: &mut String,

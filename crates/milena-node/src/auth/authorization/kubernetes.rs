@@ -65,13 +65,13 @@ pub struct RbacAuthorizer {
 /// The cached RBAC results of one user.
 pub struct RbacGrants {
     principal: Principal,
-    answers: RwLock<RbacCache>,
+    decisions: RwLock<RbacCache>,
     /// Number of times that one of the user's cached RBAC results has changed.
     changes: AtomicU64,
     /// Lock that lets only one of the user's connections run access reviews at a time. The others usually
     /// need the same reviews, and then find the results in the cache.
-    asking: tokio::sync::Mutex<()>,
-    asked: Weak<RbacAuthorizer>,
+    review_lock: tokio::sync::Mutex<()>,
+    authorizer: Weak<RbacAuthorizer>,
 }
 
 impl std::fmt::Debug for RbacGrants {
@@ -111,10 +111,10 @@ impl RbacAuthorizer {
         }
         let granted = Arc::new(RbacGrants {
             principal: principal.clone(),
-            answers: RwLock::default(),
+            decisions: RwLock::default(),
             changes: AtomicU64::new(0),
-            asking: tokio::sync::Mutex::default(),
-            asked: Arc::downgrade(self),
+            review_lock: tokio::sync::Mutex::default(),
+            authorizer: Arc::downgrade(self),
         });
         users.insert(Arc::from(principal.name()), granted.clone());
         granted
@@ -125,18 +125,18 @@ impl RbacAuthorizer {
         if self.backoff_until.lock().is_some_and(|until| Instant::now() < until) {
             return Err("backing off after a failed access review".to_owned());
         }
-        let answer = timeout(ACCESS_REVIEW_TIMEOUT, (self.reviewer)(principal, question)).await;
-        let answer = answer
+        let response = timeout(ACCESS_REVIEW_TIMEOUT, (self.reviewer)(principal, question)).await;
+        let response = response
             .unwrap_or_else(|_| Err(format!("access review timed out after {ACCESS_REVIEW_TIMEOUT:?}")));
-        *self.backoff_until.lock() = answer.is_err().then(|| Instant::now() + ACCESS_REVIEW_RETRY_DELAY);
-        answer
+        *self.backoff_until.lock() = response.is_err().then(|| Instant::now() + ACCESS_REVIEW_RETRY_DELAY);
+        response
     }
 
     /// Returns the cached grants of all connected users as ACL bindings.
     pub fn allowed(&self) -> Vec<Binding> {
         let users: Vec<Arc<RbacGrants>> = self.users.lock().values().cloned().collect();
         let of_user = |granted: Arc<RbacGrants>| {
-            let allowed: Vec<AccessReview> = granted.answers.read().allowed().collect();
+            let allowed: Vec<AccessReview> = granted.decisions.read().allowed().collect();
             allowed.into_iter().map(move |question| binding(granted.principal.name(), &question))
         };
         users.into_iter().flat_map(of_user).collect()
@@ -156,19 +156,19 @@ impl RbacAuthorizer {
             };
             let now = self.begun.elapsed();
             let due = users.iter().flat_map(|granted| {
-                if granted.answers.write().forget(now) {
+                if granted.decisions.write().forget(now) {
                     granted.changes.fetch_add(1, Ordering::Release);
                 }
-                let due = granted.answers.read().due(now);
+                let due = granted.decisions.read().due(now);
                 due.into_iter().map(move |question| (granted.clone(), question))
             });
             let due: Vec<_> = due.collect();
-            let asked = due.len();
-            let answers =
-                stream::iter(due).map(|(granted, question)| async move { granted.ask(&question).await });
-            let errors: Vec<String> = answers
+            let count = due.len();
+            let decisions = stream::iter(due)
+                .map(|(granted, question)| async move { granted.run_review(&question).await });
+            let errors: Vec<String> = decisions
                 .buffer_unordered(MAX_CONCURRENT_REVIEWS)
-                .filter_map(|answer| async move { answer.err() })
+                .filter_map(|response| async move { response.err() })
                 .collect()
                 .await;
             match errors.first() {
@@ -176,7 +176,7 @@ impl RbacAuthorizer {
                     is_away = true;
                     warn!(%error, "cannot refresh Kubernetes RBAC permissions; using cached results");
                 }
-                None if is_away && asked > 0 => {
+                None if is_away && count > 0 => {
                     is_away = false;
                     info!("RBAC access reviews are working again");
                 }
@@ -195,7 +195,7 @@ impl RbacGrants {
 
     /// Returns whether an operation is allowed, or `None` if no result is cached.
     pub(super) fn allows(&self, operation: AclOperation, kind: AclResourceType, name: &str) -> Option<bool> {
-        self.answers.read().may(operation, kind, name)
+        self.decisions.read().may(operation, kind, name)
     }
 
     /// Asks Kubernetes whether the operation is allowed on all resources of the type and, if it is not, on
@@ -206,30 +206,31 @@ impl RbacGrants {
         kind: AclResourceType,
         names: Vec<Arc<str>>,
     ) {
-        let Some(asked) = self.asked.upgrade() else { return };
-        let _turn = self.asking.lock().await;
-        self.answers.write().need(operation, kind, asked.begun.elapsed());
-        let of_all = self.answers.read().open_of_all(operation, kind);
-        self.ask_all(of_all).await;
+        let Some(authorizer) = self.authorizer.upgrade() else { return };
+        let _turn = self.review_lock.lock().await;
+        self.decisions.write().need(operation, kind, authorizer.begun.elapsed());
+        let of_all = self.decisions.read().open_of_all(operation, kind);
+        self.run_reviews(of_all).await;
         let of_some: Vec<AccessReview> = {
-            let answers = self.answers.read();
+            let decisions = self.decisions.read();
             let names = names.iter().take(MAX_NAMES_PER_REQUEST);
-            names.flat_map(|name| answers.open_of_one(operation, kind, name)).collect()
+            names.flat_map(|name| decisions.open_of_one(operation, kind, name)).collect()
         };
-        self.ask_all(of_some).await;
+        self.run_reviews(of_some).await;
     }
 
-    async fn ask_all(&self, questions: Vec<AccessReview>) {
-        let answers = stream::iter(questions).map(|question| async move { self.ask(&question).await });
+    async fn run_reviews(&self, questions: Vec<AccessReview>) {
+        let decisions =
+            stream::iter(questions).map(|question| async move { self.run_review(&question).await });
         // A failed review leaves no result, so the operation is denied until a review succeeds.
-        answers.buffer_unordered(MAX_CONCURRENT_REVIEWS).for_each(|_| async {}).await;
+        decisions.buffer_unordered(MAX_CONCURRENT_REVIEWS).for_each(|_| async {}).await;
     }
 
-    async fn ask(&self, question: &AccessReview) -> Result<(), String> {
-        let asked = self.asked.upgrade().ok_or("the broker is shutting down")?;
-        let (memory, user) = (&asked.memory, self.principal.name());
-        let answer = asked.review(&self.principal, question).await;
-        let allowed = match answer {
+    async fn run_review(&self, question: &AccessReview) -> Result<(), String> {
+        let authorizer = self.authorizer.upgrade().ok_or("the broker is shutting down")?;
+        let (memory, user) = (&authorizer.memory, self.principal.name());
+        let response = authorizer.review(&self.principal, question).await;
+        let allowed = match response {
             Ok(allowed) => {
                 memory.note(user, question, allowed);
                 allowed
@@ -237,10 +238,10 @@ impl RbacGrants {
             Err(_) if memory.allows(user, question) => true,
             Err(error) => return Err(error),
         };
-        if self.answers.write().note(question, allowed, asked.begun.elapsed()) {
+        if self.decisions.write().note(question, allowed, authorizer.begun.elapsed()) {
             self.changes.fetch_add(1, Ordering::Release);
         }
-        answer.map(|_| ())
+        response.map(|_| ())
     }
 }
 

@@ -18,7 +18,7 @@ const MAX_BYTES: u64 = 64 * 1024 * 1024;
 /// The saved grants of all users.
 pub struct SavedGrantsFile {
     file: PathBuf,
-    answers: Mutex<SavedGrants>,
+    decisions: Mutex<SavedGrants>,
     is_new: AtomicBool,
 }
 
@@ -34,19 +34,19 @@ impl SavedGrantsFile {
             warn!(file = %file.display(), %error, "cannot read the saved RBAC grants; ignoring them");
             Vec::new()
         });
-        let answers = Mutex::new(kept.into_iter().collect());
-        SavedGrantsFile { file, answers, is_new: AtomicBool::new(false) }
+        let decisions = Mutex::new(kept.into_iter().collect());
+        SavedGrantsFile { file, decisions, is_new: AtomicBool::new(false) }
     }
 
     /// Returns whether the last Kubernetes access review for `user` and `question` allowed the access.
     pub fn allows(&self, user: &str, question: &AccessReview) -> bool {
-        self.answers.lock().allows(user, question)
+        self.decisions.lock().allows(user, question)
     }
 
     /// Records in memory whether an access review allowed `user` the access in `question`.
     pub fn note(&self, user: &str, question: &AccessReview, allowed: bool) {
         let hour = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs() / 3600);
-        if self.answers.lock().note(user, question, allowed, hour) {
+        if self.decisions.lock().note(user, question, allowed, hour) {
             self.is_new.store(true, Ordering::Release);
         }
     }
@@ -56,7 +56,7 @@ impl SavedGrantsFile {
         if !self.is_new.swap(false, Ordering::AcqRel) {
             return;
         }
-        let (file, kept) = (self.file.clone(), self.answers.lock().kept());
+        let (file, kept) = (self.file.clone(), self.decisions.lock().kept());
         let written = spawn_blocking(move || private_file::replace(&file, &serde_json::to_vec(&kept)?)).await;
         if let Ok(Err(error)) = written {
             warn!(

@@ -87,18 +87,18 @@ fn super_users_and_brokers_may_do_everything() {
 fn resource_without_acls_can_be_open_to_everyone() {
     let authorizer = Authorizer::default();
     authorizer.follow(&alice(&["orders"]), true);
-    let rights = peer(Principal::user("bob")).rights(&authorizer);
-    assert!(rights.allow(READ, TOPIC, "others") && !rights.allow(READ, TOPIC, "orders"));
+    let permissions = peer(Principal::user("bob")).rights(&authorizer);
+    assert!(permissions.allow(READ, TOPIC, "others") && !permissions.allow(READ, TOPIC, "orders"));
 }
 
-/// Returns a fake authorizer that allows reading the topic in `allows`, and counts reviews in `asked`.
+/// Returns a fake authorizer that allows reading the topic in `allows`, and counts reviews in `count`.
 fn kubernetes(
     folder: &Path,
     allows: Arc<ArcSwapOption<String>>,
-    asked: Arc<AtomicUsize>,
+    count: Arc<AtomicUsize>,
 ) -> Arc<RbacAuthorizer> {
     let reviewer = move |principal: &Principal, question: &AccessReview| {
-        asked.fetch_add(1, Ordering::Relaxed);
+        count.fetch_add(1, Ordering::Relaxed);
         let topic =
             allows.load().as_ref().is_some_and(|topic| question.name.as_deref() == Some(topic.as_str()));
         let allowed = topic && question.operation == READ && principal.groups() == ["system:authenticated"];
@@ -109,49 +109,49 @@ fn kubernetes(
 
 #[tokio::test(start_paused = true)]
 async fn access_reviews_are_cached_and_refreshed() {
-    let (allows, asked) = (Arc::new(ArcSwapOption::empty()), Arc::new(AtomicUsize::new(0)));
+    let (allows, count) = (Arc::new(ArcSwapOption::empty()), Arc::new(AtomicUsize::new(0)));
     allows.store(Some(Arc::new("orders".to_owned())));
     let authorizer = Authorizer::default();
     authorizer.follow(&alice(&[]), false);
     let folder = tempfile::tempdir().unwrap();
-    let api_server = kubernetes(folder.path(), allows.clone(), asked.clone());
+    let api_server = kubernetes(folder.path(), allows.clone(), count.clone());
     authorizer.ask_kubernetes(api_server.clone());
     tokio::spawn(api_server.keep_fresh());
     let account = Principal::user("system:serviceaccount:shop:orders");
     let peer = peer(account.clone().in_groups(vec!["system:authenticated".to_owned()]));
-    let rights = peer.rights(&authorizer);
-    assert!(!rights.allow(READ, TOPIC, "orders"), "not known yet");
+    let permissions = peer.rights(&authorizer);
+    assert!(!permissions.allow(READ, TOPIC, "orders"), "not known yet");
     for _ in 0..3 {
-        rights.review_access(READ, TOPIC, ["orders", "others"]).await;
-        assert!(rights.allow(READ, TOPIC, "orders") && !rights.allow(READ, TOPIC, "others"));
+        permissions.review_access(READ, TOPIC, ["orders", "others"]).await;
+        assert!(permissions.allow(READ, TOPIC, "orders") && !permissions.allow(READ, TOPIC, "others"));
     }
-    assert_eq!(asked.load(Ordering::Relaxed), 3, "one review for all topics and one per name");
+    assert_eq!(count.load(Ordering::Relaxed), 3, "one review for all topics and one per name");
     let granted = authorizer.granted();
     assert_eq!(granted.len(), 1, "as kafka-acls.sh shows it: {granted:?}");
     assert_eq!((granted[0].name.as_str(), granted[0].operation), ("orders", READ));
-    let stamp = rights.stamp();
+    let stamp = permissions.stamp();
     allows.store(None);
     tokio::time::sleep(std::time::Duration::from_secs(60)).await;
-    let rights = peer.rights(&authorizer);
-    assert!(rights.stamp() != stamp);
-    rights.review_access(READ, TOPIC, ["orders"]).await;
-    assert!(!rights.allow(READ, TOPIC, "orders"), "the grant is revoked within a minute");
+    let permissions = peer.rights(&authorizer);
+    assert!(permissions.stamp() != stamp);
+    permissions.review_access(READ, TOPIC, ["orders"]).await;
+    assert!(!permissions.allow(READ, TOPIC, "orders"), "the grant is revoked within a minute");
     // A principal that did not authenticate through Kubernetes never gets an RBAC access review, even if it
     // has a ServiceAccount's name.
-    let before = asked.load(Ordering::Relaxed);
-    let rights = super::tests::peer(account).rights(&authorizer);
-    rights.review_access(READ, TOPIC, ["orders"]).await;
-    assert!(!rights.allow(READ, TOPIC, "orders"));
-    assert_eq!(asked.load(Ordering::Relaxed), before);
+    let before = count.load(Ordering::Relaxed);
+    let permissions = super::tests::peer(account).rights(&authorizer);
+    permissions.review_access(READ, TOPIC, ["orders"]).await;
+    assert!(!permissions.allow(READ, TOPIC, "orders"));
+    assert_eq!(count.load(Ordering::Relaxed), before);
 }
 
 /// Simulates a broker start while the API server is up or down.
-fn started(folder: &Path, answers: bool) -> (Authorizer, Arc<RbacAuthorizer>) {
+fn started(folder: &Path, decisions: bool) -> (Authorizer, Arc<RbacAuthorizer>) {
     let authorizer = Authorizer::default();
     authorizer.follow(&alice(&[]), false);
     let reviewer = move |_: &Principal, question: &AccessReview| {
         let allowed = question.name.as_deref() == Some("orders");
-        async move { answers.then_some(allowed).ok_or_else(|| "away".to_owned()) }.boxed()
+        async move { decisions.then_some(allowed).ok_or_else(|| "away".to_owned()) }.boxed()
     };
     let api_server = RbacAuthorizer::with(Arc::new(reviewer), folder);
     authorizer.ask_kubernetes(api_server.clone());
@@ -163,11 +163,11 @@ async fn topics_matched_by_a_group_are_reviewed() {
     let folder = tempfile::tempdir().unwrap();
     let (authorizer, _api_server) = started(folder.path(), true);
     let account = Principal::user("system:serviceaccount:shop:orders");
-    let rights = peer(account.in_groups(vec!["system:authenticated".to_owned()])).rights(&authorizer);
+    let permissions = peer(account.in_groups(vec!["system:authenticated".to_owned()])).rights(&authorizer);
     let mut found = BTreeSet::from(["orders", "others"].map(str::to_owned));
     // Call `keep_visible` on a blocking thread, as the group coordinator does.
     let visible = tokio::task::spawn_blocking(move || {
-        rights.keep_visible(&mut found);
+        permissions.keep_visible(&mut found);
         found
     });
     assert_eq!(visible.await.unwrap(), BTreeSet::from(["orders".to_owned()]));
@@ -179,9 +179,9 @@ async fn saved_grants_apply_when_api_server_is_down_at_start() {
     let account = Principal::user("system:serviceaccount:shop:orders");
     let peer = || peer(account.clone().in_groups(vec!["system:authenticated".to_owned()]));
     let (authorizer, api_server) = started(folder.path(), true);
-    let rights = peer().rights(&authorizer);
-    rights.review_access(READ, TOPIC, ["orders", "others"]).await;
-    assert!(rights.allow(READ, TOPIC, "orders"));
+    let permissions = peer().rights(&authorizer);
+    permissions.review_access(READ, TOPIC, ["orders", "others"]).await;
+    assert!(permissions.allow(READ, TOPIC, "orders"));
     let keeping = tokio::spawn(api_server.keep_fresh());
     let is_kept = || folder.path().join("last-known-rights").exists();
     while !is_kept() {
@@ -191,8 +191,8 @@ async fn saved_grants_apply_when_api_server_is_down_at_start() {
 
     let (authorizer, _) = started(folder.path(), false);
     for _ in 0..2 {
-        let rights = peer().rights(&authorizer);
-        rights.review_access(READ, TOPIC, ["orders", "others"]).await;
-        assert!(rights.allow(READ, TOPIC, "orders") && !rights.allow(READ, TOPIC, "others"));
+        let permissions = peer().rights(&authorizer);
+        permissions.review_access(READ, TOPIC, ["orders", "others"]).await;
+        assert!(permissions.allow(READ, TOPIC, "orders") && !permissions.allow(READ, TOPIC, "others"));
     }
 }

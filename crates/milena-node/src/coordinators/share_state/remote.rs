@@ -21,7 +21,7 @@ use crate::peers::Peers;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// Sends a request for one share partition to `broker`.
-pub async fn ask(
+pub async fn send_request(
     peers: &Peers,
     broker: i32,
     key: &SharePartitionKey,
@@ -35,9 +35,9 @@ pub async fn ask(
         ($module:ident::$request:ident, $topic:ident, $version:literal, $partition:expr) => {{
             let topics = vec![$module::$topic { topic_id, partitions: vec![$partition] }];
             let request = $module::$request { group_id, topics };
-            let answer = peers.ask(broker, $version, &request, RESPONSE_TIMEOUT).await;
-            let answer = answer.map_err(|why| unavailable(format!("broker {broker}: {why}")))?;
-            let result = answer.results.into_iter().flat_map(|topic| topic.partitions).next();
+            let response = peers.ask(broker, $version, &request, RESPONSE_TIMEOUT).await;
+            let response = response.map_err(|why| unavailable(format!("broker {broker}: {why}")))?;
+            let result = response.results.into_iter().flat_map(|topic| topic.partitions).next();
             let result =
                 result.ok_or_else(|| unavailable(format!("broker {broker} returned an empty response")))?;
             if let Some(code) = ResponseError::try_from_code(result.error_code) {

@@ -48,9 +48,9 @@ fn key(partition: i32) -> PartitionKey {
 }
 
 /// Returns the brokers that clients see as alive.
-fn shown(health: &Health, now: Instant) -> Vec<i32> {
-    let shown = health.shown(&image(&[0, 1, 2]), now);
-    (0..3).filter(|id| shown.live_broker(*id).is_some()).collect()
+fn visible_brokers(health: &Health, now: Instant) -> Vec<i32> {
+    let published = health.shown(&image(&[0, 1, 2]), now);
+    (0..3).filter(|id| published.live_broker(*id).is_some()).collect()
 }
 
 fn listed(health: &Health, now: Instant) -> [bool; 3] {
@@ -61,13 +61,13 @@ fn listed(health: &Health, now: Instant) -> [bool; 3] {
 fn disconnected_broker_is_briefly_shown_as_down() {
     let now = Instant::now();
     let mut health = health(&[0, 1, 2], now);
-    assert_eq!(shown(&health, now), [0, 1, 2]);
+    assert_eq!(visible_brokers(&health, now), [0, 1, 2]);
     [1, 2, 7].iter().for_each(|id| health.on_hang_up(*id, now));
-    assert_eq!(shown(&health, now), [0]);
+    assert_eq!(visible_brokers(&health, now), [0]);
     health.on_leader_connected(2);
-    assert_eq!(shown(&health, now), [0, 2]);
+    assert_eq!(visible_brokers(&health, now), [0, 2]);
     assert_eq!(health.elections(now), [(1, now + ELECTION_WAIT), (7, now + ELECTION_WAIT)]);
-    assert_eq!(shown(&health, now + REPORTED_DOWN_TIME), [0, 1, 2], "the image applies again");
+    assert_eq!(visible_brokers(&health, now + REPORTED_DOWN_TIME), [0, 1, 2], "the image applies again");
 }
 
 #[test]
@@ -78,7 +78,7 @@ fn election_wait_starts_at_the_first_disconnect() {
         health.on_hang_up(1, now);
         now += ELECTION_WAIT / 5;
     }
-    assert_eq!((shown(&health, now), health.elections(now)), (vec![0, 2], vec![]));
+    assert_eq!((visible_brokers(&health, now), health.elections(now)), (vec![0, 2], vec![]));
     now += STAY_LISTED_TIME;
     health.on_hang_up(1, now);
     assert_eq!(health.elections(now), [(1, now + ELECTION_WAIT)]);

@@ -124,12 +124,12 @@ impl World {
         let outcome = self.attempt(|broker| broker.log.append_as_follower(&bytes, NOW));
         // Batches below the follower's log end offset count as acknowledged, because its next fetch would
         // report them to the leader as replicated.
-        let shown = self.log_end();
+        let visible = self.log_end();
         let (done, unacknowledged): (Vec<SentBatch>, Vec<SentBatch>) =
-            sent.into_iter().partition(|batch| batch.end() <= shown);
+            sent.into_iter().partition(|batch| batch.end() <= visible);
         match outcome {
             Outcome::Done(info) => {
-                assert_eq!(info.unwrap().last_offset + 1, shown);
+                assert_eq!(info.unwrap().last_offset + 1, visible);
                 assert!(unacknowledged.is_empty());
                 done.into_iter().for_each(|batch| self.expect.acknowledged(batch));
             }

@@ -14,7 +14,7 @@ use crate::{
 /// Refresh interval of `--watch`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum number of partitions whose next unconsumed record is shown in detail. `-o wide` shows all.
-const SHOWN_PENDING_RECORDS: usize = 3;
+const MAX_PENDING_RECORDS: usize = 3;
 /// Terminal lines that `--watch` needs in addition to the partition rows.
 const WATCH_HEAD_LINES: usize = 9;
 
@@ -103,14 +103,14 @@ fn show(group: &GroupDetails, watch: bool, out: &mut Out) -> CommandResult {
         super::streams::show(streams, out)?;
     }
     let waiting = Progress::worst_first(&group.progress);
-    let shown = if wide { waiting.len() } else { SHOWN_PENDING_RECORDS };
-    for (at, waiting) in waiting.iter().take(shown) {
+    let visible = if wide { waiting.len() } else { MAX_PENDING_RECORDS };
+    for (at, waiting) in waiting.iter().take(visible) {
         show_pending_record(group, at, waiting, out)?;
     }
-    if waiting.len() > shown {
+    if waiting.len() > visible {
         out.message(&format!(
             "\nUnconsumed records are waiting in {}. Use -o wide to show them.",
-            count(waiting.len() - shown, "more partition")
+            count(waiting.len() - visible, "more partition")
         ))?;
     }
     Ok(())

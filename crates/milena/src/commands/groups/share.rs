@@ -8,7 +8,7 @@ use crate::{
 };
 
 /// Maximum number of rows of in-flight records. `-o wide` shows all.
-const SHOWN_IN_FLIGHT: usize = 20;
+const MAX_IN_FLIGHT_ROWS: usize = 20;
 
 pub fn show(group: &GroupDetails, wide: bool, out: &mut Out) -> CommandResult {
     show_in_flight(group, wide, out)?;
@@ -37,7 +37,7 @@ fn show_in_flight(group: &GroupDetails, wide: bool, out: &mut Out) -> CommandRes
         ]);
     }
     out.message("\nIn flight:")?;
-    Ok(out.secondary_table(table, if wide { usize::MAX } else { SHOWN_IN_FLIGHT })?)
+    Ok(out.secondary_table(table, if wide { usize::MAX } else { MAX_IN_FLIGHT_ROWS })?)
 }
 
 fn show_dead_letters(letters: &DeadLetters, out: &mut Out) -> CommandResult {

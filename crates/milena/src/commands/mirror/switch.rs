@@ -110,7 +110,7 @@ async fn wait(
 ) -> Result<Mirror, CommandError> {
     let (begin, timeout) = (Instant::now(), Duration::from_millis(timeout_ms.unsigned_abs()));
     let wanted = if order == MirrorSwitch::Back { "Source" } else { "Here" };
-    let (mut told, mut was_wanted): (Option<(String, String, Instant)>, bool) = (None, false);
+    let (mut reported, mut was_wanted): (Option<(String, String, Instant)>, bool) = (None, false);
     loop {
         // Keep polling after an error, because a broker restart does not cancel the operation.
         let (reason, message) = match cluster.mirrors().await {
@@ -144,15 +144,15 @@ async fn wait(
                 advice(&mirror, order),
             ));
         }
-        let is_new = told.as_ref().is_none_or(|(before, text, at)| {
+        let is_new = reported.as_ref().is_none_or(|(before, text, at)| {
             *before != reason || *text != message && at.elapsed() >= REPEAT_INTERVAL
         });
         if is_new && begin.elapsed() >= PROGRESS_DELAY {
             eprintln!("{}", escape::line(&format!("Waiting: {message} ({reason})")));
-            if told.is_none() {
+            if reported.is_none() {
                 eprintln!("{}", escape::lines(&advice(&mirror, order)));
             }
-            told = Some((reason, message, Instant::now()));
+            reported = Some((reason, message, Instant::now()));
         }
         sleep(POLL_INTERVAL).await;
     }

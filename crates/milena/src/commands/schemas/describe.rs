@@ -38,14 +38,14 @@ pub async fn describe(
             "versions": versions, "referrers": referrers, "topics": topics,
         }))?);
     }
-    let told = |policy: Option<PolicyValue>| match policy {
+    let describe = |policy: Option<PolicyValue>| match policy {
         Some(PolicyValue { value, is_inherited: true }) => format!("{value} (registry default)"),
         policy => policy.map_or_else(|| "-".to_owned(), |policy| policy.value),
     };
     out.message(&format!(
         "Subject:       {subject}\nCompatibility: {}\nMode:          {}",
-        told(compatibility),
-        told(mode)
+        describe(compatibility),
+        describe(mode)
     ))?;
     for topic in &uses.topics {
         let groups = if topic.groups.is_empty() { "no group".to_owned() } else { topic.groups.join(", ") };

@@ -83,8 +83,8 @@ impl From<ApiError> for Response<Full<Bytes>> {
 }
 
 /// Returns an uncacheable JSON response.
-pub fn json(told: &impl Serialize) -> ApiResult {
-    let body = serde_json::to_vec(told)
+pub fn json(value: &impl Serialize) -> ApiResult {
+    let body = serde_json::to_vec(value)
         .map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
     let mut response = respond(StatusCode::OK, "application/json", body.into());
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));

@@ -2,6 +2,7 @@
 
 import json
 import os
+import pty
 import signal
 import struct
 import subprocess
@@ -252,3 +253,21 @@ def test_probes_metrics_and_json_logs(start_broker, admin_of, name):
     assert "# TYPE" in metrics and "milena_" in metrics
     lines = [line for line in broker.wait_for_output("{", "}\n").splitlines() if line.startswith("{")]
     assert all("level" in json.loads(line) for line in lines)
+
+
+def test_a_terminal_gets_a_table_and_programs_get_the_addresses(tmp_path):
+    screen, terminal = pty.openpty()
+    flags = [part for flag in ("--listen", "--http-listen", "--schemas-listen") for part in (flag, "127.0.0.1:0")]
+    process = subprocess.Popen([BINARY, "--data-dir", tmp_path, *flags], stdout=terminal)
+    os.close(terminal)
+    try:
+        with open(screen) as lines:
+            banner = list(iter(lines.readline, "Stop with Ctrl-C\n"))
+        addresses = json.loads((tmp_path / "addresses.json").read_text())
+        assert addresses["pid"] == process.pid and wait.answers(addresses["bootstrapServers"])
+        assert f"  Schema registry  {addresses['schemaRegistry']}\n" in banner
+        assert f"  Web console      {addresses['webConsole']}\n" in banner
+    finally:
+        process.terminate()
+        process.wait()
+    assert not (tmp_path / "addresses.json").exists()

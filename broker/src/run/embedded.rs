@@ -14,7 +14,8 @@ mod users;
 
 use std::{
     collections::BTreeSet,
-    io::{self, Write as _},
+    fs,
+    io::{self, IsTerminal as _, Write as _},
     net::{Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
     sync::Arc,
@@ -46,7 +47,7 @@ use crate::{
     disks::generation,
     zookeeper,
 };
-use banner::{console_line, greeting};
+use banner::{ADDRESSES_FILE, Addresses, Banner, display_address};
 use fleet::Fleet;
 use identity::NewIds;
 use kafka_listeners::KafkaListeners;
@@ -60,13 +61,13 @@ pub struct Serving {
     /// Address of the schema registry, or `None` if it is not listening.
     pub schemas: Option<SocketAddr>,
     /// The startup banner.
-    pub greeting: String,
+    pub banner: String,
 }
 
 /// Runs until SIGTERM or Ctrl-C.
 pub async fn run(cli: Cli) -> Result<(), String> {
     let mut signals = StopSignals::install()?;
-    let on_serving = |serving: Serving| print_line(&serving.greeting);
+    let on_serving = |serving: Serving| print_line(&serving.banner);
     serve(cli, on_serving, signals.wait()).await
 }
 
@@ -106,6 +107,9 @@ pub async fn serve(
             main_path.join(OBJECTS).display()
         ));
     }
+    // A killed process leaves this file behind.
+    let addresses_file = main_path.join(ADDRESSES_FILE);
+    let _ = fs::remove_file(&addresses_file);
     let embedded = Arc::new(open_cluster(main_path, main)?);
     embedded.set_broker_ids(&[first_id]);
     let secrets = listeners::secrets(&manifests);
@@ -137,7 +141,7 @@ pub async fn serve(
     embedded.set_brokers(brokers, values.all().clone()).map_err(|error| error.to_string())?;
     let values = Arc::new(values);
     let served = Listeners::of(&cli, from_kafka, &embedded, secrets, ids.clone())?;
-    let mut listening = String::new();
+    let mut addresses = Addresses { pid: std::process::id(), ..Addresses::default() };
     if cli.zookeeper_listen.is_some()
         && let Some(served) = &served
         && let Some(why) = ZooKeeper::refused(embedded.cluster().spec.zookeeper.as_ref(), &served.listeners())
@@ -159,7 +163,7 @@ pub async fn serve(
         for (number, ports) in (0..).zip(&mut listeners) {
             ports.extend(served.bind_remaining_ports(number, cli.listen.ip()).await?);
         }
-        listening = served.start(&embedded)?;
+        served.start(&embedded, &mut addresses)?;
     }
     // Bind the control socket before serving clients, so that a broker can be stopped as soon as it is
     // reachable. Commands that arrive during startup wait until it is complete.
@@ -167,12 +171,14 @@ pub async fn serve(
     // Bind the HTTP port before serving clients, so that metrics are available as soon as a broker is
     // reachable.
     let http = listen_console(&cli).await?;
-    let page = http.as_ref().map(Listener::address);
+    addresses.bootstrap_servers = display_address(cli.listen);
+    addresses.web_console = http.as_ref().map(|http| format!("http://{}", display_address(http.address())));
     let for_zookeeper = listen_zookeeper(&cli).await?;
+    addresses.zookeeper = for_zookeeper.as_ref().map(Listener::address);
     let for_schemas = schemas::listen(&mut cli, &embedded, first_id).await?;
-    listening += &schemas::banner_line(&cli, &embedded, first_id);
+    addresses.schema_registry = schemas::url(&cli, &embedded, first_id);
     let for_rest = rest::listen(&mut cli, &embedded, first_id).await?;
-    listening.extend(for_rest.as_ref().map(|listener| format!("REST API: {}\n", listener.address())));
+    addresses.rest_api = for_rest.as_ref().map(Listener::address);
     let running = start_all(&cli, &embedded, &values, dirs, listeners, adopted).await?;
     let mut fleet = Fleet::new(cli.clone(), embedded.clone(), values, running);
     serve_http(http, fleet.probed());
@@ -188,8 +194,18 @@ pub async fn serve(
         let brokers = fleet.probed();
         tokio::spawn(serve_schemas(listener, Box::new(move || brokers.first())));
     }
-    let greeting = greeting(&cli, &embedded, &ids, &(listening + &console_line(page)));
-    on_serving(Serving { address: cli.listen, schemas: cli.schemas_listen, greeting });
+    if let Err(error) = addresses.write(&addresses_file) {
+        warn!(path = %addresses_file.display(), %error, "cannot write the addresses");
+    }
+    let banner = Banner {
+        addresses: &addresses,
+        first_port: cli.listen.port(),
+        broker_ids: &ids,
+        data_dirs: &cli.data_dir,
+        topics: embedded.topics(),
+    };
+    let banner = banner.render(io::stdout().is_terminal());
+    on_serving(Serving { address: cli.listen, schemas: cli.schemas_listen, banner });
     if let Some(listener) = for_zookeeper {
         let serving = fleet.serving();
         tokio::spawn(zookeeper::serve(listener, embedded.clone(), Advertised::AsRegistered, serving));
@@ -212,6 +228,7 @@ pub async fn serve(
             () = embedded.until_due() => fleet.decide(),
         }
     };
+    let _ = fs::remove_file(&addresses_file);
     mirrors.shutdown().await;
     fleet.stop_all().await;
     outcome

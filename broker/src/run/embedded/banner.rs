@@ -1,58 +1,155 @@
-//! The startup banner of standalone mode.
+//! How standalone mode announces its addresses: a banner for people, and a JSON file for programs.
 
-use std::net::SocketAddr;
+use std::{
+    fs, io,
+    net::{Ipv4Addr, SocketAddr},
+    path::{Path, PathBuf},
+};
 
-use milena_control::embedded::Embedded;
+use milena_crds::names::SCHEMAS_PORT;
+use serde::Serialize;
 
-use crate::{cli::Cli, run::DEFAULT_CONSOLE_ADDRESS};
+use crate::run::DEFAULT_CONSOLE_ADDRESS;
 
-/// Returns the banner line with the web console's URL. Released versions of `pytest-milena` and the Kafka
-/// image match on its wording.
-pub fn console_line(address: Option<SocketAddr>) -> String {
-    match address {
-        Some(address) if address.ip().is_loopback() => {
-            format!("See how it is at http://localhost:{}\n", address.port())
-        }
-        Some(address) => format!("See how it is at http://{address}\n"),
-        None => format!(
-            "No web console: port {} is in use (choose another with --http-listen)\n",
-            DEFAULT_CONSOLE_ADDRESS.port()
-        ),
+/// Name of the file in the data directory that lists the addresses of a running process.
+pub const ADDRESSES_FILE: &str = "addresses.json";
+
+/// The addresses that a process serves. The JSON field names are a stable interface.
+#[derive(Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Addresses {
+    /// The process ID, which reveals a file that a killed process left behind.
+    pub pid: u32,
+    pub bootstrap_servers: String,
+    pub listeners: Vec<ListenerAddress>,
+    pub ca_certificate: Option<PathBuf>,
+    pub schema_registry: Option<String>,
+    pub rest_api: Option<SocketAddr>,
+    pub web_console: Option<String>,
+    pub zookeeper: Option<SocketAddr>,
+}
+
+/// The first broker's address on a configured listener.
+#[derive(Serialize)]
+pub struct ListenerAddress {
+    pub name: String,
+    pub tls: bool,
+    pub address: String,
+}
+
+impl Addresses {
+    /// Writes the file atomically, because programs poll for it.
+    pub fn write(&self, path: &Path) -> io::Result<()> {
+        let temporary = path.with_extension("tmp");
+        fs::write(&temporary, serde_json::to_vec_pretty(self)?)?;
+        fs::rename(temporary, path)
     }
 }
 
-/// Returns the banner.
-pub fn greeting(cli: &Cli, embedded: &Embedded, ids: &[i32], listening: &str) -> String {
-    let server = format!("localhost:{}", cli.listen.port());
-    let server = if cli.listen.ip().is_loopback() { server } else { cli.listen.to_string() };
-    let last = usize::from(cli.listen.port()) + ids.len().saturating_sub(1);
-    let (ports, several) = match ids {
-        [first, .., highest] => {
-            let is_row = ids.iter().copied().eq(*first..=*highest);
-            let each: Vec<String> = ids.iter().map(i32::to_string).collect();
-            let brokers = if is_row { format!("{first} to {highest}") } else { each.join(", ") };
-            (
-                format!(" (brokers {brokers}, ports to {last})"),
-                format!("Watch a failover with milena-broker stop {first}, then start {first}\n"),
-            )
+/// Formats an address, with `localhost` for 127.0.0.1.
+pub fn display_address(address: SocketAddr) -> String {
+    match address.ip() == Ipv4Addr::LOCALHOST {
+        true => format!("localhost:{}", address.port()),
+        false => address.to_string(),
+    }
+}
+
+/// The content of the startup banner.
+pub struct Banner<'a> {
+    pub addresses: &'a Addresses,
+    pub first_port: u16,
+    pub broker_ids: &'a [i32],
+    pub data_dirs: &'a [PathBuf],
+    pub topics: usize,
+}
+
+impl Banner<'_> {
+    /// Returns the banner as an aligned table for a terminal. Pipes and files get another wording, which
+    /// `pytest-milena` and the Kafka image parse.
+    pub fn render(&self, is_terminal: bool) -> String {
+        let (version, server) = (env!("CARGO_PKG_VERSION"), &self.addresses.bootstrap_servers);
+        let rows = self.rows();
+        let width = rows.iter().map(|row| row.label.len()).max().unwrap_or_default();
+        let line = |Row { label, piped_label, value }: &Row| match is_terminal {
+            true => format!("  {label:width$}  {value}\n"),
+            false => format!("{piped_label} {value}\n"),
+        };
+        let (brokers, lines) = (self.brokers(), rows.iter().map(line).collect::<String>());
+        let gap = if is_terminal { "\n" } else { "" };
+        format!(
+            "Milena {version} serves Kafka clients on {server}{brokers}\n{gap}{lines}{gap}Stop with Ctrl-C"
+        )
+    }
+
+    fn brokers(&self) -> String {
+        let ids @ [first, .., last] = self.broker_ids else { return String::new() };
+        let brokers = match ids.iter().copied().eq(*first..=*last) {
+            true => format!("{first} to {last}"),
+            false => ids.iter().map(i32::to_string).collect::<Vec<_>>().join(", "),
+        };
+        format!(" (brokers {brokers}, ports to {})", usize::from(self.first_port) + ids.len() - 1)
+    }
+
+    fn rows(&self) -> Vec<Row> {
+        let (addresses, mut rows) = (self.addresses, Vec::new());
+        let mut add = |label: &str, piped_label: &str, value: String| {
+            rows.push(Row { label: label.to_owned(), piped_label: piped_label.to_owned(), value });
+        };
+        let in_use = |port: u16, flag: &str| format!("port {port} is in use (choose another with {flag})");
+        for ListenerAddress { name, tls, address } in &addresses.listeners {
+            let protocol = if *tls { "TLS" } else { "plain text" };
+            add(
+                &format!("Listener {name}"),
+                &format!("Listener {name}:"),
+                format!("{protocol} on {address}"),
+            );
         }
-        _ => Default::default(),
-    };
-    let zookeeper = match cli.zookeeper_listen {
-        Some(address) => format!("ZooKeeper-compatible listener: {address}\n"),
-        None => String::new(),
-    };
-    format!(
-        "Milena {} serves Kafka clients on {server}{ports}\n\
-{listening}\
-         Data is in {} ({} topics)\n\
-         Try    kafka-topics.sh --bootstrap-server {server} --create --topic sample --partitions 1\n\
-         or     kafka-console-producer.sh --bootstrap-server {server} --topic sample\n\
-         and    kafka-console-consumer.sh --bootstrap-server {server} --topic sample --from-beginning\n\
-{several}{zookeeper}\
-         Stop with Ctrl-C",
-        env!("CARGO_PKG_VERSION"),
-        cli.data_dir.iter().map(|dir| dir.display().to_string()).collect::<Vec<_>>().join(", "),
-        embedded.topics(),
-    )
+        if let Some(path) = &addresses.ca_certificate {
+            add("CA certificate", "CA certificate for clients:", path.display().to_string());
+        }
+        match &addresses.schema_registry {
+            Some(url) => add("Schema registry", "Schema registry:", url.clone()),
+            None => add("Schema registry", "No schema registry:", in_use(SCHEMAS_PORT, "--schemas-listen")),
+        }
+        if let Some(address) = addresses.rest_api {
+            add("REST API", "REST API:", address.to_string());
+        }
+        match &addresses.web_console {
+            Some(url) => add("Web console", "See how it is at", url.clone()),
+            None => {
+                add("Web console", "No web console:", in_use(DEFAULT_CONSOLE_ADDRESS.port(), "--http-listen"))
+            }
+        }
+        if let Some(address) = addresses.zookeeper {
+            add("ZooKeeper", "ZooKeeper-compatible listener:", address.to_string());
+        }
+        let dirs: Vec<String> = self.data_dirs.iter().map(|dir| dir.display().to_string()).collect();
+        add("Data", "Data is in", format!("{} ({} topics)", dirs.join(", "), self.topics));
+        let server = format!("--bootstrap-server {}", addresses.bootstrap_servers);
+        add(
+            "Create a topic",
+            "Try   ",
+            format!("kafka-topics.sh {server} --create --topic sample --partitions 1"),
+        );
+        add("Produce", "or    ", format!("kafka-console-producer.sh {server} --topic sample"));
+        add(
+            "Consume",
+            "and   ",
+            format!("kafka-console-consumer.sh {server} --topic sample --from-beginning"),
+        );
+        if let [first, _, ..] = self.broker_ids {
+            add(
+                "Try a failover",
+                "Watch a failover with",
+                format!("milena-broker stop {first}, then start {first}"),
+            );
+        }
+        rows
+    }
+}
+
+struct Row {
+    label: String,
+    piped_label: String,
+    value: String,
 }

@@ -19,7 +19,11 @@ use milena_crds::listeners::{
 use milena_net::Listener as Socket;
 use tracing::{info, warn};
 
-use super::{certificates::Certificates, kafka_listeners::KafkaListeners};
+use super::{
+    banner::{Addresses, ListenerAddress},
+    certificates::Certificates,
+    kafka_listeners::KafkaListeners,
+};
 use crate::cli::Cli;
 
 /// Interval for reloading certificate files.
@@ -127,33 +131,34 @@ impl Listeners {
         Ok(sockets)
     }
 
-    /// Publishes each broker's listeners, and reloads certificates for the life of the process. Returns the
-    /// banner lines.
+    /// Publishes each broker's listeners, and reloads certificates for the life of the process. Adds the
+    /// listeners to `addresses`.
     ///
     /// # Errors
     /// A certificate cannot be used.
-    pub fn start(mut self, embedded: &Arc<Embedded>) -> Result<String, String> {
+    pub fn start(mut self, embedded: &Arc<Embedded>, addresses: &mut Addresses) -> Result<(), String> {
         let mut served = self.documents()?;
         for (broker, document) in &served {
             embedded
                 .set_listeners(*broker, WantedListeners { served: Some(document.clone()), refused: None });
         }
-        let (embedded, greeting) = (embedded.clone(), self.greeting());
+        self.announce(addresses);
+        let embedded = embedded.clone();
         tokio::spawn(async move {
-            let mut advertised = None;
+            let mut last_error = None;
             loop {
                 tokio::time::sleep(RELOAD_INTERVAL).await;
                 match self.documents() {
-                    Ok(now) if now == served && advertised.is_none() => {}
+                    Ok(now) if now == served && last_error.is_none() => {}
                     Ok(now) => {
                         info!("reloaded the certificates");
                         for (broker, document) in &now {
                             let served = Some(document.clone());
                             embedded.set_listeners(*broker, WantedListeners { served, refused: None });
                         }
-                        (served, advertised) = (now, None);
+                        (served, last_error) = (now, None);
                     }
-                    Err(error) if advertised.as_ref() == Some(&error) => {}
+                    Err(error) if last_error.as_ref() == Some(&error) => {}
                     Err(error) => {
                         warn!(
                             error,
@@ -163,25 +168,23 @@ impl Listeners {
                             let (served, refused) = (Some(document.clone()), Some(error.clone()));
                             embedded.set_listeners(*broker, WantedListeners { served, refused });
                         }
-                        advertised = Some(error);
+                        last_error = Some(error);
                     }
                 }
             }
         });
-        Ok(greeting)
+        Ok(())
     }
 
-    fn greeting(&self) -> String {
+    /// Adds the listeners and their CA to `addresses`.
+    fn announce(&self, addresses: &mut Addresses) {
         let host = if self.host.is_empty() { "localhost" } else { &self.host };
-        let line = |(listener, port): &(Listener, u16)| {
-            let how = if listener.tls { "TLS" } else { "plain text" };
-            format!("Listener {}: {how} on {}\n", listener.name, milena_admin::host_and_port(host, port))
-        };
-        let mut lines: String = self.all.iter().map(line).collect();
-        if let Some(authority) = self.certificates.authority_file() {
-            lines.push_str(&format!("CA certificate for clients: {}\n", authority.display()));
-        }
-        lines
+        addresses.listeners.extend(self.all.iter().map(|(listener, port)| ListenerAddress {
+            name: listener.name.clone(),
+            tls: listener.tls,
+            address: milena_admin::host_and_port(host, port),
+        }));
+        addresses.ca_certificate = self.certificates.authority_file();
     }
 
     /// Returns the listener configuration of each broker.

@@ -6,6 +6,7 @@ use milena_control::{ControlPlane as _, embedded::Embedded};
 use milena_crds::{listeners::ServedListener, names::SCHEMAS_PORT};
 use milena_net::{Listener, ListenerState};
 
+use super::banner::display_address;
 use crate::{cli::Cli, run::listen_schemas};
 
 /// Binds the schema registry's address and stores it in `cli`. The address comes from the command line, else
@@ -32,21 +33,14 @@ pub async fn listen(cli: &mut Cli, embedded: &Embedded, first: i32) -> Result<Op
     Ok(listener)
 }
 
-/// Returns the banner line with the registry's URL.
-pub fn banner_line(cli: &Cli, embedded: &Embedded, first: i32) -> String {
-    let Some(address) = cli.schemas_listen else {
-        return format!(
-            "No schema registry: port {SCHEMAS_PORT} is in use (choose another with --schemas-listen)\n"
-        );
-    };
+/// Returns the registry's URL, or `None` if it is not listening.
+pub fn url(cli: &Cli, embedded: &Embedded, first: i32) -> Option<String> {
+    let address = display_address(cli.schemas_listen?);
     let is_taken =
         |listener: &ServedListener| cli.schemas_listener.as_ref().is_none_or(|only| *only == listener.name);
     let has_plain = kafka_listeners(embedded, first).iter().any(|it| is_taken(it) && it.tls.is_none());
     let scheme = if has_plain { "http" } else { "https" };
-    match address.ip() == Ipv4Addr::LOCALHOST {
-        true => format!("Schema registry: {scheme}://localhost:{}\n", address.port()),
-        false => format!("Schema registry: {scheme}://{address}\n"),
-    }
+    Some(format!("{scheme}://{address}"))
 }
 
 pub fn kafka_listeners(embedded: &Embedded, broker: i32) -> Vec<ServedListener> {

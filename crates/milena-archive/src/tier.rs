@@ -4,6 +4,7 @@
 //! leader, a [`Keeper`] uploads, expires and compacts segments, and passes each new manifest (the list of
 //! segments in the bucket) to readers. The local log stays an ordinary log with a later start offset.
 
+mod adopt;
 mod archive;
 mod audit;
 mod cache;

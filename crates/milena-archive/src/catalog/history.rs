@@ -171,6 +171,11 @@ impl History {
         u16::try_from(index).unwrap_or(u16::MAX)
     }
 
+    /// Returns the number of segment entries of all restore points.
+    pub(crate) fn segment_count(&self) -> usize {
+        self.segments.len()
+    }
+
     /// Returns the partition's segments as of the newest restore point.
     pub(crate) fn current_segments(&self) -> impl Iterator<Item = &Segment> {
         self.segments.iter().filter(|entry| entry.until.is_none()).map(|entry| &entry.value)

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     bucket::{BucketError, Entry},
-    layout::PartitionFolder,
+    layout::{ObjectId, PartitionFolder},
     manifest::{Manifest, Segment},
 };
 
@@ -181,8 +181,13 @@ impl Keeper {
         // If this leader never saw the manifest, only a non-empty log that starts at 0 is complete.
         let known = self.log.manifest().map_or(0..1, |(_, manifest)| manifest.start..manifest.end());
         let is_on_disk = reader.log_start_offset() <= known.start && reader.log_end_offset() >= known.end;
-        let is_tiered =
-            |entry: &Entry| entry.name == folder.manifest() || folder.segment_of(&entry.name).is_some();
+        // This leader may have uploaded later records before it noticed the loss.
+        let is_later = |id: ObjectId| id.leader_epoch == self.leader_epoch && id.first_offset >= known.end;
+        let has_seen_manifest = self.log.manifest().is_some();
+        let is_tiered = |entry: &Entry| {
+            entry.name == folder.manifest()
+                || folder.segment_of(&entry.name).is_some_and(|id| !(has_seen_manifest && is_later(id)))
+        };
         policy.tier.copies()
             && is_on_disk
             && archive.verify_prefix().await.is_ok()

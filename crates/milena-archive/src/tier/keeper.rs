@@ -6,9 +6,11 @@
 //! fails, the keeper rereads the manifest and abandons the objects that it had uploaded but not yet listed:
 //! it never adds them later. This makes it safe to delete orphaned objects. If the manifest lists an object
 //! neither before nor after a successful change, no later manifest can list it, so that change may schedule
-//! the object's deletion (safety rule 19).
+//! the object's deletion (safety rule 19). The exception is an object that a restore point lists, which the
+//! keeper may still [adopt](super::adopt) and never treats as orphaned.
 
 use std::{
+    ops::Range,
     pin::pin,
     sync::{Arc, atomic::Ordering},
 };
@@ -20,10 +22,11 @@ use tracing::{debug, error, info, warn};
 
 use super::{
     ArchivedLog, Policy, RemoteTracker, TierError,
+    adopt::CopyStep,
     audit::missing_segments,
     plan::{self, DAY_MS, Lineage},
     run_blocking,
-    upload::Writer,
+    upload::{epochs_within, upload_segment},
 };
 use crate::{
     bucket::{BucketError, Version},
@@ -104,6 +107,9 @@ pub struct Keeper {
     pub(super) borrowed_below: i64,
     /// The value of `Archive::audit_round` at this partition's last audit.
     pub(super) audited_round: u64,
+    /// The end offset of the last adopted object. Each object is adopted only once, because a repair may have
+    /// removed it from the manifest since.
+    pub(super) adopted_to: i64,
 }
 
 /// The last known manifest in the bucket.
@@ -130,6 +136,7 @@ impl Keeper {
             lost_races: 0,
             clean_at_ms: 0,
             borrowed_below: i64::MAX,
+            adopted_to: 0,
         }
     }
 
@@ -530,50 +537,41 @@ impl Keeper {
         Ok(())
     }
 
-    /// Uploads the oldest sealed segment that the bucket lacks, if its upload is due. Returns whether a
-    /// segment was uploaded.
+    /// Adds records of the oldest sealed segment that the manifest lacks, if that segment is due. Returns
+    /// whether any were added.
     async fn copy_next(&mut self, policy: &Policy) -> Result<bool, TierError> {
-        let reader = self.local.reader();
+        let (log, reader) = (self.log.clone(), self.local.reader());
         let (from, active) = (self.manifest()?.end().max(reader.log_start_offset()), reader.active_segment());
-        if !policy.tier.copies() || from >= active.base_offset {
-            return Ok(false);
+        let is_busy = self.update_busy_bytes(policy)?.is_some_and(|bytes| active.bytes >= bytes);
+        let mut due = None;
+        if policy.tier.copies() && from < active.base_offset {
+            let (waiting, stable_end) =
+                (run_blocking(|| reader.sealed_segments(from, i64::MIN))?, self.local.stable_end());
+            due = plan::next_to_copy(&waiting, active.bytes, stable_end, &policy.tier, policy.now_ms);
         }
-        let (waiting, stable_end) =
-            (run_blocking(|| reader.sealed_segments(from, i64::MIN))?, self.local.stable_end());
-        let due = plan::next_to_copy(&waiting, active.bytes, stable_end, &policy.tier, policy.now_ms);
-        let Some(due) = due else { return Ok(false) };
-        if !self.local.remote().allows_tiering(self.leader_epoch) {
+        if (due.is_some() || is_busy) && !self.local.remote().allows_tiering(self.leader_epoch) {
             return self.begin_tiering().await.map(|()| false);
         }
-        let (log, local, leader_epoch) = (self.log.clone(), self.local.clone(), self.leader_epoch);
-        let mut upload = pin!(async {
-            let began = tokio::time::Instant::now();
-            let _turn = log.archive.copiers.acquire().await;
-            let mut writer = Writer::new(&log, from, leader_epoch);
-            writer.add_from(&reader, from..due.end).await?;
-            let epochs = writer.index.epochs.clone();
-            let producers = run_blocking(|| local.producers_at(due.end));
-            let took_ms = i64::try_from(began.elapsed().as_millis()).unwrap_or(0);
-            let segment = writer.finish(due.end, &producers, policy.now_ms.saturating_add(took_ms)).await?;
-            Ok::<(Segment, Vec<(i32, i64)>), TierError>((segment, epochs))
-        });
-        let uploaded = loop {
-            tokio::select! {
-                biased;
-                uploaded = &mut upload => break uploaded,
-                // DeleteRecords must not wait for an upload.
-                () = log.until_work() => self.expire(policy).await?,
+        let Some(due) = due else { return Ok(false) };
+        // Take turns with restore points, which would upload the same records.
+        let _copying = log.pins.copying.acquire().await;
+        if log.waits_for_restore_point() {
+            return Ok(false);
+        }
+        let epochs = reader.epochs();
+        let segments = match self.next_copy_step(from..due.end)? {
+            CopyStep::Adopt(objects) => {
+                objects.into_iter().map(|object| Segment { copied_ms: policy.now_ms, ..object }).collect()
             }
+            CopyStep::UploadTo(end) => vec![self.upload(from..end, policy).await?],
         };
-        log.archive.counters.copy.count(&uploaded, |(segment, _)| segment.bytes);
-        let (segment, epochs) = uploaded?;
         let before = self.manifest()?;
-        if segment.end <= before.start {
+        if segments.iter().any(|segment| segment.end <= before.start) {
             return Err(TierError::Changed);
         }
-        if segment.start > before.end() && !before.segments.is_empty() && self.log.wanted_start() == 0 {
+        if from > before.end() && !before.segments.is_empty() && self.log.wanted_start() == 0 {
             warn!(
-                partition = %log.folder, from = before.end(), to = segment.start,
+                partition = %log.folder, from = before.end(), to = from,
                 "records were deleted from the local log before they were uploaded; the bucket lacks these \
                  offsets"
             );
@@ -582,11 +580,30 @@ impl Keeper {
             if next.segments.is_empty() {
                 next.baseline_end = policy.log.cleanup_compact.then(|| reader.log_end_offset());
             }
-            next.push(segment, &epochs);
+            for segment in &segments {
+                next.push(*segment, &epochs_within(&epochs, segment.start..segment.end));
+            }
         })
         .await?;
-        debug!(partition = %log.folder, segment = %segment.id, bytes = segment.bytes, "uploaded a segment to the bucket");
+        for segment in &segments {
+            debug!(partition = %log.folder, segment = %segment.id, bytes = segment.bytes, "uploaded a segment to the bucket");
+        }
         Ok(true)
+    }
+
+    async fn upload(&mut self, offsets: Range<i64>, policy: &Policy) -> Result<Segment, TierError> {
+        let (log, local) = (self.log.clone(), self.local.clone());
+        let mut upload = pin!(upload_segment(&log, &*local, offsets, self.leader_epoch, policy.now_ms));
+        let uploaded = loop {
+            tokio::select! {
+                biased;
+                uploaded = &mut upload => break uploaded,
+                // DeleteRecords must not wait for an upload.
+                () = log.until_work() => self.expire(policy).await?,
+            }
+        };
+        log.archive.counters.copy.count(&uploaded, |segment| segment.bytes);
+        uploaded
     }
 
     /// Writes the partition's first manifest, and then asks the control plane to record that the manifest

@@ -3,7 +3,8 @@
 //!
 //! The records that the manifest does not have yet are uploaded as *tail* objects. Batches of transactions
 //! that were open at the mark are uploaded without their records, so a restored partition has no open
-//! transaction. Later restore points reuse the tail objects.
+//! transaction. Later restore points reuse the tail objects. A busy partition uploads its decided records as
+//! segment objects instead, which the manifest [adopts](super::adopt) later.
 
 use std::{
     collections::BTreeSet,
@@ -12,10 +13,14 @@ use std::{
 };
 
 use bytes::Bytes;
+use milena_crds::partition::RemoteState;
 use milena_records::Batches;
 use milena_storage::{AbortedTransaction, Log};
 
-use super::{ArchivedLog, LocalLog, TierError, run_blocking, upload::Writer};
+use super::{
+    ArchivedLog, LocalLog, TierError, run_blocking,
+    upload::{Writer, upload_segment},
+};
 use crate::{
     catalog::{CutError, History},
     manifest::{Manifest, Segment},
@@ -77,12 +82,29 @@ struct Position {
 /// What was saved for the partition's last restore point.
 pub(super) struct Saved {
     position: Position,
+    /// The partition's remote state since before the first segment object in `tails` was uploaded.
+    remote: Option<RemoteState>,
     /// The transactions that were open at the restore point. Their batches were uploaded without records, so
     /// that a restored partition has no open transaction.
     emptied: BTreeSet<(i64, i64)>,
+    /// The objects with the records that the manifest lacked, in offset order.
     pub(super) tails: Vec<Segment>,
     /// Whether `restore-points.json` has an entry for the restore point.
     pub(super) has_history: bool,
+}
+
+impl ArchivedLog {
+    /// Returns the segment objects that the last restore point has beyond its manifest, if they still match
+    /// the log. After a change of the remote state they may not, because compaction can have dropped the
+    /// tombstones of their keys (safety rule 18).
+    pub(super) fn saved_segments(&self, local: &dyn LocalLog, leader_epoch: i32) -> Vec<Segment> {
+        let current = (leader_epoch, local.reader().truncations(), local.remote().recorded());
+        let saved = self.pins.saved.lock();
+        let valid = saved.iter().filter(|saved| {
+            (saved.position.leader_epoch, saved.position.truncations, saved.remote) == current
+        });
+        valid.flat_map(|saved| &saved.tails).filter(|object| !object.id.is_tail).copied().collect()
+    }
 }
 
 /// A guard that blocks compaction and deletion of the records that a restore point is about to save.
@@ -175,16 +197,25 @@ impl Mark {
     pub async fn save(mut self, sequence: u64, now_ms: i64) -> Result<(), CutError> {
         let log = self.hold.log.clone();
         let failed = |error: TierError| CutError::Failed(error.to_string());
+        // Wait for the keeper's current upload. It starts no other while this mark exists.
+        drop(log.pins.copying.acquire().await);
         // Clear the cached result of the previous save until this save succeeds. After a failure it may be
         // unknown whether `restore-points.json` was changed, so the next restore point must not reuse any
         // uploaded object.
         let previous = log.pins.saved.lock().take();
         let (aborted, emptied) = self.transactions().map_err(failed)?;
+        let decided_end = emptied.iter().map(|(_, first)| *first).fold(self.tail.end, i64::min);
+        self.use_current_manifest(decided_end);
+        let remote = self.local.remote().recorded();
+        let previous =
+            previous.filter(|saved| saved.remote == remote || saved.tails.iter().all(|one| one.id.is_tail));
         let reused = previous.map(|saved| self.reusable_tails(&saved, &emptied)).unwrap_or_default();
         let mut tails = reused.clone();
         let from = tails.last().map_or(self.tail.start, |last| last.end);
+        self.hold.may_leave_orphan = from < self.tail.end;
+        tails.extend(self.upload_segments(from..decided_end, now_ms).await.map_err(failed)?);
+        let from = tails.last().map_or(self.tail.start, |last| last.end);
         if from < self.tail.end {
-            self.hold.may_leave_orphan = true;
             tails.push(self.upload_tail(from, aborted, &emptied, now_ms).await.map_err(failed)?);
         }
         let (contents, leader_epoch) = (self.contents(&tails), self.position.leader_epoch);
@@ -204,6 +235,7 @@ impl Mark {
             self.hold.may_leave_orphan = false;
             *log.pins.saved.lock() = Some(Box::new(Saved {
                 position: self.position.clone(),
+                remote,
                 emptied,
                 tails,
                 has_history: contents.is_some(),
@@ -211,6 +243,46 @@ impl Mark {
             return Ok(());
         }
         Err(failed(TierError::Changed))
+    }
+
+    /// Switches to the current manifest if it has gained records since the mark, and has lost none. It must
+    /// end by `decided_end`, the first offset that was not committed and decided at the mark.
+    fn use_current_manifest(&mut self, decided_end: i64) {
+        if let Some((leader_epoch, manifest)) = self.hold.log.manifest()
+            && leader_epoch == self.position.leader_epoch
+            && manifest.start <= self.position.bounds.offsets.start
+            && manifest.end() > self.tail.start
+            && manifest.end() <= decided_end
+        {
+            (self.tail.start, self.position.manifest_sequence) = (manifest.end(), manifest.sequence);
+            self.manifest = manifest;
+        }
+    }
+
+    /// Uploads the first records of `offsets` as one segment object per local segment, if the partition is
+    /// busy.
+    async fn upload_segments(&self, offsets: Range<i64>, now_ms: i64) -> Result<Vec<Segment>, TierError> {
+        let (log, reader, leader_epoch) = (&*self.hold.log, self.local.reader(), self.position.leader_epoch);
+        let (mut start, end) = (offsets.start, offsets.end.min(self.local.stable_end()));
+        let busy_bytes = *log.pins.busy_bytes.lock();
+        let bytes = || reader.bytes_from(start).saturating_sub(reader.bytes_from(end));
+        if start >= end || busy_bytes.is_none_or(|busy_bytes| run_blocking(bytes) < busy_bytes) {
+            return Ok(Vec::new());
+        }
+        if !self.local.remote().allows_tiering(leader_epoch) {
+            // The keeper must first record that the partition has a manifest (safety rule 18).
+            log.wake_keeper();
+            return Ok(Vec::new());
+        }
+        let sealed = run_blocking(|| reader.sealed_segments(start, i64::MIN))?;
+        let mut ends: Vec<i64> = sealed.iter().map(|one| one.end).filter(|one| *one < end).collect();
+        ends.push(end);
+        let mut segments = Vec::new();
+        for end in ends {
+            segments.push(upload_segment(log, &*self.local, start..end, leader_epoch, now_ms).await?);
+            start = end;
+        }
+        Ok(segments)
     }
 
     /// Returns whether the partition can still be saved for the restore point. The log must have had no

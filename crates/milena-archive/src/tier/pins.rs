@@ -9,6 +9,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 
 use super::{Archive, ArchivedLog, Keeper, Policy, TierError, keeper::delete_at_ms, mark::Saved};
 use crate::{
@@ -19,7 +20,6 @@ use crate::{
 
 /// The state that keeps a partition's tiering task ([`Keeper`]) from deleting or compacting records that
 /// restore points need.
-#[derive(Default)]
 pub(super) struct Pins {
     /// Number of restore points in progress that have chosen the partition's end offset, but have not yet
     /// uploaded the records up to that offset.
@@ -31,6 +31,24 @@ pub(super) struct Pins {
     pub(super) has_orphans: AtomicBool,
     pub(super) saved: Mutex<Option<Box<Saved>>>,
     seen: Mutex<Option<Box<SeenHistory>>>,
+    /// Has one permit, which the tiering task holds while it adds records to the manifest.
+    pub(super) copying: Semaphore,
+    /// Size in bytes from which a restore point uploads objects that the manifest can adopt, if it may.
+    pub(super) busy_bytes: Mutex<Option<u64>>,
+}
+
+impl Default for Pins {
+    fn default() -> Pins {
+        let (holds, keeper_waits, has_orphans, saved, seen, busy_bytes) = Default::default();
+        Pins { holds, keeper_waits, has_orphans, saved, seen, copying: Semaphore::new(1), busy_bytes }
+    }
+}
+
+impl Pins {
+    /// Returns the number of segment entries that `restore-points.json` was last seen with.
+    pub(super) fn history_len(&self) -> usize {
+        self.seen.lock().as_ref().map_or(0, |seen| seen.segment_count)
+    }
 }
 
 /// A cached summary of `restore-points.json`. It shows whether the file has entries that only expired restore
@@ -40,6 +58,7 @@ struct SeenHistory {
     /// `revision` at that time.
     version: (i32, u64),
     past_ranges: BTreeSet<(u64, u64)>,
+    segment_count: usize,
 }
 
 impl Archive {
@@ -59,7 +78,7 @@ impl ArchivedLog {
     }
 
     /// Returns whether a restore point is saving the partition's records, so that the partition's tiering
-    /// task must not delete or compact them yet. If so, the task is woken when the save ends.
+    /// task must not upload, delete or compact them yet. If so, the task is woken when the save ends.
     pub(super) fn waits_for_restore_point(&self) -> bool {
         self.is_marked() && {
             self.pins.keeper_waits.store(true, Ordering::SeqCst);
@@ -114,7 +133,8 @@ impl ArchivedLog {
         let (version, past_ranges) = ((leader_epoch, history.revision), history.past_ranges());
         let mut seen = self.pins.seen.lock();
         if seen.as_ref().is_none_or(|seen| seen.version <= version) {
-            *seen = Some(Box::new(SeenHistory { version, past_ranges }));
+            *seen =
+                Some(Box::new(SeenHistory { version, past_ranges, segment_count: history.segment_count() }));
         }
     }
 }

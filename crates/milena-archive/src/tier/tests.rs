@@ -9,3 +9,4 @@ mod node;
 mod restores;
 mod simulation;
 mod takeover;
+mod uploads;

@@ -3,10 +3,10 @@
 use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
-use milena_storage::LogReader;
+use milena_storage::{EpochEntry, LogReader};
 
 use super::{
-    ArchivedLog, TierError,
+    ArchivedLog, LocalLog, TierError,
     object::{CHUNK_BYTES, Index},
     run_blocking, to_u64,
 };
@@ -15,6 +15,30 @@ use crate::{bucket::Upload, layout::ObjectId, manifest::Segment};
 /// Size of one read from the local log, in bytes. A piece of this size is checksummed while it is in the CPU
 /// cache, and the allocator can reuse its memory.
 const PIECE_BYTES: usize = 512 << 10;
+
+/// Uploads the local records within `offsets`, which must be committed and decided, as a segment object.
+pub(super) async fn upload_segment(
+    log: &ArchivedLog,
+    local: &dyn LocalLog,
+    offsets: Range<i64>,
+    leader_epoch: i32,
+    now_ms: i64,
+) -> Result<Segment, TierError> {
+    let (began, end) = (tokio::time::Instant::now(), offsets.end);
+    let _turn = log.archive.copiers.acquire().await;
+    let mut writer = Writer::new(log, offsets.start, leader_epoch);
+    writer.add_from(&local.reader(), offsets).await?;
+    let producers = run_blocking(|| local.producers_at(end));
+    let took_ms = i64::try_from(began.elapsed().as_millis()).unwrap_or(0);
+    writer.finish(end, &producers, now_ms.saturating_add(took_ms)).await
+}
+
+/// Returns the leader epochs of the records within `offsets`, each with its first offset there.
+pub(super) fn epochs_within(epochs: &[EpochEntry], offsets: Range<i64>) -> Vec<(i32, i64)> {
+    let begun = epochs.iter().take_while(|one| one.start_offset <= offsets.start).count();
+    let within = epochs.iter().skip(begun.saturating_sub(1)).take_while(|one| one.start_offset < offsets.end);
+    within.map(|one| (one.epoch, one.start_offset.max(offsets.start))).collect()
+}
 
 /// An object that is being uploaded and is not in any manifest yet.
 pub(super) struct Writer<'a> {
@@ -97,11 +121,7 @@ impl<'a> Writer<'a> {
         // aborted transaction's records and its list entry. In the other order, the object could contain
         // those records without marking them as aborted.
         self.index.aborted = run_blocking(|| reader.aborted(offsets.start, offsets.end))?;
-        let epochs = reader.epochs();
-        let begun = epochs.iter().take_while(|one| one.start_offset <= offsets.start).count();
-        let within =
-            epochs.iter().skip(begun.saturating_sub(1)).take_while(|one| one.start_offset < offsets.end);
-        self.index.epochs = within.map(|one| (one.epoch, one.start_offset.max(offsets.start))).collect();
+        self.index.epochs = epochs_within(&reader.epochs(), offsets.clone());
         loop {
             let pieces = run_blocking(|| self.read_chunk(reader, &mut offsets))?;
             if pieces.is_empty() {

@@ -52,6 +52,7 @@ fn topic_policy(topic: usize, now_ms: i64) -> Policy {
     (policy.log.cleanup_compact, policy.log.cleanup_delete) = (topic == STATE, topic != STATE);
     (policy.log.min_cleanable_dirty_millionths, policy.log.delete_retention_ms) = (0, 5);
     policy.log.segment_bytes = 1500;
+    policy.log.index_interval_bytes = 1;
     policy
 }
 
@@ -247,7 +248,11 @@ impl World {
             }
             _ => {
                 if let Some(leader) = self.leaders.get_mut(&topic) {
+                    let before = leader.keeper.adopted_to;
                     let _ = leader.keeper.run_round(&topic_policy(topic, now_ms)).await;
+                    if leader.keeper.adopted_to > before {
+                        self.count("a restore point's object was adopted");
+                    }
                 }
             }
         }
@@ -602,5 +607,5 @@ async fn every_retained_restore_point_is_a_consistent_cut() {
         }
     }
     println!("{counts:#?}");
-    assert!(counts.len() == 5 || std::env::var_os("MILENA_SEEDS").is_some(), "some events never occurred");
+    assert!(counts.len() == 6 || std::env::var_os("MILENA_SEEDS").is_some(), "some events never occurred");
 }

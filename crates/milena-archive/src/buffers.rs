@@ -32,6 +32,28 @@ pub fn give_back(bytes: Bytes, limit_bytes: usize) {
     SPARE.give_back(bytes, limit_bytes);
 }
 
+/// Returns the same bytes, which [`give_back`] their buffer when the last reference to them is dropped.
+pub(crate) fn give_back_on_drop(bytes: Bytes, limit_bytes: usize) -> Bytes {
+    Bytes::from_owner(Pooled { bytes, limit_bytes })
+}
+
+struct Pooled {
+    bytes: Bytes,
+    limit_bytes: usize,
+}
+
+impl AsRef<[u8]> for Pooled {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+impl Drop for Pooled {
+    fn drop(&mut self) {
+        give_back(std::mem::take(&mut self.bytes), self.limit_bytes);
+    }
+}
+
 /// Frees the pooled buffers, unless one was given back since the previous call.
 pub(crate) fn release_if_idle() {
     SPARE.release_if_idle();

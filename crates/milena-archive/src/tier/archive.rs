@@ -97,7 +97,7 @@ pub struct Archive {
     pub(super) manifests: Semaphore,
     pub(super) copiers: Semaphore,
     /// Total number of permits in `copiers`.
-    copier_count: Mutex<usize>,
+    pub(super) copier_count: Mutex<usize>,
     pub(super) readers: Semaphore,
     /// Allows only one compaction of records in the bucket at a time, because each needs a large map of
     /// record keys in memory.

@@ -13,7 +13,7 @@
 use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut, TryGetError};
-use milena_records::{Batches, RecordsError, crc32c};
+use milena_records::{Batch, Batches, RecordsError, crc32c};
 use milena_storage::AbortedTransaction;
 
 use super::to_u64;
@@ -77,18 +77,20 @@ impl Index {
     /// Verifies each batch's checksum, so that corrupt data is not uploaded. The other replicas delete their
     /// local copies of uploaded records, so a corrupt upload would become the only copy.
     pub(super) fn add_batches(&mut self, batches: &[u8]) -> Result<Option<i64>, RecordsError> {
-        let (mut end, mut newest_ms) = (None, -1);
+        let mut end = None;
         for batch in Batches::new(batches) {
             let batch = batch?;
             batch.verify_crc()?;
             end = Some(batch.header.next_offset());
-            newest_ms = newest_ms.max(batch.corrected_header().max_timestamp);
+            self.add_batch(&batch);
         }
-        let Some(end) = end else { return Ok(None) };
-        let (position, bytes) = (self.bytes(), u32::try_from(batches.len()).unwrap_or(u32::MAX));
+        Ok(end)
+    }
+
+    fn add_batch(&mut self, batch: &Batch<'_>) {
+        let (end, newest_ms) = (batch.header.next_offset(), batch.corrected_header().max_timestamp.max(-1));
+        let (position, bytes) = (self.bytes(), u32::try_from(batch.bytes.len()).unwrap_or(u32::MAX));
         match self.chunks.last_mut() {
-            // Extend the last chunk if the batches fit, so that many small appends, as in compaction, need
-            // few reads.
             Some(last) if u64::from(last.bytes) + u64::from(bytes) <= to_u64(CHUNK_BYTES) => {
                 *last = Chunk {
                     bytes: last.bytes + bytes,
@@ -99,7 +101,6 @@ impl Index {
             }
             _ => self.chunks.push(Chunk { position, bytes, end, newest_ms }),
         }
-        Ok(Some(end))
     }
 
     /// Encodes everything that follows the batches. Also returns the size of the index within it.

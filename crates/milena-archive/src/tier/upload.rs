@@ -10,11 +10,12 @@ use super::{
     object::{CHUNK_BYTES, Index},
     run_blocking, to_u64,
 };
-use crate::{bucket::Upload, layout::ObjectId, manifest::Segment};
+use crate::{bucket::Upload, buffers, layout::ObjectId, manifest::Segment};
 
-/// Size of one read from the local log, in bytes. A piece of this size is checksummed while it is in the CPU
-/// cache, and the allocator can reuse its memory.
-const PIECE_BYTES: usize = 512 << 10;
+/// Size of one read from the local log, in bytes. It is the smallest size that the buffer pool keeps.
+const PIECE_BYTES: usize = CHUNK_BYTES / 2;
+/// Size in bytes of the buffers that one upload uses at a time: a part, and the pieces that straddle its ends.
+const BUFFER_BYTES: usize = 6 * PIECE_BYTES;
 
 /// Uploads the local records within `offsets`, which must be committed and decided, as a segment object.
 pub(super) async fn upload_segment(
@@ -71,7 +72,7 @@ impl<'a> Writer<'a> {
     /// Verifies, indexes and uploads `batches`, which must not end in a partial batch.
     pub(super) async fn add(&mut self, batches: Bytes) -> Result<(), TierError> {
         if run_blocking(|| self.index_batches(&batches))?.is_some() {
-            self.send(vec![batches]).await?;
+            self.send(batches).await?;
         }
         Ok(())
     }
@@ -83,32 +84,28 @@ impl<'a> Writer<'a> {
         end.map_err(|error| TierError::Local(format!("cannot upload damaged records: {error}")))
     }
 
-    async fn send(&mut self, pieces: Vec<Bytes>) -> Result<(), TierError> {
-        let (archive, bytes) = (&self.log.archive, pieces.iter().map(Bytes::len).sum());
+    async fn send(&mut self, batches: Bytes) -> Result<(), TierError> {
+        let (archive, bytes) = (&self.log.archive, batches.len());
         archive.counters.copy.count_wait(archive.copy_quota.take(to_u64(bytes)).await);
-        for piece in pieces {
-            self.upload.write(piece).await?;
-        }
-        Ok(())
+        let pool_bytes = archive.copier_count.lock().saturating_mul(BUFFER_BYTES);
+        Ok(self.upload.write(buffers::give_back_on_drop(batches, pool_bytes)).await?)
     }
 
-    /// Reads up to about `CHUNK_BYTES` of batches from the local log, adds them to the index, and advances
-    /// `offsets` past them. Returns the bytes in several buffers, or an empty list if there are no more
-    /// batches.
-    fn read_chunk(&mut self, reader: &LogReader, offsets: &mut Range<i64>) -> Result<Vec<Bytes>, TierError> {
-        let (mut pieces, mut room) = (Vec::new(), CHUNK_BYTES);
-        // Use `locate` to find how many bytes of whole batches fit, and read exactly that many. Otherwise
-        // `read` would read up to the limit and then discard the partial batch at the end.
-        while !offsets.is_empty()
-            && let Some(found) = reader.locate(offsets.start, PIECE_BYTES.min(room), offsets.end, true)?
-            && (pieces.is_empty() || found.len <= room)
-        {
-            let piece = reader.read(offsets.start, found.len, offsets.end, true)?.bytes;
-            let Some(end) = self.index_batches(&piece)? else { break };
-            (offsets.start, room) = (end, room.saturating_sub(piece.len()));
-            pieces.push(piece);
+    /// Reads the next batches from the local log, adds them to the index, and advances `offsets` past them.
+    /// Returns `None` if there are no more batches.
+    fn read_piece(
+        &mut self,
+        reader: &LogReader,
+        offsets: &mut Range<i64>,
+    ) -> Result<Option<Bytes>, TierError> {
+        if offsets.start >= offsets.end {
+            return Ok(None);
         }
-        Ok(pieces)
+        let allocate = |bytes| buffers::take(to_u64(bytes));
+        let piece = reader.read_with(offsets.start, PIECE_BYTES, offsets.end, true, allocate)?.bytes;
+        let Some(end) = self.index_batches(&piece)? else { return Ok(None) };
+        offsets.start = end;
+        Ok(Some(piece))
     }
 
     /// Uploads the local log's batches within `offsets` as part of this segment object.
@@ -122,13 +119,10 @@ impl<'a> Writer<'a> {
         // those records without marking them as aborted.
         self.index.aborted = run_blocking(|| reader.aborted(offsets.start, offsets.end))?;
         self.index.epochs = epochs_within(&reader.epochs(), offsets.clone());
-        loop {
-            let pieces = run_blocking(|| self.read_chunk(reader, &mut offsets))?;
-            if pieces.is_empty() {
-                return Ok(());
-            }
-            self.send(pieces).await?;
+        while let Some(piece) = run_blocking(|| self.read_piece(reader, &mut offsets))? {
+            self.send(piece).await?;
         }
+        Ok(())
     }
 
     /// Completes the object, which covers the offsets up to `end`.

@@ -83,7 +83,22 @@ impl LogReader {
         up_to: i64,
         min_one_batch: bool,
     ) -> Result<ReadSlice, StorageError> {
-        self.with_retry(Some(offset), || self.try_read(offset, max_bytes, up_to, min_one_batch))
+        self.read_with(offset, max_bytes, up_to, min_one_batch, Vec::with_capacity)
+    }
+
+    /// Like [`LogReader::read`], but reads into the empty buffer that `allocate` returns for a number of bytes.
+    ///
+    /// # Errors
+    /// Same as [`LogReader::read`].
+    pub fn read_with(
+        &self,
+        offset: i64,
+        max_bytes: usize,
+        up_to: i64,
+        min_one_batch: bool,
+        allocate: fn(usize) -> Vec<u8>,
+    ) -> Result<ReadSlice, StorageError> {
+        self.with_retry(Some(offset), || self.try_read(offset, max_bytes, up_to, min_one_batch, allocate))
     }
 
     fn try_read(
@@ -92,6 +107,7 @@ impl LogReader {
         max_bytes: usize,
         up_to: i64,
         min_one: bool,
+        allocate: fn(usize) -> Vec<u8>,
     ) -> Result<ReadSlice, StorageError> {
         self.check_range(offset)?;
         let empty = ReadSlice { first_batch_base_offset: offset, bytes: Bytes::new() };
@@ -108,7 +124,7 @@ impl LogReader {
         let size = location.segment.size();
         let available = usize::try_from(size.saturating_sub(location.batch.position)).unwrap_or(usize::MAX);
         let wanted = max_bytes.max(first_len).min(available);
-        let mut bytes = Vec::new();
+        let mut bytes = allocate(wanted);
         let path = location.segment.path();
         let source = location.segment.source()?;
         source.read_range(location.batch.position, wanted, &mut bytes).map_err(failed("read", &path))?;

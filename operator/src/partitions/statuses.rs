@@ -1,6 +1,6 @@
 //! Writes KafkaTopic statuses concurrently, without delaying partition state writes.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -31,6 +31,11 @@ const CONCURRENT_MINOR_WRITES: usize = 2;
 /// Delay of a status write that only reports out-of-sync replicas. A broker restart causes thousands of such
 /// writes, and they become obsolete moments later.
 const MINOR_WAIT: Duration = Duration::from_secs(5);
+/// Addition to [`MINOR_WAIT`] for each other topic that is waiting. A broker with more topics takes longer to catch
+/// up, and its restart would otherwise cost 2 writes per topic.
+const MINOR_WAIT_PER_TOPIC: Duration = Duration::from_millis(30);
+/// Maximum total delay of a status write that only reports out-of-sync replicas.
+const MAX_MINOR_WAIT: Duration = Duration::from_secs(300);
 /// Delay after a failed write.
 const STATUS_WRITE_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// The optional fields of a KafkaTopic's status. If one is unset, the merge patch must set it to null, or the
@@ -52,8 +57,10 @@ struct Queues {
     /// Due writes that only report out-of-sync replicas (minor writes). They run with low concurrency.
     due_minor: VecDeque<StatusWrite>,
     /// Topics whose status write was put off by [`MINOR_WAIT`], because it only reports out-of-sync replicas.
-    /// Each has the time at which to evaluate its status again, earliest first.
+    /// Each has the time at which its delay began, earliest first.
     minor: VecDeque<(Instant, String)>,
+    /// The names in `minor`.
+    delayed: HashSet<String>,
     /// Topics whose [`MINOR_WAIT`] delay has just ended, each with a deadline. If the controller issues the
     /// topic's status write again before the deadline, the write is not delayed a second time.
     waited: HashMap<String, Instant>,
@@ -65,8 +72,18 @@ impl Queues {
         match (write.minor, waited) {
             (false, _) => self.due.push_back(write),
             (true, true) => self.due_minor.push_back(write),
-            (true, false) => self.minor.push_back((now + MINOR_WAIT, write.name)),
+            (true, false) => {
+                if self.delayed.insert(write.name.clone()) {
+                    self.minor.push_back((now, write.name));
+                }
+            }
         }
+    }
+
+    /// Returns the current delay of minor writes.
+    fn minor_wait(&self) -> Duration {
+        let other_topics = u32::try_from(self.minor.len().saturating_sub(1)).unwrap_or(u32::MAX);
+        (MINOR_WAIT + MINOR_WAIT_PER_TOPIC * other_topics).min(MAX_MINOR_WAIT)
     }
 
     /// Returns the next write to start, given the number of writes in flight.
@@ -80,8 +97,12 @@ impl Queues {
 
     /// Returns the topics whose delayed status write is now due.
     fn take_elapsed(&mut self, now: Instant) -> Vec<String> {
-        let count = self.minor.partition_point(|(until, _)| *until <= now);
+        let wait = self.minor_wait();
+        let count = self.minor.partition_point(|(since, _)| *since + wait <= now);
         let names: Vec<String> = self.minor.drain(..count).map(|(_, name)| name).collect();
+        for name in &names {
+            self.delayed.remove(name);
+        }
         if !names.is_empty() {
             // Drop expired entries from `waited`. A topic's next status write removes its entry, but for most
             // topics no write follows, because their replicas caught up during the delay.
@@ -119,7 +140,7 @@ impl Statuses {
             let (elapsed, next) = {
                 let mut queues = self.queues();
                 let elapsed = queues.take_elapsed(Instant::now());
-                (elapsed, queues.minor.front().map(|(until, _)| *until))
+                (elapsed, queues.minor.front().map(|(since, _)| *since + queues.minor_wait()))
             };
             reevaluate(&handle, &elapsed);
             while let Some(write) = self.next(in_flight.len()) {
@@ -226,16 +247,16 @@ mod tests {
         queues.put(write("passing", true), begun + MINOR_WAIT / 2);
         assert_eq!(queues.due.iter().map(|write| write.name.as_str()).collect::<Vec<_>>(), ["offline"]);
         assert!(queues.take_elapsed(begun).is_empty());
-        assert_eq!(queues.take_elapsed(begun + MINOR_WAIT), ["behind"]);
+        assert_eq!(queues.take_elapsed(begun + MINOR_WAIT + MINOR_WAIT_PER_TOPIC), ["behind"]);
         // After the delay, the status still differs.
         queues.put(write("behind", true), begun + MINOR_WAIT);
         // The next write is delayed again.
         queues.put(write("behind", true), begun + MINOR_WAIT);
         assert_eq!((queues.due.len(), queues.due_minor.len()), (1, 1));
-        assert_eq!(queues.take_elapsed(begun + 2 * MINOR_WAIT), ["passing", "behind"]);
+        assert_eq!(queues.take_elapsed(begun + 2 * MINOR_WAIT + MINOR_WAIT_PER_TOPIC), ["passing", "behind"]);
         // The topic "passing" has caught up during its delay, so nothing is queued for it now. When it falls
         // behind much later, the write is delayed like a first one.
-        queues.put(write("passing", true), begun + 3 * MINOR_WAIT);
+        queues.put(write("passing", true), begun + 4 * MINOR_WAIT);
         assert_eq!((queues.due_minor.len(), queues.minor.len()), (1, 1));
         let name = |write: Option<StatusWrite>| write.map(|write| write.name);
         assert_eq!(name(queues.next(CONCURRENT_STATUS_WRITES)), None);
@@ -246,5 +267,20 @@ mod tests {
             "minor writes do not crowd out other writes"
         );
         assert_eq!(name(queues.next(CONCURRENT_MINOR_WRITES - 1)).as_deref(), Some("behind"));
+    }
+
+    #[test]
+    fn delay_of_minor_writes_grows_with_the_topics_up_to_a_limit() {
+        for (topics, seconds) in [(1, 5), (1_001, 35), (20_000, 300)] {
+            let (mut queues, start) = (Queues::default(), Instant::now());
+            // Each topic's status changes several times while its replicas leave and rejoin their ISRs.
+            for topic in (0..topics).chain(0..topics) {
+                queues.put(write(&topic.to_string(), true), start);
+            }
+            queues.put(write("0", false), start);
+            assert!(queues.next(0).is_some(), "other changes are not delayed");
+            assert!(queues.take_elapsed(start + Duration::from_secs(seconds - 1)).is_empty());
+            assert_eq!(queues.take_elapsed(start + Duration::from_secs(seconds)).len(), topics);
+        }
     }
 }

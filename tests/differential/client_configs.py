@@ -1,9 +1,11 @@
-"""Runs one workload with real clients on both servers, with two configs changed per seed."""
+"""Runs one workload with real clients on both servers, with the configs of client_configs.toml."""
 
+import itertools
 import random
 import secrets
 import subprocess
 import time
+import tomllib
 from pathlib import Path
 
 from harness import tools
@@ -11,49 +13,58 @@ from harness import tools
 import librdkafka_workload
 from session import Session, Step
 
-MIB = 2**20
-COMMON = {
-    "producer.acks": ["1", "all"],
-    "producer.batch.size": [2048, 16384, 900_000],
-    "producer.compression.type": ["gzip", "snappy", "lz4", "zstd"],
-    "producer.enable.idempotence": ["true", "false"],
-    "producer.linger.ms": [0, 100],
-    "producer.max.in.flight.requests.per.connection": [1, 5],
-    "producer.transaction.timeout.ms": [120_000, 3_600_000],
-    "consumer.check.crcs": ["true", "false"],
-    "consumer.client.rack": ["zone-a"],
-    "consumer.enable.auto.commit": ["true"],
-    "consumer.fetch.max.bytes": [MIB, 100 * MIB],
-    "consumer.fetch.min.bytes": [1024, 65536, MIB],
-    "consumer.group.instance.id": ["instance"],
-    "consumer.group.protocol": ["consumer"],
-    "consumer.isolation.level": ["read_committed", "read_uncommitted"],
-    "consumer.max.partition.fetch.bytes": [1024, 65536, 10 * MIB],
-    "consumer.metadata.max.age.ms": [1000],
-    "consumer.session.timeout.ms": [5000, 120_000],
+TABLE = tomllib.loads(Path(__file__).with_suffix(".toml").read_text())
+CLIENTS = ("java", "librdkafka")
+DEFAULTS = {
+    "producer.client.id": "$client",
+    "consumer.client.id": "$client",
+    "consumer.group.id": "$g0",
+    "consumer.auto.offset.reset": "earliest",
+    "consumer.enable.auto.commit": "false",
 }
-ASSIGNORS = [f"org.apache.kafka.clients.consumer.{name}Assignor" for name in ("RoundRobin", "CooperativeSticky")]
-CONFIGS = {
-    "java": {
-        **COMMON,
-        "producer.send.buffer.bytes": [16384, -1],
-        "consumer.fetch.max.wait.ms": [0, 2000],
-        "consumer.max.poll.records": [1, 5000],
-        "consumer.partition.assignment.strategy": ASSIGNORS,
-        "consumer.receive.buffer.bytes": [16384, -1],
-    },
-    "librdkafka": {
-        **COMMON,
-        "producer.batch.num.messages": [5, 100],
-        "producer.socket.nagle.disable": ["true", "false"],
-        "consumer.fetch.wait.max.ms": [0, 2000],
-        "consumer.partition.assignment.strategy": ["roundrobin", "cooperative-sticky"],
-        "consumer.socket.receive.buffer.bytes": [16384],
-    },
+# Configs that have an effect only together with another config.
+PREREQUISITES = {
+    "producer.enable.gapless.guarantee": {"producer.enable.idempotence": "true"},
+    "producer.max.in.flight.requests.per.connection": {"producer.enable.idempotence": "false"},
+    "producer.transaction.timeout.ms": {"producer.transactional.id": "$x0"},
+    "consumer.group.remote.assignor": {"consumer.group.protocol": "consumer"},
+    "consumer.isolation.level": {"producer.transactional.id": "$x0"},
 }
-CHOICES = [(client, key, value) for client, keys in CONFIGS.items() for key in keys for value in keys[key]]
+PHASES = ("produce", "consume", "tail", "rebalance")
 # A phase is slow if it takes this many times as long as on Kafka, plus the margin.
 SLOW_FACTOR, MARGIN_SECONDS = 3, 1
+# Usage counts against a quota for this long, so the delay can fall into the next phase.
+QUOTA_WINDOW_SECONDS = 11
+
+
+def choices(client, *scopes):
+    return [
+        (f"{scope}.{key}", value)
+        for section, scope in itertools.product(("both", client), scopes)
+        for key, values in TABLE[section].get(scope, {}).items()
+        for value in values
+    ]
+
+
+def generate(seed):
+    """Returns a client, its configs and a partition count. Seeds 0 to 79 cover every value; later seeds are random."""
+    number, parity = divmod(seed, len(CLIENTS))
+    client, chance = CLIENTS[parity], random.Random(seed)
+    writing, reading = choices(client, "producer", "topic", "quota"), choices(client, "consumer")
+    config = dict(side[number] for side in (writing, reading) if number < len(side))
+    partitions = 1
+    if not config:
+        partitions = chance.choice([1, 4])
+        config = dict(chance.sample(writing, 2) + chance.sample(reading, 2))
+        common = {"producer.transactional.id": "$x0", "consumer.group.protocol": "consumer"}
+        config |= {key: value for key, value in common.items() if chance.random() < 0.3}
+    # A second group member needs partitions of its own.
+    affects_group = any("group." in key or "assignment" in key for key in config)
+    return client, config, 4 if affects_group else partitions
+
+
+def without(config, name):
+    return {key: value for key, value in config.items() if key != name}
 
 
 class ClientConfigs:
@@ -61,60 +72,73 @@ class ClientConfigs:
         self.timed, self.java, self.runs, self.unexplained = timed, None, 0, []
 
     def run_seed(self, servers, seed):
-        # Consecutive seeds go through every value. The second config is random.
-        client, key, value = CHOICES[seed % len(CHOICES)]
-        chance = random.Random(seed)
-        _, other_key, other_value = chance.choice([choice for choice in CHOICES if choice[0] == client])
-        config = {other_key: other_value, key: value}
-        if chance.random() < 0.4:
-            config["producer.transactional.id"] = "$x0"
-        partitions = chance.choice([1, 1, 4])
+        client, config, partitions = generate(seed)
 
-        def compare(config):
-            return self._compare(*(self._run(server, client, config, partitions) for server in servers))
+        def run(config):
+            margin = MARGIN_SECONDS + QUOTA_WINDOW_SECONDS * any(key.startswith("quota.") for key in config)
+            return *(self._run(server, client, config, partitions) for server in servers), margin
 
-        self.runs += 1
-        if compare(config) and (difference := compare(config)):
-            for name in list(config):
-                fewer = {key: value for key, value in config.items() if key != name}
-                if remaining := compare(fewer):
-                    config, difference = fewer, remaining
-            self.unexplained.append(difference)
-            print(f"\nseed {seed}: {client}, {partitions} partitions, {config}\n  {difference}")
+        def check(config):
+            self.runs += 1
+            kafka, milena, margin = run(config)
+            if self._compare(kafka, milena, margin) and (difference := self._compare(*run(config))):
+                for name in list(config):
+                    if remaining := self._compare(*run(without(config, name))):
+                        config, difference = without(config, name), remaining
+                self.unexplained.append(difference)
+                print(f"\nseed {seed}: {client}, {partitions} partitions, {config}\n  {difference}")
+            elif len(kafka) < len(PHASES) and len(config) > 1:
+                # A rejected config must not hide the others.
+                for half in range(2):
+                    check(dict(list(config.items())[half::2]))
 
-    def _compare(self, kafka, milena):
-        for (phase, expected, baseline), (_, outcome, seconds) in zip(kafka, milena):
+        check(config)
+
+    def _compare(self, kafka, milena, margin):
+        for phase, (expected, baseline), (outcome, seconds) in zip(PHASES, kafka, milena):
+            # Kafka can stall an idempotent producer whose first batch is split. Such a run is no baseline.
+            if expected == "TimeoutException" and phase == "produce":
+                return None
             if outcome != expected:
                 return f"{phase}: {expected!r} on Kafka, {outcome!r} on Milena"
-            if self.timed and seconds > SLOW_FACTOR * baseline + MARGIN_SECONDS:
+            if self.timed and seconds > SLOW_FACTOR * baseline + margin:
                 return f"{phase}: {baseline:.2f} s on Kafka, {seconds:.2f} s on Milena"
         return None
 
     def _run(self, server, client, config, partitions):
-        """Returns the name, outcome and duration of each phase."""
+        """Returns the outcome and duration of each phase, up to the first that fails."""
         prefix, results = f"run{secrets.token_hex(4)}-", []
+        for key in list(config):
+            config = PREREQUISITES.get(key, {}) | config
+        if "consumer.group.protocol" not in config:
+            config = {"consumer.heartbeat.interval.ms": 300} | config
+        scopes = {role: {"bootstrap.servers": server.address} for role in ("producer", "consumer")}
+        for name, value in (DEFAULTS | config).items():
+            scope, _, key = name.partition(".")
+            scopes.setdefault(scope, {})[key] = str(value).replace("$", prefix)
         run_phase = self._run_java if client == "java" else librdkafka_workload.run
-        defaults = {"group.id": "$g0", "auto.offset.reset": "earliest", "enable.auto.commit": "false"}
         with Session(server, prefix, timed=False) as session:
-            topic = {"Name": "$t0", "NumPartitions": partitions, "ReplicationFactor": 1}
+            configs = [{"Name": key, "Value": value} for key, value in scopes.get("topic", {}).items()]
+            topic = {"Name": "$t0", "NumPartitions": partitions, "ReplicationFactor": 1, "Configs": configs}
             session.run(Step(0, None, "CreateTopics", 4, {"Topics": [topic]}))
-            # The second consumer must continue from the offsets that the first committed.
-            for role in ("producer", "consumer") * 2:
-                own = {key.partition(".")[2]: value for key, value in config.items() if key.startswith(role)}
-                own = {"bootstrap.servers": server.address, **(defaults if role == "consumer" else {}), **own}
-                own = {key: str(value).replace("$", prefix) for key, value in own.items()}
+            for key, value in scopes.get("quota", {}).items():
+                entity = [{"EntityType": "client-id", "EntityName": "$client"}]
+                quota = {"Entity": entity, "Ops": [{"Key": key, "Value": float(value)}]}
+                session.run(Step(1, None, "AlterClientQuotas", 1, {"Entries": [quota]}))
+            for phase in PHASES:
                 started = time.monotonic()
-                outcome = run_phase(role, f"{prefix}t0", partitions, own)
-                results.append((role, outcome, time.monotonic() - started))
+                outcome = run_phase(phase, f"{prefix}t0", partitions, scopes["producer"], scopes["consumer"])
+                results.append((outcome, time.monotonic() - started))
                 if not outcome.startswith("ok"):
                     break
         return results
 
-    def _run_java(self, role, topic, partitions, config):
+    def _run_java(self, phase, topic, partitions, *configs):
         if not self.java:
             pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.DEVNULL}
             self.java = tools.spawn("java", Path(__file__).with_name("Workload.java"), release=tools.NEWEST, **pipes)
-        print(role, topic, partitions, *map("=".join, config.items()), file=self.java.stdin, flush=True)
+        lists = [",".join(map("=".join, config.items())) for config in configs]
+        print(phase, topic, partitions, *lists, file=self.java.stdin, flush=True)
         outcome = self.java.stdout.readline().strip()
         assert outcome, "Workload.java has exited"
         return outcome

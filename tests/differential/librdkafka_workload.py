@@ -1,56 +1,115 @@
 """The client workload with librdkafka. Workload.java does the same with the Java client."""
 
+import contextlib
 import time
 import zlib
 
-from confluent_kafka import Consumer, KafkaException, Producer
+from confluent_kafka import Consumer, KafkaError, KafkaException, Producer
 
-RECORDS_PER_ROUND, TIMEOUT_SECONDS, END = 3000, 90, b"end"
+RECORDS_PER_ROUND, RECORD_BYTES, TIMEOUT_SECONDS, END = 1500, 4000, 60, b"end"
 
 
-def run(role, topic, partitions, config):
+def run(phase, *arguments):
     try:
-        return (produce if role == "producer" else consume)(topic, partitions, {**config, "log_level": 0})
+        with Workload(*arguments) as workload:
+            return f"ok {getattr(workload, phase)()}"
     except KafkaException as error:
         return error.args[0].name()
+    except TimeoutError:
+        return "timed out"
 
 
-def produce(topic, partitions, config):
-    """Writes 3 rounds of records and then `END` to each partition. A transactional producer aborts the second round."""
-    errors = set()
-    producer = Producer({**config, "on_delivery": lambda error, _: error and errors.add(error.name())})
-    if transactional := "transactional.id" in config:
-        producer.init_transactions(TIMEOUT_SECONDS)
-    for number in range(3):
-        if transactional:
-            producer.begin_transaction()
-        values = [f"{number}-{index}".ljust(1000).encode() for index in range(RECORDS_PER_ROUND)]
-        for index, value in enumerate(values + [END] * (partitions if number == 2 else 0)):
-            producer.produce(topic, value, partition=index % partitions)
-        if producer.flush(TIMEOUT_SECONDS):
-            return "timed out"
-        if transactional:
-            (producer.abort_transaction if number == 1 else producer.commit_transaction)(TIMEOUT_SECONDS)
-    return " ".join(sorted(errors)) or "ok"
+class Workload(contextlib.ExitStack):
+    def __init__(self, topic, partitions, producer_config, consumer_config):
+        super().__init__()
+        self.topic, self.partitions = topic, partitions
+        self.producer_config, self.consumer_config = producer_config, consumer_config
+        self.transactional = "transactional.id" in producer_config
+        self.deadline = time.monotonic() + TIMEOUT_SECONDS
 
+    def produce(self):
+        """Writes 3 rounds of records and then `END` to each partition. A transactional producer aborts round 2."""
+        producer = self._producer()
+        for number in range(3):
+            values = [f"{number}-{index}".ljust(RECORD_BYTES).encode() for index in range(RECORDS_PER_ROUND)]
+            self._send(producer, values + [END] * (self.partitions if number == 2 else 0))
+            if self.transactional:
+                (producer.abort_transaction if number == 1 else producer.commit_transaction)(TIMEOUT_SECONDS)
 
-def consume(topic, partitions, config):
-    """Reads each partition up to `END` in a group, commits, and returns a checksum of the offsets and values."""
-    consumer, checksums, ended = Consumer(config), [0] * partitions, 0
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    try:
-        consumer.subscribe([topic])
-        while ended < partitions:
-            record = consumer.poll(max(0, deadline - time.monotonic()))
-            if record is None:
-                return "timed out"
-            if record.error():
-                return record.error().name()
-            content = b"%d%s" % (record.offset(), record.value())
-            checksums[record.partition()] = zlib.crc32(content, checksums[record.partition()])
-            ended += record.value() == END
-        if config["enable.auto.commit"] == "false":
+    def consume(self):
+        """Reads the backlog in a group, and commits."""
+        consumer = self._consumer()
+        checksums = self._read(consumer)
+        if self.consumer_config["enable.auto.commit"] == "false":
             consumer.commit(asynchronous=False)
-        return f"ok {checksums}"
-    finally:
-        consumer.close()
+        return checksums
+
+    def tail(self):
+        """Continues from the committed offsets, and reads each round as it is written."""
+        producer, consumer, checksums = self._producer(), self._consumer(), []
+        for number in range(3):
+            self._send(producer, [END] * self.partitions)
+            if self.transactional:
+                if number:
+                    offsets = consumer.position(consumer.assignment())
+                    producer.send_offsets_to_transaction(offsets, consumer.consumer_group_metadata(), TIMEOUT_SECONDS)
+                producer.commit_transaction(TIMEOUT_SECONDS)
+            checksums += self._read(consumer)
+        return checksums
+
+    def rebalance(self):
+        """Adds 2 members to the group, and waits for an even assignment after each."""
+        members = []
+        for suffix in ["", "-second"][: self.partitions]:
+            members.append(self._consumer(suffix))
+            while any(len(member.assignment()) != self.partitions // len(members) for member in members):
+                for member in members:
+                    self._poll(member)
+
+    def _producer(self):
+        producer = Producer({**self.producer_config, "log_level": 0})
+        # Otherwise the client may wait for its next periodic metadata request.
+        producer.list_topics(self.topic, TIMEOUT_SECONDS)
+        if self.transactional:
+            producer.init_transactions(TIMEOUT_SECONDS)
+        return producer
+
+    def _consumer(self, instance_suffix=""):
+        config = {**self.consumer_config, "log_level": 0}
+        if "group.instance.id" in config:
+            config["group.instance.id"] += instance_suffix
+        consumer = self.enter_context(contextlib.closing(Consumer(config)))
+        consumer.subscribe([self.topic])
+        return consumer
+
+    def _send(self, producer, values):
+        errors = []
+        if self.transactional:
+            producer.begin_transaction()
+        for index, value in enumerate(values):
+            partition = index % self.partitions
+            producer.produce(self.topic, value, partition=partition, on_delivery=lambda error, _: errors.append(error))
+        if producer.flush(TIMEOUT_SECONDS):
+            raise TimeoutError
+        if error := next(filter(None, errors), None):
+            raise KafkaException(error)
+
+    def _poll(self, consumer):
+        if time.monotonic() > self.deadline:
+            raise TimeoutError
+        record = consumer.poll(0.05)
+        if record is None or not record.error():
+            return record
+        if record.error().code() == KafkaError._PARTITION_EOF:
+            return None
+        raise KafkaException(record.error())
+
+    def _read(self, consumer):
+        """Reads each partition up to `END`, and returns its checksum."""
+        checksums, ended = [0] * self.partitions, 0
+        while ended < self.partitions:
+            if record := self._poll(consumer):
+                content = b"%d %d %s" % (record.offset(), record.timestamp()[0], record.value())
+                checksums[record.partition()] = zlib.crc32(content, checksums[record.partition()])
+                ended += record.value() == END
+        return checksums

@@ -1,15 +1,21 @@
-//! The table of supported APIs, with their versions, handlers and required permissions. ApiVersions is built
-//! from it.
+//! The table of supported APIs, with their versions, handlers, required permissions and error responses.
+//! ApiVersions is built from it.
+
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use kafka_protocol::protocol::Request;
 use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
+use milena_node::memory::MemoryError;
 use milena_protocol::{
     API_COUNT, ApiRequest, decode_request_within, messages::*, response_frame, supported_versions,
 };
 
-use super::{Call, CallError, CallResult, too_large, unauthorized::Refuse};
+use super::{
+    Call, CallError, CallResult,
+    rejection::{self, distinct, fill},
+};
 use crate::broker::Broker;
 
 /// Handles a request, given its body.
@@ -59,12 +65,17 @@ const PRODUCE: Row = Row {
 /// Builds [`TABLE`]. In a row:
 /// - the handler's arguments are the fields of [`Broker`] that it can use;
 /// - `needs` lists the permissions that the handler checks per resource;
-/// - `only for` is a permission on the cluster without which the whole request is rejected;
+/// - `only for` is a permission on the cluster, and `else` is the response to a client that lacks it;
+/// - `too large` is the response if the request exceeds its memory budget after it was decoded. An API needs it if
+///   its handler reserves memory, or lists state whose size clients choose. Without it, the connection is closed;
 /// - `next unstable` sets [`Row::is_next_unstable`].
+///
+/// Error responses use the notation of [`fill`], and the two variables that precede the rows.
 macro_rules! apis {
-    ($(
+    ($variables:tt $(
         $name:ident $min:literal ..= $max:literal $request:ident => $file:ident::$handler:ident($($field:ident),*) $(as $kind:ident)?
-        $(, needs [$($needs:tt)*])? $(, only for $whole:ident)? $(, next $next:ident)?;
+        $(, needs [$($needs:tt)*])? $(, only for $whole:ident else $unauthorized:tt)? $(, too large $too_large:tt)?
+        $(, next $next:ident)?;
     )*) => {
         /// All supported APIs, in ascending order of key.
         pub const TABLE: &[Row] = &[PRODUCE, $(Row {
@@ -79,11 +90,11 @@ macro_rules! apis {
                 Box::pin(async move {
                     let request: $request = decode(&call, body.clone())?;
                     $(if !call.authorize(AclOperation::$whole, AclResourceType::Cluster, CLUSTER_NAME).await {
-                        let refused = request.refused(call.head.api_version);
-                        return reply!(call, body, $request, refused);
+                        let response = rejection::unauthorized::<$request>(&call, request, filler!($variables $unauthorized));
+                        return reply!(call, body, $request, response, $variables);
                     })?
                     let response = super::$file::$handler(&call, $(&$field,)* request).await;
-                    reply!(call, body, $request, response $($kind)?)
+                    reply!(call, body, $request, response, $variables $($kind)? $($too_large)?)
                 })
             }),
             needs: needs![$($($needs)*)? $($whole Cluster)?],
@@ -94,11 +105,25 @@ macro_rules! apis {
 /// Encodes a response. Responses with `records` have their own encoder, because records may be sent from
 /// files.
 macro_rules! reply {
-    ($call:ident, $body:ident, $request:ident, $response:ident) => {
-        encode::<$request>(&$call, $body, $response)
+    ($call:ident, $body:ident, $request:ident, $response:ident, $variables:tt) => {
+        encode::<$request>(&$call, $response, |error| Err($call.record_too_large(error)))
     };
-    ($call:ident, $body:ident, $request:ident, $response:ident records) => {
+    ($call:ident, $body:ident, $request:ident, $response:ident, $variables:tt records) => {
         Ok($response.into_frame($call.head.api_version, $call.head.correlation_id)?)
+    };
+    ($call:ident, $body:ident, $request:ident, $response:ident, $variables:tt $too_large:tt) => {
+        encode::<$request>(&$call, $response, |error| {
+            rejection::too_large::<$request>(&$call, $body, error, filler!($variables $too_large))
+        })
+    };
+}
+
+macro_rules! filler {
+    (($request:ident, $version:ident) { $($items:tt)* }) => {
+        |$request, $version, rejection, response| {
+            let _ = (&$request, $version);
+            fill!(response, rejection; $($items)*);
+        }
     };
 }
 
@@ -112,31 +137,60 @@ macro_rules! is_unstable {
 }
 
 apis! {
+    (request, version)
+
     Fetch 0..=18 FetchRequest => fetch::handle(fetch_sessions, peers) as records, needs [Read Topic];
     ListOffsets 0..=11 ListOffsetsRequest => list_offsets::handle(mirrors, peers), needs [Describe Topic];
     Metadata 0..=13 MetadataRequest => metadata::handle(peers, mirrors),
-        needs [Describe Topic, Create Cluster, Create Topic, Describe Cluster];
+        needs [Describe Topic, Create Cluster, Create Topic, Describe Cluster],
+        too large {
+            // As in Kafka, an error response lists no brokers, so Java clients keep their cached metadata.
+            topics: for (name, id) in distinct(request.topics.into_iter().flatten().map(|it| (it.name, it.topic_id)))
+                => { name: name.or((version < 12).then(TopicName::default)), topic_id: id, code },
+        };
     OffsetCommit 0..=10 OffsetCommitRequest => offset_commit::handle(coordinators, mirrors),
         needs [Read Group, Read Topic];
     OffsetFetch 0..=10 OffsetFetchRequest => offset_fetch::handle(coordinators, mirrors),
-        needs [Describe Group, Describe Topic];
+        needs [Describe Group, Describe Topic],
+        too large {
+            topics: for topic in request.topics.filter(|_| version < 2).unwrap_or_default() => {
+                name: topic.name,
+                partitions: for index in distinct(topic.partition_indexes)
+                    => { partition_index: index, committed_offset: -1, code },
+            },
+            if (2..8).contains(&version) => { code },
+            groups: for id in distinct(request.groups.into_iter().map(|it| it.group_id)) => { group_id: id, code },
+        };
     FindCoordinator 0..=6 FindCoordinatorRequest => find_coordinator::handle(peers),
         needs [Describe Group, Describe TransactionalId, ClusterAction Cluster];
-    JoinGroup 0..=9 JoinGroupRequest => join_group::handle(coordinators, mirrors), needs [Read Group];
+    JoinGroup 0..=9 JoinGroupRequest => join_group::handle(coordinators, mirrors), needs [Read Group],
+        too large { code };
     Heartbeat 0..=4 HeartbeatRequest => heartbeat::handle(coordinators, mirrors), needs [Read Group];
     LeaveGroup 0..=5 LeaveGroupRequest => leave_group::handle(coordinators, mirrors), needs [Read Group];
     SyncGroup 0..=5 SyncGroupRequest => sync_group::handle(coordinators, mirrors), needs [Read Group];
     DescribeGroups 0..=6 DescribeGroupsRequest => describe_groups::handle(coordinators, mirrors),
-        needs [Describe Group];
+        needs [Describe Group],
+        too large {
+            groups: for id in distinct(request.groups) => { group_id: id, code, if version >= 6 => { message } },
+        };
     ListGroups 0..=5 ListGroupsRequest => list_groups::handle(coordinators, mirrors),
-        needs [Describe Cluster, Describe Group];
+        needs [Describe Cluster, Describe Group],
+        too large { code };
     SaslHandshake 0..=1 SaslHandshakeRequest => sasl_handshake::handle();
     ApiVersions 0..=5 ApiVersionsRequest => api_versions::handle();
     CreateTopics 0..=7 CreateTopicsRequest => create_topics::handle(mirrors),
         needs [Create Cluster, Create Topic, DescribeConfigs Topic, Describe Topic, Read Topic, Delete Cluster,
-            Delete Topic];
+            Delete Topic],
+        too large {
+            topics: for name in distinct(request.topics.into_iter().map(|it| it.name)) => { name: name, code, message },
+        };
     DeleteTopics 0..=6 DeleteTopicsRequest => delete_topics::handle(mirrors),
-        needs [Delete Cluster, Delete Topic, Describe Topic];
+        needs [Delete Cluster, Delete Topic, Describe Topic],
+        too large {
+            responses: for name in distinct(request.topic_names) => { name: Some(name), code, message },
+            responses: for (name, id) in distinct(request.topics.into_iter().map(|it| (it.name, it.topic_id)))
+                => { name: name, topic_id: id, code, message },
+        };
     DeleteRecords 0..=2 DeleteRecordsRequest => delete_records::handle(mirrors, peers), needs [Delete Topic];
     InitProducerId 0..=5 InitProducerIdRequest => init_producer_id::handle(coordinators, mirrors),
         needs [Write TransactionalId, TwoPhaseCommit TransactionalId, IdempotentWrite Cluster, Write Topic],
@@ -149,53 +203,133 @@ apis! {
         needs [Write TransactionalId, Read Group];
     EndTxn 0..=5 EndTxnRequest => transactions::end(coordinators, mirrors), needs [Write TransactionalId];
     WriteTxnMarkers 1..=2 WriteTxnMarkersRequest => write_txn_markers::handle(coordinators),
-        needs [Alter Cluster, ClusterAction Cluster];
+        needs [Alter Cluster, ClusterAction Cluster],
+        too large {
+            markers: for marker in request.markers => {
+                producer_id: marker.producer_id,
+                topics: for topic in marker.topics => {
+                    name: topic.name,
+                    partitions: for index in distinct(topic.partition_indexes) => { partition_index: index, code },
+                },
+            },
+        };
     TxnOffsetCommit 0..=6 TxnOffsetCommitRequest => txn_offset_commit::handle(coordinators, mirrors),
         needs [Write TransactionalId, Read Group, Read Topic];
-    DescribeAcls 0..=3 DescribeAclsRequest => acls::describe(), only for Describe;
-    CreateAcls 0..=3 CreateAclsRequest => acls::create(), only for Alter;
-    DeleteAcls 0..=3 DeleteAclsRequest => acls::delete(), only for Alter;
+    DescribeAcls 0..=3 DescribeAclsRequest => acls::describe(),
+        only for Describe else { code, message },
+        too large { code, message };
+    CreateAcls 0..=3 CreateAclsRequest => acls::create(),
+        only for Alter else { results: for _ in request.creations => { code, message } };
+    DeleteAcls 0..=3 DeleteAclsRequest => acls::delete(),
+        only for Alter else { filter_results: for _ in request.filters => { code, message } },
+        too large { filter_results: for _ in request.filters => { code, message } };
     DescribeConfigs 0..=4 DescribeConfigsRequest => describe_configs::handle(queues, coordinators),
-        needs [DescribeConfigs Topic, DescribeConfigs Group, DescribeConfigs Cluster, Describe Topic, Describe Group];
+        needs [DescribeConfigs Topic, DescribeConfigs Group, DescribeConfigs Cluster, Describe Topic, Describe Group],
+        too large {
+            results: for (kind, name) in distinct(request.resources.iter().map(|it| (it.resource_type, &it.resource_name)))
+                => { resource_type: kind, resource_name: name.clone(), code, message },
+        };
     AlterConfigs 0..=2 AlterConfigsRequest => alter_configs::handle(mirrors),
-        needs [AlterConfigs Topic, AlterConfigs Group, AlterConfigs Cluster];
+        needs [AlterConfigs Topic, AlterConfigs Group, AlterConfigs Cluster],
+        too large {
+            responses: for (kind, name) in distinct(request.resources.iter().map(|it| (it.resource_type, &it.resource_name)))
+                => { resource_type: kind, resource_name: name.clone(), code, message },
+        };
     AlterReplicaLogDirs 0..=2 AlterReplicaLogDirsRequest => alter_replica_log_dirs::handle(moves),
-        only for Alter;
-    DescribeLogDirs 0..=5 DescribeLogDirsRequest => describe_log_dirs::handle(moves), only for Describe;
+        only for Alter else {
+            results: for topic in request.dirs.into_iter().flat_map(|dir| dir.topics) => {
+                topic_name: topic.name,
+                partitions: for index in topic.partitions => { partition_index: index, code },
+            },
+        };
+    DescribeLogDirs 0..=5 DescribeLogDirsRequest => describe_log_dirs::handle(moves),
+        only for Describe else { code };
     SaslAuthenticate 0..=2 SaslAuthenticateRequest => sasl_authenticate::handle();
-    CreatePartitions 0..=3 CreatePartitionsRequest => create_partitions::handle(mirrors), needs [Alter Topic];
+    CreatePartitions 0..=3 CreatePartitionsRequest => create_partitions::handle(mirrors), needs [Alter Topic],
+        too large {
+            results: for name in distinct(request.topics.into_iter().map(|it| it.name)) => { name: name, code, message },
+        };
     DeleteGroups 0..=3 DeleteGroupsRequest => delete_groups::handle(coordinators, mirrors), needs [Delete Group];
-    ElectLeaders 0..=2 ElectLeadersRequest => elect_leaders::handle(), only for Alter;
+    ElectLeaders 0..=2 ElectLeadersRequest => elect_leaders::handle(),
+        only for Alter else {
+            if version >= 1 => { code },
+            replica_election_results: for topic in request.topic_partitions.unwrap_or_default() => {
+                topic: topic.topic,
+                partition_result: for index in topic.partitions => { partition_id: index, code, message },
+            },
+        };
     IncrementalAlterConfigs 0..=1 IncrementalAlterConfigsRequest => incremental_alter_configs::handle(mirrors),
-        needs [AlterConfigs Topic, AlterConfigs Group, AlterConfigs Cluster];
+        needs [AlterConfigs Topic, AlterConfigs Group, AlterConfigs Cluster],
+        too large {
+            responses: for (kind, name) in distinct(request.resources.iter().map(|it| (it.resource_type, &it.resource_name)))
+                => { resource_type: kind, resource_name: name.clone(), code, message },
+        };
     AlterPartitionReassignments 0..=1 AlterPartitionReassignmentsRequest
-        => alter_partition_reassignments::handle(), only for Alter;
+        => alter_partition_reassignments::handle(),
+        only for Alter else {
+            code, message,
+            responses: for topic in request.topics => {
+                name: topic.name,
+                partitions: for it in topic.partitions => { partition_index: it.partition_index, code, message },
+            },
+        },
+        too large { code, message };
     ListPartitionReassignments 0..=0 ListPartitionReassignmentsRequest
-        => list_partition_reassignments::handle(), only for Describe;
+        => list_partition_reassignments::handle(),
+        only for Describe else { code, message };
     DescribeClientQuotas 0..=1 DescribeClientQuotasRequest => describe_client_quotas::handle(),
-        only for DescribeConfigs;
+        only for DescribeConfigs else { code, message, entries: None },
+        too large { code, message, entries: None };
     AlterClientQuotas 0..=1 AlterClientQuotasRequest => alter_client_quotas::handle(),
-        only for AlterConfigs;
+        only for AlterConfigs else {
+            entries: for entry in request.entries => {
+                code, message,
+                entity: for it in entry.entity => { entity_type: it.entity_type, entity_name: it.entity_name },
+            },
+        };
     DescribeUserScramCredentials 0..=0 DescribeUserScramCredentialsRequest
-        => describe_user_scram_credentials::handle(), only for Describe;
+        => describe_user_scram_credentials::handle(),
+        only for Describe else {
+            code, message, results: for _ in request.users.unwrap_or_default() => { code, message },
+        },
+        too large { code, message };
     AlterUserScramCredentials 0..=0 AlterUserScramCredentialsRequest
-        => alter_user_scram_credentials::handle(), only for Alter;
+        => alter_user_scram_credentials::handle(),
+        only for Alter else {
+            results: for user in BTreeSet::from_iter(
+                request.deletions.iter().map(|it| &it.name).chain(request.upsertions.iter().map(|it| &it.name))
+            ) => { user: user.clone(), code, message },
+        };
     OffsetDelete 0..=0 OffsetDeleteRequest => offset_delete::handle(coordinators, mirrors),
         needs [Delete Group, Read Topic];
-    UpdateFeatures 0..=2 UpdateFeaturesRequest => update_features::handle(), only for Alter;
-    DescribeQuorum 0..=2 DescribeQuorumRequest => describe_quorum::handle(), only for Describe;
+    UpdateFeatures 0..=2 UpdateFeaturesRequest => update_features::handle(),
+        only for Alter else { code, message };
+    DescribeQuorum 0..=2 DescribeQuorumRequest => describe_quorum::handle(),
+        only for Describe else { code, error_message: None },
+        too large { code, message };
     DescribeCluster 0..=2 DescribeClusterRequest => describe_cluster::handle(coordinators, peers), needs [Describe Cluster];
-    DescribeProducers 0..=0 DescribeProducersRequest => describe_producers::handle(), needs [Read Topic];
+    DescribeProducers 0..=0 DescribeProducersRequest => describe_producers::handle(), needs [Read Topic],
+        too large {
+            topics: for topic in request.topics => {
+                name: topic.name,
+                partitions: for index in distinct(topic.partition_indexes) => { partition_index: index, code, message },
+            },
+        };
     DescribeTransactions 0..=0 DescribeTransactionsRequest => describe_transactions::describe(coordinators, mirrors),
-        needs [Describe TransactionalId, Describe Topic];
+        needs [Describe TransactionalId, Describe Topic],
+        too large {
+            transaction_states: for id in distinct(request.transactional_ids) => { transactional_id: id, code },
+        };
     ListTransactions 0..=2 ListTransactionsRequest => describe_transactions::list(coordinators),
-        needs [Describe TransactionalId];
+        needs [Describe TransactionalId],
+        too large { code };
     ConsumerGroupHeartbeat 0..=1 ConsumerGroupHeartbeatRequest => consumer_group_heartbeat::handle(coordinators, mirrors),
         needs [Read Group, Describe Topic];
     ConsumerGroupDescribe 0..=1 ConsumerGroupDescribeRequest => consumer_group_describe::handle(coordinators, mirrors),
-        needs [Describe Group, Describe Topic];
+        needs [Describe Group, Describe Topic],
+        too large { groups: for id in distinct(request.group_ids) => { group_id: id, code, message } };
     ListConfigResources 0..=1 ListConfigResourcesRequest => list_config_resources::handle(),
-        only for DescribeConfigs;
+        only for DescribeConfigs else { code };
     DescribeTopicPartitions 0..=0 DescribeTopicPartitionsRequest => describe_topic_partitions::handle(),
         needs [Describe Topic];
 
@@ -205,17 +339,24 @@ apis! {
     RenewDelegationToken 1..=2 RenewDelegationTokenRequest => delegation_tokens::renew();
     ExpireDelegationToken 1..=2 ExpireDelegationTokenRequest => delegation_tokens::expire();
     DescribeDelegationToken 1..=3 DescribeDelegationTokenRequest => delegation_tokens::describe();
-    UnregisterBroker 0..=0 UnregisterBrokerRequest => quorum_changes::unregister_broker(), only for Alter;
-    AddRaftVoter 0..=1 AddRaftVoterRequest => quorum_changes::add_voter(), only for Alter;
-    RemoveRaftVoter 0..=0 RemoveRaftVoterRequest => quorum_changes::remove_voter(), only for Alter;
+    UnregisterBroker 0..=0 UnregisterBrokerRequest => quorum_changes::unregister_broker(),
+        only for Alter else { code, message };
+    AddRaftVoter 0..=1 AddRaftVoterRequest => quorum_changes::add_voter(),
+        only for Alter else { code, message };
+    RemoveRaftVoter 0..=0 RemoveRaftVoterRequest => quorum_changes::remove_voter(),
+        only for Alter else { code, message };
 
     // Share groups: members and offsets.
     ShareGroupHeartbeat 1..=1 ShareGroupHeartbeatRequest => share_group_heartbeat::handle(coordinators),
         needs [Read Group, Describe Topic];
     ShareGroupDescribe 1..=1 ShareGroupDescribeRequest => share_group_describe::handle(coordinators),
-        needs [Describe Group, Describe Topic];
+        needs [Describe Group, Describe Topic],
+        too large { groups: for id in distinct(request.group_ids) => { group_id: id, code, message } };
     DescribeShareGroupOffsets 0..=1 DescribeShareGroupOffsetsRequest
-        => describe_share_group_offsets::handle(coordinators), needs [Describe Group, Describe Topic];
+        => describe_share_group_offsets::handle(coordinators), needs [Describe Group, Describe Topic],
+        too large {
+            groups: for id in distinct(request.groups.into_iter().map(|it| it.group_id)) => { group_id: id, code, message },
+        };
     AlterShareGroupOffsets 0..=0 AlterShareGroupOffsetsRequest => change_share_group_offsets::alter(coordinators),
         needs [Read Group, Read Topic];
     DeleteShareGroupOffsets 0..=0 DeleteShareGroupOffsetsRequest => change_share_group_offsets::delete(coordinators),
@@ -227,7 +368,13 @@ apis! {
     InitializeShareGroupState 0..=0 InitializeShareGroupStateRequest => share_state::initialize(coordinators),
         needs [ClusterAction Cluster];
     ReadShareGroupState 0..=0 ReadShareGroupStateRequest => share_state::read(coordinators),
-        needs [ClusterAction Cluster];
+        needs [ClusterAction Cluster],
+        too large {
+            results: for topic in request.topics => {
+                topic_id: topic.topic_id,
+                partitions: for it in topic.partitions => { partition: it.partition, code, message },
+            },
+        };
     WriteShareGroupState 0..=1 WriteShareGroupStateRequest => share_state::write(coordinators),
         needs [ClusterAction Cluster];
     DeleteShareGroupState 0..=0 DeleteShareGroupStateRequest => share_state::delete(coordinators),
@@ -239,7 +386,8 @@ apis! {
     StreamsGroupHeartbeat 0..=1 StreamsGroupHeartbeatRequest => streams_group_heartbeat::handle(coordinators, mirrors),
         needs [Read Group, Describe Topic, Create Cluster, Create Topic];
     StreamsGroupDescribe 0..=1 StreamsGroupDescribeRequest => streams_group_describe::handle(coordinators, mirrors),
-        needs [Describe Group, Describe Topic];
+        needs [Describe Group, Describe Topic],
+        too large { groups: for id in distinct(request.group_ids) => { group_id: id, code, message } };
     StreamsGroupTopologyDescriptionUpdate 0..=0 StreamsGroupTopologyDescriptionUpdateRequest
         => topology_description::handle(coordinators), needs [Read Group];
 }
@@ -276,8 +424,12 @@ fn decode<R: ApiRequest>(call: &Call, mut body: Bytes) -> Result<R, CallError> {
 }
 
 /// Encodes a response. If the handler exceeded the request's memory budget or the response is too large,
-/// rejects the request instead. `body` is the encoded request, which is needed to build that rejection.
-fn encode<R: ApiRequest>(call: &Call, body: Bytes, response: R::Response) -> CallResult {
+/// returns the result of `too_large` instead.
+fn encode<R: ApiRequest>(
+    call: &Call,
+    response: R::Response,
+    too_large: impl FnOnce(MemoryError) -> CallResult,
+) -> CallResult {
     let encoded = match call.memory.error() {
         Some(error) => Err(error),
         None => {
@@ -286,5 +438,5 @@ fn encode<R: ApiRequest>(call: &Call, body: Bytes, response: R::Response) -> Cal
         }
     };
     drop(response);
-    encoded.or_else(|error| too_large::refuse(call, body, error))
+    encoded.or_else(too_large)
 }

@@ -7,7 +7,7 @@ use kafka_protocol::{
     ResponseError,
     messages::{
         DeleteRecordsRequest, DeleteRecordsResponse,
-        delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
+        delete_records_request::DeleteRecordsPartition,
         delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult},
     },
 };
@@ -18,11 +18,7 @@ use milena_node::peers::Peers;
 use milena_replicas::{Partition, PartitionError};
 use tokio::time::{Instant, sleep};
 
-use super::{
-    Call,
-    ingress::{ByTopic, ForLeaders},
-    request_wait,
-};
+use super::{Call, ingress::ForLeaders, request_wait};
 
 /// Interval between checks of the followers' log start offsets.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -34,7 +30,8 @@ pub async fn handle(
     peers: &Peers,
     request: DeleteRecordsRequest,
 ) -> DeleteRecordsResponse {
-    let until = Instant::now() + request_wait(request.timeout_ms);
+    let wait = request_wait(request.timeout_ms);
+    let until = Instant::now() + wait;
     let (operation, kind) = (AclOperation::Delete, AclResourceType::Topic);
     call.prefetch_permissions(operation, kind, request.topics.iter().map(|topic| topic.name.as_str())).await;
     // If the metadata refresh fails, the client gets UNKNOWN_TOPIC_OR_PARTITION and retries.
@@ -47,7 +44,8 @@ pub async fn handle(
         })
         .await;
     let (mut waits, mut topics) = (Vec::new(), Vec::new());
-    let mut for_leaders = ForLeaders::new();
+    let mut for_leaders =
+        ForLeaders::new(DeleteRecordsRequest::default().with_timeout_ms(request.timeout_ms));
     for topic in request.topics {
         let may = call.is_allowed(operation, kind, &topic.name);
         let mut partitions = Vec::new();
@@ -82,7 +80,9 @@ pub async fn handle(
         }
         topics.push(DeleteRecordsTopicResult::default().with_name(topic.name).with_partitions(partitions));
     }
-    ask_leaders(call, peers, request.timeout_ms, for_leaders, &mut topics).await;
+    audit_proxied(call, &for_leaders);
+    let response = DeleteRecordsResponse::default().with_topics(topics);
+    let mut response = for_leaders.complete(peers, call.head.api_version, wait, response).await;
     loop {
         // Wait for the followers to raise their log start offsets, except for followers whose broker is down.
         let view = call.node.view();
@@ -95,7 +95,7 @@ pub async fn handle(
         sleep(POLL_INTERVAL).await;
     }
     for ((topic, partition), replica, _) in waits {
-        let result = topics.get_mut(topic).and_then(|topic| topic.partitions.get_mut(partition));
+        let result = response.topics.get_mut(topic).and_then(|topic| topic.partitions.get_mut(partition));
         if let Some(result) = result {
             let error = match replica.is_leader() {
                 true => ResponseError::RequestTimedOut,
@@ -104,52 +104,21 @@ pub async fn handle(
             (result.error_code, result.low_watermark) = (error.code(), -1);
         }
     }
-    DeleteRecordsResponse::default().with_topics(topics)
+    response
 }
 
-/// Lets the leaders delete the records of the partitions for which this broker stands in.
-async fn ask_leaders(
-    call: &Call,
-    peers: &Peers,
-    timeout_ms: i32,
-    for_leaders: ForLeaders<DeleteRecordsPartition>,
-    topics: &mut [DeleteRecordsTopicResult],
-) {
-    let build = |topics: ByTopic<DeleteRecordsPartition>| {
-        // The leader's audit log cannot name the client.
-        for (name, partitions) in &topics {
-            let describe = |one: &DeleteRecordsPartition| {
-                format!("{}-{} before {}", &**name, one.partition_index, one.offset)
-            };
-            let change = partitions.iter().map(describe).collect::<Vec<_>>().join(", ");
-            call.audit_change(
-                AclOperation::Delete,
-                format_args!("topic/{}", &**name),
-                Some(format!("sent to the leader: {change}")),
-            );
-        }
-        let topic =
-            |(name, partitions)| DeleteRecordsTopic::default().with_name(name).with_partitions(partitions);
-        DeleteRecordsRequest::default()
-            .with_timeout_ms(timeout_ms)
-            .with_topics(topics.into_iter().map(topic).collect())
-    };
-    let split = |response: DeleteRecordsResponse| {
-        let topics = response.topics.into_iter();
-        topics
-            .map(|topic| {
-                (topic.name, topic.partitions.into_iter().map(|one| (one.partition_index, one)).collect())
-            })
-            .collect()
-    };
-    let mut results =
-        for_leaders.ask(peers, call.head.api_version, request_wait(timeout_ms), build, split).await;
-    for topic in topics {
-        for partition in &mut topic.partitions {
-            if let Some(result) = results.take(&topic.name, partition.partition_index) {
-                *partition = result;
-            }
-        }
+/// Audits the deletions that go to the leaders, because their audit logs cannot name the client.
+fn audit_proxied(call: &Call, for_leaders: &ForLeaders<DeleteRecordsRequest>) {
+    for (name, partitions) in for_leaders.topics() {
+        let describe = |one: &DeleteRecordsPartition| {
+            format!("{}-{} before {}", &**name, one.partition_index, one.offset)
+        };
+        let change = partitions.iter().map(describe).collect::<Vec<_>>().join(", ");
+        call.audit_change(
+            AclOperation::Delete,
+            format_args!("topic/{}", &**name),
+            Some(format!("sent to the leader: {change}")),
+        );
     }
 }
 

@@ -11,7 +11,18 @@ use std::{
 };
 
 use futures::future::join_all;
-use kafka_protocol::{messages::TopicName, protocol::Request};
+use kafka_protocol::{
+    messages::{
+        DeleteRecordsRequest, FetchRequest, ListOffsetsRequest, OffsetForLeaderEpochRequest, TopicName,
+        delete_records_request::DeleteRecordsPartition,
+        delete_records_response::DeleteRecordsPartitionResult, fetch_request::FetchPartition,
+        fetch_response::PartitionData, list_offsets_request::ListOffsetsPartition,
+        list_offsets_response::ListOffsetsPartitionResponse,
+        offset_for_leader_epoch_request::OffsetForLeaderPartition,
+        offset_for_leader_epoch_response::EpochEndOffset,
+    },
+    protocol::Request,
+};
 use milena_config::ReplicationTransport;
 use milena_control::cluster::Topic;
 use milena_node::peers::Peers;
@@ -24,8 +35,8 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time after a request's timeout in which the leader's own timeout error can still arrive.
 const RESPONSE_MARGIN: Duration = Duration::from_millis(500);
 
-/// Items of a request or response, by topic.
-pub type ByTopic<T> = Vec<(TopicName, Vec<T>)>;
+/// Entries of a request, by topic.
+type ByTopic<T> = Vec<(TopicName, Vec<T>)>;
 
 impl Call {
     /// Returns the zone whose ingresses this client uses as a topic's leaders, or `None` if it receives the
@@ -60,55 +71,117 @@ impl Call {
     }
 }
 
-/// The partitions of a request that their true leaders must answer. `P` is the request for one partition.
-pub struct ForLeaders<P>(BTreeMap<i32, ByTopic<P>>);
+/// A request whose partitions an ingress can pass on to their leaders.
+pub trait Proxied: Request + Clone {
+    /// The request's entry for one partition.
+    type Partition: Clone;
+    /// The response's entry for one partition.
+    type Result: Default;
 
-impl<P: Clone> ForLeaders<P> {
-    pub fn new() -> Self {
-        ForLeaders(BTreeMap::new())
+    fn add_topic(&mut self, name: TopicName, partitions: Vec<Self::Partition>);
+    fn visit_results(response: &mut Self::Response, visit: impl FnMut((TopicName, i32), &mut Self::Result));
+}
+
+/// Implements [`Proxied`]. The last arguments are the field names of a response's topics, a topic's name and a
+/// partition's index.
+macro_rules! proxied {
+    ($request:ty, $partition:ty, $result:ty, $topics:ident, $name:ident, $index:ident) => {
+        impl Proxied for $request {
+            type Partition = $partition;
+            type Result = $result;
+
+            fn add_topic(&mut self, name: TopicName, partitions: Vec<$partition>) {
+                self.topics.push(Default::default());
+                if let Some(topic) = self.topics.last_mut() {
+                    (topic.$name, topic.partitions) = (name, partitions);
+                }
+            }
+
+            fn visit_results(
+                response: &mut Self::Response,
+                mut visit: impl FnMut((TopicName, i32), &mut $result),
+            ) {
+                for topic in &mut response.$topics {
+                    for result in &mut topic.partitions {
+                        visit((topic.$name.clone(), result.$index), result);
+                    }
+                }
+            }
+        }
+    };
+}
+
+proxied! { FetchRequest, FetchPartition, PartitionData, responses, topic, partition_index }
+proxied! { ListOffsetsRequest, ListOffsetsPartition, ListOffsetsPartitionResponse, topics, name, partition_index }
+proxied! { DeleteRecordsRequest, DeleteRecordsPartition, DeleteRecordsPartitionResult, topics, name, partition_index }
+proxied! { OffsetForLeaderEpochRequest, OffsetForLeaderPartition, EpochEndOffset, topics, topic, partition }
+
+/// The partitions of a request that their true leaders must handle.
+pub struct ForLeaders<R: Proxied> {
+    /// The request to the leaders, without its topics.
+    template: R,
+    by_leader: BTreeMap<i32, ByTopic<R::Partition>>,
+}
+
+impl<R: Proxied> ForLeaders<R> {
+    pub fn new(template: R) -> Self {
+        ForLeaders { template, by_leader: BTreeMap::new() }
     }
 
     /// Adds a partition if this broker stands in for its leader. The caller must have authorized the client,
     /// because the leader trusts this broker.
-    pub fn add(&mut self, call: &Call, topic: &TopicName, index: i32, request: &P) {
+    pub fn add(&mut self, call: &Call, topic: &TopicName, index: i32, request: &R::Partition) {
         let replica = call.node.partition(topic, index);
         let Some(leader) = replica.and_then(|replica| call.leader_behind(&replica)) else { return };
-        let topics = self.0.entry(leader).or_default();
+        let topics = self.by_leader.entry(leader).or_default();
         match topics.last_mut() {
             Some((last, partitions)) if last == topic => partitions.push(request.clone()),
             _ => topics.push((topic.clone(), vec![request.clone()])),
         }
     }
 
-    /// Sends each leader the request that `build` returns, and collects the results that `split` finds in the
-    /// responses. The partitions of a leader that does not respond are missing.
-    pub async fn ask<R: Request, T>(
+    pub fn topics(&self) -> impl Iterator<Item = &(TopicName, Vec<R::Partition>)> {
+        self.by_leader.values().flatten()
+    }
+
+    /// Returns the leaders' results. The partitions of a leader that does not respond are missing.
+    pub async fn send(
         self,
         peers: &Peers,
         version: i16,
         wait: Duration,
-        build: impl Fn(ByTopic<P>) -> R,
-        split: impl Fn(R::Response) -> ByTopic<(i32, T)>,
-    ) -> LeaderResults<T> {
+    ) -> HashMap<(TopicName, i32), R::Result> {
         let limit = if wait.is_zero() { LEADER_TIMEOUT } else { wait + RESPONSE_MARGIN };
-        let requests = self.0.into_iter().map(|(leader, topics)| {
-            let request = build(topics);
+        let requests = self.by_leader.into_iter().map(|(leader, topics)| {
+            let mut request = self.template.clone();
+            topics.into_iter().for_each(|(name, partitions)| request.add_topic(name, partitions));
             async move { peers.proxy(leader, version, &request, limit).await }
         });
-        let mut results: HashMap<_, HashMap<_, _>> = HashMap::new();
-        for (topic, partitions) in join_all(requests).await.into_iter().flatten().flat_map(split) {
-            results.entry(topic).or_default().extend(partitions);
+        let mut results = HashMap::new();
+        for mut response in join_all(requests).await.into_iter().flatten() {
+            R::visit_results(&mut response, |key, result| {
+                results.insert(key, std::mem::take(result));
+            });
         }
-        LeaderResults(results)
+        results
     }
-}
 
-/// The results of the true leaders.
-pub struct LeaderResults<T>(HashMap<TopicName, HashMap<i32, T>>);
-
-impl<T> LeaderResults<T> {
-    /// Removes and returns a partition's result.
-    pub fn take(&mut self, topic: &TopicName, index: i32) -> Option<T> {
-        self.0.get_mut(topic)?.remove(&index)
+    /// Replaces this broker's results in `response` with those of the leaders.
+    pub async fn complete(
+        self,
+        peers: &Peers,
+        version: i16,
+        wait: Duration,
+        mut response: R::Response,
+    ) -> R::Response {
+        if !self.by_leader.is_empty() {
+            let mut results = self.send(peers, version, wait).await;
+            R::visit_results(&mut response, |key, local| {
+                if let Some(result) = results.remove(&key) {
+                    *local = result;
+                }
+            });
+        }
+        response
     }
 }

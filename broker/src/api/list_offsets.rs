@@ -8,7 +8,7 @@ use kafka_protocol::{
     ResponseError,
     messages::{
         ListOffsetsRequest, ListOffsetsResponse,
-        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
+        list_offsets_request::ListOffsetsPartition,
         list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse},
     },
 };
@@ -23,11 +23,7 @@ use milena_archive_io::tiering::remote_failure;
 use milena_mirror_io::{Mirrors, wait_for_source_end};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{
-    Call,
-    ingress::{ByTopic, ForLeaders},
-    request_wait,
-};
+use super::{Call, ingress::ForLeaders, request_wait};
 use crate::fetch::Nearby;
 
 /// First version whose response has leader epochs (KIP-320).
@@ -133,7 +129,11 @@ pub async fn handle(
     let has_bucket = call.node.object_storage.get().is_some();
     let wants_remote_failures = request.unknown_tagged_fields.contains_key(&REMOTE_FAILURE_TAG);
     let mut topics = Vec::with_capacity(request.topics.len());
-    let mut for_leaders = ForLeaders::new();
+    let template = ListOffsetsRequest::default()
+        .with_replica_id(request.replica_id)
+        .with_isolation_level(request.isolation_level)
+        .with_timeout_ms(request.timeout_ms);
+    let mut for_leaders = ForLeaders::new(template);
     for topic in request.topics {
         let found = view.image.topic(&topic.name);
         let may = call.is_allowed(AclOperation::Describe, AclResourceType::Topic, &topic.name);
@@ -174,44 +174,8 @@ pub async fn handle(
         }
         topics.push(ListOffsetsTopicResponse::default().with_name(topic.name).with_partitions(partitions));
     }
-    let template = ListOffsetsRequest::default()
-        .with_replica_id(request.replica_id)
-        .with_isolation_level(request.isolation_level)
-        .with_timeout_ms(request.timeout_ms);
-    ask_leaders(peers, params, template, for_leaders, &mut topics).await;
-    ListOffsetsResponse::default().with_topics(topics)
-}
-
-/// Replaces the results of the partitions for which this broker stands in with those of their leaders.
-async fn ask_leaders(
-    peers: &Peers,
-    params: LookupParams,
-    template: ListOffsetsRequest,
-    for_leaders: ForLeaders<ListOffsetsPartition>,
-    topics: &mut [ListOffsetsTopicResponse],
-) {
-    let build = |topics: ByTopic<_>| {
-        let topic =
-            |(name, partitions)| ListOffsetsTopic::default().with_name(name).with_partitions(partitions);
-        template.clone().with_topics(topics.into_iter().map(topic).collect())
-    };
-    let split = |response: ListOffsetsResponse| {
-        let topics = response.topics.into_iter();
-        topics
-            .map(|topic| {
-                (topic.name, topic.partitions.into_iter().map(|one| (one.partition_index, one)).collect())
-            })
-            .collect()
-    };
-    let version = params.version.min(MAX_PROXIED_VERSION);
-    let mut results = for_leaders.ask(peers, version, params.timeout, build, split).await;
-    for topic in topics {
-        for partition in &mut topic.partitions {
-            if let Some(result) = results.take(&topic.name, partition.partition_index) {
-                *partition = result;
-            }
-        }
-    }
+    let response = ListOffsetsResponse::default().with_topics(topics);
+    for_leaders.complete(peers, params.version.min(MAX_PROXIED_VERSION), params.timeout, response).await
 }
 
 /// Returns whether the client is Kafka Streams restoring state from a changelog topic, judging by the topic

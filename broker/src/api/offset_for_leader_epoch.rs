@@ -6,7 +6,7 @@ use kafka_protocol::{
     ResponseError,
     messages::{
         OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
-        offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic},
+        offset_for_leader_epoch_request::OffsetForLeaderPartition,
         offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult},
     },
 };
@@ -14,10 +14,7 @@ use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_node::peers::Peers;
 use milena_replicas::{PartitionError, View};
 
-use super::{
-    Call,
-    ingress::{ByTopic, ForLeaders},
-};
+use super::{Call, ingress::ForLeaders};
 
 /// The version that brokers send to each other.
 const PROXIED_VERSION: i16 = 4;
@@ -35,8 +32,8 @@ pub async fn handle(
         call.prefetch_permissions(describe, kind, request.topics.iter().map(|topic| topic.topic.as_str()))
             .await;
     }
-    let mut for_leaders = ForLeaders::new();
-    let mut topics: Vec<_> = request
+    let mut for_leaders = ForLeaders::new(OffsetForLeaderEpochRequest::default());
+    let topics = request
         .topics
         .into_iter()
         .map(|topic| {
@@ -56,37 +53,8 @@ pub async fn handle(
             OffsetForLeaderTopicResult::default().with_topic(topic.topic).with_partitions(partitions)
         })
         .collect();
-    ask_leaders(peers, for_leaders, &mut topics).await;
-    OffsetForLeaderEpochResponse::default().with_topics(topics)
-}
-
-/// Replaces the results of the partitions for which this broker stands in with those of their leaders.
-async fn ask_leaders(
-    peers: &Peers,
-    for_leaders: ForLeaders<OffsetForLeaderPartition>,
-    topics: &mut [OffsetForLeaderTopicResult],
-) {
-    let build = |topics: ByTopic<_>| {
-        let topic =
-            |(name, partitions)| OffsetForLeaderTopic::default().with_topic(name).with_partitions(partitions);
-        OffsetForLeaderEpochRequest::default().with_topics(topics.into_iter().map(topic).collect())
-    };
-    let split = |response: OffsetForLeaderEpochResponse| {
-        let topics = response.topics.into_iter();
-        topics
-            .map(|topic| {
-                (topic.topic, topic.partitions.into_iter().map(|one| (one.partition, one)).collect())
-            })
-            .collect()
-    };
-    let mut results = for_leaders.ask(peers, PROXIED_VERSION, Duration::ZERO, build, split).await;
-    for topic in topics {
-        for partition in &mut topic.partitions {
-            if let Some(result) = results.take(&topic.topic, partition.partition) {
-                *partition = result;
-            }
-        }
-    }
+    let response = OffsetForLeaderEpochResponse::default().with_topics(topics);
+    for_leaders.complete(peers, PROXIED_VERSION, Duration::ZERO, response).await
 }
 
 fn partition_response(index: i32, found: Result<(i32, i64), PartitionError>) -> EpochEndOffset {

@@ -4,20 +4,13 @@ use std::{sync::Arc, time::Duration};
 
 use kafka_protocol::{
     ResponseError,
-    messages::{
-        FetchRequest, FetchResponse,
-        fetch_request::{FetchPartition, FetchTopic},
-    },
+    messages::{FetchRequest, fetch_request::FetchPartition},
 };
 use milena_node::peers::Peers;
 use milena_replicas::{Partition, PartitionError, View};
 
 use crate::{
-    api::{
-        Call,
-        ingress::{ByTopic, ForLeaders},
-        metadata::topic_name,
-    },
+    api::{Call, ingress::ForLeaders, metadata::topic_name},
     fetch::{PartitionResponse, TopicKey},
 };
 
@@ -29,7 +22,8 @@ const VERSION: i16 = 12;
 /// OFFSET_OUT_OF_RANGE is returned only if the leader confirms it, because it makes the consumer reset its
 /// offset and so skip or repeat records.
 pub async fn check_errors(call: &Call, peers: &Peers, view: &View, responses: &mut [PartitionResponse]) {
-    let (mut for_leaders, mut unconfirmed) = (ForLeaders::new(), Vec::new());
+    let mut for_leaders = ForLeaders::new(FetchRequest::default().with_max_bytes(0));
+    let mut unconfirmed = Vec::new();
     for response in responses {
         let Some(replica) =
             replica(view, response).filter(|replica| replica.may_be_ingress() && !replica.is_leader())
@@ -55,24 +49,10 @@ pub async fn check_errors(call: &Call, peers: &Peers, view: &View, responses: &m
         for_leaders.add(call, &topic, response.index, &request);
         unconfirmed.push((topic, response));
     }
-    let build = |topics: ByTopic<_>| {
-        let topic = |(name, partitions)| FetchTopic::default().with_topic(name).with_partitions(partitions);
-        FetchRequest::default().with_max_bytes(0).with_topics(topics.into_iter().map(topic).collect())
-    };
-    let split = |response: FetchResponse| {
-        let topics = response.responses.into_iter();
-        topics
-            .map(|topic| {
-                (
-                    topic.topic,
-                    topic.partitions.iter().map(|one| (one.partition_index, one.error_code)).collect(),
-                )
-            })
-            .collect()
-    };
-    let mut codes = for_leaders.ask(peers, VERSION, Duration::ZERO, build, split).await;
+    let mut results = for_leaders.send(peers, VERSION, Duration::ZERO).await;
     for (topic, response) in unconfirmed {
-        if codes.take(&topic, response.index) != Some(ResponseError::OffsetOutOfRange.code()) {
+        let code = results.remove(&(topic, response.index)).map(|result| result.error_code);
+        if code != Some(ResponseError::OffsetOutOfRange.code()) {
             call.require_true_leaders();
             let message = "this replica does not have the offset, but the leader may";
             response.outcome =

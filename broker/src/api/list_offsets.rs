@@ -16,7 +16,10 @@ use milena_admin::REMOTE_FAILURE_TAG;
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::cluster::Topic;
 use milena_node::peers::Peers;
-use milena_protocol::legacy::max_num_offsets;
+use milena_protocol::{
+    client::{EARLIEST, LATEST},
+    legacy::max_num_offsets,
+};
 use milena_replicas::{FoundOffset, Partition, PartitionError, Reach, View};
 
 use milena_archive_io::tiering::remote_failure;
@@ -36,10 +39,6 @@ const MAX_PROXIED_VERSION: i16 = 10;
 const CONSUMER: i32 = -1;
 /// Replica ID of debugging tools, which may query any replica.
 const DEBUGGER: i32 = -2;
-/// Special timestamp that requests the end offset that is visible to the consumer.
-const LATEST: i64 = -1;
-/// Special timestamp that requests the log start offset.
-const EARLIEST: i64 = -2;
 /// Special timestamp that requests the offset of the record with the largest timestamp (KIP-734).
 const MAX_TIMESTAMP: i64 = -3;
 /// Special timestamp that requests the first offset on local disks (KIP-405).

@@ -3,17 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use kafka_protocol::{
-    ResponseError,
-    messages::{
-        BrokerId, FetchRequest, ListOffsetsRequest, TopicName,
-        fetch_request::{FetchPartition, FetchTopic},
-        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
-    },
-    protocol::StrBytes,
-};
+use kafka_protocol::ResponseError;
 use milena_control::cluster::Topic;
 use milena_node::{node::Node, peers::Peers};
+use milena_protocol::client::{
+    EARLIEST, LATEST, fetch_request, list_offsets_request, offset_at, records_from,
+};
 use milena_registry::{Error, TOPIC};
 use milena_replicas::{FetchFrom, Partition, Reach, ReadLimits};
 
@@ -27,9 +22,6 @@ const READ_BYTES: i32 = 1024 * 1024;
 /// supports these versions, and both carry the leader epoch.
 const LIST_OFFSETS_VERSION: i16 = 5;
 const FETCH_VERSION: i16 = 11;
-/// The timestamps that stand for the two ends of a log in ListOffsets.
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
 
 /// A handle for reading `_schemas` from the broker that leads it. The handle is tied to one leader epoch: all
 /// reads fail once a newer epoch has started.
@@ -92,11 +84,8 @@ impl Source {
     }
 
     async fn fetch_offset(&self, peers: &Peers, timestamp: i64) -> Result<i64, Error> {
-        let partition = ListOffsetsPartition::default()
-            .with_current_leader_epoch(self.leader_epoch)
-            .with_timestamp(timestamp);
-        let topic = ListOffsetsTopic::default().with_name(topic_name()).with_partitions(vec![partition]);
-        let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
+        let partition = offset_at(0, timestamp).with_current_leader_epoch(self.leader_epoch);
+        let request = list_offsets_request([(TOPIC, partition)]);
         let response = peers.ask(self.leader, LIST_OFFSETS_VERSION, &request, LEADER_TIMEOUT).await;
         let response = response.map_err(|why| self.failed(&why))?;
         let found = response.topics.first().and_then(|topic| topic.partitions.first());
@@ -105,12 +94,8 @@ impl Source {
     }
 
     async fn fetch_records(&self, peers: &Peers, offset: i64) -> Result<Bytes, Error> {
-        let partition = FetchPartition::default()
-            .with_current_leader_epoch(self.leader_epoch)
-            .with_fetch_offset(offset)
-            .with_partition_max_bytes(READ_BYTES);
-        let topic = FetchTopic::default().with_topic(topic_name()).with_partitions(vec![partition]);
-        let request = FetchRequest::default().with_max_bytes(READ_BYTES).with_topics(vec![topic]);
+        let partition = records_from(0, offset, READ_BYTES).with_current_leader_epoch(self.leader_epoch);
+        let request = fetch_request([(TOPIC, partition)], READ_BYTES);
         let response = peers.ask(self.leader, FETCH_VERSION, &request, LEADER_TIMEOUT).await;
         let response = response.map_err(|why| self.failed(&why))?;
         let found = response.responses.first().and_then(|topic| topic.partitions.first());
@@ -127,8 +112,4 @@ impl Source {
     pub fn failed(&self, why: &dyn std::fmt::Display) -> Error {
         unavailable(format!("the request to its leader, broker {}, failed: {why}", self.leader))
     }
-}
-
-fn topic_name() -> TopicName {
-    TopicName(StrBytes::from_static_str(TOPIC))
 }

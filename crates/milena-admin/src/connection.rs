@@ -10,15 +10,16 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bytes::{BufMut as _, Bytes, BytesMut};
+use bytes::Bytes;
 use kafka_protocol::{
     ResponseError,
     messages::{
-        ApiKey, ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader,
-        SaslAuthenticateRequest, SaslHandshakeRequest,
+        ApiKey, ApiVersionsRequest, ApiVersionsResponse, ResponseHeader, SaslAuthenticateRequest,
+        SaslHandshakeRequest,
     },
-    protocol::{Decodable, Encodable as _, HeaderVersion, Message, Request, StrBytes},
+    protocol::{Decodable, HeaderVersion, Message, Request, StrBytes},
 };
+use milena_protocol::client::request_frame;
 use tokio::{sync::oneshot, time::timeout};
 
 use crate::{Config, Endpoint, Error, KafkaError, Result, pipe::Pipe, sasl::SaslExchange, tls::TlsClient};
@@ -217,9 +218,9 @@ impl Inner {
     /// Encodes a request with the next correlation id. Returns that id and the encoded frame.
     fn next_frame<R: Request>(&self, request: &R, version: i16) -> Result<(i32, Bytes)> {
         let correlation_id = self.correlation_id.fetch_add(1, Ordering::Relaxed);
-        let frame = self
-            .frame(request, version, correlation_id)
-            .map_err(|reason| Error::Malformed { what: "the request".to_owned(), reason })?;
+        let frame = request_frame(request, version, correlation_id, &self.client_id).map_err(|error| {
+            Error::Malformed { what: "the request".to_owned(), reason: error.to_string() }
+        })?;
         Ok((correlation_id, frame))
     }
 
@@ -256,28 +257,6 @@ impl Inner {
             reason: error.to_string(),
         })?;
         Ok(response)
-    }
-
-    fn frame<R: Request>(
-        &self,
-        request: &R,
-        version: i16,
-        correlation_id: i32,
-    ) -> std::result::Result<Bytes, String> {
-        let header = RequestHeader::default()
-            .with_request_api_key(R::KEY)
-            .with_request_api_version(version)
-            .with_correlation_id(correlation_id)
-            .with_client_id(Some(self.client_id.clone()));
-        let mut frame = BytesMut::new();
-        frame.put_i32(0);
-        header.encode(&mut frame, R::header_version(version)).map_err(|error| error.to_string())?;
-        request.encode(&mut frame, version).map_err(|error| error.to_string())?;
-        let length = i32::try_from(frame.len() - 4).map_err(|error| error.to_string())?;
-        if let Some(place) = frame.first_chunk_mut() {
-            *place = length.to_be_bytes();
-        }
-        Ok(frame.freeze())
     }
 
     /// Requests the API versions that the broker supports.

@@ -4,13 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bytes::Bytes;
 use futures::future::join_all;
-use kafka_protocol::{
-    messages::{
-        BrokerId, ListOffsetsRequest, ListPartitionReassignmentsRequest,
-        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
-    },
-    protocol::StrBytes,
-};
+use kafka_protocol::messages::ListPartitionReassignmentsRequest;
+use milena_protocol::client::{EARLIEST, list_offsets_request, offset_at};
 use serde::Serialize;
 use tokio::time::timeout;
 
@@ -20,8 +15,6 @@ use crate::{BrokerCondition, Cluster, Error, Partition, Resource, Result, Topic,
 /// partition whose tiered records are unavailable. Its value is the cause as UTF-8 text. Other brokers ignore
 /// the field.
 pub const REMOTE_FAILURE_TAG: i32 = 10_000;
-/// The ListOffsets timestamp that requests the earliest offset.
-const EARLIEST: i64 = -2;
 
 /// The health of a cluster's partitions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -189,24 +182,11 @@ impl Cluster {
 
     /// Returns the partitions led by `broker` whose tiered records are unavailable, each with the cause.
     async fn remote_failures(&self, broker: i32, topics: &[Topic]) -> Vec<((String, i32), String)> {
-        let earliest = |partition: &Partition| {
-            ListOffsetsPartition::default().with_partition_index(partition.partition).with_timestamp(EARLIEST)
-        };
-        let led = topics.iter().filter_map(|topic| {
-            let partitions: Vec<_> = topic
-                .partitions
-                .iter()
-                .filter(|partition| partition.leader == Some(broker))
-                .map(earliest)
-                .collect();
-            let name = StrBytes::from_string(topic.name.clone());
-            (!partitions.is_empty())
-                .then(|| ListOffsetsTopic::default().with_name(name.into()).with_partitions(partitions))
+        let led = topics.iter().flat_map(|topic| {
+            let led = topic.partitions.iter().filter(|partition| partition.leader == Some(broker));
+            led.map(|partition| (topic.name.as_str(), offset_at(partition.partition, EARLIEST)))
         });
-        let request = ListOffsetsRequest::default()
-            .with_replica_id(BrokerId(-1))
-            .with_topics(led.collect())
-            .with_unknown_tagged_field(REMOTE_FAILURE_TAG, Bytes::new());
+        let request = list_offsets_request(led).with_unknown_tagged_field(REMOTE_FAILURE_TAG, Bytes::new());
         if request.topics.is_empty() {
             return Vec::new();
         }

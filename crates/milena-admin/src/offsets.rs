@@ -4,13 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use crate::{Cluster, Error, Result, Topic};
 use futures::future::join_all;
-use kafka_protocol::{
-    messages::{
-        BrokerId, ListOffsetsRequest,
-        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
-    },
-    protocol::StrBytes,
-};
+use milena_protocol::client::{EARLIEST, LATEST, list_offsets_request, offset_at};
 
 /// The offset to look up in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,25 +91,15 @@ impl Cluster {
         wanted: Vec<OffsetLookup>,
         committed: bool,
     ) -> Vec<(OffsetLookup, Result<i64>)> {
-        let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
-        for (topic, partition, place) in &wanted {
-            let timestamp = match place {
-                OffsetSpec::Earliest => -2,
-                OffsetSpec::Latest => -1,
+        let entries = wanted.iter().map(|(topic, partition, spec)| {
+            let timestamp = match spec {
+                OffsetSpec::Earliest => EARLIEST,
+                OffsetSpec::Latest => LATEST,
                 OffsetSpec::Time(time) => (*time).max(0),
             };
-            let partition =
-                ListOffsetsPartition::default().with_partition_index(*partition).with_timestamp(timestamp);
-            topics.entry(topic).or_default().push(partition);
-        }
-        let topics = topics.into_iter().map(|(name, partitions)| {
-            let name = StrBytes::from_string(name.to_owned());
-            ListOffsetsTopic::default().with_name(name.into()).with_partitions(partitions)
+            (topic.as_str(), offset_at(*partition, timestamp))
         });
-        let request = ListOffsetsRequest::default()
-            .with_replica_id(BrokerId(-1))
-            .with_isolation_level(i8::from(committed))
-            .with_topics(topics.collect());
+        let request = list_offsets_request(entries).with_isolation_level(i8::from(committed));
         let response = match self.ask(leader, &request, i16::MAX).await {
             Ok(response) => response,
             Err(error) => return wanted.into_iter().map(|place| (place, Err(error.clone()))).collect(),

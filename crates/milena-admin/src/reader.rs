@@ -11,12 +11,9 @@ use std::{
 use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use kafka_protocol::{
     ResponseError,
-    messages::{
-        BrokerId, FetchRequest, FetchResponse,
-        fetch_request::{FetchPartition, FetchTopic},
-    },
-    protocol::StrBytes,
+    messages::{FetchResponse, fetch_request::FetchPartition},
 };
+use milena_protocol::client::{fetch_request, records_from};
 use tokio::time::sleep;
 
 pub use in_order::InOrder;
@@ -386,10 +383,7 @@ impl Reader {
                     Some(Error::leaderless(&format!("partition {partition} of topic {}", self.query.topic)));
                 continue;
             };
-            let partition = FetchPartition::default()
-                .with_partition(*partition)
-                .with_fetch_offset(position.next)
-                .with_partition_max_bytes(MAX_PARTITION_BYTES);
+            let partition = records_from(*partition, position.next, MAX_PARTITION_BYTES);
             shares.entry(leader).or_default().push(partition);
         }
         for (leader, partitions) in shares {
@@ -397,16 +391,11 @@ impl Reader {
                 continue;
             }
             let connection = self.idle.remove(&leader);
-            let topic = StrBytes::from_string(self.query.topic.clone());
-            let topic = FetchTopic::default().with_topic(topic.into()).with_partitions(partitions);
-            let request = FetchRequest::default()
-                .with_replica_id(BrokerId(-1))
+            let entries = partitions.into_iter().map(|partition| (self.query.topic.as_str(), partition));
+            let request = fetch_request(entries, READER_FETCH_BYTES)
                 .with_max_wait_ms(i32::try_from(FETCH_MAX_WAIT.as_millis()).unwrap_or_default())
                 .with_min_bytes(1)
-                .with_max_bytes(READER_FETCH_BYTES)
-                .with_isolation_level(i8::from(self.query.committed))
-                .with_session_epoch(-1)
-                .with_topics(vec![topic]);
+                .with_isolation_level(i8::from(self.query.committed));
             let cluster = self.cluster.clone();
             self.responses.push(Box::pin(async move {
                 let query = async {

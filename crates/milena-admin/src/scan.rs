@@ -8,12 +8,9 @@ use std::{
 use futures::future::join_all;
 use kafka_protocol::{
     ResponseError,
-    messages::{
-        BrokerId, FetchRequest, FetchResponse,
-        fetch_request::{FetchPartition, FetchTopic},
-    },
-    protocol::StrBytes,
+    messages::{FetchResponse, fetch_request::FetchPartition},
 };
+use milena_protocol::client::{fetch_request, records_from};
 
 use crate::{Cluster, Error, OffsetSpec, Record, Result, Topic, reader::fetched};
 
@@ -109,10 +106,7 @@ impl Cluster {
                 let leader = leader.ok_or_else(|| {
                     Error::Missing(format!("leader of partition {} of topic {}", span.partition, topic.name))
                 })?;
-                let requested = FetchPartition::default()
-                    .with_partition(span.partition)
-                    .with_fetch_offset(span.from)
-                    .with_partition_max_bytes(partition_bytes);
+                let requested = records_from(span.partition, span.from, partition_bytes);
                 leaders.entry(leader).or_default().push(requested);
             }
             let pending = leaders.into_iter().map(|(leader, partitions)| async move {
@@ -152,16 +146,8 @@ impl Cluster {
         partitions: Vec<FetchPartition>,
         committed: bool,
     ) -> Result<FetchResponse> {
-        let name = StrBytes::from_string(topic.to_owned());
-        let topic = FetchTopic::default().with_topic(name.into()).with_partitions(partitions);
-        // The records already exist, so the leader does not need to wait.
-        let request = FetchRequest::default()
-            .with_replica_id(BrokerId(-1))
-            .with_min_bytes(0)
-            .with_max_bytes(SCAN_FETCH_BYTES)
-            .with_isolation_level(i8::from(committed))
-            .with_session_epoch(-1)
-            .with_topics(vec![topic]);
+        let entries = partitions.into_iter().map(|partition| (topic, partition));
+        let request = fetch_request(entries, SCAN_FETCH_BYTES).with_isolation_level(i8::from(committed));
         loop {
             let response = self.ask(leader, &request, SCAN_FETCH_VERSION).await?;
             // A client that is over its quota gets an empty response, which is not the end of the log.

@@ -15,6 +15,7 @@
 //! so decoding takes memory proportional to the size of the request.
 
 mod api;
+pub mod client;
 mod codec;
 mod deprecated;
 mod encoding;

@@ -9,17 +9,11 @@ use std::{
 
 use backon::{BackoffBuilder as _, ExponentialBuilder};
 use futures::future::join_all;
-use kafka_protocol::{
-    ResponseError,
-    messages::{
-        BrokerId, FetchRequest, ListOffsetsRequest,
-        fetch_request::{FetchPartition, FetchTopic},
-        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
-    },
-};
+use kafka_protocol::{ResponseError, messages::ListOffsetsRequest};
 use milena_admin::Connection;
 use milena_crds::{mirror::Phase, partition::PartitionKey};
 use milena_mirror::records::{Fault, SourceWriteCheck};
+use milena_protocol::client::{LATEST, fetch_request, list_offsets_request, offset_at, records_from};
 use milena_replicas::{Partition, PartitionError};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -30,13 +24,9 @@ use super::{
     session::{BY_NAME, Key},
     slot::{ReplicaLog, Slot},
     supervisor::replicas_of,
-    topic_name,
 };
 use crate::Mirrors;
 
-/// The special ListOffsets timestamps.
-pub(super) const LATEST: i64 = -1;
-pub(super) const EARLIEST: i64 = -2;
 /// The first version of ListOffsets with leader epochs, and the newest version used.
 const LIST_OFFSETS_VERSIONS: (i16, i16) = (4, 6);
 /// Polling interval during a cutover.
@@ -167,16 +157,10 @@ pub(super) async fn list_offsets(
     at: i64,
 ) -> milena_admin::Result<HashMap<Key, Result<i64, Fault>>> {
     let version = connection.version::<ListOffsetsRequest>(LIST_OFFSETS_VERSIONS.1)?;
-    let mut topics = BTreeMap::<&str, Vec<_>>::new();
-    for ((topic, index), epoch) in partitions {
-        let requested = ListOffsetsPartition::default().with_partition_index(*index).with_timestamp(at);
+    let request = list_offsets_request(partitions.iter().map(|((topic, index), epoch)| {
         let epoch = if version >= LIST_OFFSETS_VERSIONS.0 { *epoch } else { -1 };
-        topics.entry(topic).or_default().push(requested.with_current_leader_epoch(epoch));
-    }
-    let topics = topics.into_iter().map(|(name, partitions)| {
-        ListOffsetsTopic::default().with_name(topic_name(name)).with_partitions(partitions)
-    });
-    let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(topics.collect());
+        (&**topic, offset_at(*index, at).with_current_leader_epoch(epoch))
+    }));
     let mut found = HashMap::new();
     for topic in connection.ask(&request, version).await?.topics {
         let name: Arc<str> = topic.name.as_str().into();
@@ -241,23 +225,19 @@ impl SourceWatcher {
     ) -> milena_admin::Result<()> {
         let requested: Vec<_> = replicas.iter().map(|replica| (key_of(replica), -1)).collect();
         let ends = list_offsets(connection, &requested, LATEST).await?;
-        let (mut request, mut grown) =
-            (FetchRequest::default().with_max_bytes(WATCH_BYTES.1), HashMap::new());
+        let (mut entries, mut grown) = (Vec::new(), HashMap::new());
         for (replica, (key, _)) in replicas.iter().zip(requested) {
             let Some(&Ok(end)) = ends.get(&key) else { continue };
             let cut_at = replica.cut_at().filter(|_| !self.was_in_step);
             let seen = self.seen.entry(replica.key()).or_insert_with(|| SourceWriteCheck::first(cut_at, end));
             let Some(offset) = seen.to_fetch(end) else { continue };
-            let partition = FetchPartition::default().with_partition(replica.index).with_fetch_offset(offset);
-            let partitions = vec![partition.with_partition_max_bytes(WATCH_BYTES.0)];
-            request
-                .topics
-                .push(FetchTopic::default().with_topic(topic_name(&key.0)).with_partitions(partitions));
+            entries.push((&*replica.topic, records_from(replica.index, offset, WATCH_BYTES.0)));
             grown.insert(key, (*replica, end));
         }
         if grown.is_empty() {
             return Ok(());
         }
+        let request = fetch_request(entries, WATCH_BYTES.1);
         for topic in connection.ask(&request, BY_NAME).await?.responses {
             for data in topic.partitions {
                 let Some((replica, end)) = grown.get(&(topic.topic.as_str().into(), data.partition_index))

@@ -20,6 +20,7 @@ use milena_mirror::records::{
     Cursor, Fault, FetchedPartition, Fingerprint, LocalLog as _, NewBatches, Step, rewrite,
 };
 use milena_node::memory;
+use milena_protocol::client::{EARLIEST, LATEST};
 use milena_records::Batches;
 use milena_replicas::{Partition, clock::now_ms};
 use prometheus_client::metrics::counter::Counter;
@@ -31,7 +32,7 @@ use tokio::{
 
 use super::{
     Mirror, duration,
-    end_offsets::{EARLIEST, LATEST, list_offsets},
+    end_offsets::list_offsets,
     fault_of, fault_of_code, monotonic_ms,
     route::SourcePartition,
     session::{Entry, Key, Session},

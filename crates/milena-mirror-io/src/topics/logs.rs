@@ -3,14 +3,7 @@
 use std::{ops::Range, time::Duration};
 
 use bytes::Bytes;
-use kafka_protocol::{
-    messages::{
-        BrokerId, FetchRequest, ListOffsetsRequest,
-        fetch_request::{FetchPartition, FetchTopic},
-        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
-    },
-    protocol::Request,
-};
+use kafka_protocol::protocol::Request;
 use milena_admin::{Cluster, Error, Result};
 use milena_control::cluster::Topic;
 use milena_mirror::{
@@ -21,11 +14,14 @@ use milena_mirror::{
     write_back::{LogMatch, compare_records},
 };
 use milena_node::peers::Peers;
+use milena_protocol::client::{
+    EARLIEST, LATEST, fetch_request, list_offsets_request, offset_at, records_from,
+};
 use milena_records::Batches;
 use milena_replicas::Partition;
 use tokio::task::block_in_place;
 
-use super::requests::{check, only, topic_name};
+use super::requests::{check, only};
 
 /// Number of offsets before the end offset that are compared.
 const COMPARED_OFFSETS: i64 = 16;
@@ -34,8 +30,6 @@ const READ_BYTES: i32 = 256 << 10;
 /// The last request versions that use topic names rather than topic ids.
 const FETCH_VERSION: i16 = 12;
 const LIST_OFFSETS_VERSION: i16 = 7;
-const EARLIEST: i64 = -2;
-const LATEST: i64 = -1;
 /// Timeout of a request to another broker of this cluster.
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -125,11 +119,7 @@ impl<'a> Log<'a> {
             Log::Local(own) => return Ok(own.reader().log_end_offset()),
             Log::Source(_, place) | Log::Peer(_, place) => place,
         };
-        let partition =
-            ListOffsetsPartition::default().with_partition_index(place.index).with_timestamp(which);
-        let topic =
-            ListOffsetsTopic::default().with_name(topic_name(place.topic)).with_partitions(vec![partition]);
-        let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
+        let request = list_offsets_request([(place.topic, offset_at(place.index, which))]);
         let response = only(only(self.ask(&request, LIST_OFFSETS_VERSION).await?.topics)?.partitions)?;
         check(response.error_code, None, place.topic).map(|()| response.offset)
     }
@@ -145,13 +135,8 @@ impl<'a> Log<'a> {
             }
             Log::Source(_, place) | Log::Peer(_, place) => place,
         };
-        let partition = FetchPartition::default()
-            .with_partition(place.index)
-            .with_fetch_offset(offsets.start)
-            .with_partition_max_bytes(READ_BYTES);
-        let topic =
-            FetchTopic::default().with_topic(topic_name(place.topic)).with_partitions(vec![partition]);
-        let request = FetchRequest::default().with_max_bytes(READ_BYTES).with_topics(vec![topic]);
+        let partition = records_from(place.index, offsets.start, READ_BYTES);
+        let request = fetch_request([(place.topic, partition)], READ_BYTES);
         let mut response = self.ask(&request, FETCH_VERSION).await?;
         // The source withholds records while the mirror is over its quota.
         while response.responses.is_empty() && response.throttle_time_ms > 0 {

@@ -12,14 +12,12 @@ use std::{ops::Range, time::Duration};
 
 use kafka_protocol::{
     ResponseError,
-    messages::{
-        BrokerId, EndTxnRequest, ListOffsetsRequest, ListTransactionsRequest,
-        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
-    },
+    messages::{EndTxnRequest, ListTransactionsRequest},
 };
 use milena_admin::{Cluster, Error, Result};
 use milena_coordinators::transactions::{Placeholder, PlaceholderKind};
 use milena_mirror::write_back::{is_commit_marker, placeholder_in};
+use milena_protocol::client::{LATEST, list_offsets_request, offset_at};
 use milena_records::Batches;
 use milena_replicas::Partition;
 use tokio::time::{Instant, sleep};
@@ -30,7 +28,7 @@ use super::{
 };
 use crate::topics::{
     logs::{Log, PartitionLeader},
-    requests::{check, only, text, topic_name},
+    requests::{check, only, text},
 };
 
 /// Interval between searches of the local log for the markers of transactions that were open at cutover.
@@ -39,7 +37,6 @@ const SCAN_INTERVAL: Duration = Duration::from_millis(50);
 const SOURCE_INTERVAL: Duration = Duration::from_secs(1);
 /// The highest version of ListOffsets to send to the source cluster.
 const LIST_OFFSETS_VERSION: i16 = 6;
-const LATEST: i64 = -1;
 const READ_COMMITTED: i8 = 1;
 
 /// The offsets at which the source will write the markers of transactions that were open at cutover. The
@@ -244,13 +241,8 @@ pub async fn first_open_offset(source: &Cluster, place: PartitionLeader<'_>) -> 
     // Read the end offset before the last stable offset. In the opposite order, a transaction marker that
     // arrives between the two requests would make it seem that a transaction is open.
     let end = Log::Source(source, place).end().await?;
-    let partition = ListOffsetsPartition::default().with_partition_index(place.index).with_timestamp(LATEST);
-    let topic =
-        ListOffsetsTopic::default().with_name(topic_name(place.topic)).with_partitions(vec![partition]);
-    let request = ListOffsetsRequest::default()
-        .with_replica_id(BrokerId(-1))
-        .with_isolation_level(READ_COMMITTED)
-        .with_topics(vec![topic]);
+    let request = list_offsets_request([(place.topic, offset_at(place.index, LATEST))])
+        .with_isolation_level(READ_COMMITTED);
     let stable =
         only(only(source.ask(place.leader, &request, LIST_OFFSETS_VERSION).await?.topics)?.partitions)?;
     check(stable.error_code, None, place.topic)?;

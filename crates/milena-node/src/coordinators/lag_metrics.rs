@@ -11,14 +11,8 @@ use std::{
 };
 
 use futures::future::join_all;
-use kafka_protocol::{
-    messages::{
-        BrokerId, ListOffsetsRequest, TopicName,
-        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
-    },
-    protocol::StrBytes,
-};
 use milena_control::cluster::ClusterImage;
+use milena_protocol::client::{LATEST, list_offsets_request, offset_at};
 use parking_lot::Mutex;
 use prometheus_client::{
     encoding::EncodeLabelSet,
@@ -34,8 +28,6 @@ use crate::metrics::escape_label;
 const LOG_ENDS_TIMEOUT: Duration = Duration::from_secs(5);
 /// ListOffsets version that every release supports.
 const LIST_OFFSETS_VERSION: i16 = 5;
-/// ListOffsets timestamp that requests the high watermark.
-const LATEST: i64 = -1;
 
 /// Lag metrics of the groups that this broker coordinates.
 #[derive(Default)]
@@ -143,16 +135,8 @@ async fn ends_elsewhere(
     leader: i32,
     partitions: BTreeSet<TopicPartition>,
 ) -> Vec<(TopicPartition, i64)> {
-    let mut topics = BTreeMap::<Arc<str>, Vec<ListOffsetsPartition>>::new();
-    for (name, index) in partitions {
-        let partition = ListOffsetsPartition::default().with_partition_index(index).with_timestamp(LATEST);
-        topics.entry(name).or_default().push(partition);
-    }
-    let topics = topics.into_iter().map(|(name, partitions)| {
-        let name = TopicName(StrBytes::from_string(name.to_string()));
-        ListOffsetsTopic::default().with_name(name).with_partitions(partitions)
-    });
-    let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(topics.collect());
+    let request =
+        list_offsets_request(partitions.iter().map(|(name, index)| (&**name, offset_at(*index, LATEST))));
     let response = match coordinators
         .peers
         .ask(leader, LIST_OFFSETS_VERSION, &request, LOG_ENDS_TIMEOUT)

@@ -2,12 +2,13 @@
 
 use std::{collections::HashMap, io, sync::Arc, time::Duration};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use kafka_protocol::{
-    messages::{RequestHeader, ResponseHeader},
-    protocol::{Decodable as _, Encodable as _, HeaderVersion, Request, StrBytes},
+    messages::ResponseHeader,
+    protocol::{Decodable as _, HeaderVersion, Request, StrBytes},
 };
 use milena_net::Connection;
+use milena_protocol::client::request_frame;
 use parking_lot::Mutex;
 use tokio::{sync::Semaphore, time::timeout};
 
@@ -152,15 +153,9 @@ impl PeerClient {
         patience: Duration,
     ) -> io::Result<R::Response> {
         self.correlation_id = self.correlation_id.wrapping_add(1);
-        let header = RequestHeader::default()
-            .with_request_api_key(R::KEY)
-            .with_request_api_version(version)
-            .with_correlation_id(self.correlation_id)
-            .with_client_id(Some(self.name.clone()));
-        let mut bytes = BytesMut::new();
-        header.encode(&mut bytes, R::header_version(version)).map_err(io::Error::other)?;
-        request.encode(&mut bytes, version).map_err(io::Error::other)?;
-        let mut response = self.exchange(bytes.freeze(), patience).await?;
+        let frame = request_frame(request, version, self.correlation_id, &self.name)?;
+        // `exchange` writes its own length prefix.
+        let mut response = self.exchange(frame.slice(4..), patience).await?;
         let header = ResponseHeader::decode(&mut response, R::Response::header_version(version));
         if header.map_err(io::Error::other)?.correlation_id != self.correlation_id {
             return Err(io::Error::new(

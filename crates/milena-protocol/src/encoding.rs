@@ -1,6 +1,7 @@
 //! Version-dependent encoding of lengths, strings and tagged fields in responses.
 
 use bytes::{BufMut, BytesMut};
+use milena_records::varint::write_unsigned;
 
 use crate::codec::EncodeError;
 
@@ -74,16 +75,7 @@ impl Encoding {
 
 /// Writes an unsigned varint.
 pub(crate) fn varint(out: &mut impl BufMut, value: usize) {
-    let mut left = value;
-    loop {
-        let low = u8::try_from(left & 0x7f).unwrap_or(0);
-        left >>= 7;
-        if left == 0 {
-            out.put_u8(low);
-            return;
-        }
-        out.put_u8(low | 0x80);
-    }
+    write_unsigned(value as u64, |byte| out.put_u8(byte));
 }
 
 /// Writes the top-level tagged fields of a response, which hold the endpoints of the leaders that its

@@ -29,7 +29,6 @@ mod record_errors;
 mod scan;
 mod validate;
 pub mod varint;
-mod writer;
 
 pub use attributes::{
     Attributes, COMPRESSION_MASK, CONTROL_BIT, Codec, Compression, DELETE_HORIZON_BIT, TIMESTAMP_TYPE_BIT,

@@ -1,7 +1,7 @@
 //! Reads the records of a batch with magic 2 in place, and writes them.
 
 use crate::reader::Reader;
-use crate::{Fault, writer};
+use crate::{Fault, varint};
 
 /// A record header (KIP-82).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -125,13 +125,13 @@ impl NewRecord<'_, '_> {
     /// Appends the record to `out`. Returns `None` if a length does not fit in an `i32`.
     pub(crate) fn write(&self, out: &mut Vec<u8>) -> Option<()> {
         let body_len = i32::try_from(self.body_len()).ok()?;
-        writer::put_varint(out, body_len);
+        varint::put_varint(out, body_len);
         out.push(0);
-        writer::put_varlong(out, self.timestamp_delta);
-        writer::put_varint(out, self.offset_delta);
+        varint::put_varlong(out, self.timestamp_delta);
+        varint::put_varint(out, self.offset_delta);
         put_nullable(out, self.key)?;
         put_nullable(out, self.value)?;
-        writer::put_varint(out, i32::try_from(self.headers.len()).ok()?);
+        varint::put_varint(out, i32::try_from(self.headers.len()).ok()?);
         for header in self.headers {
             put_nullable(out, Some(header.key))?;
             put_nullable(out, header.value)?;
@@ -145,24 +145,24 @@ impl NewRecord<'_, '_> {
             .iter()
             .map(|header| nullable_len(Some(header.key)) + nullable_len(header.value))
             .sum();
-        1 + writer::varlong_len(self.timestamp_delta)
-            + writer::varlong_len(i64::from(self.offset_delta))
+        1 + varint::varlong_len(self.timestamp_delta)
+            + varint::varlong_len(i64::from(self.offset_delta))
             + nullable_len(self.key)
             + nullable_len(self.value)
-            + writer::length_len(self.headers.len())
+            + varint::length_len(self.headers.len())
             + headers
     }
 }
 
 fn nullable_len(bytes: Option<&[u8]>) -> usize {
-    bytes.map_or(1, |bytes| writer::length_len(bytes.len()) + bytes.len())
+    bytes.map_or(1, |bytes| varint::length_len(bytes.len()) + bytes.len())
 }
 
 fn put_nullable(out: &mut Vec<u8>, bytes: Option<&[u8]>) -> Option<()> {
     match bytes {
-        None => writer::put_varint(out, -1),
+        None => varint::put_varint(out, -1),
         Some(bytes) => {
-            writer::put_varint(out, i32::try_from(bytes.len()).ok()?);
+            varint::put_varint(out, i32::try_from(bytes.len()).ok()?);
             out.extend_from_slice(bytes);
         }
     }

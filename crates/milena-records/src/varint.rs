@@ -1,7 +1,7 @@
-//! Decoding of Kafka's variable-length integers (varints), for records, requests and internal topics.
+//! Kafka's variable-length integers (varints), for records, requests and internal topics.
 //!
 //! Each byte holds 7 bits of the value, least significant first, and its high bit is set if another byte follows.
-//! Every function reads from the start of `input` and advances `input` past the bytes that it read. Like Kafka, they
+//! The readers take from the start of `input` and advance `input` past the bytes that they read. Like Kafka, they
 //! accept an encoding that is padded with zero bits, up to the maximum length of the type.
 
 /// Maximum length of an encoded 32-bit integer, in bytes.
@@ -92,13 +92,50 @@ fn read_long(input: &mut &[u8], max_len: usize) -> Result<u64, VarintError> {
     Err(VarintError::Overlong)
 }
 
+/// Encodes an unsigned integer, and passes each byte to `put`.
+#[inline]
+pub fn write_unsigned(mut value: u64, mut put: impl FnMut(u8)) {
+    loop {
+        let [low, ..] = value.to_le_bytes();
+        value >>= 7;
+        if value == 0 {
+            return put(low);
+        }
+        put(low | 0x80);
+    }
+}
+
+/// Appends a zigzag-encoded `i32`.
+pub(crate) fn put_varint(out: &mut Vec<u8>, value: i32) {
+    put_varlong(out, i64::from(value));
+}
+
+/// Appends a zigzag-encoded `i64`.
+pub(crate) fn put_varlong(out: &mut Vec<u8>, value: i64) {
+    write_unsigned(zigzag(value), |byte| out.push(byte));
+}
+
+/// Returns the number of bytes that [`put_varlong`] writes for `value`.
+pub(crate) fn varlong_len(value: i64) -> usize {
+    let bits = (u64::BITS - zigzag(value).leading_zeros()).max(1);
+    usize::try_from(bits.div_ceil(7)).unwrap_or_default()
+}
+
+/// Returns the encoded size of the length prefix `len`, in bytes.
+pub(crate) fn length_len(len: usize) -> usize {
+    varlong_len(i64::try_from(len).unwrap_or(i64::MAX))
+}
+
+const fn zigzag(value: i64) -> u64 {
+    ((value << 1) ^ (value >> 63)).cast_unsigned()
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
 
     use super::VarintError::{Overlong, Truncated};
     use super::*;
-    use crate::writer::{put_varint, put_varlong};
 
     /// Returns `count` copies of `byte`, followed by `last`.
     fn repeated(byte: u8, count: usize, last: &[u8]) -> Vec<u8> {

@@ -149,18 +149,8 @@ pub(crate) fn put_i64(out: &mut Vec<u8>, value: i64) {
     out.extend_from_slice(&value.to_be_bytes());
 }
 
-/// Returns the lowest 7 bits.
-fn low_bits(value: u32) -> u8 {
-    let [.., low] = value.to_be_bytes();
-    low & 0x7f
-}
-
-pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u32) {
-    while value > 0x7f {
-        out.push(low_bits(value) | 0x80);
-        value >>= 7;
-    }
-    out.push(low_bits(value));
+pub(crate) fn put_varint(out: &mut Vec<u8>, value: u32) {
+    varint::write_unsigned(value.into(), |byte| out.push(byte));
 }
 
 pub(crate) fn put_string(out: &mut Vec<u8>, text: &str) -> Result<(), EncodeError> {

@@ -123,11 +123,7 @@ impl Sample<'_> {
         }
     }
 
-    fn varint(&mut self, mut value: u32) {
-        while value >= 0x80 {
-            self.out.push(u8::try_from(value & 0x7f).unwrap() | 0x80);
-            value >>= 7;
-        }
-        self.out.push(u8::try_from(value).unwrap());
+    fn varint(&mut self, value: u32) {
+        milena_records::varint::write_unsigned(value.into(), |byte| self.out.push(byte));
     }
 }

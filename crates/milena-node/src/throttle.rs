@@ -22,23 +22,15 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub struct Throttle {
     rate: AtomicI64,
-    debt: Mutex<Debt>,
+    limiter: Mutex<milena_storage::Throttle>,
+    /// The instant from which `limiter` counts time.
+    origin: Instant,
 }
-
-/// Bytes transferred in excess of the rate, as of `at`.
-#[derive(Debug)]
-struct Debt {
-    /// The bytes transferred in excess of the rate, multiplied by 10^9. Dividing this by the rate gives the
-    /// wait in nanoseconds.
-    amount: u128,
-    at: Instant,
-}
-
-const SECOND: u128 = 1_000_000_000;
 
 impl Default for Throttle {
     fn default() -> Throttle {
-        Throttle { rate: AtomicI64::new(UNLIMITED), debt: Mutex::new(Debt { amount: 0, at: Instant::now() }) }
+        let limiter = Mutex::new(milena_storage::Throttle::new(None));
+        Throttle { rate: AtomicI64::new(UNLIMITED), limiter, origin: Instant::now() }
     }
 }
 
@@ -49,8 +41,9 @@ impl Throttle {
 
     /// Sets the rate in bytes per second.
     pub fn set_rate(&self, rate: i64) {
+        let mut limiter = self.limiter.lock();
         if self.rate.swap(rate, Ordering::Relaxed) != rate {
-            self.debt.lock().amount = 0;
+            *limiter = milena_storage::Throttle::new(u64::try_from(rate).ok());
         }
     }
 
@@ -60,12 +53,9 @@ impl Throttle {
     }
 
     fn pause_at(&self, now: Instant) -> Duration {
-        match u128::try_from(self.rate()) {
-            Ok(0) | Err(_) => LONGEST_PAUSE,
-            Ok(rate) => {
-                let nanos = self.debt.lock().reduce(rate, now) / rate;
-                u64::try_from(nanos).map_or(LONGEST_PAUSE, Duration::from_nanos).min(LONGEST_PAUSE)
-            }
+        match self.rate() {
+            ..=0 => LONGEST_PAUSE,
+            _ => self.limiter.lock().pause(now - self.origin).min(LONGEST_PAUSE),
         }
     }
 
@@ -75,28 +65,14 @@ impl Throttle {
     }
 
     fn took_at(&self, bytes: usize, now: Instant) {
-        let rate = self.rate();
-        if let (true, Ok(rate), Ok(bytes)) = (rate != UNLIMITED, u128::try_from(rate), u128::try_from(bytes))
-        {
-            let mut debt = self.debt.lock();
-            debt.reduce(rate, now);
-            debt.amount = debt.amount.saturating_add(bytes.saturating_mul(SECOND));
+        if self.rate() != UNLIMITED {
+            self.limiter.lock().charge(now - self.origin, bytes as u64);
         }
     }
 
     /// Returns the maximum size of one transfer, in bytes: the amount that the rate allows in 250 ms.
     pub fn piece(&self) -> usize {
         usize::try_from(self.rate() / 4).unwrap_or(usize::MAX).max(1)
-    }
-}
-
-impl Debt {
-    /// Reduces the debt by the bytes that `rate` has allowed since the last update, and returns the remaining
-    /// debt.
-    fn reduce(&mut self, rate: u128, now: Instant) -> u128 {
-        let paid = now.saturating_duration_since(self.at).as_nanos().saturating_mul(rate);
-        (self.amount, self.at) = (self.amount.saturating_sub(paid), now);
-        self.amount
     }
 }
 

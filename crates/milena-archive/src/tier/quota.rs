@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use milena_storage::Throttle;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
@@ -11,21 +12,24 @@ const MAX_SLEEP: Duration = Duration::from_millis(500);
 /// A rate limit shared by all partitions of a broker.
 #[derive(Debug)]
 pub(super) struct Quota {
-    /// The rate in bytes per second, and the time at which the next transfer may start.
-    state: Mutex<(u64, Instant)>,
+    /// The rate in bytes per second, and its limiter.
+    state: Mutex<(u64, Throttle)>,
+    /// The instant from which the limiter counts time.
+    origin: Instant,
     /// Serves waiters in FIFO order.
     turn: tokio::sync::Mutex<()>,
 }
 
 impl Quota {
     pub(super) fn unlimited() -> Quota {
-        Quota { state: Mutex::new((u64::MAX, Instant::now())), turn: tokio::sync::Mutex::new(()) }
+        let state = Mutex::new((u64::MAX, Throttle::new(None)));
+        Quota { state, origin: Instant::now(), turn: tokio::sync::Mutex::new(()) }
     }
 
     pub(super) fn set_rate(&self, rate: u64) {
         let mut state = self.state.lock();
         if state.0 != rate {
-            *state = (rate, Instant::now());
+            *state = (rate, Throttle::new(Some(rate)));
         }
     }
 
@@ -41,13 +45,12 @@ impl Quota {
 
     /// Charges `bytes`, or returns how long to wait.
     fn try_take(&self, bytes: u64) -> Option<Duration> {
-        let (now, mut state) = (Instant::now(), self.state.lock());
-        let (rate, paid_at) = *state;
-        if paid_at > now {
-            return Some(paid_at - now);
+        let (now, mut state) = (self.origin.elapsed(), self.state.lock());
+        let pause = state.1.pause(now);
+        if !pause.is_zero() {
+            return Some(pause);
         }
-        let cost = Duration::from_micros(bytes.saturating_mul(1_000_000) / rate.max(1));
-        state.1 = now.checked_add(cost).unwrap_or(now);
+        state.1.charge(now, bytes);
         None
     }
 }

@@ -1,4 +1,4 @@
-//! Rate limit for the cleaner's I/O (`log.cleaner.io.max.bytes.per.second`). The caller supplies the time.
+//! Limits a byte rate, for the cleaner, replication, mirrors and tiered storage. The caller supplies the time.
 
 use std::time::Duration;
 
@@ -21,6 +21,12 @@ impl Throttle {
     /// Changes the rate limit for future I/O.
     pub const fn set_rate(&mut self, bytes_per_second: Option<u64>) {
         self.bytes_per_second = bytes_per_second;
+    }
+
+    /// Returns how long to wait before more I/O.
+    #[must_use]
+    pub const fn pause(&self, now: Duration) -> Duration {
+        if self.bytes_per_second.is_some() { self.paid_at.saturating_sub(now) } else { Duration::ZERO }
     }
 
     /// Charges `bytes` read or written and returns how long to wait before more I/O. `now` is the time since

@@ -7,17 +7,13 @@ use std::{
 
 use futures::future::BoxFuture;
 use milena_admin::{Dial, Endpoint, Sasl, Stream, host_and_port};
+use milena_certificates::ServerVerifier;
 use milena_crds::listeners::{AuthenticationType, ServedListener};
 use milena_node::node::Node;
 use milena_page::{Credentials, LogIn, LoginWays};
 use milena_tls::{
     config::{provider, read_certificates},
-    rustls::{
-        CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme,
-        client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-        crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature},
-        pki_types::{CertificateDer, ServerName, UnixTime},
-    },
+    rustls::{ClientConfig, pki_types::ServerName},
 };
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -99,7 +95,7 @@ impl SameCluster {
         }
         let builder = ClientConfig::builder_with_provider(provider());
         let builder = builder.with_safe_default_protocol_versions().map_err(io::Error::other)?;
-        let verifier = Arc::new(PinnedCertificates { certificates, provider: provider() });
+        let verifier = Arc::new(ServerVerifier::pinned(certificates));
         Ok(builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
     }
 
@@ -125,51 +121,6 @@ impl Dial for SameCluster {
 
     fn dial_registry<'a>(&'a self, endpoint: &'a Endpoint) -> BoxFuture<'a, io::Result<Box<dyn Stream>>> {
         Box::pin(self.connect(endpoint, true))
-    }
-}
-
-/// Accepts exactly these certificates, whatever their issuer, and still verifies the handshake signature.
-#[derive(Debug)]
-struct PinnedCertificates {
-    certificates: Vec<CertificateDer<'static>>,
-    provider: Arc<CryptoProvider>,
-}
-
-impl ServerCertVerifier for PinnedCertificates {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        match self.certificates.iter().any(|known| known.as_ref() == certificate.as_ref()) {
-            true => Ok(ServerCertVerified::assertion()),
-            false => Err(CertificateError::ApplicationVerificationFailure.into()),
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signed, &self.provider.signature_verification_algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signed, &self.provider.signature_verification_algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
     }
 }
 

@@ -1,24 +1,29 @@
-//! Identifies clients by the common name of their certificate, on servers where each kind of client has its
-//! own CAs.
+//! Verifies client certificates. Accepts those that webpki accepts. For compatibility with Kafka, also
+//! accepts X.509 v1 certificates and client certificates that are themselves in the trust store.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{WebPkiSupportedAlgorithms, ring::default_provider};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{VerifierBuilderError, WebPkiClientVerifier};
-use rustls::{DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme};
+use rustls::{DistinguishedName, Error, RootCertStore};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use crate::trust::{check_client, check_signature_12, check_signature_13};
+use crate::trust::{check_client, clearer_error, is_authority, signature_checks};
 
-/// Verifies client certificates against a set of CAs after the handshake.
+/// Verifies client certificates, during or after the handshake.
 #[derive(Debug)]
 pub struct ClientVerifier {
-    webpki: Arc<dyn ClientCertVerifier>,
+    /// Verifier for CA-signed certificates. `None` if only individual client certificates are trusted.
+    webpki: Option<Arc<dyn ClientCertVerifier>>,
     trusted: Vec<CertificateDer<'static>>,
+    /// Subjects of all trusted certificates. Clients use them to select a certificate.
+    names: Vec<DistinguishedName>,
+    algorithms: WebPkiSupportedAlgorithms,
+    /// Whether a client without a certificate is rejected.
+    is_mandatory: bool,
 }
 
 impl ClientVerifier {
@@ -27,10 +32,34 @@ impl ClientVerifier {
     /// # Errors
     /// Fails if none of the certificates can be parsed.
     pub fn new(trusted: Vec<CertificateDer<'static>>) -> Result<Self, VerifierBuilderError> {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(trusted.iter().cloned());
-        let webpki = WebPkiClientVerifier::builder_with_provider(roots.into(), default_provider().into());
-        Ok(Self { webpki: webpki.build()?, trusted })
+        Self::with_issuers(Some(root_store(&trusted)), trusted, true)
+    }
+
+    /// Creates a verifier that trusts both CAs and individual client certificates.
+    ///
+    /// # Errors
+    /// Fails if webpki rejects the CAs.
+    pub fn for_listener(
+        trusted: Vec<CertificateDer<'static>>,
+        is_mandatory: bool,
+    ) -> Result<Self, VerifierBuilderError> {
+        // webpki treats every root as an issuer. Give it only the CAs, so that a trusted client cannot sign
+        // certificates for other clients.
+        let issuers = root_store(trusted.iter().filter(|certificate| is_authority(certificate)));
+        Self::with_issuers((!issuers.is_empty()).then_some(issuers), trusted, is_mandatory)
+    }
+
+    fn with_issuers(
+        issuers: Option<RootCertStore>,
+        trusted: Vec<CertificateDer<'static>>,
+        is_mandatory: bool,
+    ) -> Result<Self, VerifierBuilderError> {
+        let provider = Arc::new(default_provider());
+        let (names, algorithms) =
+            (root_store(&trusted).subjects(), provider.signature_verification_algorithms);
+        let webpki =
+            issuers.map(|roots| WebPkiClientVerifier::builder_with_provider(roots.into(), provider).build());
+        Ok(Self { webpki: webpki.transpose()?, trusted, names, algorithms, is_mandatory })
     }
 
     /// Returns the client's common name if its certificate chain is trusted and valid at `now`.
@@ -38,13 +67,49 @@ impl ClientVerifier {
     pub fn name_of(&self, chain: &[CertificateDer<'_>], now: i64) -> Option<String> {
         let (own, between) = chain.split_first()?;
         let time = UnixTime::since_unix_epoch(Duration::from_secs(now.try_into().ok()?));
-        if self.webpki.verify_client_cert(own, between, time).is_err() {
-            check_client(own, &self.trusted, now).ok()?;
-        }
+        self.verify_client_cert(own, between, time).ok()?;
         let (_, certificate) = X509Certificate::from_der(own).ok()?;
         let name = certificate.subject().iter_common_name().last().and_then(|name| name.as_str().ok());
         Some(name.unwrap_or_default().to_owned())
     }
+}
+
+impl ClientCertVerifier for ClientVerifier {
+    fn client_auth_mandatory(&self) -> bool {
+        self.is_mandatory
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &self.names
+    }
+
+    fn verify_client_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        let refused = match &self.webpki {
+            Some(webpki) => match webpki.verify_client_cert(certificate, intermediates, now) {
+                Ok(verified) => return Ok(verified),
+                Err(refused) => Some(refused),
+            },
+            None => None,
+        };
+        let seconds = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
+        match check_client(certificate, &self.trusted, seconds) {
+            Ok(()) => Ok(ClientCertVerified::assertion()),
+            Err(why) => Err(clearer_error(refused, why)),
+        }
+    }
+
+    signature_checks!(algorithms);
+}
+
+fn root_store<'a>(certificates: impl IntoIterator<Item = &'a CertificateDer<'static>>) -> RootCertStore {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(certificates.into_iter().cloned());
+    roots
 }
 
 /// Accepts a handshake with no client certificate, or with any certificate whose key the client holds. A
@@ -76,35 +141,39 @@ impl ClientCertVerifier for AnyClient {
         Ok(ClientCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        check_signature_12(message, certificate, signature, &self.0)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        check_signature_13(message, certificate, signature, &self.0)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_schemes()
-    }
+    signature_checks!(0);
 }
 
 #[cfg(test)]
 mod tests {
+    use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
+
     use super::*;
     use crate::{Authority, Issued, read_certificates};
 
     const NOW: i64 = 1_798_000_000;
+
+    #[test]
+    fn trusted_client_certificate_cannot_act_as_a_ca() {
+        let (alices, bobs, others) =
+            (KeyPair::generate().unwrap(), KeyPair::generate().unwrap(), KeyPair::generate().unwrap());
+        let plain = CertificateParams::default();
+        let alice = plain.self_signed(&alices).unwrap().der().clone();
+        let bob = plain.signed_by(&bobs, &Issuer::new(plain.clone(), &alices)).unwrap().der().clone();
+        let mut authority = CertificateParams::default();
+        authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let carol = plain.signed_by(&bobs, &Issuer::new(authority.clone(), &others)).unwrap().der().clone();
+        let authority = authority.self_signed(&others).unwrap().der().clone();
+        let takes = |trusted: &[&CertificateDer<'static>], certificate: &CertificateDer<'static>| {
+            let clients =
+                ClientVerifier::for_listener(trusted.iter().copied().cloned().collect(), true).unwrap();
+            assert_eq!(clients.root_hint_subjects().len(), trusted.len());
+            clients.verify_client_cert(certificate, &[], UnixTime::now()).is_ok()
+        };
+        assert!(takes(&[&alice], &alice) && takes(&[&authority, &alice], &alice));
+        assert!(!takes(&[&alice], &bob) && !takes(&[&authority, &alice], &bob));
+        assert!(takes(&[&authority, &alice], &carol) && !takes(&[&alice], &carol));
+    }
 
     #[test]
     fn only_valid_client_certificates_from_the_ca_are_identified() {

@@ -3,21 +3,22 @@
 
 use std::sync::Arc;
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
 use rustls::client::{VerifierBuilderError, WebPkiServerVerifier, verify_server_name};
 use rustls::crypto::{WebPkiSupportedAlgorithms, ring::default_provider};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::{CertificateError, Error, RootCertStore};
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use crate::trust::{check_client, check_signature_12, check_signature_13, clearer_error};
+use crate::trust::{check_client, clearer_error, signature_checks};
 
 /// Verifies server certificates.
 #[derive(Debug)]
 pub struct ServerVerifier {
-    webpki: Arc<WebPkiServerVerifier>,
+    /// `None` if the `trusted` certificates are pinned.
+    webpki: Option<Arc<WebPkiServerVerifier>>,
     trusted: Vec<CertificateDer<'static>>,
     /// Whether host name verification is disabled.
     any_host: bool,
@@ -36,7 +37,14 @@ impl ServerVerifier {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(trusted.iter().cloned());
         let webpki = WebPkiServerVerifier::builder_with_provider(roots.into(), provider).build()?;
-        Ok(ServerVerifier { webpki, trusted, any_host: false, algorithms })
+        Ok(ServerVerifier { webpki: Some(webpki), trusted, any_host: false, algorithms })
+    }
+
+    /// Creates a verifier that accepts exactly these certificates, whatever their issuer, names and validity period.
+    #[must_use]
+    pub fn pinned(trusted: Vec<CertificateDer<'static>>) -> ServerVerifier {
+        let algorithms = default_provider().signature_verification_algorithms;
+        ServerVerifier { webpki: None, trusted, any_host: true, algorithms }
     }
 
     /// Disables host name verification, like an empty `ssl.endpoint.identification.algorithm` in Kafka.
@@ -70,7 +78,13 @@ impl ServerCertVerifier for ServerVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         use CertificateError::{NotValidForName, NotValidForNameContext};
-        let refused = match self.webpki.verify_server_cert(certificate, intermediates, name, ocsp, now) {
+        let Some(webpki) = &self.webpki else {
+            return match self.trusted.iter().any(|pinned| pinned.as_ref() == certificate.as_ref()) {
+                true => Ok(ServerCertVerified::assertion()),
+                false => Err(CertificateError::ApplicationVerificationFailure.into()),
+            };
+        };
+        let refused = match webpki.verify_server_cert(certificate, intermediates, name, ocsp, now) {
             Ok(verified) => return Ok(verified),
             Err(refused) => refused,
         };
@@ -84,27 +98,7 @@ impl ServerCertVerifier for ServerVerifier {
         self.check_name(certificate, name).map(|()| ServerCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        check_signature_12(message, certificate, signature, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        check_signature_13(message, certificate, signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
+    signature_checks!(algorithms);
 }
 
 /// Returns whether the certificate has no DNS subject alternative name and its common name matches the host.
@@ -176,6 +170,15 @@ mod tests {
         verify(&servers(&[&alice]), &alice, "alice").unwrap();
         assert!(verify(&servers(&[&authority]), &alice, "bob").is_err());
         assert_eq!(verify(&servers(&[&other]), &alice, "alice"), Err(CertificateError::UnknownIssuer.into()));
+    }
+
+    #[test]
+    fn pinning_a_ca_does_not_trust_what_it_signed() {
+        let all = read_certificates(include_bytes!("tests/version-1.pem")).unwrap();
+        let [alice, authority, _] = all.try_into().unwrap();
+        verify(&ServerVerifier::pinned(vec![alice.clone()]), &alice, "bob").unwrap();
+        assert!(verify(&ServerVerifier::pinned(vec![authority]), &alice, "alice").is_err());
+        assert!(verify(&ServerVerifier::pinned(Vec::new()), &alice, "alice").is_err());
     }
 
     #[test]

@@ -109,6 +109,29 @@ pub fn clearer_error(webpki: Option<Error>, own: CertificateError) -> Error {
     }
 }
 
+/// Implements the signature checks of a rustls verifier, with the algorithms in the given field.
+macro_rules! signature_checks {
+    ($algorithms:tt) => {
+        signature_checks!($algorithms, verify_tls12_signature, check_signature_12);
+        signature_checks!($algorithms, verify_tls13_signature, check_signature_13);
+
+        fn supported_verify_schemes(&self) -> Vec<rustls::SignatureScheme> {
+            self.$algorithms.supported_schemes()
+        }
+    };
+    ($algorithms:tt, $method:ident, $check:ident) => {
+        fn $method(
+            &self,
+            message: &[u8],
+            certificate: &rustls::pki_types::CertificateDer<'_>,
+            signature: &rustls::DigitallySignedStruct,
+        ) -> Result<rustls::client::danger::HandshakeSignatureValid, rustls::Error> {
+            $crate::trust::$check(message, certificate, signature, &self.$algorithms)
+        }
+    };
+}
+pub(crate) use signature_checks;
+
 /// Verifies a TLS 1.2 handshake signature, which proves that the peer holds the key of its certificate.
 ///
 /// # Errors

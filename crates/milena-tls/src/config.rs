@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use milena_certificates::{NotPem, certified_key, read_private_key};
+use milena_certificates::{ClientVerifier, NotPem, certified_key, read_private_key};
 use rustls::{
     ClientConfig, RootCertStore, ServerConfig, SupportedCipherSuite,
     crypto::{CryptoProvider, ring},
@@ -11,8 +11,6 @@ use rustls::{
     version::{TLS12, TLS13},
 };
 use thiserror::Error;
-
-use crate::client_verifier::ClientVerifier;
 
 /// An error from building a TLS config.
 #[derive(Debug, Error)]
@@ -78,10 +76,10 @@ fn build_server_config(
         .map_err(ConfigError::Pair)?;
     let builder = match client_authorities {
         Some(authorities) => {
-            let (trusted, roots) = (read_certificates(authorities)?, read_authorities(authorities)?);
-            let mut clients =
-                ClientVerifier::new(trusted, &roots, provider()).map_err(ConfigError::Authorities)?;
-            clients.is_mandatory = requires_certificate;
+            // Reject invalid certificates, which the verifier would ignore.
+            read_authorities(authorities)?;
+            let clients = ClientVerifier::for_listener(read_certificates(authorities)?, requires_certificate)
+                .map_err(ConfigError::Authorities)?;
             builder.with_client_cert_verifier(Arc::new(clients))
         }
         None => builder.with_no_client_auth(),

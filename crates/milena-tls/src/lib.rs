@@ -5,7 +5,6 @@
 //! PEM certificates and keys.
 
 mod buffer;
-mod client_verifier;
 pub mod config;
 mod session;
 

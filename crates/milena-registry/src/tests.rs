@@ -1,5 +1,6 @@
 use std::collections::BTreeMap;
 
+use milena_test_support::random::Random;
 use serde_json::{Value, json};
 
 use super::*;
@@ -468,11 +469,8 @@ fn validation_accepts_live_versions_of_the_subject() {
 #[test]
 fn compaction_changes_no_response_and_ids_are_not_reused() {
     for seed in 1..=20_u64 {
-        let mut random = seed;
-        let mut pick = |count: u64| {
-            random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            (random >> 33) % count
-        };
+        let mut random = Random::new(seed);
+        let mut pick = |count| random.below(count);
         let (mut server, mut given) = (Server::default(), BTreeMap::new());
         for _ in 0..150 {
             let (subject, hard) = (format!("s{}", pick(3)), pick(2) == 0);
@@ -490,7 +488,7 @@ fn compaction_changes_no_response_and_ids_are_not_reused() {
                     assert_eq!(server.send("GET /schemas?deleted=true", &NONE), before, "seed {seed}");
                 }
                 _ => {
-                    let schema = avro(["a", "b", "c", "d", "e", "f"][usize::try_from(pick(6)).unwrap()]);
+                    let schema = avro(["a", "b", "c", "d", "e", "f"][pick(6)]);
                     let id = server.send(&format!("POST /subjects/{subject}/versions"), &schema)["id"]
                         .as_i64()
                         .unwrap();

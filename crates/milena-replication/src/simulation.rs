@@ -16,7 +16,6 @@ mod operator;
 mod profile;
 mod recovery;
 mod restore;
-mod rng;
 mod rules;
 mod scenarios;
 mod store;
@@ -25,9 +24,10 @@ mod tests;
 mod transport;
 mod world;
 
+use milena_test_support::random::Random;
+
 use checker::Violation;
 use profile::Profile;
-use rng::Rng;
 use rules::{Broken, Case};
 use world::World;
 
@@ -57,7 +57,7 @@ fn run(seed: u64, case: Option<&Case>, trace: bool) -> RunResult {
         _ => None,
     };
     crate::rules::disable(rule);
-    let mut rng = Rng::new(seed);
+    let mut rng = Random::new(seed);
     let profile =
         case.map_or_else(|| Profile::random(&mut rng).with_random_transport(seed), |case| case.profile);
     let mut world = World::new(profile, rng, broken, trace);

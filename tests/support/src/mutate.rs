@@ -5,23 +5,7 @@
 
 #![allow(clippy::cast_possible_truncation, reason = "any part of a random number is random")]
 
-/// A seeded random number generator (SplitMix64).
-pub struct Random(u64);
-
-impl Random {
-    pub fn next_u64(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    /// Returns a number below `bound`, or 0 if `bound` is 0.
-    pub fn below(&mut self, bound: usize) -> usize {
-        self.next_u64().checked_rem(bound as u64).unwrap_or(0) as usize
-    }
-}
+pub use crate::random::Random;
 
 struct SeedReporter(u64);
 

@@ -7,6 +7,7 @@ use milena_coordinators::{
     share_partition::{AcknowledgeType, Acknowledgements, FetchLimits, Limits, LogBatch, SharePartition},
     share_state::{Request, State},
 };
+use milena_test_support::random::Random;
 
 use crate::{
     share_partitions::{LIMITS, read},
@@ -15,21 +16,8 @@ use crate::{
 
 const MEMBERS: [&str; 3] = ["a", "b", "c"];
 
-struct Rng(u64);
-
-impl Rng {
-    fn below(&mut self, bound: u32) -> u32 {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        u32::try_from(self.0 >> 33).unwrap() % bound
-    }
-
-    fn one_of<T: Copy>(&mut self, all: &[T]) -> T {
-        all[usize::try_from(self.below(all.len().try_into().unwrap())).unwrap()]
-    }
-}
-
 struct World {
-    rng: Rng,
+    rng: Random,
     limits: Limits,
     now_ms: i64,
     log: Vec<LogBatch>,
@@ -58,13 +46,13 @@ struct World {
 
 impl World {
     fn new(seed: u64) -> World {
-        let mut rng = Rng(seed);
+        let mut rng = Random::new(seed);
         let (max_in_flight, max_deliveries) = (rng.one_of(&[8, 30, 200]), rng.one_of(&[2, 3, 5]));
         let limits = Limits { max_in_flight, max_deliveries, has_dead_letters: true, ..LIMITS };
         let (mut log, mut end) = (Vec::new(), 0);
         while end < 150 {
             let start = end + rng.one_of(&[0, 0, 0, 0, 0, 7]);
-            end = start + 1 + i64::from(rng.below(9));
+            end = start + rng.within(1, 9);
             log.push(LogBatch { offsets: start..end, is_aborted: rng.below(7) == 0 });
         }
         let mut coordinator = TestCoordinator::new();
@@ -94,7 +82,7 @@ impl World {
     }
 
     fn fetch(&mut self) {
-        let (member, max_records) = (self.rng.one_of(&MEMBERS), 1 + i64::from(self.rng.below(20)));
+        let (member, max_records) = (self.rng.one_of(&MEMBERS), self.rng.within(1, 20));
         let fetch = FetchLimits {
             max_records,
             batch_size: self.rng.one_of(&[0, 4, 50]),

@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use milena_records::{Batch, BatchBuilder, Batches, Compression, MessageFormat, down_convert};
+use milena_test_support::random::Random;
 
 use super::*;
 
@@ -113,19 +114,10 @@ impl Log {
     }
 }
 
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, limit: usize) -> usize {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        usize::try_from(self.0 >> 33).unwrap() % limit.max(1)
-    }
-}
-
 /// Runs one simulation. Like Kafka 1.1, the simulated source does not check a fetch's leader epoch, so the
 /// mirror can detect a leader election only from the fetched batches.
 fn simulate(seed: u64) -> bool {
-    let (mut random, mut source, mut here) = (Random(seed), Log::default(), Log::default());
+    let (mut random, mut source, mut here) = (Random::new(seed), Log::default(), Log::default());
     let (mut epoch, mut value, mut has_lost, mut stopped) = (0, 0, false, None);
     let mut cursor = Cursor::new(&here, None);
     for _ in 0..120 {

@@ -1,6 +1,7 @@
 //! A simulated log that distinguishes records in the page cache from records on disk.
 
-use super::rng::Rng;
+use milena_test_support::random::Random;
+
 use crate::LogView;
 
 /// A record, with the leader epoch that wrote it and a unique value.
@@ -85,7 +86,7 @@ impl Log {
     }
 
     /// Simulates a power loss, which keeps a random prefix of the unsynced writes.
-    pub fn lose_power(&mut self, rng: &mut Rng) {
+    pub fn lose_power(&mut self, rng: &mut Random) {
         let same = self.durable.iter().zip(&self.records).take_while(|(a, b)| a == b).count();
         if same < self.durable.len() && rng.percent(50) {
             // The log was truncated and appended to without a sync. Simulate that only part of this reached

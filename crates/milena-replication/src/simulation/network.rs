@@ -3,10 +3,10 @@
 use milena_controller::ChunkWrite;
 use milena_crds::partition::Report;
 use milena_internal::known_states::PartitionRequest;
+use milena_test_support::random::Random;
 
 use super::log::Record;
 use super::restore::KnownStateReport;
-use super::rng::Rng;
 use super::transport::TransportMessage;
 use crate::{Change, FollowerFetch, LeaderResponse};
 
@@ -144,7 +144,7 @@ pub struct Network {
 const MAX_IN_FLIGHT: usize = 64;
 
 impl Network {
-    pub fn send(&mut self, message: Message, now: i64, rng: &mut Rng) {
+    pub fn send(&mut self, message: Message, now: i64, rng: &mut Random) {
         if rng.percent(self.lost) || self.in_flight.len() >= MAX_IN_FLIGHT || self.is_cut(&message) {
             return;
         }
@@ -165,7 +165,7 @@ impl Network {
     }
 
     /// Removes and returns a random message that is due.
-    pub fn arrival(&mut self, now: i64, rng: &mut Rng) -> Option<Message> {
+    pub fn arrival(&mut self, now: i64, rng: &mut Random) -> Option<Message> {
         let ready = |(_, (time, _)): &(usize, &(i64, Message))| *time <= now;
         let count = self.in_flight.iter().enumerate().filter(ready).count();
         if count == 0 {

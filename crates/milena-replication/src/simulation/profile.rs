@@ -1,6 +1,6 @@
 //! The configuration of a run: cluster size, workload and fault rates.
 
-use super::rng::Rng;
+use milena_test_support::random::Random;
 
 /// Rates of faults and other events, per 10,000 steps.
 #[derive(Clone, Copy, Debug, Default)]
@@ -81,7 +81,7 @@ pub struct Profile {
 
 impl Profile {
     /// Returns a random profile. Each kind of fault is enabled in about half of the profiles.
-    pub fn random(rng: &mut Rng) -> Profile {
+    pub fn random(rng: &mut Random) -> Profile {
         let brokers = [1, 2, 2, 3, 3, 3, 4, 4][rng.below(8)];
         let replicas = if rng.percent(50) { brokers.min(3) } else { 1 + rng.below(brokers) };
         let in_sync = replicas - usize::from(replicas > 1 && rng.percent(25));
@@ -138,7 +138,7 @@ impl Profile {
     /// Adds replication through object storage to the runs with even seeds. It has its own generator, so that
     /// the other runs do not depend on it.
     pub fn with_random_transport(self, seed: u64) -> Profile {
-        let mut rng = Rng::new(!seed);
+        let mut rng = Random::new(!seed);
         let (through_bucket, bucket_faults) = ([50, 90, 100][rng.below(3)], [0, 5, 20, 60][rng.below(4)]);
         if seed.is_multiple_of(2) { Profile { through_bucket, bucket_faults, ..self } } else { self }
     }
@@ -146,7 +146,7 @@ impl Profile {
     /// Enables one or two etcd restores per simulation run. Disables disk loss and power loss, because
     /// recovery from a restore relies on the partition states that brokers saved on disk, and nothing is
     /// guaranteed without them.
-    fn restore(&mut self, rng: &mut Rng) {
+    fn restore(&mut self, rng: &mut Random) {
         self.odds.restore = u32::try_from(rng.within(10, 60)).unwrap();
         (self.odds.disk, self.odds.power, self.odds.power_all) = (0, 0, 0);
         self.restores = [Restores::Stopped, Restores::Running, Restores::Undeclared][rng.below(3)];

@@ -1,9 +1,10 @@
 //! Simulated replication through object storage: ingress brokers, and a bucket that fails, loses objects and
 //! returns wrong data. Each object holds one record, and each broker is in its own zone.
 
+use milena_test_support::random::Random;
+
 use super::log::Record;
 use super::network::Message;
-use super::rng::Rng;
 use super::rules::Broken;
 use super::world::World;
 use crate::{FollowerFetch, LeaderResponse, LogView, NextResponse, choose_ingress};
@@ -59,13 +60,13 @@ fn checksum(value: u32) -> u32 {
 }
 
 impl Bucket {
-    fn put(&mut self, value: u32, faults: u32, rng: &mut Rng) -> Option<Reference> {
+    fn put(&mut self, value: u32, faults: u32, rng: &mut Random) -> Option<Reference> {
         self.objects.push(Some(value));
         (!rng.percent(faults))
             .then(|| Reference { object: self.objects.len() - 1, checksum: checksum(value) })
     }
 
-    fn get(&mut self, object: usize, faults: u32, rng: &mut Rng) -> Option<u32> {
+    fn get(&mut self, object: usize, faults: u32, rng: &mut Random) -> Option<u32> {
         if rng.percent(faults) {
             match rng.below(4) {
                 0 => return None,

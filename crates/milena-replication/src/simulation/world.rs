@@ -1,6 +1,7 @@
 //! The simulated cluster (brokers, operators, API server and network) and its main loop.
 
 use milena_crds::partition::{Generation, Member, PartitionState, check_transition};
+use milena_test_support::random::Random;
 
 use super::checker::{Checker, HeldSnapshot, Violation};
 use super::log::Log;
@@ -9,7 +10,6 @@ use super::network::{Message, Network};
 use super::node::{Disk, MAX_LAG_MS, Node};
 use super::operator::Operator;
 use super::profile::Profile;
-use super::rng::Rng;
 use super::rules::Broken;
 use super::store::{Lease, Store};
 use super::transport::Bucket;
@@ -19,7 +19,7 @@ use crate::{Change, PeerHealth};
 pub type Event = fn(&mut World, usize);
 
 pub struct World {
-    pub rng: Rng,
+    pub rng: Random,
     /// Time since the start of the run, in milliseconds.
     pub now: i64,
     pub store: Store,
@@ -57,7 +57,7 @@ pub struct World {
 }
 
 impl World {
-    pub fn new(profile: Profile, mut rng: Rng, broken: Option<Broken>, trace: bool) -> World {
+    pub fn new(profile: Profile, mut rng: Random, broken: Option<Broken>, trace: bool) -> World {
         let Profile { brokers, replicas: count, partitions, in_sync, min_in_sync, operators, .. } = profile;
         let generation =
             |broker| Generation { disk: 0xd0 + u32::try_from(broker).unwrap(), unclean_starts: 0 };

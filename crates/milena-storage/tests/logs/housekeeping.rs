@@ -4,6 +4,7 @@
 use std::{os::unix::fs::MetadataExt, path::Path, sync::Arc, time::Duration};
 
 use milena_test_support::log::{NOW, append, append_in, batch, last_batch, open, read_all, scratch, start};
+use milena_test_support::random::Random;
 
 use milena_records::{BatchBuilder, Compression};
 use milena_storage::{Log, LogConfig, OpenMode, StorageError};
@@ -90,10 +91,9 @@ fn a_compacted_log_rolls_after_its_compaction_lag() {
 fn size_retention_keeps_at_least_retention_bytes() {
     let seed: u64 = rand::random();
     println!("seed {seed}");
-    let mut state = seed;
+    let mut random = Random::new(seed);
     for _ in 0..30 {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        let limit = i64::try_from(state >> 52).unwrap() * 3;
+        let limit = random.within(0, 12_285);
         let dir = scratch();
         let config = LogConfig { segment_bytes: 700, retention_bytes: limit, ..LogConfig::default() };
         let mut log = filled(dir.path(), config, (0..50).map(|at| NOW + at));

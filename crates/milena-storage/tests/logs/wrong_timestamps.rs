@@ -4,6 +4,7 @@
 use std::{path::Path, sync::Arc};
 
 use milena_test_support::log::{NOW, append, open, scratch, start};
+use milena_test_support::random::Random;
 
 use milena_records::{BatchBuilder, Compression, HEADER_LEN, TimestampType, restamped_header};
 use milena_storage::{Log, LogConfig, OpenMode};
@@ -105,11 +106,8 @@ fn producer_without_header_timestamps_does_not_expire_early() {
 fn timestamp_lookups_work_with_mixed_headers() {
     let seed: u64 = rand::random();
     println!("seed {seed}");
-    let mut state = seed;
-    let mut draw = |count: usize| {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        usize::try_from(state >> 33).unwrap() % count
-    };
+    let mut random = Random::new(seed);
+    let mut draw = |count| random.below(count);
     for mode in MODES {
         let dir = scratch();
         let config =

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use milena_crds::mirror::{MirrorPlan, MirrorRecords, MirrorReport, Phase, ReadyPartition, Serving};
 use milena_crds::partition::{PartitionKey, PartitionState};
+use milena_test_support::random::Random;
 
 use super::fixture::{Fixture, NAME};
 use crate::mirrors::{MirrorStep, Mirrors, Reports, Switch, WantedMirror};
@@ -32,7 +33,7 @@ struct Run {
     /// Partitions in which the source cluster or the local cluster has a record that the other lacks. The
     /// value says whether the partition was being mirrored from the source when that record was written.
     unshared: BTreeMap<PartitionKey, bool>,
-    random: u64,
+    random: Random,
 }
 
 impl Run {
@@ -45,17 +46,10 @@ impl Run {
             operators: Default::default(),
             plans,
             unshared: BTreeMap::new(),
-            random: seed,
+            random: Random::new(seed),
         };
         (0..2).for_each(|operator| run.read(operator));
         run
-    }
-
-    /// Returns a random number below `bound`, from Knuth's linear congruential generator.
-    fn below(&mut self, bound: u64) -> usize {
-        self.random =
-            self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        usize::try_from((self.random >> 33) % bound).unwrap()
     }
 
     fn read(&mut self, operator: usize) {
@@ -88,7 +82,7 @@ impl Run {
             let mut permitted = std::mem::take(&mut self.operators[index].permitted);
             // Switch only some of the partitions between mirrored and local, as when the operator pauses
             // between its writes of KafkaPartitions objects.
-            permitted.truncate(1 + self.below(3));
+            permitted.truncate(1 + self.random.below(3));
             self.fixture.world.controller.permit_switches(permitted);
             self.fixture.world.settle();
         } else if let Some(step) = self.operators[index].decided.take() {
@@ -133,8 +127,8 @@ impl Run {
     }
 
     fn act(&mut self, sleeper: usize) {
-        let (one, partition) = (self.below(2), self.below(2));
-        match self.below(100) {
+        let (one, partition) = (self.random.below(2), self.random.below(2));
+        match self.random.below(100) {
             0..45 => self.work(1 - sleeper),
             45..47 if self.operators[sleeper].permitted.is_empty() => self.work(sleeper),
             45..47 => {}
@@ -184,7 +178,9 @@ fn cutover_and_failback_lose_no_records() {
             // and local. The most dangerous case is an operator that resumes much later and then writes the
             // switch.
             let is_permitted = run.operators.each_ref().map(|operator| !operator.permitted.is_empty());
-            if run.below(if is_permitted[1 - sleeper] && !is_permitted[sleeper] { 2 } else { 200 }) == 0 {
+            if run.random.below(if is_permitted[1 - sleeper] && !is_permitted[sleeper] { 2 } else { 200 })
+                == 0
+            {
                 sleeper = 1 - sleeper;
             }
             run.act(sleeper);

@@ -3,15 +3,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use k8s_openapi::jiff::Timestamp;
+use milena_crds::elections::{ElectionRequest, ElectionType};
 use milena_crds::partition::{PartitionKey, PartitionState};
 
 use crate::broker::{Liveness, Location};
 use crate::chunks::{Chunks, StoredPartition};
 use crate::cluster::Cluster;
 use crate::controller::Controller;
+use crate::load_balancing::ClusterView;
 use crate::moves::reassign;
 use crate::paused::is_paused;
 use crate::placement::Load;
+use crate::plan::Note;
 use crate::writes::Writes;
 
 /// Maximum number of concurrent reassignments for draining and joining brokers.
@@ -19,6 +23,18 @@ const MAX_BALANCING_MOVES: usize = 8;
 
 /// The brokers that may receive replicas, with their locations.
 pub(crate) type Hosts<'a> = BTreeMap<i32, Location<'a>>;
+
+/// The progress of draining and joining brokers.
+#[derive(Debug, Default)]
+pub(crate) struct Reassignments {
+    /// The reasons why brokers cannot be drained.
+    pub(crate) obstacles: DrainBlockers,
+    /// Brokers that have received their share of the partitions since they joined the cluster, as of the last
+    /// call to [`Controller::plan`].
+    pub(crate) settled: BTreeSet<i32>,
+    /// Number of reassignments completed since the last time that none was running or pending.
+    pub(crate) moved: usize,
+}
 
 /// The reasons why brokers cannot be drained.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -54,7 +70,7 @@ impl Cluster {
 impl Controller {
     /// Starts the reassignments that are needed, up to the concurrency limit.
     pub(crate) fn balance(&mut self, chunks: &Chunks, writes: &mut Writes<'_>) {
-        self.obstacles = DrainBlockers::default();
+        self.reassignments.obstacles = DrainBlockers::default();
         let Some(cluster) = &self.cluster else { return };
         let mut settled = cluster.settled.clone().unwrap_or_else(|| cluster.eligible_brokers().collect());
         // `settled` lists the brokers that have already received their share of partitions. Remove fully
@@ -63,7 +79,7 @@ impl Controller {
         // After an etcd restore, the real replica assignments are unknown until all partition states are
         // recovered from the brokers.
         if cluster.paused || is_being_restored(cluster, chunks) {
-            self.settled = settled;
+            self.reassignments.settled = settled;
             return;
         }
         let mut free = MAX_BALANCING_MOVES.saturating_sub(chunks.totals().moving);
@@ -72,12 +88,34 @@ impl Controller {
             let evacuation = self.drain_brokers(cluster, chunks, &mut free, writes);
             calm = evacuation.losers.is_empty();
             settled.retain(|id| !evacuation.losers.contains(id));
-            self.obstacles = evacuation.obstacles;
+            self.reassignments.obstacles = evacuation.obstacles;
         }
         if calm {
             settled.extend(self.assign_to_new_brokers(cluster, &settled, chunks, free, writes));
         }
-        self.settled = settled;
+        self.reassignments.settled = settled;
+    }
+
+    /// Requests the elections that complete the load balancer's moves.
+    pub(crate) fn follow_moves_by_load(&mut self, notes: &mut Vec<Note>, now: Timestamp) {
+        for PartitionKey { topic_id, partition } in self.load_balancer.follow_moves(&self.chunks, notes, now)
+        {
+            let request = ElectionRequest { kind: ElectionType::Preferred, partition, leader_epoch: None };
+            self.ask_elections(topic_id, [request]);
+        }
+    }
+
+    /// Runs the load balancer, or resets it if there are fewer than 2 brokers.
+    pub(crate) fn balance_by_load(&mut self, chunks: &Chunks, writes: &mut Writes<'_>, now: Timestamp) {
+        let mut balancer = std::mem::take(&mut self.load_balancer);
+        if let Some(cluster) = self.cluster.as_ref().filter(|cluster| cluster.eligible_brokers().count() > 1)
+        {
+            let (brokers, settled) = (&self.brokers, &self.reassignments.settled);
+            let unpaused_topic =
+                &|key: PartitionKey| self.object_of(key).filter(|_| !self.is_topic_paused(key));
+            balancer.balance(&ClusterView { cluster, chunks, brokers, settled, unpaused_topic }, writes, now);
+            self.load_balancer = balancer;
+        }
     }
 
     /// Returns the brokers that should host partitions. With `only_up`, skips brokers that are down or
@@ -150,7 +188,7 @@ impl Controller {
     pub(crate) fn count_moves(&mut self) {
         let arrived = self.chunks.take_completed_moves();
         let over = self.chunks.totals().moving == 0 && self.to_move() == 0;
-        self.moved = if over { 0 } else { self.moved.saturating_add(arrived) };
+        self.reassignments.moved = if over { 0 } else { self.reassignments.moved.saturating_add(arrived) };
     }
 
     /// Returns the number of replicas that still have to move, excluding running reassignments.

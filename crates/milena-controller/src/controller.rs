@@ -8,15 +8,17 @@ use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use milena_crds::elections::ElectionRequest;
+use milena_crds::mirror::MirrorRecords;
 use milena_crds::partition::{Generation, PartitionKey, PartitionState};
 use milena_crds::rollback::RollbackReport;
 use milena_crds::settings::{effective, topic_setting};
 use milena_crds::topic::KafkaTopicStatus;
 use milena_crds::{KafkaPartitionsSpec, KafkaTopic};
+use milena_internal::usage::Response;
 use uuid::Uuid;
 
 use crate::adoption::DiskTopics;
-use crate::balance::DrainBlockers;
+use crate::balance::Reassignments;
 use crate::broker::{Broker, Brokers};
 use crate::chunks::Chunks;
 use crate::cluster::Cluster;
@@ -24,7 +26,7 @@ use crate::disruption::Evictable;
 use crate::election_requests::election_annotation;
 use crate::load_balancing::LoadBalancer;
 use crate::min_in_sync::MinInSync;
-use crate::mirrors::Mirrored;
+use crate::mirrors::{Mirrored, Switch};
 use crate::preferred_leaders::Rebalance;
 use crate::recovery::Recoveries;
 use crate::restore::Restores;
@@ -93,15 +95,10 @@ pub struct Controller {
     pub(crate) mirrored: Mirrored,
     /// The schedule of preferred leader elections.
     pub(crate) rebalance: Rebalance,
-    /// The reasons why brokers cannot be drained.
-    pub(crate) obstacles: DrainBlockers,
+    /// The progress of draining and joining brokers.
+    pub(crate) reassignments: Reassignments,
     /// The state of load-based balancing.
     pub(crate) load_balancer: LoadBalancer,
-    /// Brokers that have received their share of the partitions since they joined the cluster, as of the last
-    /// call to [`Controller::plan`].
-    pub(crate) settled: BTreeSet<i32>,
-    /// Number of reassignments completed since the last time that none was running or pending.
-    pub(crate) moved: usize,
     /// The brokers whose pods may be evicted, as of the last call to [`Controller::plan`].
     pub(crate) evictable: Evictable,
     /// Topic ids whose deletion has yet to be recorded in the KafkaPartitions objects.
@@ -165,10 +162,8 @@ impl Controller {
             awaits_rollback_reports: false,
             mirrored: Mirrored::default(),
             rebalance: Rebalance::default(),
-            obstacles: DrainBlockers::default(),
+            reassignments: Reassignments::default(),
             load_balancer: LoadBalancer::default(),
-            settled: BTreeSet::new(),
-            moved: 0,
             evictable: Evictable::default(),
             pending_deletions: BTreeSet::new(),
             orphans: BTreeMap::new(),
@@ -223,7 +218,7 @@ impl Controller {
     /// Prepares this controller to become active. `moved` is the previous operator's count of completed
     /// reassignments.
     pub fn take_over(&mut self, moved: usize) {
-        self.moved = moved;
+        self.reassignments.moved = moved;
         self.chunks.take_completed_moves();
         self.load_balancer = LoadBalancer::default();
         // Forget the brokers' reports of topics that have logs on disk but no KafkaTopic. The reports may be
@@ -255,6 +250,31 @@ impl Controller {
         // objects that involve this broker would take just as long.
         self.dirty_chunks.extend(self.chunks.objects().keys());
         self.dirty.extend(self.waiting.iter().cloned());
+    }
+
+    /// Returns the brokers whose disk usage and traffic the caller should request.
+    #[must_use]
+    pub fn wanted_usage(&self) -> Vec<i32> {
+        self.load_balancer.pending_brokers()
+    }
+
+    /// Applies a broker's response to a usage request.
+    pub fn apply_usage(&mut self, response: Response) {
+        self.load_balancer.apply_usage(response);
+    }
+
+    /// Applies the mirrors' persisted state (`records`) and the names of all KafkaMirrors (`objects`).
+    pub fn apply_mirrors<'a>(&mut self, records: &MirrorRecords, objects: impl Iterator<Item = &'a str>) {
+        if self.mirrored.apply(records, objects) {
+            // The status of a mirrored topic reports whether its KafkaMirror is missing.
+            let mirrored = self.topics.iter().filter(|(_, entry)| entry.object.mirror().is_some());
+            self.dirty.extend(mirrored.map(|(name, _)| name.clone()));
+        }
+    }
+
+    /// Sets the partitions for which the next [`Controller::plan`] starts or stops mirroring.
+    pub fn permit_switches(&mut self, switches: Vec<Switch>) {
+        self.mirrored.permit_switches(switches);
     }
 
     /// Applies the KafkaTopic that the API server returned for a write. Does nothing if the KafkaTopic has

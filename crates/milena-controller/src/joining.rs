@@ -81,7 +81,7 @@ impl Controller {
     pub(crate) fn replicas_owed_to_new_brokers(&self, cluster: &Cluster) -> usize {
         let load = self.chunks.load();
         let share = share(cluster, load, |sum, brokers| sum / brokers);
-        let joining = cluster.eligible_brokers().filter(|id| !self.settled.contains(id));
+        let joining = cluster.eligible_brokers().filter(|id| !self.reassignments.settled.contains(id));
         joining.map(|id| share.replicas.saturating_sub(load.share(id).replicas)).sum()
     }
 }

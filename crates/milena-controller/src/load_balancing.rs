@@ -17,16 +17,14 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use milena_crds::balance::{Balance, Pinned};
-use milena_crds::elections::{ElectionRequest, ElectionType};
-use milena_crds::names;
 use milena_crds::partition::{PartitionKey, PartitionState};
+use milena_crds::{KafkaTopic, names};
 use milena_internal::usage::{Origin, Response};
 
 use crate::balance::is_being_restored;
-use crate::broker::Liveness;
+use crate::broker::{Brokers, Liveness};
 use crate::chunks::{Chunks, StoredPartition};
 use crate::cluster::Cluster;
-use crate::controller::Controller;
 use crate::moves::reassign;
 use crate::plan::Note;
 use crate::preferred_leaders::is_auto_rebalance_enabled;
@@ -57,6 +55,17 @@ const ELECTION_ATTEMPTS: u8 = 3;
 const PAYBACK_SECONDS: u64 = 24 * 3600;
 /// Interval at which the numbers in the `Balanced` condition are refreshed if nothing else changes.
 const STATUS_REFRESH_INTERVAL: SignedDuration = SignedDuration::from_mins(15);
+
+/// The parts of the controller's state that load balancing reads.
+pub(crate) struct ClusterView<'a> {
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) chunks: &'a Chunks,
+    pub(crate) brokers: &'a Brokers,
+    /// The brokers that have received their share of the partitions since they joined.
+    pub(crate) settled: &'a BTreeSet<i32>,
+    /// Returns a partition's KafkaTopic, unless it is paused.
+    pub(crate) unpaused_topic: &'a dyn Fn(PartitionKey) -> Option<&'a KafkaTopic>,
+}
 
 /// The state of load-based balancing.
 #[derive(Debug, Default)]
@@ -101,7 +110,7 @@ struct Move {
 }
 
 impl LoadBalancer {
-    /// Returns when [`Controller::plan`] must run again even if nothing changes.
+    /// Returns when [`crate::Controller::plan`] must run again even if nothing changes.
     pub(crate) fn deadline(&self) -> Option<Timestamp> {
         if self.under_way.iter().any(|one| one.note.is_some()) {
             // A leader or replica move has just started, so run `plan` again immediately to follow up on it.
@@ -136,7 +145,7 @@ impl LoadBalancer {
         self.samples.forget();
     }
 
-    fn pending_brokers(&self) -> Vec<i32> {
+    pub(crate) fn pending_brokers(&self) -> Vec<i32> {
         let Poll::Open(_, responses) = &self.poll else { return Vec::new() };
         self.epochs.keys().filter(|id| !responses.contains_key(id)).copied().collect()
     }
@@ -173,238 +182,213 @@ impl LoadBalancer {
         let surplus = self.departures.len().saturating_sub(MAX_DEPARTURES);
         self.departures.drain(..surplus);
     }
-}
-
-impl Controller {
-    /// Returns the brokers whose disk usage and traffic the caller should request.
-    #[must_use]
-    pub fn wanted_usage(&self) -> Vec<i32> {
-        self.load_balancer.pending_brokers()
-    }
 
     /// Applies a broker's response to a usage request.
-    pub fn apply_usage(&mut self, response: Response) {
-        let is_expected = self.load_balancer.epochs.get(&response.broker) == Some(&response.epoch);
+    pub(crate) fn apply_usage(&mut self, response: Response) {
+        let is_expected = self.epochs.get(&response.broker) == Some(&response.epoch);
         let has_disks = response.disks.iter().any(|disk| disk.size > 0);
-        if let (Poll::Open(_, responses), true) = (&mut self.load_balancer.poll, is_expected && has_disks) {
+        if let (Poll::Open(_, responses), true) = (&mut self.poll, is_expected && has_disks) {
             responses.insert(response.broker, response);
         }
     }
 
     /// Follows up on the moves that load balancing started earlier. Once a move is stored in the partition's
-    /// state, publishes an Event and requests the election of the new leader.
-    pub(crate) fn follow_moves_by_load(&mut self, notes: &mut Vec<Note>, now: Timestamp) {
-        for mut one in std::mem::take(&mut self.load_balancer.under_way) {
+    /// state, publishes an Event. Returns the partitions whose preferred leader must now be elected.
+    pub(crate) fn follow_moves(
+        &mut self,
+        chunks: &Chunks,
+        notes: &mut Vec<Note>,
+        now: Timestamp,
+    ) -> Vec<PartitionKey> {
+        let mut elections = Vec::new();
+        for mut one in std::mem::take(&mut self.under_way) {
             let SelectedMove { key, ref target, leads, .. } = one.choice;
-            let found = self.chunks.find(key).filter(|(_, state)| state.target() == *target);
+            let found = chunks.find(key).filter(|(_, state)| state.target() == *target);
             let Some((_, state)) = found else { continue };
             if let Some(note) = one.note.take() {
                 notes.push(note);
-                self.load_balancer.note_departure(&one.choice, now);
+                self.note_departure(&one.choice, now);
             }
             if !state.is_reassigning() {
                 if !leads || state.leader == target.first().copied() || one.elections_left == 0 {
                     continue;
                 }
                 one.elections_left -= 1;
-                let request = ElectionRequest {
-                    kind: ElectionType::Preferred,
-                    partition: key.partition,
-                    leader_epoch: None,
-                };
-                self.ask_elections(key.topic_id, [request]);
+                elections.push(key);
             }
-            self.load_balancer.under_way.push(one);
+            self.under_way.push(one);
         }
+        elections
     }
 
     /// Polls the brokers' load when a poll is due, and starts moves if an imbalance has persisted.
-    pub(crate) fn balance_by_load(&mut self, chunks: &Chunks, writes: &mut Writes<'_>, now: Timestamp) {
-        let mut load_balancer = std::mem::take(&mut self.load_balancer);
-        match self.cluster.as_ref().filter(|cluster| cluster.eligible_brokers().count() > 1) {
-            Some(cluster) => self.sample_and_balance(&mut load_balancer, cluster, chunks, writes, now),
-            None => load_balancer = LoadBalancer::default(),
-        }
+    pub(crate) fn balance(&mut self, view: &ClusterView<'_>, writes: &mut Writes<'_>, now: Timestamp) {
+        self.sample_and_balance(view, writes, now);
         // Even if load balancing is disabled, the brokers' load may be measured in order to move leaders to
         // their producers' zones. The status must still say that load balancing is off.
-        if load_balancer.status.is_some()
-            && self.cluster.as_ref().is_some_and(|cluster| !cluster.balance.enabled)
-        {
-            load_balancer.set_status(Blocker::Off.into(), now);
+        if self.status.is_some() && !view.cluster.balance.enabled {
+            self.set_status(Blocker::Off.into(), now);
         }
-        self.load_balancer = load_balancer;
     }
 
-    fn sample_and_balance(
-        &self,
-        load_balancer: &mut LoadBalancer,
-        cluster: &Cluster,
-        chunks: &Chunks,
-        writes: &mut Writes<'_>,
-        now: Timestamp,
-    ) {
-        if let Some(blocker) = self.blocker(cluster, chunks) {
-            load_balancer.reset(BTreeMap::new());
-            return load_balancer.set_status(blocker.into(), now);
+    fn sample_and_balance(&mut self, view: &ClusterView<'_>, writes: &mut Writes<'_>, now: Timestamp) {
+        let ClusterView { cluster, chunks, .. } = *view;
+        if let Some(blocker) = view.blocker() {
+            self.reset(BTreeMap::new());
+            return self.set_status(blocker.into(), now);
         }
         let epochs =
-            cluster.eligible_brokers().filter_map(|id| Some((id, self.brokers.get(&id)?.epoch))).collect();
-        if load_balancer.epochs != epochs {
-            load_balancer.reset(epochs);
-            load_balancer.set_status(Blocker::Measuring.into(), now);
+            cluster.eligible_brokers().filter_map(|id| Some((id, view.brokers.get(&id)?.epoch))).collect();
+        if self.epochs != epochs {
+            self.reset(epochs);
+            self.set_status(Blocker::Measuring.into(), now);
         }
         if chunks.totals().moving > 0 {
-            load_balancer.poll = Poll::Due;
-            load_balancer.samples.note_moves(now);
-            if load_balancer.under_way.is_empty() {
-                load_balancer.set_status(Blocker::OtherMoves.into(), now);
+            self.poll = Poll::Due;
+            self.samples.note_moves(now);
+            if self.under_way.is_empty() {
+                self.set_status(Blocker::OtherMoves.into(), now);
             }
             return;
         }
         let (interval, sample_count) = sampling_schedule(&cluster.balance);
-        let (next, unhealthy_brokers) = (after(now, interval), self.unhealthy_brokers(cluster, chunks));
+        let (next, unhealthy_brokers) = (after(now, interval), view.unhealthy_brokers());
         let is_calm = unhealthy_brokers.is_empty() && chunks.totals().offline == 0;
-        let Some(mut responses) = load_balancer.take_responses(next, is_calm, now) else { return };
+        let Some(mut responses) = self.take_responses(next, is_calm, now) else { return };
         // A broker with a full disk leads no partition and drops out of ISRs. That must not block balancing,
         // because such a broker needs balancing most.
         let is_full = |id: &i32| responses.get(id).is_some_and(|response| response.full);
         let unhealthy_brokers: Vec<i32> = unhealthy_brokers.into_iter().filter(|id| !is_full(id)).collect();
         if !unhealthy_brokers.is_empty() || chunks.totals().offline > 0 {
-            load_balancer.poll = Poll::OnceHealthy(next);
-            load_balancer.samples.interrupt();
+            self.poll = Poll::OnceHealthy(next);
+            self.samples.interrupt();
             let blocker = if unhealthy_brokers.is_empty() {
                 Blocker::Offline
             } else {
                 Blocker::Behind(unhealthy_brokers)
             };
-            return load_balancer.set_status(blocker.into(), now);
+            return self.set_status(blocker.into(), now);
         }
         if is_auto_rebalance_enabled(cluster) {
             count_for_preferred_leaders(&mut responses, chunks);
         }
-        load_balancer.samples.add(responses, &cluster.balance, sample_count, now);
+        self.samples.add(responses, &cluster.balance, sample_count, now);
         if cluster.leads_near_producers {
-            self.move_to_producers(load_balancer, &cluster.balance, chunks, writes, now);
+            self.move_to_producers(view, writes, now);
         }
         if cluster.balance.enabled {
-            let status = self.move_for_load(load_balancer, &cluster.balance, chunks, writes, now);
-            load_balancer.set_status(status, now);
+            let status = self.move_for_load(view, writes, now);
+            self.set_status(status, now);
         }
     }
 
+    /// Starts the moves that the latest load measurements call for, and returns the resulting status.
+    fn move_for_load(
+        &mut self,
+        view: &ClusterView<'_>,
+        writes: &mut Writes<'_>,
+        now: Timestamp,
+    ) -> BalanceStatus {
+        let balance = &view.cluster.balance;
+        let due = self.samples.due();
+        if due.is_empty() || !self.samples.are_settled() {
+            let goes_on =
+                self.balance_status().filter(|status| !due.is_empty() && *status == messages::moving());
+            return goes_on
+                .unwrap_or_else(|| messages::before_moves(self.samples.latest(balance).widest(), balance));
+        }
+        self.departures.retain(|(time, ..)| now.duration_since(*time) < NO_RETURN);
+        let departures: BTreeSet<_> = self.departures.iter().map(|(_, key, id)| (*key, *id)).collect();
+        let givers: BTreeSet<i32> = due.iter().map(|(_, id)| *id).collect();
+        let candidates: Vec<Candidate> = givers
+            .into_iter()
+            .flat_map(|id| self.samples.partitions(id).map(move |(key, weight)| (id, key, weight)))
+            .filter_map(|(holder, key, weight)| {
+                let state = view.movable(key, holder, writes)?;
+                let left = departures.range((key, i32::MIN)..=(key, i32::MAX)).map(|(_, id)| *id).collect();
+                let zone = self.samples.origins.zone_of(key).map(str::to_owned);
+                Some(Candidate { key, holder, weight, state, left, zone })
+            })
+            .collect();
+        let mut planner: MovePlanner<'_> = self.samples.averages(balance);
+        let choices = planner.choose(&due, &candidates, view.brokers);
+        if choices.is_empty() {
+            self.samples.reset_balanced_brokers(&planner);
+            let stuck = due.iter().find_map(|(resource, id)| planner.difference(*resource, *id));
+            return stuck.map_or_else(|| messages::before_moves(planner.widest(), balance), messages::stuck);
+        }
+        for choice in choices {
+            self.under_way.extend(view.plan_choice(choice, None, writes));
+        }
+        self.samples.note_moves(now);
+        messages::moving()
+    }
+
+    /// Moves each partition's leader to the zone that has persistently produced most of its records.
+    fn move_to_producers(&mut self, view: &ClusterView<'_>, writes: &mut Writes<'_>, now: Timestamp) {
+        let balance = &view.cluster.balance;
+        let mut planner = self.samples.averages(balance);
+        let mut moves = Vec::new();
+        for (holder, origin) in self.samples.origins.due(sampling_schedule(balance).1) {
+            if moves.len() >= usize::try_from(balance.moves_at_a_time).unwrap_or(1) {
+                break;
+            }
+            let key = origin.key();
+            let Some(state) = view.movable(key, holder, writes) else { continue };
+            let is_recent = |time: &Timestamp| now.duration_since(*time) < NO_RETURN;
+            let departures = self.departures.iter().filter(|(time, of, _)| *of == key && is_recent(time));
+            let left = departures.map(|(.., broker)| *broker).collect();
+            let weight = ReplicaLoad { size: origin.size, traffic: origin.from_zone };
+            let candidate = Candidate { key, holder, weight, state, left, zone: Some(origin.zone.clone()) };
+            let may_copy = origin.size <= origin.saving().saturating_mul(PAYBACK_SECONDS);
+            let choice = planner.choose_in_zone(&candidate, may_copy, view.brokers);
+            moves.extend(choice.and_then(|choice| view.plan_choice(choice, Some(&origin), writes)));
+        }
+        if !moves.is_empty() {
+            self.under_way.extend(moves);
+            self.samples.note_moves(now);
+        }
+    }
+}
+
+impl ClusterView<'_> {
     /// Returns the reason why the brokers' load cannot be compared now, if any. The caller then discards all
     /// load samples.
-    fn blocker(&self, cluster: &Cluster, chunks: &Chunks) -> Option<Blocker> {
+    fn blocker(&self) -> Option<Blocker> {
         let those = |wanted: &dyn Fn(i32) -> bool| {
-            Some(cluster.eligible_brokers().filter(|id| wanted(*id)).collect::<Vec<_>>())
+            Some(self.cluster.eligible_brokers().filter(|id| wanted(*id)).collect::<Vec<_>>())
                 .filter(|ids| !ids.is_empty())
         };
         let liveness = |id: i32| self.brokers.get(&id).map_or(Liveness::Dead, |broker| broker.liveness);
         let is_old = |id: i32| self.brokers.get(&id).is_some_and(|broker| !broker.tells_usage);
         let leaving = || {
-            let leaving: Vec<i32> = chunks.load().ids().filter(|id| cluster.is_leaving(*id)).collect();
+            let leaving: Vec<i32> =
+                self.chunks.load().ids().filter(|id| self.cluster.is_leaving(*id)).collect();
             (!leaving.is_empty()).then_some(Blocker::Leaving(leaving))
         };
-        (!cluster.balance.enabled && !cluster.leads_near_producers)
+        (!self.cluster.balance.enabled && !self.cluster.leads_near_producers)
             .then_some(Blocker::Off)
-            .or_else(|| cluster.paused.then_some(Blocker::Paused))
+            .or_else(|| self.cluster.paused.then_some(Blocker::Paused))
             .or_else(|| those(&|id| liveness(id) == Liveness::Dead).map(Blocker::Down))
             .or_else(|| those(&|id| liveness(id) == Liveness::Unknown).map(|_| Blocker::Measuring))
             .or_else(|| those(&is_old).map(Blocker::Old))
-            .or_else(|| is_being_restored(cluster, chunks).then_some(Blocker::Restored))
+            .or_else(|| is_being_restored(self.cluster, self.chunks).then_some(Blocker::Restored))
             .or_else(leaving)
             .or_else(|| those(&|id| !self.settled.contains(&id)).map(Blocker::Joining))
     }
 
     /// Returns the brokers that are missing from an ISR or are handing over their leadership.
-    fn unhealthy_brokers(&self, cluster: &Cluster, chunks: &Chunks) -> BTreeSet<i32> {
-        let behind = chunks
+    fn unhealthy_brokers(&self) -> BTreeSet<i32> {
+        let behind = self
+            .chunks
             .under_replicated()
             .values()
             .flat_map(|state| state.replicas.iter().copied().filter(|id| state.in_isr(*id).is_none()));
-        let draining = cluster
+        let draining = self
+            .cluster
             .eligible_brokers()
             .filter(|id| self.brokers.get(id).is_some_and(|broker| broker.draining));
         behind.chain(draining).collect()
-    }
-
-    /// Starts the moves that the latest load measurements call for, and returns the resulting status.
-    fn move_for_load(
-        &self,
-        load_balancer: &mut LoadBalancer,
-        balance: &Balance,
-        chunks: &Chunks,
-        writes: &mut Writes<'_>,
-        now: Timestamp,
-    ) -> BalanceStatus {
-        let due = load_balancer.samples.due();
-        if due.is_empty() || !load_balancer.samples.are_settled() {
-            let goes_on = load_balancer
-                .balance_status()
-                .filter(|status| !due.is_empty() && *status == messages::moving());
-            return goes_on.unwrap_or_else(|| {
-                messages::before_moves(load_balancer.samples.latest(balance).widest(), balance)
-            });
-        }
-        load_balancer.departures.retain(|(time, ..)| now.duration_since(*time) < NO_RETURN);
-        let departures: BTreeSet<_> =
-            load_balancer.departures.iter().map(|(_, key, id)| (*key, *id)).collect();
-        let givers: BTreeSet<i32> = due.iter().map(|(_, id)| *id).collect();
-        let candidates: Vec<Candidate> = givers
-            .into_iter()
-            .flat_map(|id| load_balancer.samples.partitions(id).map(move |(key, weight)| (id, key, weight)))
-            .filter_map(|(holder, key, weight)| {
-                let state = self.movable(key, holder, chunks, writes)?;
-                let left = departures.range((key, i32::MIN)..=(key, i32::MAX)).map(|(_, id)| *id).collect();
-                let zone = load_balancer.samples.origins.zone_of(key).map(str::to_owned);
-                Some(Candidate { key, holder, weight, state, left, zone })
-            })
-            .collect();
-        let mut planner: MovePlanner<'_> = load_balancer.samples.averages(balance);
-        let choices = planner.choose(&due, &candidates, &self.brokers);
-        if choices.is_empty() {
-            load_balancer.samples.reset_balanced_brokers(&planner);
-            let stuck = due.iter().find_map(|(resource, id)| planner.difference(*resource, *id));
-            return stuck.map_or_else(|| messages::before_moves(planner.widest(), balance), messages::stuck);
-        }
-        for choice in choices {
-            load_balancer.under_way.extend(self.plan_choice(choice, None, chunks, writes));
-        }
-        load_balancer.samples.note_moves(now);
-        messages::moving()
-    }
-
-    /// Moves each partition's leader to the zone that has persistently produced most of its records.
-    fn move_to_producers(
-        &self,
-        load_balancer: &mut LoadBalancer,
-        balance: &Balance,
-        chunks: &Chunks,
-        writes: &mut Writes<'_>,
-        now: Timestamp,
-    ) {
-        let mut planner = load_balancer.samples.averages(balance);
-        let mut moves = Vec::new();
-        for (holder, origin) in load_balancer.samples.origins.due(sampling_schedule(balance).1) {
-            if moves.len() >= usize::try_from(balance.moves_at_a_time).unwrap_or(1) {
-                break;
-            }
-            let key = origin.key();
-            let Some(state) = self.movable(key, holder, chunks, writes) else { continue };
-            let is_recent = |time: &Timestamp| now.duration_since(*time) < NO_RETURN;
-            let departures =
-                load_balancer.departures.iter().filter(|(time, of, _)| *of == key && is_recent(time));
-            let left = departures.map(|(.., broker)| *broker).collect();
-            let weight = ReplicaLoad { size: origin.size, traffic: origin.from_zone };
-            let candidate = Candidate { key, holder, weight, state, left, zone: Some(origin.zone.clone()) };
-            let may_copy = origin.size <= origin.saving().saturating_mul(PAYBACK_SECONDS);
-            let choice = planner.choose_in_zone(&candidate, may_copy, &self.brokers);
-            moves.extend(choice.and_then(|choice| self.plan_choice(choice, Some(&origin), chunks, writes)));
-        }
-        if !moves.is_empty() {
-            load_balancer.under_way.extend(moves);
-            load_balancer.samples.note_moves(now);
-        }
     }
 
     /// Adds a leader or replica move to the planned writes. `origin` describes the producers' zone. It is set
@@ -413,16 +397,15 @@ impl Controller {
         &self,
         choice: SelectedMove,
         origin: Option<&Origin>,
-        chunks: &Chunks,
         writes: &mut Writes<'_>,
     ) -> Option<Move> {
-        let (chunk, state) = chunks.find(choice.key)?;
+        let (chunk, state) = self.chunks.find(choice.key)?;
         let there = StoredPartition { chunk, partition: choice.key.partition, state: None };
         // If the replica list already equals the move's target, only a leader election is needed.
         if state.target() != choice.target {
             reassign(&there, choice.key, &state, &choice.target, writes).ok()?;
         }
-        let topic = self.object_of(choice.key).map(|object| object.topic_name()).unwrap_or_default();
+        let topic = (self.unpaused_topic)(choice.key).map(|object| object.topic_name()).unwrap_or_default();
         let note = Some(messages::note(topic, &choice, origin));
         Some(Move { choice, note, elections_left: ELECTION_ATTEMPTS })
     }
@@ -430,24 +413,17 @@ impl Controller {
     /// Returns a partition's state if load balancing may move the partition off broker `holder`. Partitions
     /// of internal topics never move, because their clients would have to wait while the new coordinator
     /// loads its state.
-    fn movable(
-        &self,
-        key: PartitionKey,
-        holder: i32,
-        chunks: &Chunks,
-        writes: &Writes<'_>,
-    ) -> Option<PartitionState> {
-        let object = self.object_of(key)?;
+    fn movable(&self, key: PartitionKey, holder: i32, writes: &Writes<'_>) -> Option<PartitionState> {
+        let object = (self.unpaused_topic)(key)?;
         let annotations = object.metadata.annotations.as_ref();
         // Do not move any partition of a topic while a manual replica assignment is pending for it. The
         // manually assigned partitions are about to be excluded from load balancing (`milena.dev/pinned`).
         let is_being_placed = annotations
             .is_some_and(|all| all.contains_key(names::REASSIGN) || all.contains_key(names::ASSIGN));
         let stays = is_being_placed
-            || self.is_topic_paused(key)
             || names::is_internal(object.topic_name())
             || Pinned::of(annotations).contains(key.partition);
-        let (chunk, state) = chunks.find(key).filter(|_| !stays)?;
+        let (chunk, state) = self.chunks.find(key).filter(|_| !stays)?;
         // Do not move a partition whose replica count differs from the topic's, because its replicas must
         // have been assigned manually.
         let is_usual = object

@@ -223,7 +223,7 @@ impl Controller {
             plan.elections = tally.elections();
             plan.restored = self.completed_restore(&chunks);
             plan.notes.extend(tally.notes(self));
-            self.switch_partitions(&chunks, &mut writes);
+            self.mirrored.switch_partitions(&chunks, &mut writes);
         }
         self.report_missing_topics(&mut writes, &mut plan.notes, now);
         self.update_startup_wait(&chunks, now);
@@ -309,13 +309,13 @@ impl Controller {
             under_replicated: totals.under_replicated,
             moving: totals.moving,
             to_move: self.to_move(),
-            moved: self.moved,
+            moved: self.reassignments.moved,
             emptying: self.draining_replica_counts(),
             staying: self.cluster.as_ref().map_or(0, |cluster| cluster.eligible_brokers().count()),
-            away: self.obstacles.away.clone(),
-            stuck: self.obstacles.stuck.iter().take(MAX_STUCK).cloned().collect(),
-            left_alone: self.obstacles.left_alone.iter().take(MAX_STUCK).cloned().collect(),
-            settled: self.settled.clone(),
+            away: self.reassignments.obstacles.away.clone(),
+            stuck: self.reassignments.obstacles.stuck.iter().take(MAX_STUCK).cloned().collect(),
+            left_alone: self.reassignments.obstacles.left_alone.iter().take(MAX_STUCK).cloned().collect(),
+            settled: self.reassignments.settled.clone(),
             deleted: self.chunks.deleted().len(),
             missing: missing.map(|(id, since)| self.missing_topic(*id, since)).collect(),
             brokers_in_use: self.chunks.brokers_in_use(),

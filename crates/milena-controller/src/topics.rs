@@ -67,7 +67,7 @@ impl Controller {
                         }
                         None => self
                             .restore_readiness(id, &found, chunks)
-                            .or_else(|| self.missing_mirror_readiness(&found))
+                            .or_else(|| self.mirrored.missing_mirror_readiness(&found))
                             .unwrap_or_else(|| status::of_partitions(id, &found, &self.brokers)),
                     }
                 }
@@ -247,7 +247,7 @@ impl Controller {
         // source topic, which need not have been used in this cluster. So it needs the recovery only if a
         // broker has logs or states with that id on disk.
         let adopts = object.own_id() != Some(id) && (object.mirror().is_none() || self.disks.know(id));
-        let mirror = self.mirror_of_new_partitions(object, found);
+        let mirror = self.mirrored.mirror_of_new_partitions(object, found);
         if runs.iter().any(|(chunk, _)| runs.first().is_some_and(|(first, _)| first != chunk)) {
             let all = runs.iter().cloned();
             writes.runs.extend(all.map(|(chunk, partitions)| PartitionRun {

@@ -10,7 +10,6 @@ use milena_crds::partition::PartitionKey;
 
 use super::advice_without_mirror;
 use crate::chunks::{Chunks, StoredPartition};
-use crate::controller::Controller;
 use crate::status::TopicReadiness;
 use crate::writes::Writes;
 
@@ -28,7 +27,7 @@ pub struct Switch {
     pub mirror: Option<Arc<str>>,
 }
 
-/// What [`Controller::plan`] needs to know about KafkaMirrors: which cluster serves each mirror's topics, and
+/// What the controller needs to know about KafkaMirrors: which cluster serves each mirror's topics, and
 /// which partitions must start or stop following their source.
 #[derive(Debug, Default)]
 pub(crate) struct Mirrored {
@@ -42,15 +41,17 @@ impl Mirrored {
     pub(crate) fn has_switches(&self) -> bool {
         !self.switches.is_empty()
     }
-}
 
-impl Controller {
-    /// Tells the controller the mirrors' persisted state (`records`) and the names of all KafkaMirrors
-    /// (`objects`).
+    /// Applies the mirrors' persisted state and the names of all KafkaMirrors. Returns whether a mirror was added or
+    /// removed.
     ///
     /// A KafkaMirror without persisted state counts as following its source. The operator may already have
     /// written that state, and brokers may act on it before the operator gets the API server's response.
-    pub fn apply_mirrors<'a>(&mut self, records: &MirrorRecords, objects: impl Iterator<Item = &'a str>) {
+    pub(crate) fn apply<'a>(
+        &mut self,
+        records: &MirrorRecords,
+        objects: impl Iterator<Item = &'a str>,
+    ) -> bool {
         let mut all: BTreeMap<String, bool> = objects.map(|name| (name.to_owned(), true)).collect();
         for (name, record) in records.iter().filter(|(_, record)| !record.is_deleted) {
             let source_serves = match record.plan.phase {
@@ -61,24 +62,19 @@ impl Controller {
             };
             all.insert(name.clone(), source_serves);
         }
-        if self.mirrored.source_serves.as_ref().is_none_or(|known| !known.keys().eq(all.keys())) {
-            // The set of mirrors changed. Reconcile all mirrored topics, because their status reports whether
-            // their KafkaMirror is missing.
-            let mirrored = self.topics.iter().filter(|(_, entry)| entry.object.mirror().is_some());
-            self.dirty.extend(mirrored.map(|(name, _)| name.clone()));
-        }
-        self.mirrored.source_serves = Some(all);
+        let is_changed = self.source_serves.as_ref().is_none_or(|known| !known.keys().eq(all.keys()));
+        self.source_serves = Some(all);
+        is_changed
     }
 
-    /// Sets the partitions for which the next [`Controller::plan`] starts or stops mirroring.
-    pub fn permit_switches(&mut self, switches: Vec<Switch>) {
-        self.mirrored.switches = switches;
+    pub(crate) fn permit_switches(&mut self, switches: Vec<Switch>) {
+        self.switches = switches;
     }
 
-    /// Starts or stops mirroring the partitions that were passed to [`Controller::permit_switches`]. Skips a
+    /// Starts or stops mirroring the partitions that were passed to [`Mirrored::permit_switches`]. Skips a
     /// partition whose state an election has just changed; the mirror will request the switch again.
     pub(crate) fn switch_partitions(&mut self, chunks: &Chunks, writes: &mut Writes<'_>) {
-        for Switch { key, partition_epoch, mirror } in std::mem::take(&mut self.mirrored.switches) {
+        for Switch { key, partition_epoch, mirror } in std::mem::take(&mut self.switches) {
             let Some((chunk, state)) = chunks.find(key) else { continue };
             if state.partition_epoch == partition_epoch
                 && !writes.has_changed(chunk, key)
@@ -103,15 +99,14 @@ impl Controller {
         let name = object.mirror()?;
         // If the mirrors' persisted state has not been read yet, assume that the topic has not been cut over.
         // If that is wrong, the new partition only rejects writes until it is corrected.
-        let source_serves =
-            self.mirrored.source_serves.as_ref().is_none_or(|all| all.get(name) == Some(&true));
+        let source_serves = self.source_serves.as_ref().is_none_or(|all| all.get(name) == Some(&true));
         source_serves.then(|| name.into()).filter(|_| !name.contains([' ', '=']))
     }
 
     /// Returns the not-ready status of a topic whose KafkaMirror was deleted.
     pub(crate) fn missing_mirror_readiness(&self, found: &[StoredPartition]) -> Option<TopicReadiness> {
         let name = followed(found)?;
-        let is_missing = !self.mirrored.source_serves.as_ref()?.contains_key(name.as_ref());
+        let is_missing = !self.source_serves.as_ref()?.contains_key(name.as_ref());
         let message = || format!("the topic rejects writes because {}", advice_without_mirror(name));
         is_missing.then(|| TopicReadiness::not_ready("MirrorMissing", message()))
     }

@@ -220,9 +220,9 @@ pub fn explain(key: PartitionKey, state: &PartitionState, brokers: &Brokers) -> 
     reasons.join("; ")
 }
 
-/// Deprecated name of [`ElectionReason`].
+/// Former name of `ElectionReason`.
 #[deprecated(note = "renamed to `ElectionReason`")]
-pub type Why = ElectionReason;
+pub use self::ElectionReason as Why;
 
 /// Deprecated name of [`Election`].
 #[deprecated(note = "renamed to `Election`")]

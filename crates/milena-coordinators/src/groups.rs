@@ -40,6 +40,6 @@ pub use effects::{Effects, Event, Response};
 pub use error::Error;
 pub use partition::partition_for;
 
-/// Former name of [`SourceResponse`].
+/// Former name of `SourceResponse`.
 #[deprecated(note = "renamed to `SourceResponse`")]
-pub type Told = SourceResponse;
+pub use self::SourceResponse as Told;

@@ -94,11 +94,11 @@ frame::plain_frames!(KEY, Request, Response);
 
 /// Deprecated name of [`Request`].
 #[deprecated(note = "renamed to `Request`")]
-pub type Question = Request;
+pub use self::Request as Question;
 
 /// Deprecated name of [`Response`].
 #[deprecated(note = "renamed to `Response`")]
-pub type Answer = Response;
+pub use self::Response as Answer;
 
 /// Deprecated name of [`MAX_RESPONSE`].
 #[deprecated(note = "renamed to `MAX_RESPONSE`")]

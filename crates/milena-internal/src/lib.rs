@@ -76,9 +76,9 @@ impl Request {
     }
 }
 
-/// Deprecated name of [`Request`].
+/// Former name of `Request`.
 #[deprecated(note = "renamed to `Request`")]
-pub type Question = Request;
+pub use self::Request as Question;
 
 /// Deprecated name of [`IntroductionResponse`].
 #[deprecated(note = "renamed to `IntroductionResponse`")]

@@ -3,9 +3,7 @@
 pub mod coordinators {
     use milena_coordinators::groups::log::OffsetValue;
 
-    use crate::coordinators::{
-        LocalOffsets, ProducerAction, SourceOffsets, Stage, TopicPartition, offsets_to_write_back,
-    };
+    use crate::coordinators::{LocalOffsets, SourceOffsets, Stage, TopicPartition, offsets_to_write_back};
 
     /// Deprecated name of [`LocalOffsets`].
     #[deprecated(note = "renamed to `LocalOffsets`")]
@@ -19,9 +17,9 @@ pub mod coordinators {
     #[deprecated(note = "renamed to `TopicPartition`")]
     pub type Place = TopicPartition;
 
-    /// Deprecated name of [`ProducerAction`].
+    /// Former name of `ProducerAction`.
     #[deprecated(note = "renamed to `ProducerAction`")]
-    pub type Succession = ProducerAction;
+    pub use crate::coordinators::ProducerAction as Succession;
 
     /// Deprecated name of [`offsets_to_write_back`].
     #[deprecated(note = "renamed to `offsets_to_write_back`")]
@@ -45,8 +43,7 @@ pub mod records {
     #[doc(hidden)]
     pub use crate::records::LocalLog as OwnLog;
     use crate::records::{
-        Cursor, EndOffsets, Fault, FetchedPartition, Fingerprint, LagClock, LocalLog, NewBatches,
-        SourceWriteCheck, Step,
+        Cursor, EndOffsets, Fault, FetchedPartition, Fingerprint, LagClock, LocalLog, NewBatches, Step,
     };
 
     /// Deprecated name of [`FetchedPartition`].
@@ -61,9 +58,9 @@ pub mod records {
     #[deprecated(note = "renamed to `EndOffsets`")]
     pub type Ends = EndOffsets;
 
-    /// Deprecated name of [`SourceWriteCheck`].
+    /// Former name of `SourceWriteCheck`.
     #[deprecated(note = "renamed to `SourceWriteCheck`")]
-    pub type Sighting = SourceWriteCheck;
+    pub use crate::records::SourceWriteCheck as Sighting;
 
     impl Cursor {
         /// Deprecated name of [`Self::request_check`].
@@ -181,9 +178,9 @@ pub mod deletions {
 
     use crate::topics::deletions::{SourceTopicState, source_topic_state};
 
-    /// Deprecated name of [`SourceTopicState`].
+    /// Former name of `SourceTopicState`.
     #[deprecated(note = "renamed to `SourceTopicState`")]
-    pub type Fate = SourceTopicState;
+    pub use crate::topics::deletions::SourceTopicState as Fate;
 
     /// Deprecated name of [`source_topic_state`].
     #[deprecated(note = "renamed to `source_topic_state`")]
@@ -200,17 +197,17 @@ pub mod describe_acls_v0 {
 }
 
 pub mod write_back {
-    use crate::write_back::{LogMatch, LogSlice, WriteBackError};
+    use crate::write_back::LogSlice;
 
-    /// Deprecated name of [`LogMatch`].
+    /// Former name of `LogMatch`.
     #[deprecated(note = "renamed to `LogMatch`")]
-    pub type Likeness = LogMatch;
+    pub use crate::write_back::LogMatch as Likeness;
 
     /// Deprecated name of [`LogSlice`].
     #[deprecated(note = "renamed to `LogSlice`")]
     pub type Piece<'a> = LogSlice<'a>;
 
-    /// Deprecated name of [`WriteBackError`].
+    /// Former name of `WriteBackError`.
     #[deprecated(note = "renamed to `WriteBackError`")]
-    pub type Unkept = WriteBackError;
+    pub use crate::write_back::WriteBackError as Unkept;
 }

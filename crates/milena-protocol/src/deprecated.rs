@@ -1,6 +1,6 @@
 //! Deprecated aliases for renamed items.
 
-use crate::{FetchResponseData, ProducePartitionResult, ProduceResponseWriter, ShapeErrorKind};
+use crate::{FetchResponseData, ProducePartitionResult, ProduceResponseWriter};
 
 /// The former name of [`FetchResponseData`].
 #[deprecated(note = "renamed to `FetchResponseData`")]
@@ -14,6 +14,6 @@ pub type ProduceAnswer<'a> = ProduceResponseWriter<'a>;
 #[deprecated(note = "renamed to `ProducePartitionResult`")]
 pub type PartitionAnswer<'a> = ProducePartitionResult<'a>;
 
-/// The former name of [`ShapeErrorKind`].
+/// Former name of `ShapeErrorKind`.
 #[deprecated(note = "renamed to `ShapeErrorKind`")]
-pub type Problem = ShapeErrorKind;
+pub use crate::ShapeErrorKind as Problem;

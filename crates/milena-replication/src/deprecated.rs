@@ -1,14 +1,14 @@
 //! Deprecated names of renamed items.
 
-use crate::{Follower, FollowerFetch, FollowerStep, Leader, LeaderResponse, LogView, PeerHealth};
+use crate::{Follower, FollowerFetch, FollowerStep, Leader, LeaderResponse, LogView};
 
-/// Deprecated name of [`PeerHealth`].
+/// Former name of `PeerHealth`.
 #[deprecated(note = "renamed to `PeerHealth`")]
-pub type Belief = PeerHealth;
+pub use crate::PeerHealth as Belief;
 
-/// Deprecated name of [`LeaderResponse`].
+/// Former name of `LeaderResponse`.
 #[deprecated(note = "renamed to `LeaderResponse`")]
-pub type LeaderAnswer = LeaderResponse;
+pub use crate::LeaderResponse as LeaderAnswer;
 
 impl Leader {
     /// Deprecated name of [`Self::can_report_latest_offset`].

@@ -197,9 +197,9 @@ impl Queues {
 #[deprecated(note = "renamed to `FetchParams`")]
 pub type Asking<'a> = FetchParams<'a>;
 
-/// The former name of [`FetchAttempt`].
+/// Former name of `FetchAttempt`.
 #[deprecated(note = "renamed to `FetchAttempt`")]
-pub type Look = FetchAttempt;
+pub use self::FetchAttempt as Look;
 
 /// The former name of [`PendingAcknowledgements`].
 #[deprecated(note = "renamed to `PendingAcknowledgements`")]

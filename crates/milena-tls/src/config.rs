@@ -131,9 +131,9 @@ pub fn read_authorities(text: &[u8]) -> Result<RootCertStore, ConfigError> {
     Ok(roots)
 }
 
-/// The former name of [`ConfigError`].
+/// Former name of `ConfigError`.
 #[deprecated(note = "renamed to `ConfigError`")]
-pub type Unusable = ConfigError;
+pub use self::ConfigError as Unusable;
 
 /// The former name of [`server_config_with_optional_client_auth`].
 #[deprecated(note = "renamed to `server_config_with_optional_client_auth`")]

@@ -1,13 +1,16 @@
-//! The running state of one broker, and the services that its request handlers and background tasks share.
+//! The core of a running broker, in three layers. Each uses only the layers before it.
 //!
-//! - [`node::Node`] holds the broker's id, config, memory budgets, metrics and current view of the cluster.
-//! - [`peers::Peers`] replicates partitions and sends requests to other brokers.
-//! - [`peers::transport`] carries records between zones through the bucket.
-//! - [`coordinators::Coordinators`] runs the group, transaction and share state machines over their logs.
+//! 1. **Shared state.** [`node::Node`] holds the broker's config and view of the cluster, with [`auth`], [`memory`]
+//!    and [`metrics`]. It also holds the state of optional features that request handlers read: the bucket, the
+//!    schema cache and [`transport_state`].
+//! 2. **Replication.** [`peers::Peers`] replicates partitions, directly or through the bucket
+//!    ([`peers::transport`]), and sends requests to other brokers.
+//! 3. **Coordinators.** [`coordinators::Coordinators`] runs the group, transaction and share state machines over
+//!    their logs, including transactions that span a mirror. It uses `Peers` only to send requests and to wait for
+//!    elections.
 //!
-//! Nothing here depends on a Kafka API handler or on an optional feature. Mirrors (`milena-mirror-io`), object
-//! storage (`milena-archive-io`) and share groups (`milena-share-io`) build on this crate, and `milena-broker` wires
-//! them together.
+//! `tests/support/tests/module_cycles.rs` lists the modules that the upper layers may use. The `-io` crates build on
+//! this crate, and `milena-broker` wires them together.
 
 pub mod advertised;
 pub mod assignments;

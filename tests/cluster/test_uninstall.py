@@ -1,5 +1,6 @@
 """Uninstalling the operator keeps the CRDs, clusters, and data. Runs last."""
 import json
+import subprocess
 
 import pytest
 from harness import operators
@@ -23,6 +24,21 @@ def test_uninstall_keeps_crds_clusters_and_data(demo, operator):
     demo.wait_ready("kafkacluster", "demo")
     assert "stays" in ask("topics")
     demo.delete("kafkatopic", "stays", "groups-are-there")
+
+
+@pytest.mark.long
+def test_install_yaml_needs_no_helm(operator, space, tmp_path):
+    scripts, manifest = operators.CHART.parents[1] / ".ci", tmp_path / "install.yaml"
+    subprocess.run([scripts / "package", tmp_path, "milena.dev", *operators.VALUES], check=True)
+    helm("uninstall", "milena", "-n", operators.SYSTEM, "--wait")
+    until("no operator runs", lambda: not operators.pods(operator))
+    kubectl("delete", "-f", operators.CHART / "files/crds")
+    try:
+        kubectl("apply", "--server-side", "-f", manifest)
+        operator.run("rollout", "status", "deployment/milena")
+        subprocess.run([scripts / "smoke", space.name], check=True)
+    finally:
+        operators.upgrade("--install", "--take-ownership", *operators.VALUES)
 
 
 def owner_of_definitions():

@@ -12,6 +12,7 @@ mod dispatch;
 mod linux;
 #[cfg(any(not(target_os = "linux"), feature = "portable", feature = "testing"))]
 mod portable;
+mod shared_memory;
 mod sync_dir;
 
 pub use deprecated::*;
@@ -21,6 +22,7 @@ pub use dispatch::*;
 pub use linux::*;
 #[cfg(any(not(target_os = "linux"), feature = "portable"))]
 pub use portable::*;
+pub use shared_memory::SharedMemory;
 
 #[cfg(test)]
 mod tests;

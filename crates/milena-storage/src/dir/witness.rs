@@ -21,6 +21,7 @@ use std::{
     },
 };
 
+use milena_system::SharedMemory;
 use parking_lot::RwLock;
 use uuid::Uuid;
 
@@ -37,6 +38,8 @@ const SEQUENCE_BYTES: usize = 8;
 const SLOT_BYTES: usize = 264;
 /// Maximum size of a witness file that startup reads, in bytes. That is enough for about a million logs.
 const MAX_BYTES: u64 = 256 << 20;
+/// Size in bytes of the witness file's mapping, which covers about 250,000 logs. Further logs use writes.
+const MAPPED_BYTES: usize = 64 << 20;
 
 /// The result of comparing the logs with the end offsets that the previous process recorded in shared memory
 /// (the witness), from the best case to the worst.
@@ -81,6 +84,7 @@ struct State {
 #[derive(Debug)]
 struct Files {
     witness: File,
+    mapping: Option<SharedMemory>,
     sequence: File,
 }
 
@@ -97,6 +101,15 @@ impl State {
 
     fn write(&self, bytes: &[u8], position: u64) -> io::Result<()> {
         self.files.as_ref().map_or(Ok(()), |files| files.witness.write_all_at(bytes, position))
+    }
+
+    /// Updates the end offset in a slot that has been written. Uses the mapping if possible, because Linux
+    /// serializes the writes of all logs to the file.
+    fn update_end(&self, end: i64, position: u64) -> io::Result<()> {
+        match self.files.as_ref().and_then(|files| files.mapping.as_ref()) {
+            Some(mapping) if mapping.store(position, end.to_le_bytes()) => Ok(()),
+            _ => self.write(&end.to_le_bytes(), position),
+        }
     }
 
     fn take_slot(&mut self) -> u64 {
@@ -147,14 +160,15 @@ impl Witness {
         // file.
         state.sequence = self.stored_sequence().filter(|_| continues).unwrap_or_else(rand::random);
         let open = |path: &Path, mode| {
-            OpenOptions::new().write(true).create(true).truncate(false).mode(mode).open(path)
+            OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(mode).open(path)
         };
         // Write `witness-sequence` in the data directory before creating the shared-memory file. If the
         // creation fails, the next startup then knows that a witness file should exist
         // (`WitnessCheck::Missing`, not `WitnessCheck::NeverUsed`).
         let sequence = open(&self.dir.join(SEQUENCE_FILE), 0o666)?;
         sequence.write_all_at(&state.sequence.to_le_bytes(), 0)?;
-        state.files = Some(Files { witness: open(&self.path, 0o600)?, sequence });
+        let witness = open(&self.path, 0o600)?;
+        state.files = Some(Files { mapping: SharedMemory::map(&witness, MAPPED_BYTES), witness, sequence });
         state.advance()?;
         state.files.as_ref().map_or(Ok(()), |files| files.witness.set_len(to_u64(SEQUENCE_BYTES)))
     }
@@ -223,7 +237,7 @@ impl WitnessSlot {
         }
         let position = self.position.load(Ordering::Relaxed);
         let result = if position > 0 {
-            let result = state.write(&end.to_le_bytes(), position);
+            let result = state.update_end(end, position);
             drop(state);
             result
         } else {
@@ -332,5 +346,22 @@ mod tests {
         dir.start_witness(false);
         dir.remove_witness().unwrap();
         assert_eq!(dir.witness.check(), WitnessCheck::Missing);
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn only_the_first_append_of_a_log_writes_to_the_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let dir = open(folder.path());
+        dir.start_witness(false);
+        let slots: Vec<_> = (0..100).map(|_| WitnessSlot::new(dir.witness.clone())).collect();
+        slots.iter().for_each(|slot| slot.record(&partition(), 1));
+        // A write to a read-only descriptor would fail and remove the witness.
+        dir.witness.state.write().files.as_mut().unwrap().witness = File::open(&dir.witness.path).unwrap();
+        slots.iter().for_each(|slot| slot.record(&partition(), 2));
+        let bytes = read(&dir.witness.path).unwrap();
+        dir.remove_witness().unwrap();
+        let ends = bytes[SEQUENCE_BYTES..].chunks(SLOT_BYTES).filter_map(decode_slot).map(|(_, end)| end);
+        assert_eq!(ends.collect::<Vec<_>>(), [2; 100]);
     }
 }

@@ -7,14 +7,13 @@ use rustix::{
     io::Errno,
 };
 
-use crate::sync_dir::sync_recursively;
+use crate::{shared_memory::TMPFS, sync_dir::sync_recursively};
 
 /// File system magic numbers, as reported by `statfs`.
 const EXT4: u32 = 0xef53;
 const XFS: u32 = 0x5846_5342;
 const BTRFS: u32 = 0x9123_683e;
 const F2FS: u32 = 0xf2f5_2010;
-const TMPFS: u32 = 0x0102_1994;
 const OVERLAY: u32 = 0x794c_7630;
 const ZFS: u32 = 0x2fc1_2fc1;
 

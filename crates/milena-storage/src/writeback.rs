@@ -93,9 +93,12 @@ impl WriteBack {
         self.in_flight.store(in_flight, Ordering::Relaxed);
     }
 
-    /// Queues a segment that has grown. If it is already queued, as for most appends, this only reads a flag.
+    /// Queues a segment that has grown enough for a request. For most appends, this only reads atomics.
     pub(crate) fn grown(&self, disk: &Arc<Disk>, log: &Arc<Shared>, segment: &Arc<Segment>) {
-        if self.in_flight.load(Ordering::Relaxed) == 0 || segment.write_back.mark_queued() {
+        if self.in_flight.load(Ordering::Relaxed) == 0
+            || !needs_check(segment)
+            || segment.write_back.mark_queued()
+        {
             return;
         }
         let mut queue = self.queue.lock();
@@ -144,6 +147,17 @@ impl WriteBack {
     }
 }
 
+/// Returns the position up to which a segment of `size` bytes should be written back.
+fn due_position(size: u64) -> u64 {
+    size.saturating_sub(LAG) / PAGE * PAGE
+}
+
+/// Returns whether a request is due, or a truncation has removed pages that were written back.
+fn needs_check(segment: &Segment) -> bool {
+    let (size, started) = (segment.size(), segment.write_back.up_to());
+    started > size || due_position(size).saturating_sub(started) >= MIN_REQUEST_BYTES
+}
+
 fn work(disk: &Disk) {
     let (mut growing, mut started) = (Vec::new(), InFlight::default());
     while disk.write_back().next(&mut growing) {
@@ -165,7 +179,7 @@ impl GrowingSegment {
             return false;
         }
         let mut from = state.up_to().min(size);
-        let goal = size.saturating_sub(LAG) / PAGE * PAGE;
+        let goal = due_position(size);
         while goal.saturating_sub(from) >= MIN_REQUEST_BYTES {
             let len = goal.saturating_sub(from).min(MAX_REQUEST_BYTES);
             match started.start(&self.log, &self.segment, from, len) {

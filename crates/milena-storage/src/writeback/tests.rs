@@ -158,3 +158,12 @@ fn bytes_in_flight_are_limited() {
     in_flight.wait_until_below(0);
     assert!(in_flight.started.is_empty());
 }
+
+#[test]
+fn small_appends_do_not_start_the_thread() {
+    let folder = tempfile::tempdir().unwrap();
+    let dir = open(folder.path());
+    let mut log = log(&dir, 0, 1 << 30);
+    fill(&mut log, LAG);
+    assert!(!log.shared.disk.get().unwrap().write_back().queue.lock().running);
+}

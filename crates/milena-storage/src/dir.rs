@@ -2,6 +2,7 @@
 //! partitions.
 
 mod broker_epoch;
+mod cache_probes;
 mod checkpoints;
 mod clean_shutdown;
 mod disk;

@@ -15,6 +15,7 @@ use std::{
 use parking_lot::Mutex;
 
 use super::{
+    cache_probes::CacheProbes,
     free_space::{FreeSpace, Space},
     sync_failed,
 };
@@ -37,6 +38,7 @@ pub(crate) struct Disk {
     flusher: Flusher,
     write_back: WriteBack,
     free_space: FreeSpace,
+    pub(crate) cache_probes: CacheProbes,
     supports_syncfs: bool,
     /// When the last successful sync of the whole file system began.
     synced_at: Mutex<Option<Instant>>,
@@ -61,6 +63,7 @@ impl Disk {
             flusher: Flusher::default(),
             write_back: WriteBack::default(),
             free_space: FreeSpace::default(),
+            cache_probes: CacheProbes::default(),
         }))
     }
 

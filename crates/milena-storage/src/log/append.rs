@@ -45,8 +45,13 @@ impl Log {
     /// from the page cache, the kernel must read it before appending to it.
     pub fn has_cold_end(&self, now_ms: i64) -> bool {
         let Some(last) = self.active.size().checked_sub(1) else { return false };
-        now_ms.saturating_sub(self.busy_at_ms) >= WARM_MS
-            && self.active.file().is_ok_and(|file| !fs::is_in_memory(&file, last))
+        let idle_ms = now_ms.saturating_sub(self.busy_at_ms);
+        let probe = || self.active.file().is_ok_and(|file| !fs::is_in_memory(&file, last));
+        match self.shared.disk.get() {
+            _ if idle_ms < WARM_MS => false,
+            Some(disk) => disk.cache_probes.is_evicted(idle_ms, now_ms, probe),
+            None => probe(),
+        }
     }
 
     /// Appends one validated batch (see `validate_produce`) as the leader in `leader_epoch`.

@@ -132,6 +132,11 @@ impl Partition {
         at_least: usize,
     ) -> Result<Option<(Records, i64)>, StorageError> {
         let reader = self.reader();
+        if at_least == 0
+            && let Some((bytes, next_offset)) = reader.read_tail(offset, max_bytes, up_to)
+        {
+            return Ok(Some((Records::Memory(bytes), next_offset)));
+        }
         let located = reader.locate(offset, max_bytes, up_to, true)?;
         let Some(slice) = located.filter(|slice| slice.len >= at_least) else { return Ok(None) };
         let next_offset = slice.next_offset;
@@ -213,7 +218,8 @@ impl Partition {
                 if before == began && !records.is_empty() {
                     self.mark_rebuilding(log);
                 }
-                aside(log.has_cold_end(now_ms), || copy_from_leader(log, response, records, now_ms))
+                let waits = !records.is_empty() && log.has_cold_end(now_ms);
+                aside(waits, || copy_from_leader(log, response, records, now_ms))
             }
         };
         let (end, begins_later) = (log.log_end_offset(), log.log_start_offset() != began);

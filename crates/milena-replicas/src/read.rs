@@ -189,6 +189,11 @@ impl Partition {
     }
 
     fn locate(&self, offset: i64, up_to: i64, limits: ReadLimits) -> Result<Records, PartitionError> {
+        if limits.in_memory >= LogReader::MAX_TAIL_BYTES
+            && let Some((bytes, _)) = self.reader().read_tail(offset, limits.max_bytes, up_to)
+        {
+            return Ok(Records::Memory(bytes));
+        }
         let locate = |reader: &LogReader| reader.locate(offset, limits.max_bytes, up_to, limits.whole_batch);
         let located = match locate(&self.reader()) {
             // The log has just moved to another directory. The new reader has the same records.

@@ -3,6 +3,7 @@
 mod lookup;
 mod read;
 mod remote;
+mod tail;
 mod timestamp;
 
 use lookup::BatchLocation;

@@ -86,3 +86,22 @@ fn corrupt_header_loses_batches_up_to_the_next_index_entry() {
         assert_eq!(log.log_end_offset(), BATCHES);
     }
 }
+
+#[test]
+fn tail_read_returns_no_corrupt_batch() {
+    let dir = scratch();
+    let mut log = Log::create(dir.path(), None, config(), NOW).unwrap();
+    let one = batch(NOW, &[b"one"]);
+    for _ in 0..2 {
+        append(&mut log, &one).unwrap();
+    }
+    let read = || log.reader().read_tail(1, 1000, i64::MAX).map(|(bytes, next)| (bytes.len(), next));
+    let len = log.size_in_bytes() / 2;
+    // Nothing protects the leader epoch in bytes 12 to 15.
+    for position in (0..12).chain(16..len) {
+        assert_eq!(read(), Some((one.len(), 2)));
+        flip(dir.path(), len + position);
+        assert_eq!(read(), None, "byte {position}");
+        flip(dir.path(), len + position);
+    }
+}

@@ -221,6 +221,10 @@ impl Model {
         assert_eq!(slice.bytes.is_empty(), expected.is_empty());
         let located = self.log.reader().locate(offset, max_bytes, up_to, min_one).unwrap();
         assert_eq!(located.is_some(), !slice.bytes.is_empty());
+        if let Some((bytes, next_offset)) = self.log.reader().read_tail(offset, max_bytes, up_to) {
+            let located = located.as_ref().unwrap();
+            assert_eq!((bytes, next_offset), (located.read().unwrap().unwrap(), located.next_offset));
+        }
         if let Some(located) = located {
             let bytes = located.read().unwrap().unwrap();
             assert!(expected.starts_with(&bytes) && bytes.starts_with(&slice.bytes));

@@ -247,19 +247,29 @@ impl Connection {
     /// # Errors
     /// Returns `WouldBlock` if no bytes are available.
     pub fn try_read(&self, buffer: &mut BytesMut) -> io::Result<usize> {
-        match &self.tls {
-            None => self.tcp.try_read_buf(buffer),
-            Some(tls) => {
-                if buffer.len() == buffer.capacity() {
-                    buffer.reserve(MIN_READ_CAPACITY);
-                }
-                let room = buffer.capacity() - buffer.len();
-                let put = &mut |bytes: &[u8]| buffer.extend_from_slice(bytes);
-                let read = tls.read(&mut |room| self.tcp.try_read(room), room, put);
-                tls.flush_replies(&self.tcp);
-                read
-            }
+        if buffer.len() == buffer.capacity() {
+            buffer.reserve(MIN_READ_CAPACITY);
         }
+        let room = buffer.capacity() - buffer.len();
+        let Some(tls) = &self.tls else { return self.read_socket(room, || self.tcp.try_read_buf(buffer)) };
+        let from = &mut |into: &mut [u8]| self.read_socket(into.len(), || self.tcp.try_read(into));
+        let read = tls.read(from, room, &mut |bytes| buffer.extend_from_slice(bytes));
+        tls.flush_replies(&self.tcp);
+        read
+    }
+
+    /// Runs `read`, which reads up to `capacity` bytes from the socket.
+    ///
+    /// A short read has drained the socket, so it clears the socket's readiness, as Tokio's `poll_read` does. That
+    /// saves the system call that would fail with `EAGAIN`.
+    fn read_socket(&self, capacity: usize, read: impl FnOnce() -> io::Result<usize>) -> io::Result<usize> {
+        let mut short_read = None;
+        let result = self.tcp.try_io(Interest::READABLE, || {
+            let count = read()?;
+            short_read = (1..capacity).contains(&count).then_some(count);
+            if short_read.is_some() { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(count) }
+        });
+        short_read.map_or(result, Ok)
     }
 
     /// Waits until the connection is readable.

@@ -211,7 +211,7 @@ impl Fetcher {
     /// Connects to the leader and runs one session.
     async fn exchange(&mut self, commands: &mut UnboundedReceiver<Command>) -> io::Result<Ended> {
         let connection = reach(&self.peers, self.leader).await?;
-        let mut frames = Frames::new(self.peers.node.config().max_frame_bytes);
+        let mut frames = Frames::with_read_ahead(self.peers.node.config().max_frame_bytes);
         let Some(follower) = self.followed.values().next().map(|one| one.partition.member()) else {
             return Ok(Ended::Idle);
         };

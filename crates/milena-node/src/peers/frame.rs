@@ -7,18 +7,27 @@ use milena_net::Connection;
 
 /// Bytes reserved up front for a frame. For a longer frame, the buffer grows as data arrives.
 const MAX_PREALLOCATED_BYTES: usize = 1024 * 1024;
+/// Bytes that a replication session reads at the start of a frame, so that a small frame takes one read.
+const READ_AHEAD_BYTES: usize = 16 * 1024;
 
 /// A cancel-safe frame reader.
 #[derive(Debug)]
 pub struct Frames {
     buffer: BytesMut,
     limit: usize,
+    /// Minimum size in bytes of the first read of a frame.
+    first_read: usize,
 }
 
 impl Frames {
     /// Creates a reader for frames of at most `limit` bytes.
     pub fn new(limit: usize) -> Frames {
-        Frames { buffer: BytesMut::new(), limit }
+        Frames { buffer: BytesMut::new(), limit, first_read: 0 }
+    }
+
+    /// Creates a reader that reads past the current frame, so it must be the connection's last reader.
+    pub(super) fn with_read_ahead(limit: usize) -> Frames {
+        Frames { first_read: READ_AHEAD_BYTES, ..Frames::new(limit) }
     }
 
     /// Allows frames that are larger by `bytes`.
@@ -26,7 +35,7 @@ impl Frames {
         self.limit = self.limit.saturating_add(bytes);
     }
 
-    /// Frees the buffer if it is empty, so that an idle session holds no memory.
+    /// Frees the buffer if it is empty, so that an idle session holds little memory.
     pub fn release_buffer(&mut self) {
         if self.buffer.is_empty() {
             self.buffer = BytesMut::new();
@@ -40,7 +49,7 @@ impl Frames {
     pub async fn next(&mut self, connection: &Connection) -> io::Result<Bytes> {
         loop {
             let missing = match self.buffer.first_chunk::<4>() {
-                None => 4,
+                None => self.first_read.max(4),
                 Some(length) => {
                     let length = usize::try_from(u32::from_be_bytes(*length)).unwrap_or(usize::MAX);
                     if length > self.limit {
@@ -62,7 +71,7 @@ impl Frames {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
                 Ok(_) => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    connection.wake_reader_for(missing);
+                    connection.wake_reader_for(if self.buffer.len() < 4 { 1 } else { missing });
                     connection.readable().await?;
                 }
                 Err(error) => return Err(error),

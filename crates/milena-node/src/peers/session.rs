@@ -136,7 +136,7 @@ impl Session {
     }
 
     async fn read_requests(&self, peers: &Peers, connection: &Connection) -> io::Result<()> {
-        let mut frames = Frames::new(MAX_REQUEST_FRAME_BYTES);
+        let mut frames = Frames::with_read_ahead(MAX_REQUEST_FRAME_BYTES);
         loop {
             let frame = frames.next(connection).await?;
             let length = frame.len();

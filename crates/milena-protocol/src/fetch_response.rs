@@ -28,6 +28,9 @@ const TOPIC_IDS: i16 = 13;
 /// First version with leader endpoints (KIP-951).
 const NODE_ENDPOINTS: i16 = 16;
 
+/// Maximum encoded size in bytes of a partition that has only its offsets.
+const EMPTY_PARTITION_BYTES: usize = 42;
+
 /// Zero or more complete record batches.
 #[derive(Debug, Clone)]
 pub enum Records {
@@ -148,6 +151,7 @@ impl Encoder {
             self.encoding.string(self.frame.tail(), topic.name.as_bytes())?;
         }
         self.array(topic.partitions.len());
+        self.frame.tail().reserve(topic.partitions.len() * EMPTY_PARTITION_BYTES);
         for partition in topic.partitions {
             self.partition(partition)?;
         }

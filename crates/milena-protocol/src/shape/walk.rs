@@ -104,10 +104,23 @@ impl<'a> Walk<'a> {
 
     fn array(&mut self, fields: &[Field], name: &'static str) -> Result<Option<()>, ShapeError> {
         let Some(count) = self.count(name)? else { return Ok(None) };
+        // A Fetch request can list thousands of fixed-size partitions. Skip each of them in one step, unless it
+        // is cut short or has tagged fields.
+        let size = self.fixed_size(fields);
         for _ in 0..count {
-            self.fields(fields)?;
+            match size.and_then(|size| self.rest.get(size..)) {
+                Some(rest) if !self.flexible => self.rest = rest,
+                Some([0, rest @ ..]) => self.rest = rest,
+                _ => self.fields(fields)?,
+            }
         }
         Ok(Some(()))
+    }
+
+    /// Returns the size in bytes of a structure without its tagged fields, or `None` if the size varies.
+    fn fixed_size(&self, fields: &[Field]) -> Option<usize> {
+        let present = fields.iter().filter(|field| field.tag.is_none() && field.is_in(self.version));
+        present.map(|field| if let WireType::Fixed(size) = field.kind { Some(size) } else { None }).sum()
     }
 
     /// Reads an array's element count, and checks it against the remaining bytes and the element limit.

@@ -35,6 +35,7 @@ mod broker_identity;
 mod broker_loggers;
 mod change_share_group_offsets;
 mod config_changes;
+mod connection_state;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
 mod create_partitions;

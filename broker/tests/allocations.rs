@@ -190,4 +190,8 @@ fn allocations_per_request_are_bounded() {
             });
         }
     }
+    let idle = (0..300).map(|index| FetchPartition::default().with_partition(index)).collect();
+    let idle = FetchTopic::default().with_topic_id(create(&mut client, "full", 300)).with_partitions(idle);
+    let idle = frame(16, 1, &FetchRequest::default().with_topics(vec![idle]));
+    takes("Fetch of 300 idle partitions without a session", 25.0, 100, || send(&mut client, &idle));
 }

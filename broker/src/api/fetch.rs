@@ -3,34 +3,29 @@
 
 mod ingress;
 mod request;
-
-use std::sync::Arc;
+mod response;
 
 use kafka_protocol::{ResponseError, messages::FetchRequest};
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_net::{Limits, QueuedResponse};
-use milena_node::{memory, metrics::OTHERS, peers::Peers};
-use milena_protocol::{FetchResponseData, FetchedPartition, FetchedTopic, Records};
-use milena_replicas::{MOST_IN_MEMORY, PartitionError, Reach, View};
+use milena_node::{memory, peers::Peers};
+use milena_protocol::FetchResponseData;
+use milena_replicas::{MOST_IN_MEMORY, Reach};
 use tokio::time::{Instant, timeout_at};
-use uuid::Uuid;
 
-use super::{Call, endpoint, request_wait, throttle::FetchQuota};
-use crate::fetch::{FetchParams, Nearby, PartitionResponse, SessionCache, TopicKey};
+use super::{Call, request_wait, throttle::FetchQuota};
+use crate::fetch::{FetchParams, Nearby, SessionCache};
 use request::{Attempt, Fetch};
+use response::ResponseBuilder;
 
 /// First version whose batches are sent without conversion, directly from the log files.
 pub const UNCONVERTED_VERSION: i16 = 4;
-/// First version whose clients retry KAFKA_STORAGE_ERROR (KIP-112).
-const STORAGE_ERRORS: i16 = 6;
 /// First version with fetch sessions (KIP-227).
 const SESSIONS: i16 = 7;
 /// First version with a size limit for the whole response (KIP-74).
 const LIMITED: i16 = 3;
 /// First version in which consumers send their rack and may fetch from followers (KIP-392).
 const RACKS: i16 = 11;
-/// First version whose response includes the current leader (KIP-951).
-const REPORTS_LEADER: i16 = 16;
 
 /// Maximum record bytes that a response reads into memory while the memory budget for responses is full.
 const LOW_MEMORY_RESPONSE_BYTES: usize = 16 * 1024;
@@ -87,20 +82,27 @@ async fn respond_by_deadline(
                 }
                 responses
             }
-            Attempt::Throttled => Vec::new(),
+            Attempt::Throttled => {
+                let session_id = fetch.end(call, fetch_sessions);
+                return Ok(FetchResponseData { session_id, ..FetchResponseData::default() });
+            }
             Attempt::Wait => {
                 drop(reserved);
                 let _ = timeout_at(if is_late { bucket_deadline } else { deadline }, mailbox.marked()).await;
                 continue;
             }
         };
-        let session_id = fetch.end(call, fetch_sessions, &view);
         if responses.iter().any(|response| response.outcome.is_err()) {
             Box::pin(ingress::check_errors(call, peers, &view, &mut responses)).await;
         }
-        let confirmed =
+        let read_replica =
             params.nearby.as_ref().is_some_and(Nearby::needs_read_replica_hint).then_some(call.node.id);
-        return Ok(build_response(call, &view, responses, session_id, &request.rack_id, confirmed));
+        let mut builder = ResponseBuilder::new(call, &view, &request.rack_id, read_replica);
+        match fetch.full_session() {
+            Some(session) => builder.add_all(session, responses),
+            None => builder.add_changed(responses),
+        }
+        return Ok(builder.finish(fetch.end(call, fetch_sessions)));
     }
 }
 
@@ -153,86 +155,5 @@ fn fetch_params(call: &Call, request: &FetchRequest, quota: Option<&FetchQuota<'
         nearby,
         waits_for_bucket: false,
         permissions,
-    }
-}
-
-/// Builds the Fetch response.
-///
-/// kafka-python keeps reading from a follower only if every response names that follower as the preferred
-/// read replica. For such a client, `confirmed` is this broker's ID, which is reported for the partitions
-/// that are not redirected to another replica.
-fn build_response(
-    call: &Call,
-    view: &View,
-    responses: Vec<PartitionResponse>,
-    session_id: i32,
-    rack: &str,
-    confirmed: Option<i32>,
-) -> FetchResponseData {
-    let mut leaders = Vec::new();
-    let mut topics: Vec<FetchedTopic> = Vec::new();
-    let mut last = None;
-    for PartitionResponse { topic, index, outcome, .. } in responses {
-        if let Some(found) = outcome.as_ref().ok().filter(|found| !found.records.is_empty()) {
-            let name = match &topic {
-                TopicKey::Id(id) => view.image.names.get(id),
-                TopicKey::Name(name) => Some(name),
-            };
-            call.count_fetched(name.map_or(OTHERS, AsRef::as_ref), rack, found.records.len());
-        }
-        let data = match outcome {
-            Ok(found) => FetchedPartition {
-                index,
-                error_code: 0,
-                high_watermark: found.high_watermark,
-                last_stable_offset: found.last_stable_offset,
-                log_start_offset: found.log_start_offset,
-                diverging: found.diverging,
-                leader: None,
-                preferred_read_replica: found.nearer.or(confirmed).unwrap_or(-1),
-                aborted: found.aborted,
-                records: found.records,
-            },
-            Err(mut error) => {
-                if error.code == ResponseError::KafkaStorageError && call.head.api_version < STORAGE_ERRORS {
-                    error.code = ResponseError::NotLeaderOrFollower;
-                }
-                let leader = error.leader.filter(|_| call.head.api_version >= REPORTS_LEADER);
-                leaders.extend(leader.map(|(id, _)| id));
-                failed(index, &error, leader)
-            }
-        };
-        match topics.last_mut() {
-            Some(partitions) if last.as_ref() == Some(&topic) => partitions.partitions.push(data),
-            _ => {
-                topics.push(topic_of(&topic, data));
-                last = Some(topic);
-            }
-        }
-    }
-    let endpoints = endpoint::of_leaders(call, view, leaders);
-    FetchResponseData { error_code: 0, session_id, topics, endpoints }
-}
-
-fn topic_of(topic: &TopicKey, first: FetchedPartition) -> FetchedTopic {
-    let partitions = vec![first];
-    match topic {
-        TopicKey::Id(id) => FetchedTopic { name: Arc::default(), id: *id, partitions },
-        TopicKey::Name(name) => FetchedTopic { name: name.clone(), id: Uuid::nil(), partitions },
-    }
-}
-
-fn failed(index: i32, error: &PartitionError, leader: Option<(i32, i32)>) -> FetchedPartition {
-    FetchedPartition {
-        index,
-        error_code: error.code.code(),
-        high_watermark: -1,
-        last_stable_offset: -1,
-        log_start_offset: -1,
-        diverging: None,
-        leader,
-        preferred_read_replica: -1,
-        aborted: Vec::new(),
-        records: Records::NONE,
     }
 }

@@ -17,8 +17,7 @@ use milena_protocol::{
     },
 };
 use milena_share_io::{
-    ConnectionSessions, FINAL_EPOCH, FetchAttempt, FetchParams, INITIAL_EPOCH, Outcome, PartitionId, Queues,
-    Session, Settings,
+    FINAL_EPOCH, FetchAttempt, FetchParams, INITIAL_EPOCH, Outcome, PartitionId, Queues, Session, Settings,
 };
 use tokio::{
     task::yield_now,
@@ -102,8 +101,7 @@ async fn open_session(
     (group_id, member_id): (&str, &str),
     request: &ShareFetchRequest,
 ) -> Result<Arc<Session>, ResponseError> {
-    let held = call.requester.held.get_or_init(|| Box::new(ConnectionSessions::default()));
-    let connection = held.downcast_ref().ok_or(ResponseError::UnknownServerError)?;
+    let connection = &call.connection_state().ok_or(ResponseError::UnknownServerError)?.share_sessions;
     let opened = queues.open_session(group_id, member_id, connection);
     if opened.is_err() {
         // Delay the error response, because share consumers would retry opening the session without a

@@ -8,12 +8,12 @@ use std::{
     },
 };
 
-use milena_replicas::View;
 use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::metrics::counter::Counter;
 use rand::Rng;
+use tokio::sync::Semaphore;
 
-use super::Session;
+use super::{PreviousFetch, Session};
 
 /// Number of shards, each with its own lock.
 const SHARDS: usize = 8;
@@ -42,6 +42,8 @@ pub struct SessionCache {
     limits: CacheLimits,
     partitions: AtomicUsize,
     evictions: Counter,
+    /// One permit for each partition that connections may keep between full fetches.
+    full_fetch_budget: Arc<Semaphore>,
 }
 
 #[derive(Debug)]
@@ -93,7 +95,8 @@ impl SessionCache {
         let shards = (0..shards)
             .map(|shard| Shard { capacity: capacity(shard), sessions: Mutex::default() })
             .collect();
-        SessionCache { shards, limits, partitions: AtomicUsize::new(0), evictions }
+        let full_fetch_budget = Arc::new(Semaphore::new(limits.partitions.min(Semaphore::MAX_PERMITS)));
+        SessionCache { shards, limits, partitions: AtomicUsize::new(0), evictions, full_fetch_budget }
     }
 
     /// Returns the number of sessions and their total number of partitions.
@@ -136,8 +139,9 @@ impl SessionCache {
         fits
     }
 
-    /// Caches a session after its first request. Returns its ID, or 0 if the cache is full.
-    pub fn admit(&self, session: Session, view: &View, by_topic_id: bool, now_ms: i64) -> i32 {
+    /// Moves a session into the cache after its first request, and returns its ID. If the cache is full, leaves
+    /// `session` unchanged and returns 0.
+    pub fn admit(&self, session: &mut Session, by_topic_id: bool, now_ms: i64) -> i32 {
         let size = session.len();
         if self.partitions.load(Ordering::Relaxed).saturating_add(size) > self.limits.partitions {
             self.evict_idle(now_ms);
@@ -149,8 +153,7 @@ impl SessionCache {
             return 0;
         };
         let id = self.free_id(shard, &sessions);
-        let mut session = session;
-        session.keep(view);
+        let session = std::mem::take(session).into_incremental();
         let kept = CachedSession {
             id,
             by_topic_id,
@@ -161,6 +164,12 @@ impl SessionCache {
         };
         sessions.insert(id, Arc::new(kept));
         id
+    }
+
+    /// Lets a connection keep the session of its full fetch, within the capacity that incremental sessions leave.
+    /// They have priority: if they need that capacity later, the connection releases it after its next fetch.
+    pub fn retain_for(&self, connection: &PreviousFetch, session: Session) {
+        connection.retain(session, &self.full_fetch_budget, self.partitions.load(Ordering::Relaxed));
     }
 
     /// Evicts all idle sessions. A client that crashes does not close its session.

@@ -5,7 +5,9 @@ use std::sync::{Arc, Weak};
 use kafka_protocol::ResponseError;
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_node::auth::authorization::Permissions;
-use milena_replicas::{FetchFrom, Fetched, Mailbox, Partition, PartitionError, Reach, ReadLimits, View};
+use milena_replicas::{
+    FetchFrom, Fetched, HighWatermarkReader, Mailbox, Partition, PartitionError, Reach, ReadLimits, View,
+};
 use uuid::Uuid;
 
 use super::{Nearby, backlog::Available, convert};
@@ -19,8 +21,18 @@ pub enum TopicKey {
     Id(Uuid),
 }
 
+impl TopicKey {
+    /// Returns the length of the name in bytes, or 0 for an ID.
+    pub(super) fn name_bytes(&self) -> usize {
+        match self {
+            TopicKey::Name(name) => name.len(),
+            TopicKey::Id(_) => 0,
+        }
+    }
+}
+
 /// The request's parameters for one partition.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionParams {
     /// The fetch offset.
     pub offset: i64,
@@ -69,14 +81,18 @@ pub(super) struct Watch<'a> {
 
 /// The offsets that were last sent to the client, or -1 if none were.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct SentOffsets {
-    high_watermark: i64,
-    last_stable_offset: i64,
-    log_start_offset: i64,
+pub struct SentOffsets {
+    /// The high watermark.
+    pub high_watermark: i64,
+    /// The last stable offset.
+    pub last_stable_offset: i64,
+    /// The log start offset.
+    pub log_start_offset: i64,
 }
 
 impl SentOffsets {
-    const NOTHING: SentOffsets =
+    /// No offsets.
+    pub const NOTHING: SentOffsets =
         SentOffsets { high_watermark: -1, last_stable_offset: -1, log_start_offset: -1 };
 }
 
@@ -86,15 +102,25 @@ pub(super) struct Entry {
     pub(super) topic: TopicKey,
     pub(super) index: i32,
     pub(super) wanted: PartitionParams,
-    sent_offsets: SentOffsets,
-    watched: Option<Weak<Partition>>,
+    pub(super) sent_offsets: SentOffsets,
+    watched: Option<(Weak<Partition>, HighWatermarkReader)>,
+    /// Whether the replica could stand in for its leader when it was last read.
+    pub(super) may_be_ingress: bool,
     /// Cached result of authorizing the read.
     may_read: Option<bool>,
 }
 
 impl Entry {
     pub(super) fn new(topic: TopicKey, index: i32, wanted: PartitionParams) -> Entry {
-        Entry { topic, index, wanted, sent_offsets: SentOffsets::NOTHING, watched: None, may_read: None }
+        Entry {
+            topic,
+            index,
+            wanted,
+            sent_offsets: SentOffsets::NOTHING,
+            watched: None,
+            may_be_ingress: false,
+            may_read: None,
+        }
     }
 
     fn from(&self, params: &FetchParams) -> FetchFrom {
@@ -108,7 +134,7 @@ impl Entry {
         self.may_read.is_none()
     }
 
-    /// Discards the cached authorization, because the client's permissions changed.
+    /// Discards the cached authorization.
     pub(super) fn clear_authorization(&mut self) {
         self.may_read = None;
     }
@@ -132,38 +158,25 @@ impl Entry {
         if self.may_read == Some(false) { Err(PartitionError::unauthorized(self.index)) } else { Ok(()) }
     }
 
-    /// Subscribes the fetch session to changes of this partition, unless it is already subscribed.
-    pub(super) fn watch(&mut self, view: &View, watch: Watch<'_>) {
-        if let Ok(replica) = self.replica(view) {
-            self.watch_replica(&replica, watch);
-        }
-    }
-
-    fn watch_replica(&mut self, replica: &Arc<Partition>, watch: Watch<'_>) {
-        if self.watched.as_ref().is_some_and(|watched| watched.as_ptr() == Arc::as_ptr(replica)) {
-            return;
-        }
-        self.unwatch(watch);
-        replica.watch(watch.mailbox, watch.slot);
-        self.watched = Some(Arc::downgrade(replica));
+    /// Returns whether the high watermark differs from the last response's. A producer can get its
+    /// acknowledgment before the mailbox is marked, and a fetch that follows must still return its records.
+    pub(super) fn has_new_high_watermark(&self) -> bool {
+        self.watched.as_ref().is_none_or(|(_, current)| current.get() != self.sent_offsets.high_watermark)
     }
 
     pub(super) fn unwatch(&mut self, watch: Watch<'_>) {
-        if let Some(replica) = self.watched.take().and_then(|watched| watched.upgrade()) {
+        if let Some(replica) = self.watched.take().and_then(|(watched, _)| watched.upgrade()) {
             replica.unwatch(watch.mailbox, watch.slot);
         }
     }
 
-    /// Returns this broker's replica of the partition. If `watch` is set, also subscribes the fetch session
-    /// to the replica's changes.
-    fn watched_replica(
-        &mut self,
-        view: &View,
-        watch: Option<Watch<'_>>,
-    ) -> Result<Arc<Partition>, PartitionError> {
+    /// Returns this broker's replica of the partition, and subscribes the fetch session to its changes.
+    fn watched_replica(&mut self, view: &View, watch: Watch<'_>) -> Result<Arc<Partition>, PartitionError> {
         let replica = self.replica(view)?;
-        if let Some(watch) = watch {
-            self.watch_replica(&replica, watch);
+        if self.watched.as_ref().is_none_or(|(watched, _)| watched.as_ptr() != Arc::as_ptr(&replica)) {
+            self.unwatch(watch);
+            replica.watch(watch.mailbox, watch.slot);
+            self.watched = Some((Arc::downgrade(&replica), replica.high_watermark_reader()));
         }
         Ok(replica)
     }
@@ -174,7 +187,7 @@ impl Entry {
         view: &View,
         params: &FetchParams,
         limits: ReadLimits,
-        watch: Option<Watch<'_>>,
+        watch: Watch<'_>,
     ) -> Outcome {
         self.check_permissions(view, &params.permissions)?;
         let replica = self.watched_replica(view, watch)?;
@@ -184,8 +197,9 @@ impl Entry {
         {
             return Ok(Fetched { nearer: Some(nearer), ..replica.check_fetch(from)? });
         }
+        self.may_be_ingress = replica.may_be_ingress();
         // A consumer that takes this replica for the leader would never leave it.
-        if replica.may_be_ingress() {
+        if self.may_be_ingress {
             replica.check_in_sync()?;
         }
         let found = convert::fetch(params.version, &replica, from, limits)?;
@@ -202,7 +216,7 @@ impl Entry {
         view: &View,
         params: &FetchParams,
         exact: bool,
-        watch: Option<Watch<'_>>,
+        watch: Watch<'_>,
     ) -> Result<Available, PartitionError> {
         self.check_permissions(view, &params.permissions)?;
         let replica = self.watched_replica(view, watch)?;
@@ -253,6 +267,8 @@ impl Entry {
             // Forget which offsets the client was sent, so that the first response after this error includes
             // them again.
             self.sent_offsets = SentOffsets::NOTHING;
+            // A denial applies to one request, because its cause may be an RBAC access review that failed.
+            self.clear_authorization();
             return true;
         };
         let now = SentOffsets {
@@ -271,6 +287,21 @@ impl Entry {
 
     /// Returns whether the next fetch may have data to return even if the partition does not change.
     pub(super) fn has_more(&self, outcome: &Outcome) -> bool {
-        outcome.as_ref().map_or(true, |found| found.diverging.is_some() || self.wanted.offset < found.end)
+        outcome.as_ref().map_or(true, |found| found.is_urgent() || self.wanted.offset < found.end)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn denial_is_checked_again_by_the_next_request() {
+        let wanted = PartitionParams { offset: 0, max_bytes: 1, leader_epoch: -1, last_fetched_epoch: -1 };
+        let mut entry = Entry { may_read: Some(false), ..Entry::new(TopicKey::Name("t".into()), 0, wanted) };
+        let (view, unrestricted) = (View::default(), Permissions::default());
+        let denial = entry.check_permissions(&view, &unrestricted).unwrap_err();
+        entry.record_response(&Err(denial));
+        assert_eq!(entry.check_permissions(&view, &unrestricted), Ok(()));
     }
 }

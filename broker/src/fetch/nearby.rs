@@ -48,14 +48,14 @@ impl Library {
 pub struct Nearby {
     zone: Arc<str>,
     /// Whether this broker is in the consumer's zone.
-    is_here: bool,
+    pub(super) is_here: bool,
     /// The consumer's connection, set only if the consumer sent no `client.rack` and its zone was derived
     /// from its IP address. Such a consumer may ignore redirects to a follower.
     implicit_peer: Option<Arc<Peer>>,
     /// Whether the consumer opted in to follower fetching in Kafka's way: it sent `client.rack`, and the
     /// broker has `replica.selector.class` set. Any other consumer is redirected to a follower only if that
     /// follower's broker declares that it can serve such consumers (the `NEARBY_READS` feature).
-    is_chosen: bool,
+    pub(super) is_chosen: bool,
     library: Library,
 }
 

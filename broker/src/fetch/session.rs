@@ -1,5 +1,7 @@
 //! The partitions of a fetch session, and the order in which they are read.
 
+mod full;
+
 use std::{
     collections::{HashMap, VecDeque},
     sync::Arc,
@@ -14,6 +16,7 @@ use super::{
     backlog::{Available, Backlog},
     entry::{Entry, FetchParams, Outcome, PartitionParams, TopicKey, Watch},
 };
+use full::Listing;
 
 /// First version whose response has at least one whole batch, even if it exceeds the limits (KIP-74).
 const FIRST_BATCH_WHOLE: i16 = 3;
@@ -26,14 +29,14 @@ pub struct Session {
     /// Number of partitions in the session.
     live: usize,
     free: Vec<u32>,
-    /// The position of each partition in the session's list of entries, for incremental updates. The map is
-    /// filled only once the session is cached.
+    /// Total length of the partitions' topic names, in bytes.
+    name_bytes: usize,
+    /// The index in `slots` of each partition.
     by_partition: HashMap<(TopicKey, i32), u32>,
     queue: VecDeque<u32>,
     mailbox: Arc<Mailbox>,
     marked: Vec<u32>,
-    /// Whether the fetch session is subscribed to changes of its partitions.
-    watching: bool,
+    listing: Listing,
     /// Version of the client's permissions on which the entries' cached authorizations are based.
     decided: PermissionsVersion,
 }
@@ -44,6 +47,8 @@ struct Slot {
     /// reused for another partition once the slot is no longer in the session's read queue.
     entry: Option<Entry>,
     queued: bool,
+    /// The partition's position in the last full fetch that listed it.
+    position: usize,
 }
 
 /// The result of one pass over a fetch session's queued partitions.
@@ -86,10 +91,13 @@ impl Session {
         &self.mailbox
     }
 
-    /// Adds a partition of a full fetch, and returns its position in the session. The `by_partition` index is
-    /// not updated.
-    pub fn push(&mut self, topic: TopicKey, index: i32, wanted: PartitionParams) -> u32 {
-        let slot = Slot { entry: Some(Entry::new(topic, index, wanted)), queued: true };
+    /// Returns the slot number of a partition. If the partition is new, adds and queues it.
+    fn find_or_add(&mut self, topic: &TopicKey, index: i32, wanted: PartitionParams) -> u32 {
+        let key = (topic.clone(), index);
+        if let Some(number) = self.by_partition.get(&key) {
+            return *number;
+        }
+        let slot = Slot { entry: Some(Entry::new(topic.clone(), index, wanted)), queued: true, position: 0 };
         let number = match self.free.pop() {
             Some(number) => number,
             None => u32::try_from(self.slots.len()).unwrap_or(u32::MAX),
@@ -99,29 +107,26 @@ impl Session {
             None => self.slots.push(slot),
         }
         self.live += 1;
+        self.name_bytes += topic.name_bytes();
+        self.by_partition.insert(key, number);
         self.queue.push_back(number);
         number
     }
 
     /// Adds a partition, or updates its fetch parameters.
-    pub fn put(&mut self, topic: TopicKey, index: i32, wanted: PartitionParams) {
-        let key = (topic, index);
-        let known = self.by_partition.get(&key).copied();
-        if let Some(number) = known {
-            if let Some(entry) = self.entry_mut(number) {
-                entry.wanted = wanted;
-            }
-            self.enqueue(number);
-            return;
+    pub fn put(&mut self, topic: &TopicKey, index: i32, wanted: PartitionParams) {
+        let number = self.find_or_add(topic, index, wanted);
+        if let Some(entry) = self.entry_mut(number) {
+            entry.wanted = wanted;
         }
-        let number = self.push(key.0.clone(), index, wanted);
-        self.by_partition.insert(key, number);
+        self.enqueue(number);
     }
 
     /// Removes a partition, if it is in the session.
     pub fn remove(&mut self, topic: &TopicKey, index: i32) {
-        let Some(number) = self.by_partition.remove(&(topic.clone(), index)) else { return };
-        self.clear(number);
+        if let Some(number) = self.by_partition.get(&(topic.clone(), index)).copied() {
+            self.clear(number);
+        }
     }
 
     fn clear(&mut self, number: u32) {
@@ -130,55 +135,21 @@ impl Session {
         let Some(mut entry) = slot.entry.take() else { return };
         entry.unwatch(watch);
         self.live -= 1;
+        self.name_bytes -= entry.topic.name_bytes();
+        self.by_partition.remove(&(entry.topic, entry.index));
         if !slot.queued {
             self.free.push(number);
         }
     }
 
-    /// Prepares the session for the cache: indexes its partitions and watches them for changes.
-    pub fn keep(&mut self, view: &View) {
-        let count = u32::try_from(self.slots.len()).unwrap_or(u32::MAX);
-        self.by_partition.reserve(self.slots.len());
-        for number in 0..count {
-            let Some(entry) = self.entry_mut(number) else { continue };
-            let key = (entry.topic.clone(), entry.index);
-            // If a partition is listed twice, the last entry wins.
-            if let Some(twice) = self.by_partition.insert(key, number) {
-                self.clear(twice);
-            }
-        }
-        if !self.watching {
-            self.watch_all(view);
-            // The partitions may have changed before the session started to watch them, so queue all of them
-            // to be read.
-            (0..count).for_each(|number| self.enqueue(number));
-        }
-    }
-
-    /// Subscribes the fetch session to changes of all its partitions. Earlier changes are not reported, so
-    /// the caller must read the partitions again.
-    pub fn watch_all(&mut self, view: &View) {
-        self.watching = true;
-        for (number, slot) in (0..).zip(&mut self.slots) {
-            if let Some(entry) = &mut slot.entry {
-                entry.watch(view, Watch { mailbox: &self.mailbox, slot: number });
-            }
-        }
-    }
-
-    /// Returns whether the fetch session is subscribed to changes of its partitions.
-    pub fn is_watching(&self) -> bool {
-        self.watching
-    }
-
     /// Returns the session's topics for which the client's Read permission still has to be checked.
     pub fn undecided_topics(&self, view: &View, permissions: &Permissions) -> Vec<Arc<str>> {
-        let all = self.decided != permissions.stamp();
-        let entries = self.slots.iter().filter_map(|slot| slot.entry.as_ref());
-        let mut topics: Vec<Arc<str>> = entries
-            .filter(|entry| all || entry.is_undecided())
-            .filter_map(|entry| entry.topic_name(view))
-            .collect();
+        let name = |entry: &Entry| entry.topic_name(view);
+        let mut topics: Vec<Arc<str>> = if self.decided == permissions.stamp() {
+            self.queued().filter(|entry| entry.is_undecided()).filter_map(name).collect()
+        } else {
+            self.entries().filter_map(name).collect()
+        };
         topics.dedup();
         topics
     }
@@ -199,26 +170,39 @@ impl Session {
     }
 
     /// Brings the queue up to date. Call this before reading or measuring the queued partitions.
-    pub fn refresh(&mut self, permissions: &Permissions) {
-        self.reauthorize_if_changed(permissions);
+    pub fn refresh(&mut self, view: &Arc<View>, params: &FetchParams) {
+        self.reauthorize_if_changed(&params.permissions);
         self.collect();
         self.sweep();
+        self.refresh_listed(view, params);
     }
 
-    /// Returns this broker's replicas of the queued partitions.
-    pub fn queued_replicas(&self, view: &View) -> impl Iterator<Item = Arc<Partition>> {
-        let slots = self.queue.iter().filter_map(|number| self.slots.get(usize::try_from(*number).ok()?));
-        slots.filter_map(|slot| slot.entry.as_ref()?.replica(view).ok())
+    /// Returns the replicas whose leaders count toward the request's quota: those of the queued partitions, or
+    /// all of them in a full fetch from an ingress.
+    pub fn quota_replicas(&self, view: &View) -> Vec<Arc<Partition>> {
+        let replica = |entry: &Entry| entry.replica(view).ok();
+        if self.is_full_fetch() && self.entries().any(|entry| entry.may_be_ingress) {
+            return self.entries().filter_map(replica).collect();
+        }
+        self.queued().filter_map(replica).collect()
     }
 
-    /// Reads the partitions that are queued as possibly changed. If `all` is true, visits every partition
+    fn entries(&self) -> impl Iterator<Item = &Entry> {
+        self.slots.iter().filter_map(|slot| slot.entry.as_ref())
+    }
+
+    fn queued(&self) -> impl Iterator<Item = &Entry> {
+        self.queue.iter().filter_map(|number| self.entry(*number))
+    }
+
+    /// Reads the partitions that are queued as possibly changed. A full fetch visits all of them
     /// even after the byte limit is reached.
-    pub fn read(&mut self, view: &View, params: &FetchParams, all: bool) -> Round {
+    pub fn read(&mut self, view: &View, params: &FetchParams) -> Round {
         let mut round = Round::default();
         let mut left = params.max_bytes;
         let mut in_memory = 0;
         for number in self.queue.iter().copied() {
-            if left == 0 && round.bytes > 0 && !all {
+            if left == 0 && round.bytes > 0 && !self.is_full_fetch() {
                 break;
             }
             let Some(entry) = entry_of(&mut self.slots, number) else { break };
@@ -233,7 +217,7 @@ impl Session {
                 in_memory: MOST_IN_MEMORY.min(params.memory_bytes).saturating_sub(in_memory),
             };
             let watch = Watch { mailbox: &self.mailbox, slot: number };
-            let outcome = entry.read(view, params, limits, self.watching.then_some(watch));
+            let outcome = entry.read(view, params, limits, watch);
             let bytes = outcome.as_ref().map_or(0, |found| found.records.len());
             if outcome.as_ref().is_ok_and(|found| !matches!(found.records, Records::File(_))) {
                 in_memory += bytes;
@@ -261,7 +245,7 @@ impl Session {
         let mut backlog = Backlog::default();
         for number in self.queue.iter().copied() {
             let Some(entry) = entry_of(&mut self.slots, number) else { continue };
-            let watch = self.watching.then_some(Watch { mailbox: &self.mailbox, slot: number });
+            let watch = Watch { mailbox: &self.mailbox, slot: number };
             // The read that follows reports errors.
             backlog.set(number, entry.available(view, params, true, watch).unwrap_or(Available::Complete(0)));
             if backlog.bytes() >= max_bytes.max(1) {
@@ -279,7 +263,7 @@ impl Session {
         self.collect();
         for number in std::mem::take(&mut self.marked) {
             let Some(entry) = entry_of(&mut self.slots, number) else { continue };
-            let watch = self.watching.then_some(Watch { mailbox: &self.mailbox, slot: number });
+            let watch = Watch { mailbox: &self.mailbox, slot: number };
             let Ok(available) = entry.available(view, params, params.min_bytes > 1, watch) else {
                 return true;
             };
@@ -288,9 +272,9 @@ impl Session {
         backlog.is_enough(params.min_bytes, self.live)
     }
 
-    /// Records the read results in `round` as sent, and returns the partitions for the response. If `all` is
-    /// true, returns every partition. Otherwise returns only those that changed.
-    pub fn commit(&mut self, round: Round, all: bool) -> Vec<PartitionResponse> {
+    /// Records the read results in `round` as sent, and returns the partitions that changed, in the order in
+    /// which they were read.
+    pub fn commit(&mut self, round: Round) -> Vec<PartitionResponse> {
         let mut responses = Vec::new();
         // The partitions that got no records because the response was full. They go back to the front of the
         // queue, so that the next fetch reads them first.
@@ -310,9 +294,7 @@ impl Session {
                     _ => self.queue.push_back(number),
                 }
             }
-            if (changed || all)
-                && let Some(entry) = entry_of(&mut self.slots, number)
-            {
+            if changed && let Some(entry) = entry_of(&mut self.slots, number) {
                 responses.push(PartitionResponse {
                     topic: entry.topic.clone(),
                     index: entry.index,
@@ -367,9 +349,17 @@ impl Session {
         self.slots.get_mut(usize::try_from(number).ok()?)
     }
 
+    fn entry(&self, number: u32) -> Option<&Entry> {
+        slot_of(&self.slots, number)?.entry.as_ref()
+    }
+
     fn entry_mut(&mut self, number: u32) -> Option<&mut Entry> {
         entry_of(&mut self.slots, number)
     }
+}
+
+fn slot_of(slots: &[Slot], number: u32) -> Option<&Slot> {
+    slots.get(usize::try_from(number).ok()?)
 }
 
 fn entry_of(slots: &mut [Slot], number: u32) -> Option<&mut Entry> {

@@ -273,6 +273,8 @@ fn revoked_acl_applies_to_an_open_session() {
     assert!(read > 0);
     // The consumer is at the log end, and no new records arrive.
     assert_eq!(fetch(&mut consumer, id, &mut session, 1), (0, 0));
+    let mut sessionless = broker.connect(RESTRICTED_HOST);
+    assert_eq!(fetch(&mut sessionless, id, &mut (0, -1), 1), (0, 0));
     let filter = DeleteAclsFilter::default()
         .with_resource_type_filter(TOPIC)
         .with_resource_name_filter(Some(text(&shared)))
@@ -287,4 +289,8 @@ fn revoked_acl_applies_to_an_open_session() {
         (code, 0) if code == ResponseError::TopicAuthorizationFailed.code() => Ok(()),
         other => Err(other),
     });
+    assert_eq!(
+        fetch(&mut sessionless, id, &mut (0, -1), 1).0,
+        ResponseError::TopicAuthorizationFailed.code()
+    );
 }

@@ -25,6 +25,7 @@ mod fetch_data;
 mod fetch_from_follower;
 mod fetch_sessions;
 mod fetch_waits;
+mod fetch_without_session;
 mod full_disk;
 mod group_configs;
 mod histograms;

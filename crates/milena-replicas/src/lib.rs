@@ -64,4 +64,4 @@ pub use traffic::{Traffic, TrafficRates};
 pub use transport::{BatchReference, ObjectBytes, ObjectRange, TransportObject};
 pub use view::View;
 pub use waiters::Waiter;
-pub use watch::Mailbox;
+pub use watch::{HighWatermarkReader, Mailbox};

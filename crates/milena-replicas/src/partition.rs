@@ -31,7 +31,7 @@ use super::{
     remote::Remote,
     transport::TransportState,
     waiters::Waiters,
-    watch::{Mailbox, Watchers},
+    watch::{HighWatermarkReader, Mailbox, Watchers},
 };
 use crate::clock;
 
@@ -65,7 +65,7 @@ pub struct Partition {
     /// The replication state machine. Lock it after `log`. The only I/O under this lock happens when the
     /// replica becomes leader.
     pub(super) replica: Mutex<TrackedReplica>,
-    pub(super) high_watermark: AtomicI64,
+    pub(super) high_watermark: Arc<AtomicI64>,
     /// The leader epochs that this broker's current, uninterrupted leadership of the partition spans. Changed
     /// only under the `replica` lock.
     pub(super) leadership: LeadershipEpochs,
@@ -130,7 +130,7 @@ impl Partition {
             config: ArcSwap::new(config),
             state: ArcSwap::from_pointee(state),
             successor: ArcSwapOption::empty(),
-            high_watermark: AtomicI64::new(log.log_start_offset()),
+            high_watermark: Arc::new(AtomicI64::new(log.log_start_offset())),
             durable_end: AtomicI64::new(log.durable_end()),
             reader: ArcSwap::from_pointee(reader),
             myself: OnceLock::new(),
@@ -266,6 +266,11 @@ impl Partition {
     /// Returns the high watermark. Consumers can read the records below it.
     pub fn high_watermark(&self) -> i64 {
         self.high_watermark.load(Ordering::Acquire)
+    }
+
+    /// Returns a handle that reads the high watermark without keeping the replica's files open.
+    pub fn high_watermark_reader(&self) -> HighWatermarkReader {
+        HighWatermarkReader(self.high_watermark.clone())
     }
 
     /// Returns whether this broker is the leader.

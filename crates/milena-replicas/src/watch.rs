@@ -4,11 +4,22 @@
 
 use std::sync::{
     Arc, Weak,
-    atomic::{AtomicBool, Ordering, fence},
+    atomic::{AtomicBool, AtomicI64, Ordering, fence},
 };
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+
+/// A read-only handle to a replica's high watermark.
+#[derive(Debug)]
+pub struct HighWatermarkReader(pub(crate) Arc<AtomicI64>);
+
+impl HighWatermarkReader {
+    /// Returns the current high watermark.
+    pub fn get(&self) -> i64 {
+        self.0.load(Ordering::Acquire)
+    }
+}
 
 /// The changed partitions of one fetch session. Each is identified by its slot, which is its number in the
 /// session.

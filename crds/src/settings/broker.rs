@@ -721,7 +721,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "max.incremental.fetch.session.cache.slots",
         int(0),
         "1000",
-        "Maximum number of fetch sessions per broker. Further consumers send full fetch requests.",
+        "Maximum number of fetch sessions per broker. Further consumers send full fetch requests. Unused capacity caches the partitions of such requests.",
     )
     .restart(),
     setting(
@@ -759,7 +759,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         int(0),
         "1000000",
         "Maximum number of partitions in all fetch sessions of a broker, at about 200 bytes each. Further \
-         consumers send full fetch requests.",
+         consumers send full fetch requests. Unused capacity caches the partitions of such requests.",
     )
     .restart(),
     setting(

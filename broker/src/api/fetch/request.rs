@@ -1,8 +1,11 @@
-//! The state of one fetch request, which either continues a cached session or has a temporary one.
+//! The state of one fetch request, which uses either a cached session or its connection's session.
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use kafka_protocol::{ResponseError, messages::FetchRequest};
+use kafka_protocol::{
+    ResponseError,
+    messages::{FetchRequest, fetch_request::FetchPartition},
+};
 use milena_node::auth::authorization::Permissions;
 use milena_replicas::{Mailbox, View, clock};
 
@@ -30,7 +33,7 @@ pub struct Fetch {
 
 /// The result of trying to read a request's partitions.
 pub enum Attempt {
-    /// The partitions of the response.
+    /// The partitions that changed since the last response.
     Ready(Vec<PartitionResponse>),
     /// The response would exceed a quota. Nothing was read, so the next request finds the same changes.
     Throttled,
@@ -38,6 +41,7 @@ pub enum Attempt {
     Wait,
 }
 
+#[allow(clippy::large_enum_variant, reason = "boxing would add an allocation to every full fetch")]
 enum Kind {
     /// A full fetch, which lists all its partitions. `keep` is set if the client wants a session.
     Full { session: Session, keep: bool },
@@ -65,10 +69,9 @@ impl Fetch {
         let of = if matches!(epoch, INITIAL_EPOCH | FINAL_EPOCH) {
             // A full fetch closes the session that it names.
             fetch_sessions.remove(id);
-            let mut session = Session::default();
-            each_wanted(request, by_id, |topic, index, wanted| {
-                session.push(topic.clone(), index, wanted);
-            });
+            let mut session =
+                call.connection_state().map(|state| state.previous_fetch.take()).unwrap_or_default();
+            session.begin_full_fetch(requested_topics(request, by_id));
             Kind::Full { session, keep: epoch == INITIAL_EPOCH }
         } else {
             continue_session(fetch_sessions, request, by_id)?
@@ -99,7 +102,8 @@ impl Fetch {
     pub fn count_leaders(&self, call: &Call) -> usize {
         let view = call.node.view();
         let count = |session: &Session| {
-            let leaders = session.queued_replicas(&view).map(|replica| call.leader_behind(&replica));
+            let leaders =
+                session.quota_replicas(&view).into_iter().map(|replica| call.leader_behind(&replica));
             leaders.collect::<BTreeSet<_>>().len()
         };
         match &self.of {
@@ -114,7 +118,7 @@ impl Fetch {
     /// INVALID_FETCH_SESSION_EPOCH if a newer request of the same session has arrived.
     pub fn try_read(
         &mut self,
-        view: &View,
+        view: &Arc<View>,
         params: &FetchParams,
         quota: Option<&FetchQuota<'_>>,
         is_late: bool,
@@ -122,8 +126,7 @@ impl Fetch {
         let backlog = &mut self.backlog;
         match &mut self.of {
             Kind::Full { session, keep } => {
-                let condition = ResponseCondition { quota, is_late, all: true };
-                let attempt = read_if_ready(session, backlog, view, params, condition);
+                let attempt = read_if_ready(session, backlog, view, params, quota, is_late);
                 // A session must begin with a response that lists all its partitions.
                 *keep &= !matches!(attempt, Attempt::Throttled);
                 Ok(attempt)
@@ -137,20 +140,30 @@ impl Fetch {
                     state.session.mailbox().pass_on();
                     return Err(ResponseError::InvalidFetchSessionEpoch);
                 }
-                let condition = ResponseCondition { quota, is_late, all: false };
-                Ok(read_if_ready(&mut state.session, backlog, view, params, condition))
+                Ok(read_if_ready(&mut state.session, backlog, view, params, quota, is_late))
             }
         }
     }
 
+    /// Returns the session of a full fetch, whose response lists the unchanged partitions too.
+    pub fn full_session(&self) -> Option<&Session> {
+        match &self.of {
+            Kind::Full { session, .. } => Some(session),
+            Kind::Incremental { .. } => None,
+        }
+    }
+
     /// Finishes the request. Returns the session ID for the client's next request, or 0 for no session.
-    pub fn end(self, call: &Call, fetch_sessions: &SessionCache, view: &View) -> i32 {
+    pub fn end(self, call: &Call, fetch_sessions: &SessionCache) -> i32 {
         match self.of {
             Kind::Incremental { session, .. } => session.id,
-            Kind::Full { keep: false, .. } => 0,
-            Kind::Full { session, keep: true } => {
+            Kind::Full { mut session, keep } => {
                 let by_id = call.head.api_version >= BY_TOPIC_ID;
-                fetch_sessions.admit(session, view, by_id, clock::now_ms())
+                let id = if keep { fetch_sessions.admit(&mut session, by_id, clock::now_ms()) } else { 0 };
+                if let Some(state) = call.connection_state() {
+                    fetch_sessions.retain_for(&state.previous_fetch, session);
+                }
+                id
             }
         }
     }
@@ -172,7 +185,9 @@ fn continue_session(
         return Err(ResponseError::FetchSessionTopicIdError);
     }
     let session = &mut state.session;
-    each_wanted(request, by_id, |topic, index, wanted| session.put(topic.clone(), index, wanted));
+    for (topic, partitions) in requested_topics(request, by_id) {
+        partitions.for_each(|(index, wanted)| session.put(&topic, index, wanted));
+    }
     each_forgotten(request, by_id, |topic, index| session.remove(topic, index));
     let size = session.len();
     if size == 0 {
@@ -190,20 +205,13 @@ fn continue_session(
     Ok(Kind::Incremental { session: kept, epoch })
 }
 
-/// The conditions under which a fetch stops waiting for records and responds.
-struct ResponseCondition<'a> {
-    quota: Option<&'a FetchQuota<'a>>,
-    is_late: bool,
-    /// Whether the response includes partitions that have not changed.
-    all: bool,
-}
-
 fn read_if_ready(
     session: &mut Session,
     waiting: &mut Option<Backlog>,
-    view: &View,
+    view: &Arc<View>,
     params: &FetchParams,
-    ResponseCondition { quota, is_late, all }: ResponseCondition<'_>,
+    quota: Option<&FetchQuota<'_>>,
+    is_late: bool,
 ) -> Attempt {
     if let Some(backlog) = waiting
         && !is_late
@@ -212,52 +220,51 @@ fn read_if_ready(
         return Attempt::Wait;
     }
     let FetchParams { min_bytes, max_bytes, .. } = *params;
-    loop {
-        session.refresh(&params.permissions);
-        let backlog = match quota {
-            Some(_) => session.measure_queued(view, params, max_bytes),
-            None if min_bytes > 1 => session.measure_queued(view, params, min_bytes),
-            None => Backlog::default(),
-        };
-        let is_enough = backlog.is_enough(min_bytes, session.len());
-        if (is_enough || is_late) && quota.is_some_and(|quota| !quota.admit(backlog.bytes().min(max_bytes))) {
-            return Attempt::Throttled;
-        }
-        let round = session.read(view, params, all);
-        // As in Kafka, a partition that is rejected from the start does not end the wait for the others.
-        // Otherwise one deleted topic would make its consumer fetch in a busy loop.
-        let is_rejected = round.rejected == session.len() || (round.rejected > 0 && waiting.is_some());
-        let is_due = is_late || round.bytes >= min_bytes || (is_enough && round.bytes > 0);
-        let awaits_bucket = params.waits_for_bucket && round.reads_bucket && round.bytes == 0;
-        if round.is_urgent || is_rejected || (is_due && !awaits_bucket) {
-            return Attempt::Ready(session.commit(round, all));
-        }
-        if session.is_watching() {
-            *waiting = Some(backlog);
-            return Attempt::Wait;
-        }
-        // Register for change notifications and then read again, so that an append in between is not missed.
-        session.watch_all(view);
+    session.refresh(view, params);
+    let backlog = match quota {
+        Some(_) => session.measure_queued(view, params, max_bytes),
+        None if min_bytes > 1 => session.measure_queued(view, params, min_bytes),
+        None => Backlog::default(),
+    };
+    let is_enough = backlog.is_enough(min_bytes, session.len());
+    if (is_enough || is_late) && quota.is_some_and(|quota| !quota.admit(backlog.bytes().min(max_bytes))) {
+        return Attempt::Throttled;
     }
+    let round = session.read(view, params);
+    // As in Kafka, a partition that is rejected from the start does not end the wait for the others.
+    // Otherwise one deleted topic would make its consumer fetch in a busy loop.
+    let is_rejected = round.rejected == session.len() || (round.rejected > 0 && waiting.is_some());
+    let is_due = is_late || round.bytes >= min_bytes || (is_enough && round.bytes > 0);
+    let awaits_bucket = params.waits_for_bucket && round.reads_bucket && round.bytes == 0;
+    if round.is_urgent || is_rejected || (is_due && !awaits_bucket) {
+        return Attempt::Ready(session.commit(round));
+    }
+    *waiting = Some(backlog);
+    Attempt::Wait
 }
 
-fn each_wanted(request: &FetchRequest, by_id: bool, mut work: impl FnMut(&TopicKey, i32, PartitionParams)) {
-    for topic in &request.topics {
+fn requested_topics(
+    request: &FetchRequest,
+    by_id: bool,
+) -> impl Iterator<Item = (TopicKey, impl Iterator<Item = (i32, PartitionParams)>)> {
+    request.topics.iter().map(move |topic| {
         let key = if by_id {
             TopicKey::Id(topic.topic_id)
         } else {
             TopicKey::Name(Arc::from(topic.topic.as_str()))
         };
-        for requested in &topic.partitions {
-            let wanted = PartitionParams {
-                offset: requested.fetch_offset,
-                max_bytes: usize::try_from(requested.partition_max_bytes).unwrap_or(0),
-                leader_epoch: requested.current_leader_epoch,
-                last_fetched_epoch: requested.last_fetched_epoch,
-            };
-            work(&key, requested.partition, wanted);
-        }
-    }
+        (key, topic.partitions.iter().map(requested_partition))
+    })
+}
+
+fn requested_partition(requested: &FetchPartition) -> (i32, PartitionParams) {
+    let wanted = PartitionParams {
+        offset: requested.fetch_offset,
+        max_bytes: usize::try_from(requested.partition_max_bytes).unwrap_or(0),
+        leader_epoch: requested.current_leader_epoch,
+        last_fetched_epoch: requested.last_fetched_epoch,
+    };
+    (requested.partition, wanted)
 }
 
 fn each_forgotten(request: &FetchRequest, by_id: bool, mut work: impl FnMut(&TopicKey, i32)) {

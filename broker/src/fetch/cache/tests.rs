@@ -11,13 +11,13 @@ fn session(size: i32) -> Session {
     let mut session = Session::default();
     let wanted = PartitionParams { offset: 0, max_bytes: 1, leader_epoch: -1, last_fetched_epoch: -1 };
     for index in 0..size {
-        session.push(TopicKey::Name("t".into()), index, wanted);
+        session.put(&TopicKey::Name("t".into()), index, wanted);
     }
     session
 }
 
 fn admit(cache: &SessionCache, size: i32, now_ms: i64) -> i32 {
-    cache.admit(session(size), &View::default(), false, now_ms)
+    cache.admit(&mut session(size), false, now_ms)
 }
 
 #[test]

@@ -21,7 +21,7 @@ pub struct Requester {
     /// The client's quota state.
     pub spending: QuotaUsage,
     /// State that request handlers attach to the connection, so that it is dropped when the connection
-    /// closes. It holds the connection's share sessions.
+    /// closes. It holds the connection's share sessions and its previous full fetch.
     pub held: OnceLock<Box<dyn Any + Send + Sync>>,
     /// Whether the client has sent a Produce or Fetch request on this connection. If so, its requests do not
     /// wait for a metadata refresh, which would delay its records.

@@ -163,7 +163,7 @@ impl Pool {
         }
     }
 
-    /// Compacts one log, in several passes if its keys do not fit in memory. Appends are blocked only while
+    /// Compacts one log, in several passes if memory or disk space is short. Appends are blocked only while
     /// segments are swapped.
     fn clean(
         &self,
@@ -189,7 +189,10 @@ impl Pool {
             for part in cleaned.parts() {
                 let installed = replica.with_log(|log| log.install(part));
                 let Some(garbage) = installed.transpose()? else { return Ok(()) };
-                if garbage.segments() > 0 {
+                if !stats.complete {
+                    // The next run may need the space. Readers keep the files that they have opened.
+                    garbage.remove()?;
+                } else if garbage.segments() > 0 {
                     remove_after(garbage, delay);
                 }
             }

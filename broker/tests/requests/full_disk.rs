@@ -173,3 +173,36 @@ fn retention_of_many_small_logs_leaves_ballast_for_deleting_them() {
     assert_eq!(client.ask(5, &request).responses[0].error_code, 0);
     until("inodes are free", || broker.metric("milena_full_log_directories") == 0);
 }
+
+#[test]
+fn compaction_frees_a_full_disk() {
+    let leave_less_than_the_result: fn(&Disk) = |disk| {
+        disk.fill();
+        let file = File::options().write(true).open(disk.filler()).unwrap();
+        file.set_len(file.metadata().unwrap().len() - 800_000).unwrap();
+    };
+    for (fill, live_bytes) in
+        [(leave_less_than_the_result, 300_000), (Disk::fill, 10), (Disk::use_up_inodes, 10)]
+    {
+        let configs = ["log.cleaner.backoff.ms=100", "log.segment.delete.delay.ms=3600000"];
+        let mut broker = Process::start(configs.map(|config| ["--config", config]).as_flattened());
+        let mut disk = None;
+        broker.kill_change_restart(|data| disk = Disk::mount(data));
+        let Some(disk) = disk else { return report_skipped("a file system cannot be mounted") };
+        let mut client = broker.connect();
+        let topic =
+            create(&mut client, &name(), &[("segment.bytes", "1048576"), ("min.cleanable.dirty.ratio", "0")]);
+        for key in 0..20_u8 {
+            let mut builder = BatchBuilder::new(0);
+            builder.append(now_ms(), Some(&[key]), Some(&vec![0; live_bytes]), &[]).unwrap();
+            builder.append(now_ms(), Some(b"same"), Some(&vec![0; 700_000]), &[]).unwrap();
+            produce(&mut client, topic, 0, builder.build().unwrap());
+        }
+        fill(&disk);
+        done(&mut client, 2, &name(), &[("cleanup.policy", SET, "compact")]);
+        let segment = disk.0.join(format!("{}-0/{:020}.log", name().as_str(), 34));
+        until("the last superseded record is removed", || {
+            !fs::metadata(&segment).is_ok_and(|file| file.len() > 700_000)
+        });
+    }
+}

@@ -79,8 +79,22 @@ pub fn with_ballast<T, E: Error + 'static>(
 /// A log's first roll leaves a few more files behind than it deletes. Many such rolls would use up the ballast,
 /// so a depleted ballast is used only if bytes are scarce and the segment frees enough of them.
 pub(crate) fn may_roll(dir: &Path, bytes: u64) -> bool {
-    let left = files(dir).filter(|file| file.exists()).count();
-    left >= FILES_FOR_A_ROLL || (bytes > MIN_FILE_BYTES && !is_out_of_inodes(dir))
+    files_left(dir) >= FILES_FOR_A_ROLL || (bytes > MIN_FILE_BYTES && !is_out_of_inodes(dir))
+}
+
+/// Writes to the file `path` of a compacted segment of `bytes`. Only a nearly empty segment may use
+/// the ballast, and only while enough is left for deleting a topic.
+pub(crate) fn write_compacted<T>(
+    path: &Path,
+    bytes: u64,
+    mut write: impl FnMut() -> Result<T, StorageError>,
+) -> Result<T, StorageError> {
+    let may_use_ballast =
+        || bytes <= MIN_FILE_BYTES && path.ancestors().any(|dir| files_left(dir) >= FILES / 2);
+    match write() {
+        Err(StorageError::DiskFull { .. }) if may_use_ballast() => with_ballast(path, write),
+        result => result,
+    }
 }
 
 /// Returns whether no file can be created in `dir` because the file system has no free inode.
@@ -105,6 +119,10 @@ fn is_disk_full(error: &(dyn Error + 'static)) -> bool {
 
 fn files(dir: &Path) -> impl Iterator<Item = PathBuf> {
     (0..FILES).map(move |number| dir.join(format!(".ballast-{number}")))
+}
+
+fn files_left(dir: &Path) -> usize {
+    files(dir).filter(|file| file.exists()).count()
 }
 
 fn allocate(dir: &Path) -> io::Result<()> {

@@ -123,8 +123,8 @@ pub struct CleanStats {
     pub bytes_written: u64,
     /// Utilization of the offset map, in percent of its capacity.
     pub map_percent: usize,
-    /// Whether the run covered all cleanable records. If not, the offset map was full and the next run
-    /// continues.
+    /// Whether the run covered all cleanable records. If not, the offset map or the disk was full, and the next
+    /// run continues.
     pub complete: bool,
 }
 

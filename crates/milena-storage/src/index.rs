@@ -124,10 +124,15 @@ impl SegmentIndex {
 
     /// Like [`SegmentIndex::complete`], for a segment that the log cleaner has written but not yet swapped
     /// into the log. Writes and syncs the index files at the paths that `name` returns for their suffixes.
-    pub(crate) fn complete_as(&mut self, name: impl Fn(&str) -> PathBuf) -> Result<(), StorageError> {
+    pub(crate) fn complete_as(
+        &mut self,
+        segment_bytes: u64,
+        name: impl Fn(&str) -> PathBuf,
+    ) -> Result<(), StorageError> {
         self.add_time_entry();
-        self.times.store(&name(TimeEntry::SUFFIX))?;
-        self.offsets.store(&name(OffsetEntry::SUFFIX))
+        let (times, offsets) = (name(TimeEntry::SUFFIX), name(OffsetEntry::SUFFIX));
+        crate::ballast::write_compacted(&times, segment_bytes, || self.times.store(&times))?;
+        crate::ballast::write_compacted(&offsets, segment_bytes, || self.offsets.store(&offsets))
     }
 
     /// Returns the number of entries that are not written yet.

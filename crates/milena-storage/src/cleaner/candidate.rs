@@ -134,7 +134,11 @@ impl Log {
     pub fn roll_for_compaction(&mut self, now_ms: i64) -> Result<(), StorageError> {
         let lag_ms = self.config.max_compaction_lag_ms;
         if self.config.cleanup_compact && lag_ms < i64::MAX && self.active_segment_age_ms(now_ms)? > lag_ms {
-            return self.roll(now_ms);
+            match self.roll(now_ms) {
+                // Compacting the sealed segments frees the space for the next attempt.
+                Err(StorageError::DiskFull { .. }) => {}
+                rolled => rolled?,
+            }
         }
         Ok(())
     }

@@ -122,8 +122,25 @@ impl CleanTask {
             needed_markers: Vec::new(),
             retained: Vec::new(),
         };
-        for sources in self.group_segments(end) {
-            groups.extend(self.clean_group(sources, &mut filter, limits, &mut meter)?);
+        // Old segments stay on disk until the result is installed. If space is short, return the oldest groups
+        // alone, so that installing them frees space for the next run.
+        let budget = free_bytes(&self.shared.dir) / 2;
+        for sources in self.group_segments(end, budget) {
+            let bytes = sources
+                .iter()
+                .map(|source| source.size())
+                .fold(meter.stats.bytes_written, u64::saturating_add);
+            if bytes > budget && meter.stats.bytes_written > 0 {
+                return Ok((self.first_dirty, super::CleanStats { complete: false, ..meter.stats }));
+            }
+            let base_offset = sources.first().map_or(0, |source| source.base_offset);
+            match self.clean_group(sources, &mut filter, limits, &mut meter) {
+                Err(StorageError::DiskFull { .. }) if !groups.is_empty() => {
+                    discard(&self.shared.dir, base_offset)?;
+                    return Ok((self.first_dirty, super::CleanStats { complete: false, ..meter.stats }));
+                }
+                cleaned => groups.extend(cleaned?),
+            }
         }
         Ok((end, meter.stats))
     }
@@ -252,7 +269,7 @@ impl CleanTask {
     }
 
     /// Groups adjacent segments that are small enough to be merged into one.
-    fn group_segments(&self, end: i64) -> Vec<Vec<Arc<Segment>>> {
+    fn group_segments(&self, end: i64, max_bytes: u64) -> Vec<Vec<Arc<Segment>>> {
         let mut groups: Vec<Vec<Arc<Segment>>> = Vec::new();
         let (mut bytes, mut indexed) = (0u64, 0u64);
         let ends = self.sources.iter().skip(1).map(|next| next.base_offset).chain([self.sources_end]);
@@ -266,7 +283,7 @@ impl CleanTask {
             // Index entries store 32-bit offsets relative to the base offset.
             let near =
                 |first: &Arc<Segment>| segment_end.saturating_sub(first.base_offset) <= i64::from(i32::MAX);
-            let small = bytes <= u64::from(self.config.segment_bytes)
+            let small = bytes <= u64::from(self.config.segment_bytes).min(max_bytes)
                 && indexed <= u64::from(self.config.index_size_max_bytes);
             match groups.last_mut() {
                 Some(group) if small && group.first().is_some_and(near) => group.push(segment.clone()),
@@ -359,6 +376,11 @@ impl CleanTask {
         }
         scan.finish()
     }
+}
+
+/// Returns the free space of the file system that holds `dir`, or no limit if it is unknown.
+fn free_bytes(dir: &std::path::Path) -> u64 {
+    rustix::fs::statvfs(dir).map_or(u64::MAX, |stat| stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
 /// Returns the aborted transactions to list in the new segment's transaction index: those in `sources` whose

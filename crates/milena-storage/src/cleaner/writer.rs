@@ -6,6 +6,7 @@ use milena_records::Batch;
 
 use super::{IoMeter, cleaned_path};
 use crate::{
+    ballast::write_compacted,
     error::StorageError,
     fs::{self, Access, failed, write_at},
     index::SegmentIndex,
@@ -32,7 +33,8 @@ impl Writer {
         buffer_bytes: usize,
     ) -> Result<Writer, StorageError> {
         let path = cleaned_path(&shared.dir, base_offset, "log");
-        let file = fs::open(&path, Access::Replace).map_err(failed("create", &path))?;
+        let file =
+            write_compacted(&path, 0, || fs::open(&path, Access::Replace).map_err(failed("create", &path)))?;
         let index = IndexBuilder::new(base_offset, index_interval, SegmentIndex::new());
         Ok(Writer { file, path, base_offset, index, buffer: Vec::new(), buffer_bytes, written: 0 })
     }
@@ -49,8 +51,11 @@ impl Writer {
     }
 
     fn write(&mut self, meter: &mut IoMeter<'_>) -> Result<(), StorageError> {
-        write_at(&self.file, self.written, &self.buffer, &[]).map_err(failed("write", &self.path))?;
-        self.written = self.written.saturating_add(to_u64(self.buffer.len()));
+        let end = self.written.saturating_add(to_u64(self.buffer.len()));
+        write_compacted(&self.path, end, || {
+            write_at(&self.file, self.written, &self.buffer, &[]).map_err(failed("write", &self.path))
+        })?;
+        self.written = end;
         meter.written(self.buffer.len())?;
         self.buffer.clear();
         Ok(())
@@ -69,7 +74,7 @@ impl Writer {
         fs::sync_all(&self.file).map_err(failed("sync", &self.path))?;
         let mut index = self.index.into_index();
         if let Some(dir) = self.path.parent() {
-            index.complete_as(|suffix| cleaned_path(dir, self.base_offset, suffix))?;
+            index.complete_as(self.written, |suffix| cleaned_path(dir, self.base_offset, suffix))?;
         }
         Ok((self.written, index))
     }

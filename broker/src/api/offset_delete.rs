@@ -33,6 +33,9 @@ pub async fn handle(
         let code = Error::GroupAuthorizationFailed.code();
         return OffsetDeleteResponse::default().with_error_code(code);
     }
+    if request.group_id.is_empty() {
+        return OffsetDeleteResponse::default().with_error_code(Error::InvalidGroupId.code());
+    }
     prefetch_read_permissions(call, request.topics.iter().map(|topic| topic.name.as_str())).await;
     let has_all = |image: &ClusterImage| {
         request.topics.iter().all(|topic| {

@@ -11,7 +11,7 @@ use super::{
     strings::{code, nullable, owned},
 };
 
-/// First version whose response includes the protocol type and name (KIP-559).
+/// First version whose request and response include the protocol type and name (KIP-559).
 const REPORTS_PROTOCOL: i16 = 5;
 
 /// Handles SyncGroup.
@@ -23,6 +23,9 @@ pub async fn handle(
 ) -> SyncGroupResponse {
     let version = call.head.api_version;
     let failed = |error: Error| SyncGroupResponse::default().with_error_code(error.code());
+    if version >= REPORTS_PROTOCOL && (request.protocol_type.is_none() || request.protocol_name.is_none()) {
+        return failed(Error::InconsistentGroupProtocol);
+    }
     if !call.authorize(AclOperation::Read, AclResourceType::Group, &request.group_id).await {
         return failed(Error::GroupAuthorizationFailed);
     }

@@ -33,6 +33,9 @@ impl<R> Group<R> {
     ) -> bool {
         let last = self.state.members.get(id).map(|member| member.metadata.clone());
         let is_same = last.as_ref() == Some(&metadata);
+        let assignors = &cx.config.consumer_assignors;
+        let changes_vote = last.as_ref().is_some_and(|last| last.assignor != metadata.assignor);
+        let previous_assignor = changes_vote.then(|| self.state.assignor(assignors));
         let wanted = last.unwrap_or_default().subscription;
         let wants = metadata.subscription.clone();
         if !is_same {
@@ -43,6 +46,7 @@ impl<R> Group<R> {
         // when it is.
         let is_resolved = wants.regex.as_ref().is_none_or(|regex| self.state.is_resolved(regex));
         let must_assign = self.state.epoch() == 0
+            || previous_assignor.is_some_and(|previous| previous != self.state.assignor(assignors))
             || wants.topics != wanted.topics
             || (wants.regex != wanted.regex && is_resolved);
         self.bump_epoch(must_assign, records, cx);

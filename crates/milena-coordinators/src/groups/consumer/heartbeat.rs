@@ -118,6 +118,9 @@ impl<R> Group<R> {
             };
             return Err(Refusal::new(error, format!("the instance id is in use by member {holder}")));
         }
+        if !joins && request.instance_id.is_some() && holder.is_none() {
+            return Err(unknown_member(&request.member_id));
+        }
         match self.state.members.get(request.member_id.as_str()) {
             Some(member) => {
                 // If a mirror's cutover delays a heartbeat, librdkafka times out and retries with the old

@@ -53,17 +53,21 @@ pub fn name_filter(text: &str) -> Result<impl Fn(&str) -> bool + use<>, String> 
 
 /// Compiles an expression that matches whole names in linear time.
 pub(super) fn compile(text: &str) -> Result<Regex, String> {
-    let whole = format!(r"\A(?:{})\z", without_quotes(text));
+    let pattern = from_re2(text);
     let explain = |error: ::regex::Error| {
         let error = error.to_string();
         let reason = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
         format!("{text} is not a valid regular expression: {reason}")
     };
-    RegexBuilder::new(&whole).size_limit(MAX_SIZE).build().map_err(explain)
+    let build = |pattern: &str| RegexBuilder::new(pattern).size_limit(MAX_SIZE).build().map_err(explain);
+    // The enclosing group would make a pattern such as `a)|(b` valid.
+    build(&pattern)?;
+    build(&format!(r"\A(?:{pattern})\z"))
 }
 
-/// Escapes the literal text between `\Q` and `\E`, which Java clients use to quote names.
-fn without_quotes(text: &str) -> String {
+/// Translates the syntax of RE2/J, which Kafka uses. It has literal text between `\Q` and `\E`, its classes such
+/// as `\w` match only ASCII, and a hyphen after such a class starts no range.
+fn from_re2(text: &str) -> String {
     let mut plain = String::with_capacity(text.len());
     let mut rest = text;
     while let Some((before, after)) = rest.split_once('\\') {
@@ -73,10 +77,18 @@ fn without_quotes(text: &str) -> String {
             plain.push_str(&::regex::escape(quoted));
             rest = after;
         } else {
-            let mut escaped = after.chars();
-            plain.push('\\');
-            plain.extend(escaped.next());
-            rest = escaped.as_str();
+            let mut characters = after.chars();
+            let escaped = characters.next();
+            rest = characters.as_str();
+            match escaped {
+                Some('w') => plain.push_str("[[:word:]]"),
+                Some('W') => plain.push_str("[[:^word:]]"),
+                Some('d') => plain.push_str("[[:digit:]]"),
+                Some('D') => plain.push_str("[[:^digit:]]"),
+                Some('s') => plain.push_str("[[:space:]]"),
+                Some('S') => plain.push_str("[[:^space:]]"),
+                _ => plain.extend(['\\'].into_iter().chain(escaped)),
+            }
         }
     }
     plain.push_str(rest);
@@ -99,6 +111,9 @@ mod tests {
             (r"\Qa.b\E.", "axbc", false),
             (r"a\\Qb", r"a\Qb", true),
             ("(?i)ORDERS", "orders", true),
+            (r"[\w-.]+", "a-b.c", true),
+            (r"\w{1,249}-\d", "orders-1", true),
+            (r"[^\d]\W\S", "a.b", true),
             (r"[[:alpha:]]+\d{2}", "abc12", true),
         ] {
             assert_eq!(compile(regex).unwrap().is_match(name), matches, "{regex} on {name}");
@@ -108,6 +123,7 @@ mod tests {
     #[test]
     fn invalid_regex_is_rejected_with_reason() {
         assert!(TopicRegex::new("").is_ok());
+        assert!(TopicRegex::new("a)|(b").is_err());
         let refusal = TopicRegex::new("orders-(").unwrap_err();
         assert_eq!(refusal.message, "orders-( is not a valid regular expression: unclosed group");
         assert!(TopicRegex::new(r"(a)\1").is_err(), "no back references");

@@ -124,7 +124,10 @@ impl<R> Slot<R> {
             let Some(handover) = group.hand_over() else {
                 return refuse("the group id is in use by a classic group whose members are not consumers");
             };
-            if handover.members.len() >= cx.config.consumer_max_size {
+            if handover.members.len() == cx.config.consumer_max_size {
+                return Err(Error::GroupMaxSizeReached.into());
+            }
+            if handover.members.len() > cx.config.consumer_max_size {
                 return refuse("the classic group has more members than group.consumer.max.size allows");
             }
             let (group, taken_over) = consumer::Group::take_over(&group_id, handover, &*known.topics)?;

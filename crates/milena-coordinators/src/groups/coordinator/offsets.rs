@@ -85,7 +85,7 @@ impl<R> Coordinator<R> {
     #[must_use]
     pub fn fetch(&self, group_id: &str, topics: &[FetchTopic], require_stable: bool) -> Vec<FetchedTopic> {
         match self.groups.get(group_id) {
-            Some(slot) => slot.offsets.fetch(topics, require_stable),
+            Some(slot) => slot.offsets.fetch(topics, require_stable && self.is_unstable(slot)),
             None => Offsets::default().fetch(topics, require_stable),
         }
     }
@@ -93,7 +93,18 @@ impl<R> Coordinator<R> {
     /// Handles OffsetFetch for all partitions that have an offset.
     #[must_use]
     pub fn fetch_all(&self, group_id: &str, require_stable: bool) -> Vec<FetchedTopic> {
-        self.groups.get(group_id).map(|slot| slot.offsets.fetch_all(require_stable)).unwrap_or_default()
+        let Some(slot) = self.groups.get(group_id) else { return Vec::new() };
+        slot.offsets.fetch_all(require_stable && self.is_unstable(slot))
+    }
+
+    /// Returns whether a group's pending offsets may have been acknowledged already, by a transaction coordinator
+    /// or by a mirror's source. An ordinary commit is acknowledged only after it is visible.
+    fn is_unstable(&self, slot: &Slot<R>) -> bool {
+        let group_id = slot.group.group_id();
+        slot.offsets.has_undecided()
+            && (slot.copied.is_some()
+                || self.writes.has_transactional(group_id)
+                || self.undecided.has_group(group_id))
     }
 
     /// Returns a row for each committed offset of a group: topic, partition, offset, and the time when the

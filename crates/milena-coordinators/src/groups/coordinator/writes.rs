@@ -38,6 +38,10 @@ impl<R> Default for Writes<R> {
 }
 
 impl<R> Writes<R> {
+    pub(super) fn has_transactional(&self, group_id: &str) -> bool {
+        self.pending.values().any(|write| write.part.is_some() && *write.group_id == *group_id)
+    }
+
     pub(super) fn next_deadline(&self) -> i64 {
         self.deadlines.front().map_or(i64::MAX, |(deadline_ms, _)| *deadline_ms)
     }

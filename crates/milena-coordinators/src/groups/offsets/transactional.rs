@@ -23,6 +23,10 @@ struct TransactionalOffset {
 }
 
 impl TransactionalOffsets {
+    pub(crate) fn has_group(&self, group_id: &str) -> bool {
+        self.by_key.keys().any(|key| *key.group_id == *group_id)
+    }
+
     /// Stores an offset commit as pending until its producer's transaction ends.
     pub(crate) fn add(
         &mut self,

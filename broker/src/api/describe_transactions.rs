@@ -88,7 +88,11 @@ pub async fn list(
     coordinators: &Coordinators,
     request: ListTransactionsRequest,
 ) -> ListTransactionsResponse {
-    let is_known = |name: &StrBytes| State::ALL.iter().any(|state| state.name() == name.as_str());
+    // Kafka also has 2 transient states, in which it never lists a transaction.
+    let is_known = |name: &StrBytes| {
+        matches!(name.as_str(), "Dead" | "PrepareEpochFence")
+            || State::ALL.iter().any(|state| state.name() == name.as_str())
+    };
     let (states, unknown): (Vec<StrBytes>, Vec<StrBytes>) =
         request.state_filters.into_iter().partition(is_known);
     if states.is_empty() && !unknown.is_empty() {

@@ -45,12 +45,12 @@ pub async fn handle(
     {
         return reply(nobody, code.code());
     }
-    let Some(id) = request.transactional_id.map(|id| id.to_string()) else {
-        return reply(Producer { id: new_id, epoch: 0 }, 0);
-    };
     if (known.id == -1) != (known.epoch == -1) {
         return reply(nobody, ResponseError::InvalidRequest.code());
     }
+    let Some(id) = request.transactional_id.map(|id| id.to_string()) else {
+        return reply(Producer { id: new_id, epoch: 0 }, 0);
+    };
     if in_two_phases && !call.node.config().two_phase_commit {
         return reply(nobody, ResponseError::TransactionalIdAuthorizationFailed.code());
     }

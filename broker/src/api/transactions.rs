@@ -89,11 +89,13 @@ async fn refused(
     }
     let (write, kind) = (AclOperation::Write, AclResourceType::Topic);
     call.prefetch_permissions(write, kind, transaction.topics.iter().map(|topic| topic.name.as_str())).await;
-    let may = |topic: &str| call.is_allowed(write, kind, topic);
+    let image = call.node.view().image.clone();
+    let may = |topic: &str| {
+        call.is_allowed(write, kind, topic) && !image.topic(topic).is_some_and(|topic| topic.is_internal())
+    };
     if transaction.topics.iter().all(|topic| may(&topic.name)) {
         return None;
     }
-    let image = call.node.view().image.clone();
     let exists =
         |topic: &str, index| image.topic(topic).is_some_and(|topic| topic.partition(index).is_some());
     Some(build_response(&transaction.topics, |topic, index| match may(topic) {

@@ -43,6 +43,8 @@ use super::{
 
 /// First version in which a commit implicitly adds the group to the transaction (KIP-890).
 const ADDS_PARTITIONS: i16 = 5;
+/// First version whose clients retry COORDINATOR_LOAD_IN_PROGRESS (KAFKA-7296).
+const RETRIES_LOADING: i16 = 2;
 /// First version whose clients understand TRANSACTION_ABORTABLE.
 const KNOWS_ABORTABLE: i16 = 4;
 /// First version that identifies topics by ID, and whose clients understand GROUP_ID_NOT_FOUND and
@@ -90,7 +92,7 @@ pub async fn handle(
     }
     // A request that may commit nothing must not open the transaction.
     if topics.is_empty() {
-        return response(responses);
+        return response(responses, call.head.api_version);
     }
     let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
     let commit = CommitRequest {
@@ -119,7 +121,7 @@ pub async fn handle(
         }
         Err(code) => _ = fill_proxied(&mut responses, Err(NotProxied::Failed(code))),
     }
-    response(responses)
+    response(responses, call.head.api_version)
 }
 
 /// Ensures that the group's partition of `__consumer_offsets` is part of the transaction. Returns a
@@ -132,6 +134,9 @@ async fn join_transaction(
     producer: Producer,
     group_id: &str,
 ) -> Result<Guard, i16> {
+    if group_id.is_empty() {
+        return Err(Error::InvalidGroupId.code());
+    }
     let adds = call.head.api_version >= ADDS_PARTITIONS;
     if !adds && !call.node.config().transaction_verification {
         return Ok(Guard::Epoch);
@@ -164,10 +169,19 @@ async fn join_transaction(
     if is(&[transactions::Error::NotCoordinator, transactions::Error::CoordinatorLoadInProgress]) {
         return Err(Error::CoordinatorNotAvailable.code());
     }
-    if is(&[transactions::Error::TransactionAbortable]) && call.head.api_version < KNOWS_ABORTABLE {
-        return Err(transactions::Error::InvalidTxnState.code());
-    }
     Err(code)
+}
+
+/// Replaces an error that clients of this version do not expect, and therefore treat as fatal.
+fn compatible_code(code: i16, version: i16) -> i16 {
+    use ResponseError::*;
+    match ResponseError::try_from_code(code) {
+        Some(ProducerFenced) => InvalidProducerEpoch.code(),
+        Some(TransactionAbortable) if version < KNOWS_ABORTABLE => InvalidTxnState.code(),
+        Some(ConcurrentTransactions) if version < ADDS_PARTITIONS => CoordinatorNotAvailable.code(),
+        Some(CoordinatorLoadInProgress) if version < RETRIES_LOADING => CoordinatorNotAvailable.code(),
+        _ => code,
+    }
 }
 
 async fn commit_for(
@@ -210,11 +224,11 @@ fn plain(topic: TxnOffsetCommitRequestTopic) -> OffsetCommitRequestTopic {
         .with_partitions(partitions.collect())
 }
 
-fn response(responses: Vec<OffsetCommitResponseTopic>) -> TxnOffsetCommitResponse {
+fn response(responses: Vec<OffsetCommitResponseTopic>, version: i16) -> TxnOffsetCommitResponse {
     let topic = |topic: OffsetCommitResponseTopic| {
         let partitions = topic.partitions.iter().map(|partition| TxnOffsetCommitResponsePartition {
             partition_index: partition.partition_index,
-            error_code: partition.error_code,
+            error_code: compatible_code(partition.error_code, version),
         });
         TxnOffsetCommitResponseTopic {
             name: topic.name.0,

@@ -111,7 +111,26 @@ impl Partition {
         now_ms: i64,
     ) -> Result<AcceptedBatch, PartitionError> {
         aside(records.len() > BLOCKING_VALIDATION_BYTES, || accept(records, config, version, now_ms))
-            .map_err(|error| PartitionError::records(self.index, &error))
+            .map_err(|error| self.validation_error(&error))
+    }
+
+    /// Like Kafka, reports the log start offset if exactly one intact batch has invalid content.
+    fn validation_error(&self, error: &milena_records::RecordsError) -> PartitionError {
+        use milena_records::RecordsError::*;
+        let mut result = PartitionError::records(self.index, error);
+        if matches!(result.code, ResponseError::InvalidRecord | ResponseError::InvalidTimestamp)
+            && !matches!(
+                error,
+                Empty
+                    | Incomplete { .. }
+                    | LengthMismatch { .. }
+                    | TrailingBytes { .. }
+                    | UnexpectedMagic { .. }
+            )
+        {
+            result.log_start_offset = self.log_start_with(self.reader().log_start_offset()).unwrap_or(-1);
+        }
+        result
     }
 
     /// Like [`Partition::produce_checked`]. If `records` is a part of `source`, followers in other zones can
@@ -283,7 +302,7 @@ impl Partition {
             });
         }
         let header = &batch.header;
-        let begins_later = origin == Origin::Client && header.base_sequence > 0;
+        let begins_later = origin == Origin::Client && header.has_producer_id() && header.base_sequence > 0;
         if begins_later && !open.producers().knows(header.producer_id) && self.early.sends_back(header) {
             let message = "the batch arrived before the producer's first batch; retry in order";
             return Err(self.error(ResponseError::NotEnoughReplicas, message));

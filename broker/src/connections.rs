@@ -9,6 +9,7 @@ mod http_port;
 mod ingress_link;
 mod internal_port;
 mod login;
+mod parked;
 mod pipeline;
 mod ports;
 mod rest;

@@ -32,7 +32,7 @@ use milena_node::{
     memory::ClientState,
     transport_state::PendingResults,
 };
-use milena_protocol::ProduceRequest;
+use milena_protocol::{ProduceRequest, ProducedTopic};
 use milena_records::BatchHeader;
 use milena_replicas::{Acks, Partition, PartitionError, ProduceVersion, Produced, Waiter};
 use tokio::time::Instant;
@@ -70,6 +70,8 @@ enum Step {
 pub struct Appended {
     call: Call,
     request: ProduceRequest,
+    /// The topics of `request`, once its frame is released.
+    released_topics: Vec<ProducedTopic>,
     next: Step,
     /// One outcome per partition, in request order.
     outcomes: Outcomes,
@@ -111,6 +113,7 @@ impl Appended {
         Appended {
             call,
             request,
+            released_topics: Vec::new(),
             next: Step::Authorize,
             outcomes,
             settled: 0,
@@ -186,6 +189,26 @@ impl Appended {
             }
         }
         if self.outcomes.routed().next().is_some() { Step::Divert } else { Step::Wait }
+    }
+
+    /// Frees the request's frame if every batch is in the log or rejected. Returns the memory that the request
+    /// still needs, in bytes.
+    pub(crate) fn release_records(&mut self) -> Option<usize> {
+        if !self
+            .outcomes
+            .0
+            .iter()
+            .all(|outcome| matches!(outcome, Outcome::Appended(..) | Outcome::Rejected(_)))
+        {
+            return None;
+        }
+        let mut topics = self.request.topics();
+        while let Some(topic) = topics.topic() {
+            self.released_topics.push(ProducedTopic { name: Bytes::copy_from_slice(&topic.name), ..topic });
+        }
+        self.request.release_frame();
+        self.call.head.client_id = None;
+        Some(self.request.memory_bytes)
     }
 
     /// Counts this request against the client's quotas, and sets the response's throttle time. `length` is

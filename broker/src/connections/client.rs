@@ -24,7 +24,11 @@ use tokio::{
     time::{Instant, sleep_until, timeout},
 };
 
-use super::{invalid, login, pipeline::Pipeline};
+use super::{
+    invalid, login,
+    parked::{is_long_poll, park},
+    pipeline::Pipeline,
+};
 use crate::{api, broker::Broker, reports};
 
 /// Interval between checks for a disconnected client during a slow request.
@@ -173,7 +177,7 @@ pub async fn serve(
                     return Ok(());
                 }
             }
-            Event::SlowRequest => {}
+            Event::SlowRequest => client.pipeline.park(),
             Event::Unmuted => client.muted_until = None,
         }
     }
@@ -199,6 +203,9 @@ impl Client {
             // Send ready responses before reading the next request or yielding to other tasks.
             while self.pipeline.ready().now_or_never().is_some() {
                 self.respond_to_oldest().await?;
+            }
+            if !self.pipeline.is_empty() && self.broker.node.limits.has_waiting_requests() {
+                self.pipeline.park();
             }
             return Ok(());
         }
@@ -310,6 +317,7 @@ impl Client {
 
     /// Answers all pending Produce requests.
     async fn respond_to_pending(&mut self) -> io::Result<()> {
+        self.pipeline.park();
         while !self.pipeline.is_empty() {
             tokio::select! {
                 biased;
@@ -321,7 +329,8 @@ impl Client {
     }
 
     /// Answers one request.
-    async fn handle_request(&mut self, frame: Frame, mut timer: RequestTimer) -> io::Result<()> {
+    async fn handle_request(&mut self, mut frame: Frame, mut timer: RequestTimer) -> io::Result<()> {
+        let blocks_others = is_long_poll(&frame.bytes) && !park(&mut frame.memory, frame.bytes.len());
         if api::may_be_large(&frame.bytes) {
             // Do not build another large response while queued responses exhaust their memory budget.
             self.broker.node.limits.responses.room().await;
@@ -334,6 +343,11 @@ impl Client {
                 biased;
                 response = &mut response => break response,
                 () = self.disconnect_check.sleep(DISCONNECT_CHECK_INTERVAL) => self.connection.check_open()?,
+            }
+            if blocks_others && self.broker.node.limits.has_waiting_requests() {
+                return Err(io::Error::other(
+                    "other requests need the memory that this waiting request holds",
+                ));
             }
         };
         // A client that does not read its response must not hold memory that other requests wait for.

@@ -37,8 +37,8 @@ struct Waiting {
     timer: RequestTimer,
     /// Size of the request if it was forwarded.
     forwarded_bytes: Option<usize>,
-    /// Reservation in the request memory budget, held until the response.
-    _memory: Option<OwnedSemaphorePermit>,
+    /// Reservation in the request memory budget, or in the budget for parked requests.
+    memory: Option<OwnedSemaphorePermit>,
 }
 
 impl Pipeline {
@@ -75,7 +75,18 @@ impl Pipeline {
             Some(bytes) => self.forwarded_bytes += bytes,
             None => self.local += 1,
         }
-        self.waiting.push_back(Waiting { request, timer, forwarded_bytes, _memory: memory });
+        self.waiting.push_back(Waiting { request, timer, forwarded_bytes, memory });
+    }
+
+    /// Returns the memory of appended records to the request budget, so that a stalled follower does not block
+    /// writes to other partitions.
+    pub fn park(&mut self) {
+        let local = self.waiting.iter_mut().filter(|waiting| waiting.forwarded_bytes.is_none());
+        for waiting in local.take(self.local).filter(|waiting| waiting.memory.is_some()) {
+            if let Some(bytes) = waiting.request.release_records() {
+                super::parked::park(&mut waiting.memory, bytes);
+            }
+        }
     }
 
     /// Completes when the oldest request can be answered; never completes if the queue is empty. Cancel safe.

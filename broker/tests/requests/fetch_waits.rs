@@ -78,3 +78,12 @@ fn unknown_partition_does_not_end_the_wait_for_others() {
     let append = || produce(&mut client, topic, 0, batch(10_000));
     assert_eq!(fetch_during(&broker, &request(2, 1, 1 << 20), append), [1, 0]);
 }
+
+#[test]
+fn waiting_fetch_does_not_keep_producers_from_being_read() {
+    let broker = Process::start(&["--config", "queued.max.request.bytes=100000"]);
+    let mut client = broker.connect();
+    let topic = create(&mut client, "t", 1);
+    let large = request(1, 1, 1 << 20).with_unknown_tagged_field(99, vec![0; 60_000].into());
+    assert_eq!(fetch_during(&broker, &large, || produce(&mut client, topic, 0, batch(60_000))), [6]);
+}

@@ -67,7 +67,7 @@ impl Limits {
     }
 
     /// Returns whether a request is waiting for memory.
-    pub(crate) fn has_waiting_requests(&self) -> bool {
+    pub fn has_waiting_requests(&self) -> bool {
         Arc::strong_count(&self.request_waiters) > 1
     }
 

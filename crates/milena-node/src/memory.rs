@@ -32,6 +32,8 @@ const REQUESTS: usize = 4;
 const ONE_BATCH: usize = 16;
 /// Responses that clients have not read yet may use the memory limit divided by this number.
 const RESPONSES: usize = 32;
+/// Requests that wait for records, group members or followers may use the memory limit divided by this number.
+const PARKED_REQUESTS: usize = 64;
 /// The log cleaner's dedupe buffer may use the memory limit divided by this number.
 const CLEANER: usize = 32;
 /// One export from the web console may be as large as the memory limit divided by this number. An export is
@@ -203,6 +205,11 @@ impl Budgets {
     /// Returns the maximum size of a client request, in bytes.
     pub fn request_bytes(self) -> usize {
         self.share(REQUESTS)
+    }
+
+    /// Returns the budget for requests that wait for another client or broker, in bytes.
+    pub fn parked_request_bytes(self) -> usize {
+        self.limit.unwrap_or(ASSUMED_MEMORY) / PARKED_REQUESTS
     }
 
     /// Returns the maximum bytes of records that one fetch response holds in memory.

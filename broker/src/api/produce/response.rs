@@ -34,10 +34,10 @@ impl Appended {
             frame,
             head.api_version,
             head.correlation_id,
-            self.request.topic_count,
+            self.request.topic_count + self.released_topics.len(),
         );
         let (mut topics, mut outcomes) = (self.request.topics(), self.outcomes.0.drain(..));
-        while let Some(topic) = topics.topic() {
+        for topic in self.released_topics.drain(..).chain(std::iter::from_fn(|| topics.topic())) {
             response.topic(&topic.name, topic.id, topic.partition_count)?;
             for outcome in outcomes.by_ref().take(topic.partition_count) {
                 let leader = match &outcome {

@@ -12,6 +12,7 @@ mod login;
 mod parked;
 mod pipeline;
 mod ports;
+mod rates;
 mod rest;
 mod schemas;
 pub mod uploads;

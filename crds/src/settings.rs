@@ -5,6 +5,7 @@
 //! generate the CRD schema and docs/reference/configuration.md.
 
 mod broker;
+pub mod connection_rates;
 mod docs;
 mod dynamic;
 mod effective;
@@ -187,6 +188,9 @@ impl Setting {
             return Err(wrong(format!("Longer than {MAX_VALUE} bytes")));
         }
         self.kind.check(value).map_err(wrong)?;
+        if self.name == connection_rates::CONFIG {
+            connection_rates::check(value).map_err(wrong)?;
+        }
         match self.effect {
             Effect::DefaultOnly(why)
                 if self.default.is_none_or(|default| !self.kind.same(default, value)) =>

@@ -1,6 +1,8 @@
 //! AlterClientQuotas (KIP-546). A user's quotas are stored in its KafkaUser, and all others in the
 //! KafkaCluster.
 
+mod ip;
+
 use std::{collections::BTreeSet, time::Duration};
 
 use kafka_protocol::{
@@ -18,7 +20,7 @@ use milena_control::{
 
 use super::{
     Call,
-    describe_client_quotas::{CLIENT_ID, USER},
+    describe_client_quotas::{CLIENT_ID, IP, USER},
     strings::text,
 };
 
@@ -30,12 +32,11 @@ pub async fn handle(call: &Call, request: AlterClientQuotasRequest) -> AlterClie
     let mut entries = Vec::with_capacity(request.entries.len());
     let mut seen = BTreeSet::new();
     for entry in request.entries {
-        let done = match parse_entry(&entry) {
-            Ok((entity, _)) if !seen.insert(entity.clone()) => {
-                Err(Refusal::new(ResponseError::InvalidRequest, "The entity is named more than once"))
-            }
-            Ok((entity, changes)) if !request.validate_only => alter(call, entity, changes).await,
-            checked => checked.map(|_| ()),
+        let parts = entry.entity.iter().map(|part| (part.entity_type.clone(), part.entity_name.clone()));
+        let done = if seen.insert(parts.collect::<BTreeSet<_>>()) {
+            alter(call, &entry, request.validate_only).await
+        } else {
+            Err(Refusal::new(ResponseError::InvalidRequest, "The entity is named more than once"))
         };
         let entity = entry.entity.into_iter().map(|entity| {
             alter_client_quotas_response::EntityData::default()
@@ -53,7 +54,20 @@ pub async fn handle(call: &Call, request: AlterClientQuotasRequest) -> AlterClie
     AlterClientQuotasResponse::default().with_entries(entries)
 }
 
-async fn alter(call: &Call, entity: QuotaEntity, changes: QuotaChanges) -> Result<(), Refusal> {
+async fn alter(
+    call: &Call,
+    entry: &alter_client_quotas_request::EntryData,
+    validate_only: bool,
+) -> Result<(), Refusal> {
+    if let [only] = entry.entity.as_slice()
+        && &*only.entity_type == IP
+    {
+        return ip::alter(call, only.entity_name.as_deref(), &entry.ops, validate_only).await;
+    }
+    let (entity, changes) = parse_entry(entry)?;
+    if validate_only {
+        return Ok(());
+    }
     call.node.control.alter_quotas(entity.clone(), changes.clone()).await?;
     let name = |whose: &Option<QuotaSubject>| match whose {
         None => String::new(),
@@ -90,12 +104,8 @@ fn parse_entry(
         let twice = match &*part.entity_type {
             USER => entity.user.replace(whose),
             CLIENT_ID => entity.client.replace(whose),
-            other => {
-                return invalid(format!(
-                    "Quotas are supported for users and client IDs, not for entity type {other}. To limit the connections \
-                     of an address, set max.connections.per.ip."
-                ));
-            }
+            IP => return invalid(format!("Entity type {IP} cannot be combined with others")),
+            other => return invalid(format!("Unknown entity type {other}")),
         };
         if twice.is_some() {
             return invalid(format!("Entity type {} is named more than once", &*part.entity_type));

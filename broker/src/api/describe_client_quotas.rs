@@ -1,4 +1,4 @@
-//! DescribeClientQuotas (KIP-546): quotas of users and client IDs.
+//! DescribeClientQuotas (KIP-546): quotas of users, client IDs and IP addresses.
 
 use kafka_protocol::{
     ResponseError,
@@ -13,6 +13,7 @@ use milena_control::{
     Refusal, quotas,
     quotas::{Quota, QuotaEntity, QuotaSubject},
 };
+use milena_crds::settings::connection_rates::{self, DEFAULT_ADDRESS};
 
 use super::{Call, strings::text};
 
@@ -20,8 +21,10 @@ use super::{Call, strings::text};
 pub const USER: &str = "user";
 /// Entity type of client ID quotas.
 pub const CLIENT_ID: &str = "client-id";
-/// Entity type of IP quotas, which Milena does not have.
-const IP: &str = "ip";
+/// Entity type of IP quotas.
+pub const IP: &str = "ip";
+/// The key of an IP quota.
+pub const CONNECTION_RATE: &str = "connection_creation_rate";
 
 /// Match types of a filter component.
 const EXACT: i8 = 0;
@@ -33,7 +36,7 @@ const SPECIFIED: i8 = 2;
 struct QuotaFilter {
     user: Option<Option<QuotaSubject>>,
     client: Option<Option<QuotaSubject>>,
-    ip: bool,
+    ip: Option<Option<QuotaSubject>>,
 }
 
 /// Handles DescribeClientQuotas.
@@ -48,7 +51,7 @@ pub async fn handle(call: &Call, request: DescribeClientQuotasRequest) -> Descri
         }
     };
     let all = quotas::all(&call.node.view().image.users);
-    let found = all.into_iter().filter(|(entity, _)| wanted.fits(entity, request.strict));
+    let found = all.into_iter().filter(|(entity, _)| wanted.fits(entity, None, request.strict));
     let entries = found.map(|(entity, quotas)| {
         let values = Quota::ALL.into_iter().filter_map(|quota| {
             let key = StrBytes::from_static_str(quota.name());
@@ -56,7 +59,19 @@ pub async fn handle(call: &Call, request: DescribeClientQuotasRequest) -> Descri
         });
         EntryData::default().with_entity(described(entity)).with_values(values.collect())
     });
-    DescribeClientQuotasResponse::default().with_error_message(None).with_entries(Some(entries.collect()))
+    let config = call.node.config();
+    let rates = connection_rates::parse(config.values.text(connection_rates::CONFIG));
+    let ip_entries = rates.filter_map(|(address, rate)| {
+        let name = (address != DEFAULT_ADDRESS).then(|| address.to_owned());
+        let subject = name.clone().map_or(QuotaSubject::Others, QuotaSubject::Named);
+        wanted.fits(&QuotaEntity::default(), Some(subject), request.strict).then(|| {
+            let entity = EntityData::default().with_entity_type(text(IP)).with_entity_name(name.map(text));
+            let value = ValueData::default().with_key(text(CONNECTION_RATE)).with_value(f64::from(rate));
+            EntryData::default().with_entity(vec![entity]).with_values(vec![value])
+        })
+    });
+    let entries = entries.chain(ip_entries).collect();
+    DescribeClientQuotasResponse::default().with_error_message(None).with_entries(Some(entries))
 }
 
 fn described(entity: QuotaEntity) -> Vec<EntityData> {
@@ -89,7 +104,7 @@ fn wanted(components: &[ComponentData]) -> Result<QuotaFilter, Refusal> {
         let twice = match kind {
             USER => wanted.user.replace(whose).is_some(),
             CLIENT_ID => wanted.client.replace(whose).is_some(),
-            IP => std::mem::replace(&mut wanted.ip, true),
+            IP => wanted.ip.replace(whose).is_some(),
             "" => return invalid("Invalid empty entity type.".to_owned()),
             other => {
                 let message = format!("Unsupported entity type {other}");
@@ -100,7 +115,7 @@ fn wanted(components: &[ComponentData]) -> Result<QuotaFilter, Refusal> {
             return invalid(format!("Entity type {kind} cannot appear more than once in the filter."));
         }
     }
-    if wanted.ip && components.len() > 1 {
+    if wanted.ip.is_some() && components.len() > 1 {
         return invalid(format!("Entity type {IP} cannot be combined with {USER} or {CLIENT_ID}."));
     }
     Ok(wanted)
@@ -109,12 +124,12 @@ fn wanted(components: &[ComponentData]) -> Result<QuotaFilter, Refusal> {
 impl QuotaFilter {
     /// Returns whether the filter matches `entity`. If `strict`, the entity must not have types that the
     /// filter omits.
-    fn fits(&self, entity: &QuotaEntity, strict: bool) -> bool {
+    fn fits(&self, entity: &QuotaEntity, ip: Option<QuotaSubject>, strict: bool) -> bool {
         let one = |wanted: &Option<Option<QuotaSubject>>, is: &Option<QuotaSubject>| match (wanted, is) {
             (None, is) => !strict || is.is_none(),
             (Some(None), is) => is.is_some(),
             (Some(wanted), is) => wanted == is,
         };
-        !self.ip && one(&self.user, &entity.user) && one(&self.client, &entity.client)
+        one(&self.ip, &ip) && one(&self.user, &entity.user) && one(&self.client, &entity.client)
     }
 }

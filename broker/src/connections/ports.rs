@@ -8,14 +8,25 @@ use milena_auth::Denied;
 use milena_control::listeners::WantedListeners;
 use milena_crds::listeners::{AuthenticationType, ServedListener};
 use milena_net::{Connection, ConnectionLimits, Listener, ListenerState};
-use tokio::{sync::watch, task::JoinSet, time::sleep};
+use parking_lot::Mutex;
+use tokio::{
+    sync::watch,
+    task::JoinSet,
+    time::{Instant, sleep},
+};
 use tracing::{Instrument as _, debug, error, info, info_span, warn};
 
-use super::{client, stopped};
+use super::{
+    client,
+    rates::{Admission, ConnectionRates},
+    stopped,
+};
 use crate::broker::Broker;
 
 /// Delay before retrying a listener that failed to open.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Maximum number of connections per listener that are kept open only to delay their clients.
+const MAX_THROTTLED_CONNECTIONS: usize = 32;
 
 /// An open listener.
 struct Port {
@@ -34,6 +45,7 @@ struct Ports {
     first: SocketAddr,
     open: BTreeMap<u16, Port>,
     tasks: JoinSet<()>,
+    rates: Arc<Mutex<ConnectionRates>>,
 }
 
 /// Serves clients until `stop` turns true, and returns once every connection has ended. `bound` holds the
@@ -42,7 +54,8 @@ struct Ports {
 pub async fn serve_clients(bound: Vec<Listener>, broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
     let Some(first) = bound.first().map(Listener::address) else { return };
     let mut wanted = broker.node.control.listeners(broker.node.id);
-    let mut ports = Ports { broker, bound, first, open: BTreeMap::new(), tasks: JoinSet::new() };
+    let mut ports =
+        Ports { broker, bound, first, open: BTreeMap::new(), tasks: JoinSet::new(), rates: Arc::default() };
     loop {
         let now = wanted.borrow_and_update().clone();
         let is_done = ports.apply(&now).await;
@@ -127,7 +140,13 @@ impl Ports {
         debug!(broker = self.broker.node.id, listener = name, port, "opened listener");
         let state = Arc::new(ArcSwap::from_pointee(state));
         let close = watch::Sender::new(false);
-        self.tasks.spawn(accept(socket, state.clone(), self.broker.clone(), close.subscribe()));
+        self.tasks.spawn(accept(
+            socket,
+            state.clone(),
+            self.broker.clone(),
+            self.rates.clone(),
+            close.subscribe(),
+        ));
         self.open.insert(port, Port { state, close });
         Ok(())
     }
@@ -138,14 +157,17 @@ async fn accept(
     listener: Listener,
     state: Arc<ArcSwap<ListenerState>>,
     broker: Arc<Broker>,
+    rates: Arc<Mutex<ConnectionRates>>,
     mut close: watch::Receiver<bool>,
 ) {
-    let mut connections = JoinSet::new();
+    let (mut connections, mut throttled) = (JoinSet::new(), JoinSet::new());
     loop {
         tokio::select! {
             () = stopped(&mut close) => break,
             accepted = listener.accept() => match accepted {
-                Ok(connection) => admit(&mut connections, connection, state.load_full(), &broker),
+                Ok(connection) => if let Some(connection) = throttle(&mut throttled, connection, &rates, &broker).await {
+                    admit(&mut connections, connection, state.load_full(), &broker);
+                },
                 Err(error) => pause_after(&error).await,
             },
             Some(_) = connections.join_next() => {}
@@ -153,6 +175,37 @@ async fn accept(
     }
     drop(listener);
     while connections.join_next().await.is_some() {}
+}
+
+/// Applies the connection rate limits. Returns `None` if the connection exceeds the quota of its address.
+async fn throttle(
+    throttled: &mut JoinSet<()>,
+    connection: Connection,
+    rates: &Mutex<ConnectionRates>,
+    broker: &Broker,
+) -> Option<Connection> {
+    let (node, from) = (&broker.node, connection.peer().remote);
+    let address = (!node.advertised.is_sidecar(connection.peer())).then_some(from.ip());
+    let admission = rates.lock().admit(&node.config(), address, Instant::now());
+    match admission {
+        Admission::ServeAfter(Duration::ZERO) => {}
+        Admission::ServeAfter(pause) => sleep(pause).await,
+        Admission::CloseAfter(pause) => {
+            node.metrics.refused_connections.inc();
+            if node.limits.connections.news.is_due() {
+                warn!(%from, "connection refused: the address exceeds its connection_creation_rate quota");
+            }
+            while throttled.try_join_next().is_some() {}
+            if throttled.len() < MAX_THROTTLED_CONNECTIONS {
+                throttled.spawn(async move {
+                    sleep(pause).await;
+                    drop(connection);
+                });
+            }
+            return None;
+        }
+    }
+    Some(connection)
 }
 
 fn admit(

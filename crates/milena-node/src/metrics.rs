@@ -223,7 +223,7 @@ impl Metrics {
         let isr_expands = counter("isr_expands", "ISR expansions of partitions that this broker leads");
         let refused_connections = counter(
             "refused_connections",
-            "Connections rejected for exceeding max.connections, max.connections.per.ip or half the open file limit",
+            "Connections rejected for exceeding max.connections, max.connections.per.ip, an IP quota or half the open file limit",
         );
         let failed_handshakes =
             counter("failed_tls_handshakes", "Connections that closed before the TLS handshake completed");

@@ -706,9 +706,8 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "max.connection.creation.rate",
         int(0),
         "2147483647",
-        "Maximum new connections per second per broker.",
-    )
-    .without_effect("only max.connections and max.connections.per.ip are enforced"),
+        "Maximum new client connections per second per broker. Further connections wait.",
+    ),
     setting("max.connections", int(0), "2147483647", "Maximum number of connections per broker."),
     setting(
         "max.connections.per.ip",
@@ -745,6 +744,12 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "604800000",
         "How long restore points stay in the bucket, with their records, even if those were deleted from the \
          topic since. Of the restore points older than an hour, one per hour is kept.",
+    ),
+    setting(
+        "milena.connection.creation.rate.per.ip",
+        SettingType::List(&[]),
+        "",
+        "IP quotas: new connections per second per broker, as ADDRESS=RATE items. The address * is the default.",
     ),
     setting(
         "milena.deleted.topics.retention.ms",

@@ -12,7 +12,8 @@ pub enum Scope {
 }
 
 /// Dynamic configs that cannot be set per broker.
-const CLUSTER_WIDE_ONLY: [&str; 4] = [
+const CLUSTER_WIDE_ONLY: [&str; 5] = [
+    super::connection_rates::CONFIG,
     "milena.max.share.version",
     "milena.max.streams.version",
     "min.insync.replicas",

@@ -57,6 +57,14 @@ pub const TARGETS: &[Target] = &[
     Target { name: "schema", longest: 2048, run: schemas::schema_and_record, seeds: schemas::samples },
     Target { name: "registry", longest: 2048, run: registry::conversation, seeds: registry::samples },
     Target { name: "rest", longest: 2048, run: rest::parse, seeds: rest::seeds },
+    Target {
+        name: "ip_quotas",
+        longest: 512,
+        run: |input| {
+            _ = milena_crds::settings::connection_rates::parse(&String::from_utf8_lossy(input)).count()
+        },
+        seeds: || vec![b"*=1,192.0.2.1=20,::1=3".to_vec()],
+    },
     Target { name: "yaml", longest: 4096, run: yaml::check, seeds: yaml::samples },
     Target { name: "batch", longest: 8192, run: wire::batch, seeds: samples::batches },
     Target { name: "message_set", longest: 8192, run: wire::message_set, seeds: samples::message_sets },

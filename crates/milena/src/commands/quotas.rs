@@ -20,7 +20,7 @@ Examples:
   milena quotas unset user/alice producer_byte_rate
 
 The quotas are producer_byte_rate, consumer_byte_rate, request_percentage and
-controller_mutation_rate. Apache Kafka also supports connection_creation_rate for ip/ADDRESS.";
+controller_mutation_rate. The entity ip/ADDRESS has only connection_creation_rate.";
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

@@ -30,6 +30,23 @@ pub fn may_delete_object(delete_at_ms: i64, in_restore_point: bool, now_ms: i64)
     delete_at_ms <= now_ms && !in_restore_point
 }
 
+/// Returns whether an object that was uploaded only for a restore point may be deleted. A leader of a later
+/// epoch may be about to add its own object to a restore point (rule 23).
+pub fn may_delete_tail(object_epoch: i32, leader_epoch: i32, in_restore_point: bool) -> bool {
+    object_epoch <= leader_epoch && !in_restore_point
+}
+
+/// Returns whether a topic's objects may be deleted, once the bucket records its deletion and no restore point
+/// includes it. Restored resources may have brought the topic back.
+pub fn may_delete_topic_objects(deletion_is_recorded: bool, exists: bool) -> bool {
+    deletion_is_recorded || !exists
+}
+
+/// Returns whether everything below a bucket prefix may be deleted.
+pub fn may_delete_prefix(is_disposable_copy: bool, has_other_owner: bool) -> bool {
+    is_disposable_copy && !has_other_owner
+}
+
 /// Returns whether compaction may remove the record at `offset`, given the newest offset of its key.
 #[inline]
 pub fn may_compact(offset: i64, newest_offset: Option<i64>) -> bool {

@@ -10,6 +10,7 @@ use milena_archive::{
     tier::{Archive, TierError},
 };
 use milena_node::node::Node;
+use milena_records::deletion;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info};
 use uuid::Uuid;
@@ -61,10 +62,15 @@ pub(super) async fn run(node: &Node, storage: &Storage, archive: &Archive) {
 async fn delete_unreferenced(node: &Node, storage: &Storage, archive: &Archive) -> Result<(), TierError> {
     let topics = std::mem::take(&mut *storage.unreferenced_topics.lock());
     for topic_id in topics {
-        // Remove the objects only if the topic is still deleted. A restore of the Kubernetes resources from a
-        // backup may have brought the topic back (safety rule 13).
         let image = node.view().image.clone();
-        if image.deleted.contains(&topic_id) || !image.known.contains(&topic_id) {
+        if image.from_memory {
+            // Cached metadata does not list all topics. The next restore point finds this topic again.
+            continue;
+        }
+        if deletion::may_delete_topic_objects(
+            image.deleted.contains(&topic_id),
+            image.known.contains(&topic_id),
+        ) {
             let objects = archive.delete_topic(topic_id).await?;
             info!(%topic_id, objects, "objects of a deleted topic removed from the bucket");
         }

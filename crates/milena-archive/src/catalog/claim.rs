@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use milena_records::deletion;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -190,7 +191,12 @@ pub async fn delete_copy(bucket: &Bucket, own: Option<&Claim>) -> Result<usize, 
     let (there, url) = (Claim::read(bucket).await?.map(|(claim, _)| claim), bucket.location());
     match there.as_ref().or(own) {
         None => return Err(BucketError::Denied(format!("no cluster has written to {url}"))),
-        Some(claim) if !claim.is_copy() || own.is_some_and(|own| !claim.belongs_to(own)) => {
+        Some(claim)
+            if !deletion::may_delete_prefix(
+                claim.is_copy(),
+                own.is_some_and(|own| !claim.belongs_to(own)),
+            ) =>
+        {
             let which = if own.is_some() { "another cluster" } else { "a cluster that is not a copy" };
             return Err(BucketError::Denied(format!("{url} belongs to {which}: nothing was deleted")));
         }

@@ -8,6 +8,7 @@ use std::{
     },
 };
 
+use milena_records::deletion;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
@@ -176,10 +177,8 @@ impl Keeper {
             return Ok(Some(known));
         }
         let Some(pinned) = self.pinned_objects().await? else { return Ok(None) };
-        // Delete only objects that were uploaded for a restore point (`is_tail`). Keep an object from a later
-        // leader epoch, because the newer leader may be about to add it to a restore point.
-        unknown.retain(|id| id.is_tail && id.leader_epoch <= self.leader_epoch && !pinned.contains(id));
-        self.delete_objects(unknown).await?;
+        unknown.retain(|id| id.is_tail);
+        self.delete_tails(unknown, &pinned).await?;
         known.extend(pinned);
         Ok(Some(known))
     }
@@ -202,6 +201,7 @@ impl Keeper {
         if history == found {
             return Ok(());
         }
+        let pinned = history.pinned_objects();
         log.write_history(history, version.as_ref(), self.leader_epoch).await?;
         let known = self.manifest()?.known_objects();
         segments.retain(|id| !known.contains(id));
@@ -210,11 +210,16 @@ impl Keeper {
         // `tails` are objects that were uploaded only for restore points. Delete them without the usual delay
         // for running fetches: the partition's manifest never lists them, so no fetch in this cluster can be
         // reading them.
-        self.delete_objects(tails).await
+        self.delete_tails(tails, &pinned).await
     }
 
-    async fn delete_objects(&self, objects: Vec<ObjectId>) -> Result<(), TierError> {
-        for id in objects {
+    async fn delete_tails(
+        &self,
+        mut tails: Vec<ObjectId>,
+        pinned: &BTreeSet<ObjectId>,
+    ) -> Result<(), TierError> {
+        tails.retain(|id| deletion::may_delete_tail(id.leader_epoch, self.leader_epoch, pinned.contains(id)));
+        for id in tails {
             let _turn = self.log.archive.manifests.acquire().await;
             self.log.archive.delete(&self.log.folder.segment(id)).await?;
         }

@@ -76,13 +76,13 @@ def fail_over(space):
 
 
 def write_requests():
-    """Returns the API server's counts of write requests for Milena's resources."""
+    """Returns the API server's counts of write requests for Milena's resources, by verb and status code."""
     counts = Counter()
     for line in kubectl("get", "--raw", "/metrics").splitlines():
         if line.startswith("apiserver_request_total") and 'group="milena.dev"' in line:
             labels = dict(re.findall(r'(\w+)="([^"]*)"', line))
             if labels["verb"] in ("POST", "PUT", "PATCH", "APPLY"):
-                counts[labels["resource"]] += int(float(line.split()[-1]))
+                counts[f"{labels['verb']} {labels['resource']} {labels['code']}"] += int(float(line.split()[-1]))
     return counts
 
 
@@ -137,6 +137,8 @@ def test_large_cluster(space, operator, figure, partitions):
     report("peak memory of a broker, MiB", max(peak_memory(pod, space.name) for pod in pods))
     begun, created, cpu = time.monotonic(), write_requests(), api_server_cpu()
     report("partitions led by the killed broker, and s until they have leaders", fail_over(space))
+    report("API writes until they have leaders", write_requests() - created)
+    report("API server CPU until they have leaders, s", round(api_server_cpu() - cpu))
     await_in_sync()
     report("until all replicas are in sync again, s", round(time.monotonic() - begun))
     report("API writes for the failover and recovery", write_requests() - created)

@@ -112,13 +112,13 @@ def curl(minio, *transfers):
 
 
 def send_directly(minio, server, topic, total):
-    """Measures a lower bound for uploads: curl sends the log's files without verifying them."""
+    """Returns the CPU time per GB in which curl sends the log's files, without verifying them."""
     before = os.times()
     for path in server.home.rglob(f"{topic}-0*/*.log"):
         curl(minio, (f"{buckets.BUCKET}/floor/{path.name}", "-T", path))
     after = os.times()
     spent = after.children_user + after.children_system - before.children_user - before.children_system
-    print(f"curl sends the same files to the bucket: {spent * GB / total:.2f} s of its CPU for each GB")
+    return spent * GB / total
 
 
 def read_directly(minio, transfers, at_a_time):
@@ -224,16 +224,16 @@ def main():
     client.build()
     minio = buckets.Minio()
     try:
+        rounds, by_curl = {False: [], True: []}, []
 
         def use_local_log(server, topic):
-            local_reads(server, topic, total)
-            send_directly(minio, server, topic, total)
+            by_curl.append(send_directly(minio, server, topic, total))
+            if len(by_curl) == asked.rounds:
+                local_reads(server, topic, total)
 
-        rounds = {False: [], True: []}
         for number in range(asked.rounds):
             for tiered, found in rounds.items():
-                then = use_local_log if number == asked.rounds - 1 and not tiered else None
-                found.append(produce(minio, f"{number}-{tiered}", total, tiered, then))
+                found.append(produce(minio, f"{number}-{tiered}", total, tiered, None if tiered else use_local_log))
         for tiered, found in rounds.items():
             names = ("serving", "copying", "together")
             each = ", ".join(f"{name} {statistics.median(one[name] for one in found):.2f}" for name in names)
@@ -242,7 +242,10 @@ def main():
             print("   serving, by round:", ", ".join(f"{one['serving']:.2f}" for one in found))
         off, on = (statistics.median(one["together"] for one in rounds[tiered]) for tiered in (False, True))
         uploaded = statistics.median(one["uploaded"] for one in rounds[True])
-        print(f"CPU of the whole broker, tiering on / off: {on / off:.2f}; {uploaded:.2f} GB uploaded for each GB")
+        print(f"CPU of the whole broker, tiering on / off: {on / off:.2f}")
+        print(f"GB uploaded for each GB: {uploaded:.2f} (target: 1.15)")
+        added, floor = on - off, statistics.median(by_curl)
+        print(f"added CPU: {added:.2f} s per GB, {added / floor:.2f} times curl's {floor:.2f} (target: 1.3)")
         show_requests("written", rounds[True][0]["requests"], total)
         cold_reads(minio, "0-True", rounds[True][0]["topic"], total)
         own_reads(minio, "0-True", total)

@@ -1,0 +1,84 @@
+"""Counts the uploaded bytes and the page faults of a busy partition."""
+
+import mmap
+import os
+import sys
+from pathlib import Path
+
+import pytest
+
+from harness import wait, wire
+from harness.backups import TIERED, metric, next_restore_point, wait_in_bucket
+
+pytestmark = pytest.mark.own_broker
+RELEASED = os.environ.get("MILENA_RELEASED_BIN")
+VALUE = b"x" * 800_000
+
+
+class Partition:
+    """A broker with one tiered partition, whose segments hold `segment_records` records."""
+
+    def __init__(self, start_broker, admin_of, folder, segment_records, config):
+        self.url, self.http, self.batch = f"file://{folder}/bucket", wait.free_ports(), wire.batch([VALUE])
+        # With a memory limit, the allocator returns freed memory to the kernel.
+        arguments = [f"--object-storage={self.url}", f"--http-listen=127.0.0.1:{self.http}", "--memory-limit=256Mi"]
+        self.broker = start_broker(config={**TIERED, **config}, arguments=arguments)
+        self.admin = admin_of(self.broker)
+        config = {"segment.bytes": str(segment_records * len(self.batch)), "local.retention.ms": "-2"}
+        self.admin.call("create_topic", topic="busy", partitions=1, replicas=1, config=config)
+
+    def produce(self, records):
+        with wire.Connection(self.broker.bootstrap) as connection:
+            for _ in range(records):
+                wait.until(lambda: connection.produce_once("busy", 0, self.batch)[0] == 0, "a write")
+
+    def wait_until_tiered(self, records):
+        size = records * len(self.batch)
+        wait.until(lambda: metric(self.http, "milena_remote_log_size_bytes") >= size, "the uploads", every=0.2)
+
+    def upload_page_faults(self):
+        threads = [path.read_text().split() for path in Path(f"/proc/{self.broker.process.pid}/task").glob("*/stat")]
+        return sum(int(fields[9]) for fields in threads if fields[1] == "(milena-bucket)")
+
+
+@pytest.fixture
+def busy(start_broker, admin_of, tmp_path):
+    """A partition with 20 tiered records, and 4 more that only a restore point has uploaded."""
+    partition = Partition(start_broker, admin_of, tmp_path, 10, {"milena.remote.segment.ms": 3_600_000})
+    partition.produce(1)
+    wait.until(lambda: list(tmp_path.glob("bucket/topics/*/0/manifest.json")), "the manifest")
+    for records in (0, 7, 8, 8):
+        partition.produce(records)
+        next_restore_point(partition.url)
+    partition.wait_until_tiered(20)
+    return partition
+
+
+def test_each_byte_is_uploaded_once(busy):
+    assert 1 <= metric(busy.http, "milena_bucket_written_bytes_total") / (24 * len(VALUE)) <= 1.15
+
+
+@pytest.mark.skipif(not RELEASED, reason="MILENA_RELEASED_BIN has no released broker")
+def test_previous_release_restores_and_continues_the_partition(busy, start_broker, admin_of, tmp_path, monkeypatch):
+    monkeypatch.setattr("harness.broker.BINARY", Path(RELEASED) / "milena-broker")
+    restored = start_broker(arguments=[f"--object-storage=file://{tmp_path}/new", f"--restore-from={busy.url}"])
+    busy.broker.restart()
+    busy.admin.call("alter_config", topic="busy", changes={"local.retention.ms": "1"})
+    wait_in_bucket(busy.broker, "busy", 24)
+    for admin in (busy.admin, admin_of(restored)):
+        assert [record.value == VALUE for record in admin.consume("busy", count=24)] == [True] * 24
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
+def test_uploads_reuse_their_memory(start_broker, admin_of, tmp_path):
+    # Only full segments are uploaded, and idle buffers are kept.
+    intervals = {key: 3_600_000 for key in TIERED if key.endswith(".ms")}
+    partition = Partition(start_broker, admin_of, tmp_path, 25, intervals)
+    partition.produce(26)
+    partition.wait_until_tiered(25)
+    before = partition.upload_page_faults()
+    partition.produce(75)
+    partition.wait_until_tiered(100)
+    faults, pages = partition.upload_page_faults() - before, 75 * len(VALUE) // mmap.PAGESIZE
+    print(f"{faults} page faults for {pages} uploaded pages")
+    assert before > 0 and faults < pages / 4

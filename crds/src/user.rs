@@ -164,7 +164,7 @@ pub struct AclRule {
     /// The operations that the rule applies to.
     #[schemars(length(min = 1))]
     pub operations: Vec<AclOperation>,
-    /// The client address that the rule applies to, or `*` for any.
+    /// The client address or CIDR range that the rule applies to, or `*` for any.
     #[serde(default = "any_host")]
     #[schemars(length(min = 1, max = 253))]
     pub host: String,

@@ -14,8 +14,8 @@ mod saved_grants;
 mod tests;
 
 pub use binding::{
-    Binding, CLUSTER_NAME, Filter, PatternFilter, add_binding, bindings, principal_of_user, remove_binding,
-    user_of_principal,
+    Binding, CLUSTER_NAME, Filter, PatternFilter, add_binding, bindings, is_matchable_host,
+    principal_of_user, remove_binding, user_of_principal,
 };
 pub use index::{ANY_NAME, Acls, UserAcls};
 pub use operations::{Operations, Rights, Verdict, number};

@@ -1,10 +1,11 @@
 //! Builds and writes the status of a KafkaUser.
 
-use std::{net::IpAddr, sync::Arc};
+use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
+use milena_auth::acl::is_matchable_host;
 use milena_crds::KafkaUser;
 use milena_crds::user::KafkaUserStatus;
 
@@ -47,8 +48,8 @@ pub fn status(user: &KafkaUser, verdict: Result<(), UserProblem>) -> KafkaUserSt
     };
     if let Some(host) = unmatchable_host(user) {
         message.push_str(&format!(
-            "; the ACL rule for host \"{host}\" matches no client: a host must be an IP address, or * for \
-             any host"
+            "; the ACL rule for host \"{host}\" matches no client: a host must be an IP address, a CIDR \
+             range, or * for any host"
         ));
     }
     let ready = condition(user, READY, value, reason, message);
@@ -85,12 +86,11 @@ fn condition(user: &KafkaUser, type_: &str, value: &str, reason: &str, message: 
     }
 }
 
-/// Returns the host of an ACL rule that can never match a client, because it is neither `*` nor an IP
-/// address. As in Kafka, such a rule is not an error.
+/// Returns the host of an ACL rule that can never match a client. As in Kafka, such a rule is not an error.
 fn unmatchable_host(user: &KafkaUser) -> Option<&str> {
     let rules = user.spec.authorization.iter().flat_map(|authorization| &authorization.acls);
     let mut hosts = rules.map(|rule| rule.host.as_str());
-    hosts.find(|host| *host != "*" && host.parse::<IpAddr>().is_err())
+    hosts.find(|host| !is_matchable_host(host))
 }
 
 /// Returns the current time in whole seconds, as the API server stores it.

@@ -102,10 +102,10 @@ fn unmatchable_acl_host_is_reported() {
         let acl = json!({ "type": "deny", "resource": resource, "operations": ["Read"], "host": host });
         status(&user(json!({ "authorization": { "acls": [acl] } })), Ok(())).conditions.remove(0)
     };
-    for host in ["*", "10.0.0.1", "2001:db8::1"] {
+    for host in ["*", "10.0.0.1", "2001:db8::1", "10.0.0.0/8"] {
         assert!(!reported(host).message.contains("matches no client"), "{host}");
     }
-    let range = reported("10.0.0.0/8");
-    assert!(range.message.contains("\"10.0.0.0/8\" matches no client"), "{}", range.message);
-    assert_eq!(range.status, "True", "the user can still authenticate");
+    let name = reported("client.example");
+    assert!(name.message.contains("\"client.example\" matches no client"), "{}", name.message);
+    assert_eq!(name.status, "True", "the user can still authenticate");
 }

@@ -52,7 +52,7 @@ spec:
                   properties:
                     host:
                       default: '*'
-                      description: The client address that the rule applies to, or `*` for any.
+                      description: The client address or CIDR range that the rule applies to, or `*` for any.
                       maxLength: 253
                       minLength: 1
                       type: string

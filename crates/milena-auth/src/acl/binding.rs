@@ -1,13 +1,27 @@
 //! ACL bindings as Kafka's admin API represents them, and their conversion to and from KafkaUser rules.
 
+use std::net::IpAddr;
+
 use milena_crds::user::{
     AclOperation, AclPatternType, AclPermission, AclResource, AclResourceType, AclRule, GROUP_PREFIX,
 };
+use milena_crds::zones::AddressRange;
 
 use super::names::WILDCARD;
 
 /// Name of the cluster resource in Kafka ACLs.
 pub const CLUSTER_NAME: &str = "kafka-cluster";
+
+/// Returns whether an ACL's host can match a client: it is `*`, an IP address or a CIDR range.
+#[must_use]
+pub fn is_matchable_host(host: &str) -> bool {
+    host == WILDCARD || parse_host(host).is_some()
+}
+
+/// Parses an IP address or a CIDR range.
+pub(super) fn parse_host(host: &str) -> Option<AddressRange> {
+    host.parse::<IpAddr>().map(AddressRange::from).or_else(|_| host.parse::<AddressRange>()).ok()
+}
 
 /// An ACL binding: allows or denies one operation for one user.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -6,7 +6,7 @@ use imbl::{HashMap, OrdMap};
 use milena_crds::user::{AclOperation, AclPatternType, AclResourceType, AclRule};
 
 use super::{
-    binding::name_of,
+    binding::{name_of, parse_host},
     names::{Names, ParsedRule, WILDCARD},
     operations::{Rights, Verdict},
 };
@@ -56,11 +56,11 @@ impl UserRules {
     }
 }
 
-/// Parses a rule. Returns `None` if it can never match, for example because its host is not an IP address.
+/// Parses a rule. Returns `None` if it can never match, for example because its host is a DNS name.
 fn parse_rule(rule: &AclRule) -> Option<ParsedRule<'_>> {
     let host = match rule.host.as_str() {
         WILDCARD => None,
-        host => Some(host.parse::<IpAddr>().ok()?.to_canonical()),
+        host => Some(parse_host(host)?),
     };
     let permissions = Rights::of_rule(rule.kind, &rule.operations);
     Some(ParsedRule {

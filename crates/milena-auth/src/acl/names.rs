@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, net::IpAddr};
 
-use milena_crds::user::AclPatternType;
+use milena_crds::{user::AclPatternType, zones::AddressRange};
 
 use super::operations::Rights;
 
@@ -14,11 +14,11 @@ pub const WILDCARD: &str = "*";
 struct ByHost {
     any: Rights,
     /// Permissions for specific client addresses, in addition to those in `any`.
-    some: Vec<(IpAddr, Rights)>,
+    some: Vec<(AddressRange, Rights)>,
 }
 
 impl ByHost {
-    fn add(&mut self, host: Option<IpAddr>, permissions: Rights) {
+    fn add(&mut self, host: Option<AddressRange>, permissions: Rights) {
         let Some(host) = host else {
             self.any = self.any | permissions;
             return;
@@ -37,7 +37,7 @@ impl ByHost {
     fn from(&self, host: IpAddr) -> Rights {
         self.some
             .iter()
-            .filter(|(known, _)| *known == host)
+            .filter(|(known, _)| known.contains(host))
             .fold(self.any, |permissions, (_, more)| permissions | *more)
     }
 }
@@ -66,8 +66,8 @@ pub struct ParsedRule<'a> {
     pub name: &'a str,
     /// Whether `name` is a literal name or a prefix.
     pub pattern: AclPatternType,
-    /// The client address, or `None` for any address.
-    pub host: Option<IpAddr>,
+    /// The client addresses, or `None` for any address.
+    pub host: Option<AddressRange>,
     /// The operations that the rule allows or denies.
     pub permissions: Rights,
 }

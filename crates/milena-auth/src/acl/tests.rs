@@ -93,6 +93,23 @@ fn rules_apply_only_to_their_host() {
 }
 
 #[test]
+fn rules_apply_to_every_address_in_their_cidr_range() {
+    let within =
+        |range: &str, kind| AclRule { host: range.to_owned(), ..rule(kind, Topic, "foo", &[Op::Read]) };
+    let rules = vec![within("10.0.0.0/8", Allow), within("10.1.0.0/16", Deny), within("fd00::/8", Allow)];
+    let acls = acls([("alice", rules)]).of_user("alice");
+    for (host, verdict) in [
+        ("10.0.0.0", Verdict::Allowed),
+        ("10.1.255.255", Verdict::Denied),
+        ("::ffff:10.1.0.1", Verdict::Denied),
+        ("11.0.0.0", Verdict::Unsaid),
+        ("fd00::1", Verdict::Allowed),
+    ] {
+        assert_eq!(acls.rights(host.parse().unwrap(), Topic, "foo").verdict(Op::Read), verdict, "{host}");
+    }
+}
+
+#[test]
 fn a_cluster_needs_no_name() {
     let mut unnamed = rule(Allow, Cluster, CLUSTER_NAME, &[Op::Create]);
     unnamed.resource.name = None;

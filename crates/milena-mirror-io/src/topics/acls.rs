@@ -7,7 +7,7 @@ use kafka_protocol::{
     messages::{DescribeAclsRequest, DescribeClientQuotasRequest, create_acls_request::AclCreation},
 };
 use milena_admin::{Cluster, Error, Result};
-use milena_auth::acl::Binding;
+use milena_auth::acl::{Binding, is_matchable_host};
 use milena_control::quotas::{Quota, QuotaEntity, QuotaSubject};
 use milena_crds::mirror::{MirrorIssue, MirrorPlan, Phase};
 use milena_mirror::topics::{
@@ -144,9 +144,7 @@ pub async fn list_acls(source: &Cluster, left_out: &mut Vec<String>) -> Result<V
                 .with_host(acl.host.clone())
                 .with_operation(acl.operation)
                 .with_permission_type(acl.permission_type);
-            let has_address =
-                |rule: &Binding| rule.host == "*" || rule.host.parse::<std::net::IpAddr>().is_ok();
-            match bindings::read(&rule).ok().filter(has_address) {
+            match bindings::read(&rule).ok().filter(|rule| is_matchable_host(&rule.host)) {
                 Some(rule) => rules.push(rule),
                 None => left_out
                     .push(format!("{} from {} on {}", acl.principal, acl.host, resource.resource_name)),

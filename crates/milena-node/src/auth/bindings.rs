@@ -2,8 +2,8 @@
 
 use kafka_protocol::{ResponseError, messages::create_acls_request::AclCreation};
 use milena_auth::acl::{
-    AclOperation, AclPatternType, AclPermission, AclResourceType, Binding, CLUSTER_NAME, Operations, number,
-    user_of_principal,
+    AclOperation, AclPatternType, AclPermission, AclResourceType, Binding, CLUSTER_NAME, Operations,
+    is_matchable_host, number, user_of_principal,
 };
 use milena_control::Refusal;
 
@@ -76,12 +76,17 @@ pub fn read(creation: &AclCreation) -> Result<Binding, Refusal> {
     if kind == AclResourceType::Cluster && name != CLUSTER_NAME {
         return Err(invalid(format!("The only valid name for the CLUSTER resource is {CLUSTER_NAME}")));
     }
+    // As in Kafka, a DNS name is accepted although it matches no client.
+    let host = creation.host.to_string();
+    if host.is_empty() || (host.contains('/') && !is_matchable_host(&host)) {
+        return Err(invalid(format!("Invalid host '{host}'; expected *, an IP address or a CIDR range")));
+    }
     Ok(Binding {
         kind,
         name,
         pattern,
         user: user.to_owned(),
-        host: creation.host.to_string(),
+        host,
         operation: operation(creation.operation).ok_or_else(|| unknown("operation", creation.operation))?,
         permission: find(&PERMISSIONS, creation.permission_type)
             .ok_or_else(|| unknown("permissionType", creation.permission_type))?,

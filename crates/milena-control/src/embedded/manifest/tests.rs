@@ -227,8 +227,8 @@ fn a_list_is_its_items() {
     let list = format!("apiVersion: v1\nitems:\n{}\n{}\nkind: List\n", item(CLUSTER), item(USER));
     let manifests = parse(Path::new("all.yaml"), &list).unwrap();
     assert!(matches!(manifests.as_slice(), [Manifest::Cluster(_), Manifest::User(_)]), "{manifests:?}");
-    let wrong = error(&list.replace("host: 10.0.0.1", "host: 10.0.0.0/8"));
-    assert!(wrong.starts_with("topic.yaml:18: spec.authorization.acls: host '10.0.0.0/8'"), "{wrong}");
+    let wrong = error(&list.replace("host: 10.0.0.1", "host: 10.0.0.0/33"));
+    assert!(wrong.starts_with("topic.yaml:18: spec.authorization.acls: host '10.0.0.0/33'"), "{wrong}");
 }
 
 #[test]

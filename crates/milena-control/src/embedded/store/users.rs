@@ -1,6 +1,6 @@
 //! Stores users and quotas. SCRAM credentials are in a single file that only its owner can read.
 
-use milena_auth::acl::AclRule;
+use milena_auth::acl::{AclRule, is_matchable_host};
 use milena_crds::{KafkaUser, KafkaUserSpec, credentials::UserCredentials, user::SharedQuotas};
 
 use super::Store;
@@ -142,8 +142,11 @@ impl Store {
 
 /// Rejects an ACL rule that could never match.
 pub fn check_rule(rule: &AclRule) -> Result<(), String> {
-    if rule.host != "*" && rule.host.parse::<std::net::IpAddr>().is_err() {
-        return Err(format!("host '{}' is not a valid address; allowed: * or an IP address", rule.host));
+    if !is_matchable_host(&rule.host) {
+        return Err(format!(
+            "host '{}' is not a valid address; allowed: *, an IP address or a CIDR range",
+            rule.host
+        ));
     }
     if rule.resource.name.is_none() && rule.resource.kind != milena_crds::user::AclResourceType::Cluster {
         return Err("the resource has no name; allowed: a name, or * for all".to_owned());

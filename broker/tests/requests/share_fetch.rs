@@ -137,3 +137,11 @@ fn share_fetch_that_is_limited_does_not_wait_for_min_bytes() {
         assert_eq!(acquire_with(&process, topic_id, limits, 1), [0]);
     }
 }
+
+#[test]
+fn share_fetch_without_min_bytes_does_not_wait_for_records() {
+    let (process, topic_id) = start();
+    let limits =
+        ShareFetchRequest { max_wait_ms: i32::MAX, min_bytes: 0, max_records: 1, ..Default::default() };
+    assert!(acquire_with(&process, topic_id, limits, 0).is_empty());
+}

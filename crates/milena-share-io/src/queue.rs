@@ -336,6 +336,13 @@ impl QueueHandle {
         let offsets = records.offsets_to_read(limits, &settings.limits)?;
         (offsets.start < end).then(|| offsets.start..offsets.end.min(end))
     }
+
+    /// Returns whether the share partition is loaded and below its limit on in-flight records.
+    pub(super) fn can_deliver(&self, settings: &Settings) -> bool {
+        let inner = self.queue.inner.lock();
+        inner.written >= inner.usable_from.max(self.usable_from)
+            && inner.records.as_ref().is_some_and(|records| records.next_offset(&settings.limits).is_some())
+    }
 }
 
 impl Queues {

@@ -276,6 +276,7 @@ impl Session {
                     can_wait = true;
                     let offsets = handle.offsets_to_read(&self.wake, &params.wish, &settings);
                     ready.extend(offsets.map(|offsets| (*id, offsets)));
+                    is_urgent |= params.min_bytes == 0 && handle.can_deliver(&settings);
                 }
                 Err(refusal) => {
                     is_urgent |= !entry.has_failed;

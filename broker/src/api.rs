@@ -55,6 +55,7 @@ mod describe_share_group_offsets;
 mod describe_topic_partitions;
 mod describe_transactions;
 mod describe_user_scram_credentials;
+mod duplicates;
 mod elect_leaders;
 mod endpoint;
 mod fetch;

@@ -23,10 +23,11 @@ CONFIG = {
 TOPIC = {"ResourceType": 2, "ResourceName": "t"}
 MARKER = {"ProducerId": 1, "Topics": [{"Name": "t", "PartitionIndexes": [0]}]}
 # The versions to test, and the request.
+NAMES = ["t", *map(str, range(MANY))]
 REQUESTS = {
     "Metadata": ((1, 13), {"Topics": [{"Name": f"t{number}"} for number in range(MANY)]}),
-    "DeleteTopics": ((1, 6), {"TopicNames": ["t"] * MANY, "Topics": [{"Name": "t"}] * MANY}),
-    "CreatePartitions": ((0, 3), {"Topics": [{"Name": "t", "Count": 2, "Assignments": None}] * MANY}),
+    "DeleteTopics": ((1, 6), {"TopicNames": NAMES, "Topics": [{"Name": name} for name in NAMES]}),
+    "CreatePartitions": ((0, 3), {"Topics": [{"Name": name, "Count": 2, "Assignments": None} for name in NAMES]}),
     "AlterConfigs": ((0, 2), {"Resources": [TOPIC] * MANY}),
     "IncrementalAlterConfigs": ((0, 1), {"Resources": [TOPIC] * MANY}),
     "AlterPartitionReassignments": ((0, 1), {"Topics": [{"Name": "t"}] * MANY}),

@@ -356,6 +356,7 @@ def test_a_downgrade_switches_groups_off_until_the_next_upgrade(start_broker):
     assert update(DOWNGRADE, streams=0, share=0) == 0
     broker.restart(kill=True)
     assert (levels(), errors()) == ((None, None), [UNSUPPORTED_VERSION] * 3)
+    assert update(DOWNGRADE, streams=1) == INVALID_UPDATE_VERSION
     assert update(UPGRADE, streams=1, share=1) == 0
     assert (levels(), errors()) == ((1, 1), [0, 0, GROUP_ID_NOT_FOUND])
 

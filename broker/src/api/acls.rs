@@ -58,14 +58,8 @@ pub async fn describe(call: &Call, request: DescribeAclsRequest) -> DescribeAcls
         operation: request.operation,
         permission: request.permission_type,
     };
-    let filter = match codes.filter() {
-        Ok(filter) => filter,
-        Err(refusal) => {
-            return response
-                .with_error_code(refusal.code.code())
-                .with_error_message(Some(text(refusal.message)));
-        }
-    };
+    // As in Kafka, a filter with an unknown code matches nothing. Only DeleteAcls rejects it.
+    let filter = codes.filter().ok().flatten();
     let users = call.node.view().image.users.clone();
     let mut resources = BTreeMap::<(AclResourceType, String, AclPatternType), BTreeSet<Binding>>::new();
     let granted = call.node.authorizer.granted();

@@ -16,7 +16,7 @@ use milena_crds::moves::Moves;
 use milena_mirror_io::{Mirrors, TopicProxy};
 use milena_node::{assignments, audit::is_change_stored, auth::authorization::unauthorized, topics};
 
-use super::{Call, create_topics::ids, request_wait};
+use super::{Call, create_topics::ids, duplicates::reject_duplicates, request_wait};
 
 /// Handles CreatePartitions.
 pub async fn handle(
@@ -24,10 +24,15 @@ pub async fn handle(
     mirrors: &Mirrors,
     request: CreatePartitionsRequest,
 ) -> CreatePartitionsResponse {
-    let wait = request_wait(request.timeout_ms);
-    let jobs = request.topics.iter().map(|topic| async {
+    let (wait, validate_only) = (request_wait(request.timeout_ms), request.validate_only);
+    let topics = reject_duplicates(request.topics, |topic| topic.name.clone());
+    let jobs = topics.into_iter().map(|(topic, unique)| async move {
         let response = CreatePartitionsTopicResult::default().with_name(topic.name.clone());
-        match grow(call, mirrors, topic, request.validate_only, wait).await {
+        let result = match unique {
+            Ok(()) => grow(call, mirrors, &topic, validate_only, wait).await,
+            duplicate => duplicate,
+        };
+        match result {
             Ok(()) => response,
             Err(refusal) => response
                 .with_error_code(refusal.code.code())

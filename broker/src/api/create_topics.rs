@@ -1,10 +1,6 @@
 //! CreateTopics. Each topic is created atomically, and the response waits until its partitions have leaders.
 
-use std::{
-    collections::{HashMap, HashSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use kafka_protocol::{
     ResponseError,
@@ -28,36 +24,31 @@ use milena_node::{
     topics,
     topics::{TopicRequest, restore::RestoreRequest},
 };
+use uuid::Uuid;
 
-use super::{Call, describe_configs, request_wait};
+use super::{Call, describe_configs, duplicates::reject_duplicates, request_wait};
 
 /// Estimated bytes per topic config in a response, before and after encoding.
 const CONFIG_BYTES: usize = 192;
 
 /// Handles CreateTopics.
 pub async fn handle(call: &Call, mirrors: &Mirrors, request: CreateTopicsRequest) -> CreateTopicsResponse {
-    let wait = request_wait(request.timeout_ms);
-    let mut times: HashMap<&str, usize> = HashMap::new();
-    for topic in &request.topics {
-        *times.entry(topic.name.as_str()).or_default() += 1;
-    }
+    let (wait, validate_only) = (request_wait(request.timeout_ms), request.validate_only);
+    let topics = reject_duplicates(request.topics, |topic| topic.name.clone());
     // Reserve memory for the response, in which each topic's result lists every topic config.
-    if !call.memory.grow(times.len() * TOPIC_SETTINGS.len() * CONFIG_BYTES) {
+    if !call.memory.grow(topics.len() * TOPIC_SETTINGS.len() * CONFIG_BYTES) {
         return CreateTopicsResponse::default();
     }
-    let mut seen = HashSet::new();
-    let jobs = request.topics.iter().filter(|topic| seen.insert(topic.name.as_str())).map(|topic| {
-        let twice = times.get(topic.name.as_str()).is_some_and(|times| *times > 1);
-        one(call, mirrors, topic, twice, request.validate_only, wait)
-    });
+    let jobs =
+        topics.into_iter().map(|(topic, unique)| one(call, mirrors, topic, unique, validate_only, wait));
     CreateTopicsResponse::default().with_topics(call.join_all(jobs).await)
 }
 
 async fn one(
     call: &Call,
     mirrors: &Mirrors,
-    topic: &CreatableTopic,
-    twice: bool,
+    topic: CreatableTopic,
+    unique: Result<(), Refusal>,
     validate_only: bool,
     wait: Duration,
 ) -> CreatableTopicResult {
@@ -68,17 +59,23 @@ async fn one(
         true => 0,
         false => ResponseError::TopicAuthorizationFailed.code(),
     };
-    match create(call, mirrors, topic, twice, validate_only, wait).await {
+    let result = match unique {
+        Ok(()) => create(call, mirrors, &topic, validate_only, wait).await,
+        Err(refusal) => Err(refusal),
+    };
+    // As in Kafka, a topic that was only validated gets an ID that is never used.
+    let id = |created: Option<&Topic>| created.map_or_else(Uuid::new_v4, |topic| topic.id);
+    match result {
         Ok((_, made)) if configs_error != 0 => response
             .with_error_message(None)
-            .with_topic_id(made.as_ref().map(|made| made.id).unwrap_or_default())
+            .with_topic_id(id(made.as_deref()))
             .with_topic_config_error_code(configs_error)
             .with_num_partitions(-1)
             .with_replication_factor(-1)
             .with_configs(Some(Vec::new())),
         Ok((requested, made)) => response
             .with_error_message(None)
-            .with_topic_id(made.as_ref().map(|made| made.id).unwrap_or_default())
+            .with_topic_id(id(made.as_deref()))
             .with_num_partitions(requested.partitions)
             .with_replication_factor(replicas(call, &requested, made.as_deref()))
             .with_configs(Some(configs(call, &requested, made.as_deref()))),
@@ -96,14 +93,9 @@ pub async fn create(
     call: &Call,
     mirrors: &Mirrors,
     topic: &CreatableTopic,
-    twice: bool,
     validate_only: bool,
     wait: Duration,
 ) -> Result<(NewTopic, Option<Arc<Topic>>), Refusal> {
-    if twice {
-        let message = format!("Topic '{}' is named more than once in the request.", topic.name.as_str());
-        return Err(Refusal::new(ResponseError::InvalidRequest, message));
-    }
     let (operation, kind) = (AclOperation::Create, AclResourceType::Topic);
     if !call.is_allowed_on_cluster(operation).await && !call.authorize(operation, kind, &topic.name).await {
         return Err(unauthorized(kind));

@@ -1,7 +1,7 @@
 //! DeleteRecords (KIP-107): raises log start offsets. The response waits until all live replicas have deleted
 //! the records, so that they do not reappear after a leader change.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use kafka_protocol::{
     ResponseError,
@@ -28,8 +28,9 @@ pub async fn handle(
     call: &Call,
     mirrors: &Mirrors,
     peers: &Peers,
-    request: DeleteRecordsRequest,
+    mut request: DeleteRecordsRequest,
 ) -> DeleteRecordsResponse {
+    keep_last_offsets(&mut request);
     let wait = request_wait(request.timeout_ms);
     let until = Instant::now() + wait;
     let (operation, kind) = (AclOperation::Delete, AclResourceType::Topic);
@@ -152,4 +153,15 @@ async fn delete(
         None => replica.delete_records(offset)?,
     };
     Ok((replica.clone(), start))
+}
+
+/// Removes all but the last entry for each partition, as Kafka does. An earlier entry could delete more records.
+fn keep_last_offsets(request: &mut DeleteRecordsRequest) {
+    let mut seen = HashSet::new();
+    for topic in request.topics.iter_mut().rev() {
+        topic.partitions.reverse();
+        topic.partitions.retain(|partition| seen.insert((topic.name.clone(), partition.partition_index)));
+        topic.partitions.reverse();
+    }
+    request.topics.retain(|topic| !topic.partitions.is_empty());
 }

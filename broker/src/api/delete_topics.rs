@@ -15,14 +15,15 @@ use milena_mirror_io::{Mirrors, TopicProxy};
 use milena_node::{audit::is_change_stored, auth::authorization::unauthorized, topics};
 use uuid::Uuid;
 
-use super::{Call, metadata::topic_name, request_wait};
+use super::{Call, duplicates::reject_duplicates, metadata::topic_name, request_wait};
 
 /// Handles DeleteTopics.
 pub async fn handle(call: &Call, mirrors: &Mirrors, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
     let wait = request_wait(request.timeout_ms);
     let by_name = request.topic_names.iter().map(|name| (Some(name.clone()), Uuid::nil()));
     let requested = by_name.chain(request.topics.iter().map(|topic| (topic.name.clone(), topic.topic_id)));
-    let jobs = requested.map(|(name, id)| one(call, mirrors, name, id, wait));
+    let requested = reject_duplicates(requested, Clone::clone);
+    let jobs = requested.into_iter().map(|((name, id), unique)| one(call, mirrors, name, id, unique, wait));
     DeleteTopicsResponse::default().with_responses(call.join_all(jobs).await)
 }
 
@@ -31,13 +32,17 @@ async fn one(
     mirrors: &Mirrors,
     name: Option<TopicName>,
     id: Uuid,
+    unique: Result<(), Refusal>,
     wait: Duration,
 ) -> DeletableTopicResult {
     // If the request gives a topic ID, treat an empty topic name as no name.
     let name = name.filter(|name| id.is_nil() || !name.is_empty());
     let response = DeletableTopicResult::default().with_name(name.clone()).with_topic_id(id);
-    if name.is_some() && !id.is_nil() {
-        let message = "You may not specify both topic name and topic id.";
+    if let Err(refusal) = unique {
+        return refused(response, refusal);
+    }
+    if name.is_some() != id.is_nil() {
+        let message = "Specify either a topic name or a topic ID.";
         return refused(response, Refusal::new(ResponseError::InvalidRequest, message));
     }
     // Refresh the metadata even if the topic is known, because its name may belong to a newer topic by now.

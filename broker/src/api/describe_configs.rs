@@ -35,7 +35,8 @@ use milena_crds::{
     partition::PartitionState,
     settings,
     settings::{
-        BROKER_SETTINGS, Config, Effective, GROUP_SETTINGS, Layer, Setting, Source, TOPIC_SETTINGS, Update,
+        BROKER_SETTINGS, Config, Effective, GROUP_SETTINGS, Layer, Setting, SettingType, Source,
+        TOPIC_SETTINGS, Update,
     },
 };
 use milena_node::{auth::authorization::unauthorized, coordinators::Coordinators};
@@ -336,18 +337,24 @@ fn result(
 ) -> DescribeConfigsResourceResult {
     DescribeConfigsResourceResult::default()
         .with_name(StrBytes::from_static_str(setting.name))
-        .with_value(value.map(|value| StrBytes::from_string(value.to_owned())))
+        .with_value(value.map(|value| format_value(setting, value)))
         .with_read_only(setting.update != Update::Dynamic)
         .with_config_source(synonyms.first().map_or(DEFAULT_SOURCE, |first| source(first.source)))
         .with_config_type(setting.kind.config_type())
         .with_documentation(Some(StrBytes::from_static_str(setting.doc)))
-        .with_synonyms(synonyms.into_iter().map(synonym).collect())
+        .with_synonyms(synonyms.into_iter().map(|effective| synonym(setting, &effective)).collect())
 }
 
-fn synonym(effective: Effective<'_>) -> DescribeConfigsSynonym {
+/// Formats a value as Kafka does, which shows the double `1` as `1.0`.
+fn format_value(setting: &Setting, value: &str) -> StrBytes {
+    let is_whole_double = matches!(setting.kind, SettingType::Double(..)) && value.parse::<i64>().is_ok();
+    StrBytes::from_string(if is_whole_double { format!("{value}.0") } else { value.to_owned() })
+}
+
+fn synonym(setting: &Setting, effective: &Effective<'_>) -> DescribeConfigsSynonym {
     DescribeConfigsSynonym::default()
         .with_name(StrBytes::from_static_str(effective.name))
-        .with_value(Some(StrBytes::from_string(effective.value.into_owned())))
+        .with_value(Some(format_value(setting, &effective.value)))
         .with_source(source(effective.source))
 }
 

@@ -9,6 +9,7 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use milena_auth::acl::{AclOperation, AclResourceType};
+use milena_crds::names::check_topic_name;
 use milena_replicas::{PartitionError, View};
 use milena_storage::producer::ActiveProducer;
 
@@ -38,9 +39,14 @@ pub async fn handle(call: &Call, request: DescribeProducersRequest) -> DescribeP
         .into_iter()
         .map(|topic| {
             let may = call.is_allowed(read, kind, &topic.name);
-            let find = |index| match may {
-                true => find(&view, &topic.name, index),
-                false => Err(PartitionError::unauthorized(index)),
+            let find = |index| match check_topic_name(&topic.name) {
+                Err(_) => Err(PartitionError::new(
+                    index,
+                    ResponseError::InvalidTopicException,
+                    "the topic name is invalid",
+                )),
+                Ok(()) if may => find(&view, &topic.name, index),
+                Ok(()) => Err(PartitionError::unauthorized(index)),
             };
             let indexes = topic.partition_indexes.iter().take_while(|_| call.memory.error().is_none());
             let partitions = indexes

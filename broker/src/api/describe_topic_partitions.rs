@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kafka_protocol::{
     ResponseError,
     messages::{
-        BrokerId, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
+        BrokerId, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, TopicName,
         describe_topic_partitions_response::{
             Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
         },
@@ -26,6 +26,11 @@ const MAX_PARTITIONS: usize = 2_000;
 
 /// Handles DescribeTopicPartitions.
 pub async fn handle(call: &Call, request: DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
+    if !has_valid_cursor(&request) {
+        let topics =
+            request.topics.into_iter().map(|topic| failed(topic.name, ResponseError::InvalidRequest));
+        return DescribeTopicPartitionsResponse::default().with_topics(topics.collect());
+    }
     let has_all =
         |image: &ClusterImage| request.topics.iter().all(|topic| image.topic(&topic.name).is_some());
     let missing = match call.node.catch_up_unless(has_all).await {
@@ -49,7 +54,7 @@ pub async fn handle(call: &Call, request: DescribeTopicPartitionsRequest) -> Des
             false => call.is_allowed(describe, kind, name),
         });
     let (from, mut first) = match &request.cursor {
-        Some(cursor) => (cursor.topic_name.as_str(), cursor.partition_index.max(0)),
+        Some(cursor) => (cursor.topic_name.as_str(), cursor.partition_index),
         None => ("", 0),
     };
     let limit = usize::try_from(request.response_partition_limit).unwrap_or(0).clamp(1, MAX_PARTITIONS);
@@ -65,15 +70,27 @@ pub async fn handle(call: &Call, request: DescribeTopicPartitionsRequest) -> Des
         topic.topic_authorized_operations = operations::on(call, true, kind, name).await;
     }
     if !request.topics.is_empty() {
-        let code = ResponseError::TopicAuthorizationFailed.code();
-        page.topics.extend(hidden.iter().filter(|name| name.as_ref() >= from).map(|name| {
-            DescribeTopicPartitionsResponseTopic::default()
-                .with_error_code(code)
-                .with_name(Some(topic_name(name)))
-                .with_topic_authorized_operations(operations::NOT_REQUESTED)
-        }));
+        let hidden = hidden.iter().filter(|name| name.as_ref() >= from);
+        page.topics
+            .extend(hidden.map(|name| failed(topic_name(name), ResponseError::TopicAuthorizationFailed)));
     }
     DescribeTopicPartitionsResponse::default().with_topics(page.topics).with_next_cursor(page.next)
+}
+
+/// Returns false if the cursor has a negative partition, or a topic that the request does not ask for.
+fn has_valid_cursor(request: &DescribeTopicPartitionsRequest) -> bool {
+    request.cursor.as_ref().is_none_or(|cursor| {
+        cursor.partition_index >= 0
+            && (request.topics.is_empty()
+                || request.topics.iter().any(|topic| topic.name == cursor.topic_name))
+    })
+}
+
+fn failed(name: TopicName, error: ResponseError) -> DescribeTopicPartitionsResponseTopic {
+    DescribeTopicPartitionsResponseTopic::default()
+        .with_error_code(error.code())
+        .with_name(Some(name))
+        .with_topic_authorized_operations(operations::NOT_REQUESTED)
 }
 
 struct Page {

@@ -18,8 +18,10 @@ use super::{
     config_changes::apply_to_brokers,
 };
 
-/// First version with one error code for all features.
+/// First version without a result for each feature.
 const ONE_ERROR: i16 = 2;
+/// The `UpgradeType` that may raise a level.
+const UPGRADE: i8 = 1;
 /// The `UpgradeType`s that may lower a level.
 const DOWNGRADES: [i8; 2] = [2, 3];
 
@@ -28,14 +30,11 @@ pub async fn handle(call: &Call, request: UpdateFeaturesRequest) -> UpdateFeatur
     let refused = update(call, &request).await.err();
     let code = refused.as_ref().map_or(0, |refusal| refusal.code.code());
     let message = refused.map(|refusal| StrBytes::from_string(refusal.message));
-    if call.head.api_version >= ONE_ERROR {
+    if code != 0 || call.head.api_version >= ONE_ERROR {
         return UpdateFeaturesResponse::default().with_error_code(code).with_error_message(message);
     }
     let results = request.feature_updates.into_iter().map(|update| {
-        UpdatableFeatureResult::default()
-            .with_feature(update.feature)
-            .with_error_code(code)
-            .with_error_message(message.clone())
+        UpdatableFeatureResult::default().with_feature(update.feature).with_error_message(None)
     });
     UpdateFeaturesResponse::default().with_error_message(None).with_results(results.collect())
 }
@@ -54,6 +53,10 @@ async fn update(call: &Call, request: &UpdateFeaturesRequest) -> Result<(), Refu
 /// level.
 fn setting_for(node: &Node, update: &FeatureUpdateKey) -> Result<Option<(String, Option<String>)>, String> {
     let (name, wanted) = (update.feature.as_str(), update.max_version_level);
+    let is_downgrade = update.allow_downgrade || DOWNGRADES.contains(&update.upgrade_type);
+    if !is_downgrade && update.upgrade_type != UPGRADE {
+        return Err(format!("unknown upgrade type {}", update.upgrade_type));
+    }
     if name == METADATA_VERSION {
         return match wanted {
             METADATA_LEVEL => Ok(None),
@@ -80,7 +83,10 @@ fn setting_for(node: &Node, update: &FeatureUpdateKey) -> Result<Option<(String,
             "only levels 0 to {common} of {name} are supported by all brokers of this cluster"
         ));
     }
-    if wanted < level && !update.allow_downgrade && !DOWNGRADES.contains(&update.upgrade_type) {
+    if wanted > level && DOWNGRADES.contains(&update.upgrade_type) {
+        return Err(format!("{name} is at level {level}; to raise it, request an upgrade"));
+    }
+    if wanted < level && !is_downgrade {
         return Err(format!("{name} is at level {level}; to lower it, request a downgrade"));
     }
     // The config `milena.max.<feature>` caps the feature's level. Remove it if no cap is needed, so that

@@ -261,7 +261,8 @@ fn requested_partition(requested: &FetchPartition) -> (i32, PartitionParams) {
     let wanted = PartitionParams {
         offset: requested.fetch_offset,
         max_bytes: usize::try_from(requested.partition_max_bytes).unwrap_or(0),
-        leader_epoch: requested.current_leader_epoch,
+        // As in Kafka, every negative epoch means that the client knows none.
+        leader_epoch: requested.current_leader_epoch.max(-1),
         last_fetched_epoch: requested.last_fetched_epoch,
     };
     (requested.partition, wanted)

@@ -89,7 +89,7 @@ async fn create_all(
     for some in topics.chunks(CONCURRENT_CREATIONS) {
         let mut jobs = Vec::new();
         for topic in some {
-            jobs.push(create_topics::create(&call, &mirrors, topic, false, check_only, Duration::ZERO));
+            jobs.push(create_topics::create(&call, &mirrors, topic, check_only, Duration::ZERO));
         }
         outcomes.extend(join_all(jobs).await);
     }

@@ -28,7 +28,9 @@ KEYS = [
     "PartitionId",
 ]
 ORDERED = ("Records", "Synonyms", "FilterResults")
-KNOWN = tomllib.loads(Path(__file__).with_name("differences.toml").read_text())
+# Kafka's quota window is between 10 and 11 s long, and the servers count a message's overhead differently.
+THROTTLE_TOLERANCE_MS = 1500
+INTENDED = tomllib.loads(Path(__file__).with_name("differences.toml").read_text())["intended"]
 
 
 @dataclass
@@ -43,40 +45,49 @@ class Difference:
         has_few_values = self.path.endswith(("ErrorCode", "Outcome", "State")) or isinstance(self.kafka, bool)
         return f"{self.path} {self.kafka} {self.milena}" if has_few_values else self.path
 
-    def known(self, step):
-        """Returns `intended` or `open` if differences.toml lists this difference."""
+    def is_intended(self, step, responses):
+        """Returns whether differences.toml lists this difference."""
         facts = {"boundary": step.boundary, "request": step.fields, "kafka": self.kafka, "milena": self.milena}
-        for kind, entries in KNOWN.items():
-            for case in (case for entry in entries for case in entry.get("cases", [])):
-                if re.fullmatch(case["is"], self.signature) and all(
-                    re.search(pattern, str(facts[name])) for name, pattern in case.items() if name != "is"
-                ):
-                    return kind
-        return None
+        facts["kafka_response"], facts["milena_response"] = responses
+        return any(
+            all(re.search(pattern, str(facts[name])) for name, pattern in case.items() if name != "is")
+            for entry in INTENDED
+            for case in entry.get("cases", [])
+            if re.fullmatch(case["is"], self.signature)
+        )
+
+
+def identity(element):
+    return [str(element[key]) for key in KEYS if key in element] if isinstance(element, dict) else []
 
 
 def sort_key(element):
-    return [str(element.get(key)) for key in KEYS if isinstance(element, dict)], json.dumps(element, sort_keys=True)
+    return identity(element), json.dumps(element, sort_keys=True)
 
 
 def merge_topics(entries):
-    """A fetch response may split a topic's partitions over several entries."""
+    """Joins the entries over which a response has split a topic's partitions."""
     topics = {}
     for entry in entries:
-        topic = topics.setdefault(entry.get("TopicId", entry.get("Topic")), {**entry, "Partitions": []})
-        topic["Partitions"] = sorted(topic["Partitions"] + entry["Partitions"], key=sort_key)
+        topic = topics.setdefault(str({**entry, "Partitions": None}), {**entry, "Partitions": []})
+        topic["Partitions"] += entry["Partitions"]
     return list(topics.values())
 
 
-def normalize(name, value):
+def normalize(step, name, value):
     if isinstance(value, dict):
-        return {key: normalize(key, inner) for key, inner in value.items() if not IGNORED.fullmatch(key)}
+        return {key: normalize(step, key, inner) for key, inner in value.items() if not IGNORED.fullmatch(key)}
     if isinstance(value, list):
-        elements = [normalize(name, element) for element in value]
-        if name == "Responses" and all("Partitions" in element for element in elements):
-            elements = merge_topics(elements)
-        return elements if name in ORDERED else sorted(elements, key=sort_key)
-    return value > 0 if name == "ThrottleTimeMs" else value
+        if all(isinstance(element, dict) and isinstance(element.get("Partitions"), list) for element in value):
+            value = merge_topics(value)
+        elements = [normalize(step, name, element) for element in value]
+        if name in ORDERED:
+            return elements
+        # Clients look results up by key, so an exact copy of a result tells them nothing.
+        if step.boundary.endswith("=repeated") and all(map(identity, elements)):
+            elements = {str(element): element for element in elements}.values()
+        return sorted(elements, key=sort_key)
+    return value > 0 if name == "ThrottleTimeMs" and not step.client_id else value
 
 
 def walk(path, kafka, milena):
@@ -93,9 +104,12 @@ def walk(path, kafka, milena):
     elif isinstance(kafka, list) and isinstance(milena, list) and len(kafka) == len(milena):
         for pair in zip(kafka, milena):
             yield from walk(path, *pair)
+    elif path.endswith("ThrottleTimeMs") and not isinstance(kafka, bool):
+        if abs(kafka - milena) > THROTTLE_TOLERANCE_MS:
+            yield Difference(path, kafka, milena)
     elif kafka != milena:
         yield Difference(path, kafka, milena)
 
 
-def differences(api, kafka, milena):
-    return list(walk(api, normalize("", kafka), normalize("", milena)))
+def differences(step, kafka, milena):
+    return list(walk(step.api, normalize(step, "", kafka), normalize(step, "", milena)))

@@ -31,6 +31,13 @@ CONFIGS = {
         "share.isolation.level": ["read_committed", "read_uncommitted"],
     },
 }
+# For each API, its quota and rates at which a single request may be throttled.
+RATES = {
+    "Produce": ("producer_byte_rate", [50, 1000]),
+    "Fetch": ("consumer_byte_rate", [200, 1000]),
+    "CreateTopics": ("controller_mutation_rate", [0.01, 0.1]),
+}
+FEATURE_LEVELS = {"group.version": 1, "share.version": 2, "streams.version": 1, "transaction.version": 2, "other": 1}
 
 
 def offset(request):
@@ -84,18 +91,53 @@ def owned(request):
     return [] if request.member.epoch == 0 else request.member.assignment
 
 
+def subscription(request):
+    if request.api == "ShareGroupHeartbeat" and not request.is_alone:
+        return ["$t0"] if request.member.epoch == 0 else None
+    return [request.topic] if request.member.epoch == 0 else request.pick(None, None, ["$t0", "$t1"])
+
+
+def classic_assignments(request):
+    members = [(name, member) for (group, name), member in request.state.members.items() if group == request.group]
+    # Each assignment has no partitions, and the member's name as user data.
+    return [{"MemberId": member.id, "Assignment": "\0" * 9 + "\2" + name} for name, member in members]
+
+
 def acknowledgments(request):
-    if request.member.share_session_epoch == 0:
+    if (
+        request.member.share_session_epoch == 0
+        or not request.member.acquired
+        or (request.api == "ShareFetch" and request.pick(False, True))
+    ):
         return []
-    first = offset(request)
-    types = [request.pick(0, 1, 1, 2, 3)]
-    return [{"FirstOffset": first, "LastOffset": first + request.pick(0, 1), "AcknowledgeTypes": types}]
+    acquired = request.pick(*request.member.acquired)
+    first = request.pick(*[acquired["FirstOffset"]] * 3, acquired["LastOffset"], offset(request))
+    last = request.pick(first, first + 1, *[acquired["LastOffset"]] * 3)
+    types = [request.pick(0, 1, 2, 2, 3, *[4] * 5 * request.renews) for _ in range(request.pick(1, last - first + 1))]
+    return [{"FirstOffset": first, "LastOffset": last, "AcknowledgeTypes": types}]
+
+
+def unless_renewing(*choices):
+    return lambda request: 0 if request.renews else request.pick(*choices)
+
+
+def state_batches(request):
+    first = request.random.randrange(10)
+    offsets = {"FirstOffset": first, "LastOffset": first + request.pick(0, 1, 5)}
+    return [{**offsets, "DeliveryState": request.pick(0, 2, 4), "DeliveryCount": request.pick(1, 2)}]
+
+
+def feature_updates(request):
+    feature, level = request.pick(*FEATURE_LEVELS.items())
+    # A lower level would outlive the run, and version 0 cannot only validate it.
+    level = request.pick(level, level + 1, -1, *[level - 1] * (request.codec.version > 0))
+    return [{"Feature": feature, "MaxVersionLevel": level, "UpgradeType": request.pick(0, 1, 1, 2, 3)}]
 
 
 CLIENT = {"EntityType": "client-id", "EntityName": f"${USER}"}
 TABLE = {
     "TimeoutMs timeoutMs SessionTimeoutMs RebalanceTimeoutMs TransactionTimeoutMs": [LONG_MS],
-    "ValidateOnly validateOnly VerifyOnly IsRenewAck": [False, False, False, True],
+    "ValidateOnly validateOnly VerifyOnly": [False, False, False, True],
     "ClientSoftwareName ClientSoftwareVersion": ["test-1.0"],
     # Records
     "TopicId": lambda r: f"id:{r.topic}",
@@ -135,6 +177,9 @@ TABLE = {
     "ProducerIdFilters": lambda r: r.pick([], [r.producer.id]),
     "StateFilters": [[], ["Ongoing"], ["Empty", "CompleteCommit", "other"]],
     "TransactionalIdPattern": [None, ".*x0", "("],
+    "TransactionResult": [False] * 19 + [True],
+    "CoordinatorEpoch": [-1, 0, 0],
+    "TransactionVersion": [0, 1, 2],
     # Groups
     "GroupId GroupIds Groups GroupsNames Key CoordinatorKeys": lambda r: r.group,
     "MemberId": lambda r: r.member.id,
@@ -148,10 +193,10 @@ TABLE = {
     "ProtocolType": ["consumer"],
     "ProtocolName": ["range"],
     "Protocols": lambda r: [{"Name": "range", "Metadata": f"subscription:{r.topic}"}],
-    "Assignment": ["\0" * 10],
+    "SyncGroup.Assignments": classic_assignments,
     "StatesFilter": [[], ["Stable"], ["empty", "other"]],
     "TypesFilter": [[], ["classic"], ["Consumer", "other"]],
-    "SubscribedTopicNames": lambda r: [r.topic] if r.member.epoch == 0 else r.pick(None, None, ["$t0", "$t1"]),
+    "SubscribedTopicNames": subscription,
     "ServerAssignor": ["range"],
     "ConsumerGroupHeartbeat.TopicPartitions ActiveTasks": owned,
     "StandbyTasks WarmupTasks": [[]],
@@ -159,9 +204,28 @@ TABLE = {
     "UserEndpoint ClientTags TaskOffsets TaskEndOffsets": [None],
     "ShutdownApplication": [False] * 9 + [True],
     "ShareSessionEpoch": lambda r: r.pick(*[r.member.share_session_epoch] * 9, -1),
-    "ShareFetch.MaxWaitMs": [WAIT_MS],
-    "MaxRecords BatchSize": [1, 3, 500],
+    "IsRenewAck": lambda r: r.renews,
+    "ShareFetch.MaxWaitMs": unless_renewing(WAIT_MS),
+    "ShareFetch.MinBytes": unless_renewing(0, 1, 1, 1, 20_000),
+    "ShareFetch.MaxBytes": unless_renewing(1, 20_000, 2**20, 2**20),
+    "MaxRecords BatchSize": unless_renewing(1, 3, 500),
     "AcknowledgementBatches": acknowledgments,
+    "StateEpoch DeliveryCompleteCount": [0, 1, 1, 2],
+    "InitializeShareGroupState.StartOffset WriteShareGroupState.StartOffset": [-1, 0, 3, 5],
+    "ReadShareGroupState.LeaderEpoch WriteShareGroupState.LeaderEpoch": [0, 1, 1, 2],
+    "StateBatches": state_batches,
+    "NodeType": [1, 2, 3],
+    "GlobalStores": [[], [{"Source": {"NodeType": 1}, "Processor": {"NodeType": 2}}], [{}]],
+    # The controller
+    "DescribeQuorum.TopicName": ["__cluster_metadata", "__cluster_metadata", "$t0"],
+    "FeatureUpdates": feature_updates,
+    "UpdateFeatures.ValidateOnly": [True],
+    "BrokerId VoterId": [NODE + 1],
+    "VoterDirectoryId": ["id:unknown"],
+    "ClusterId": [None],
+    "Listeners": [[{"Name": "CONTROLLER", "Host": "127.0.0.1", "Port": 0}]],
+    "PrincipalType OwnerPrincipalType": ["User"],
+    "PrincipalName OwnerPrincipalName": [USER],
     # Access
     "CreateAcls.ResourceType": lambda r: r.acl_type,
     "ResourceTypeFilter": lambda r: r.pick(1, r.acl_type),
@@ -170,7 +234,7 @@ TABLE = {
     "ResourcePatternType": [3, 3, 4],
     "PatternTypeFilter": [1, 2, 3, 4],
     "Principal PrincipalFilter": [f"User:{USER}", f"User:{USER}", "User:*"],
-    "Host HostFilter": ["*", "*", "127.0.0.1"],
+    "Host HostFilter": ["*", "*", "127.0.0.1", "127.0.0.0/8", "192.0.2.0/24"],
     "CreateAcls.Operation": list(range(2, 13)),
     "CreateAcls.PermissionType": [2, 2, 3],
     "Operation PermissionType": [1, 1, 2, 3],

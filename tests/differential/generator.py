@@ -6,8 +6,10 @@ import random
 from harness import messages
 
 import fields
+from compare import identity
+from lockstep import BLOCKING
 from servers import USER
-from session import Step
+from session import Step, values
 from state import State
 
 OFFSETS = "OffsetCommit OffsetCommit OffsetFetch OffsetDelete DeleteGroups ListGroups DescribeGroups"
@@ -16,7 +18,7 @@ AREAS = {
     "records": "Produce Produce Produce Produce Fetch Fetch Fetch ListOffsets DeleteRecords OffsetForLeaderEpoch",
     "idempotence": "InitProducerId Produce Produce Produce Produce DescribeProducers Fetch",
     "transactions": """InitProducerId AddPartitionsToTxn AddPartitionsToTxn Produce Produce Produce AddOffsetsToTxn
-        TxnOffsetCommit EndTxn EndTxn DescribeTransactions ListTransactions Fetch OffsetFetch""",
+        TxnOffsetCommit EndTxn EndTxn DescribeTransactions ListTransactions Fetch OffsetFetch WriteTxnMarkers""",
     "topics": """CreateTopics CreateTopics DeleteTopics CreatePartitions Metadata DescribeTopicPartitions ElectLeaders
         AlterPartitionReassignments ListPartitionReassignments""",
     "configs": "IncrementalAlterConfigs IncrementalAlterConfigs AlterConfigs DescribeConfigs ListConfigResources",
@@ -24,11 +26,15 @@ AREAS = {
     "quotas": "AlterClientQuotas AlterClientQuotas DescribeClientQuotas Produce Fetch",
     "cluster": """ApiVersions FindCoordinator DescribeCluster DescribeLogDirs AlterReplicaLogDirs SaslHandshake
         SaslAuthenticate AlterUserScramCredentials DescribeUserScramCredentials""",
-    "classic": f"JoinGroup JoinGroup JoinGroup SyncGroup SyncGroup Heartbeat LeaveGroup {OFFSETS}",
+    "controller": """DescribeQuorum UpdateFeatures UpdateFeatures UnregisterBroker AddRaftVoter RemoveRaftVoter
+        CreateDelegationToken RenewDelegationToken ExpireDelegationToken DescribeDelegationToken""",
+    "share state": """InitializeShareGroupState ReadShareGroupState WriteShareGroupState WriteShareGroupState
+        DeleteShareGroupState ReadShareGroupStateSummary""",
+    "classic": f"JoinGroup JoinGroup SyncGroup Heartbeat Heartbeat Heartbeat LeaveGroup {OFFSETS}",
     "consumer": f"{'ConsumerGroupHeartbeat ' * 6} ConsumerGroupDescribe {OFFSETS}",
-    "streams": f"{'StreamsGroupHeartbeat ' * 6} StreamsGroupDescribe {OFFSETS}",
+    "streams": f"{'StreamsGroupHeartbeat ' * 6} StreamsGroupDescribe StreamsGroupTopologyDescriptionUpdate {OFFSETS}",
     "share": """ShareGroupHeartbeat ShareGroupHeartbeat ShareGroupDescribe ShareFetch ShareFetch ShareAcknowledge
-        Produce DescribeShareGroupOffsets AlterShareGroupOffsets DeleteShareGroupOffsets""",
+        ShareFetch Produce Produce DescribeShareGroupOffsets AlterShareGroupOffsets DeleteShareGroupOffsets""",
 }
 GROUP_TYPES = ("classic", "consumer", "streams", "share")
 # Other values of these fields would start a timer, claim to be a broker, or change state that outlives the run.
@@ -49,24 +55,30 @@ FIXED = [
     "ResourceName",
     "Entity",
     "Ops",
+    "UnregisterBroker.BrokerId",
+    "AddRaftVoter.Listeners",
+    "WriteTxnMarkers.ProducerEpoch",
+    "WriteTxnMarkers.CoordinatorEpoch",
 ]
 # Kafka never responds to null records, or to a resource that is repeated in this API.
 KAFKA_HANGS = ("Produce.Records", "AlterConfigs.Resources")
+SHARE_SESSION = ("ShareFetch", "ShareAcknowledge")
+NEEDS_CLUSTER_ACL = ("Acls", "Quotas", "Credentials", "Markers", "State", "Summary", "Features")
 PARTITIONS = 2
 
 
 class Request:
     """One request, and the topic, group, member and producer that it is about."""
 
-    def __init__(self, generator, area, api, version):
+    def __init__(self, generator, area, api=None):
         self.random, self.state, self.timed = generator.random, generator.state, generator.timed
-        self.api, self.codec = api, messages.Codec(f"{api}Request", version)
         self.topic = self.pick(*["$t0"] * 6, "$t1", "$t1", *["$t2"] * (8 if area == "topics" else 1))
         self.partition = self.pick(0, 0, 1)
         kind = area if area in GROUP_TYPES else generator.group_type
-        self.group = f"${kind}{self.pick(0, 0, 1)}"
-        # A second member of a classic group would block until the first rejoins, and steps run one at a time.
-        self.member_name = "m0" if kind == "classic" else self.pick("m0", "m0", "m1")
+        self.group = "$state" if area == "share state" else f"${kind}{self.pick(0, 0, 1)}"
+        # A second member of a classic group blocks until the first rejoins, which only a timed run can detect.
+        self.is_alone = not self.timed if kind == "classic" else kind != "consumer" and not generator.shares_groups
+        self.member_name = "m0" if self.is_alone else self.pick("m0", "m0", "m1")
         self.member = self.state.members[self.group, self.member_name]
         self.transactional_id = self.pick("$x0", "$x0", "$x0", "$x1") if area == "transactions" else None
         self.producer = self.state.producers[self.transactional_id or area]
@@ -74,11 +86,29 @@ class Request:
         self.resource_type = self.pick(*[fields.TOPIC] * 4, fields.BROKER, fields.GROUP)
         self.acl_type = self.pick(2, 2, 3, 4, 5)
         self.scram_mechanism = self.pick(1, 2)
+        self.api = api or self._choose_api(area)
+        self.codec = messages.Codec(f"{self.api}Request", generator.choose_version(self.api))
+        self.renews = self.codec.version >= 2 and self.random.random() < 0.15
+        # With several partitions in a share session, Kafka returns the one that happens to be ready first.
+        if self.api in SHARE_SESSION or (area == "share" and self.random.random() < 0.7):
+            self.topic, self.partition = "$t0", 0
         self.batches, self.slots = {}, []
         self.fields = self._structure(self.codec.definition["fields"])
 
     def pick(self, *choices):
         return self.random.choice(choices)
+
+    def _choose_api(self, area):
+        api = self.pick(*AREAS[area].split())
+        if area == "transactions" and self.state.producers["$x0"].id == -1:
+            return "InitProducerId"
+        if api in SHARE_SESSION and "id:$t0" not in values(self.member.assignment, "TopicId"):
+            return "ShareGroupHeartbeat"
+        if api == "ShareAcknowledge" and not self.member.acquired:
+            return self.pick(api, "ShareFetch", "Produce")
+        if area == "classic":
+            api = self.pick(api, self.member.next_api or api)
+        return "Heartbeat" if api in BLOCKING and self.member.is_blocked else api
 
     def _is_nullable(self, field):
         return self.codec.version in messages.versions(field.get("nullableVersions", "none"))
@@ -105,13 +135,13 @@ class Request:
             value = copy.deepcopy(source(self) if callable(source) else self.pick(*source))
             result[name] = [value] if is_array and not isinstance(value, list | None) else value
         elif field.get("entityType") == "topicName":
-            result[name] = self.topic
+            result[name] = [self.topic] if is_array else self.topic
         elif kind == "bool":
             result[name] = self.pick(False, True)
 
     def _elements(self, name, children):
         elements = [self._structure(children)]
-        if name.startswith(("Topic", "Partition")) and self.random.random() < 0.25:
+        if name.startswith(("Topic", "Partition")) and self.api not in SHARE_SESSION and self.random.random() < 0.25:
             if name.startswith("Topic"):
                 self.topic = "$t1" if self.topic == "$t0" else "$t0"
             else:
@@ -119,17 +149,33 @@ class Request:
             elements.append(self._structure(children))
         return elements
 
+    def _is_fixed(self, name):
+        # A third member, or a second partition in a share session, would make the result arbitrary.
+        if name == "MemberId" and self.fields.get("MemberEpoch") == 0 and self.api != "ConsumerGroupHeartbeat":
+            return True
+        return name in FIXED or f"{self.api}.{name}" in FIXED or (self.api, name) == ("ShareFetch", "PartitionIndex")
+
     def move_to_boundary(self):
         """Makes one field stale, empty, repeated, zero or extreme, and returns a description of it."""
-        slots = [(parent, field) for parent, field in self.slots if field["name"] not in FIXED]
+        slots = [(parent, field) for parent, field in self.slots if not self._is_fixed(field["name"])]
         if slots and self.fields.get("Acks") != 0:
             parent, field = self.pick(*slots)
             name = field["name"]
             choices = boundaries(field, parent.get(name)) + [None] * self._is_nullable(field)
             if choices and f"{self.api}.{name}" not in KAFKA_HANGS:
                 parent[name] = value = self.pick(*choices)
-                return f"{name}={'repeated' if value and isinstance(value, list) else value}"
+                return (
+                    f"{name}={'repeated' if (value and isinstance(value, list)) or has_repeats(self.fields) else value}"
+                )
         return ""
+
+
+def has_repeats(value):
+    """Returns whether any array has two elements with the same key."""
+    if isinstance(value, list):
+        keys = [str(key) for key in map(identity, value) if key]
+        return len(set(keys)) < len(keys) or any(map(has_repeats, value))
+    return isinstance(value, dict) and any(map(has_repeats, value.values()))
 
 
 def boundaries(field, value):
@@ -151,39 +197,55 @@ class Generator:
     def __init__(self, seed, versions, timed):
         self.random, self.versions, self.timed = random.Random(seed), versions, timed
         self.state = State()
-        # Kafka initializes share partitions in the background, so their responses depend on timing.
+        # Kafka loads a share partition while the first fetch waits, so the response depends on timing.
         areas = [area for area in AREAS if timed or area != "share"]
         self.areas = self.random.sample(areas, self.random.randint(1, 3))
         self.group_type = next((area for area in self.areas if area in GROUP_TYPES), "classic")
         # Real clients keep their versions, and the versions decide which transaction protocol applies.
         self.newest_share = self.random.choice([0, 0.5, 1])
         self.boundary_share = self.random.choice([0, 0.1, 0.3])
-        self.request = None
+        # Only an even split has one right result, so share and Streams groups get a second member only if the
+        # partition counts stay even.
+        self.shares_groups = "topics" not in self.areas and self.random.random() < 0.6
+        self.requests = {}
+
+    def choose_version(self, api):
+        versions = self.versions[api]
+        return versions[-1] if self.random.random() < self.newest_share else self.random.choice(versions)
 
     def steps(self, count):
         """Yields steps. The caller passes each step's response to `observe` before it takes the next."""
         topics = [{"Name": name, "NumPartitions": PARTITIONS, "ReplicationFactor": 1} for name in ("$t0", "$t1")]
         yield Step(0, None, "CreateTopics", 4, {"Topics": topics})
-        for number in range(1, count):
+        earliest = [{"Name": "share.auto.offset.reset", "Value": "earliest"}]
+        group = {"ResourceType": fields.GROUP, "ResourceName": "$share0", "Configs": earliest}
+        if "share" in self.areas:
+            yield Step(1, None, "IncrementalAlterConfigs", 1, {"Resources": [group]})
+        for number in range(2, count):
             area = self.random.choice(self.areas)
-            api = self.random.choice(AREAS[area].split())
-            if area == "transactions" and self.state.producers["$x0"].id == -1:
-                api = "InitProducerId"
-            versions = self.versions[api]
-            version = versions[-1] if self.random.random() < self.newest_share else self.random.choice(versions)
-            self.request = Request(self, area, api, version)
+            request = self.requests[number] = Request(self, area)
             # A JoinGroup with another member ID would block.
-            at_boundary = self.random.random() < self.boundary_share and (self.timed or api != "JoinGroup")
-            boundary = self.request.move_to_boundary() if at_boundary else ""
-            is_admin = self.random.random() < (0.9 if api.endswith(("Acls", "Quotas", "Credentials")) else 0.3)
+            at_boundary = self.random.random() < self.boundary_share and (self.timed or request.api != "JoinGroup")
+            boundary = request.move_to_boundary() if at_boundary else ""
+            is_admin = self.random.random() < (0.9 if request.api.endswith(NEEDS_CLUSTER_ACL) else 0.3)
             user = None if is_admin and area != "share" else USER
-            yield Step(number, user, api, version, self.request.fields, boundary)
-        self.request = None
-        yield from self._read_state(count)
+            yield Step(number, user, request.api, request.codec.version, request.fields, boundary)
+        if self.timed and "quotas" in self.areas:
+            yield from self._measure_throttling(count)
+        yield from self._read_state(count + 2 * len(fields.RATES))
 
-    def observe(self, response):
-        if self.request:
-            self.state.observe(self.request, response)
+    def observe(self, step, response):
+        if request := self.requests.get(step.number):
+            self.state.observe(step.number, request, response)
+
+    def _measure_throttling(self, first_number):
+        """Sends one request for each kind of quota, from a new client that has this quota."""
+        for index, (api, (key, rates)) in enumerate(fields.RATES.items()):
+            number, request = first_number + 2 * index, Request(self, "topics" if "Topics" in api else "quotas", api)
+            entry = {"Entity": [{"EntityType": "client-id", "EntityName": f"${key}"}]}
+            entry["Ops"] = [{"Key": key, "Value": self.random.choice(rates)}]
+            yield Step(number, None, "AlterClientQuotas", 1, {"Entries": [entry]})
+            yield Step(number + 1, USER, api, request.codec.version, request.fields, client_id=key)
 
     def _read_state(self, first_number):
         names, groups = ["$t0", "$t1"], sorted({group for group, _ in self.state.members})

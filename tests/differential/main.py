@@ -27,7 +27,7 @@ def parse_arguments():
     parser.add_argument("--minutes", type=float, help="run new seeds for this long, instead of --count")
     parser.add_argument("--only", choices=["requests", "clients"], help="run one kind of work")
     parser.add_argument("--untimed", action="store_true", help="compare no waits, throttling or speed")
-    parser.add_argument("--no-shrink", action="store_true", help="report sequences at once, at their full length")
+    parser.add_argument("--no-shrink", action="store_true", help="report sequences at their full length")
     parser.add_argument("--replay", type=Path, nargs="+", default=[], metavar="FILE", help="run saved sequences first")
     parser.add_argument("--output", type=Path, default=REPOSITORY / "target/differential", help="folder for results")
     parser.add_argument("--write-docs", action="store_true", help="generate the docs page from differences.toml")

@@ -21,7 +21,12 @@ CONFIG = {
     # Only requests may change the state, so every timer is either off or longer than a sequence.
     "log.retention.check.interval.ms": DAY_MS,
     "log.cleaner.enable": "false",
+    "group.share.record.lock.duration.ms": 900_000,
+    "group.share.max.record.lock.duration.ms": 900_000,
     "group.streams.initial.rebalance.delay.ms": 0,
+    "group.streams.topology.description.plugin.class": (
+        "org.apache.kafka.server.streams.InMemoryTopologyDescriptionPlugin"
+    ),
     **{
         f"group.{kind}.{key}": value
         for kind in ("consumer", "share", "streams")

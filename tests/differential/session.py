@@ -1,29 +1,31 @@
 """Runs steps on one server, and translates between its names and IDs and the symbols that steps use.
 
 In a step, `$` stands for a prefix that is unique to the run, `id:NAME` for a topic's ID, `time:N` for a timestamp, and
-`producer:N`, `member:N`, `epoch:N` and `session:N` for the value that the server assigned in step N.
+`producer:N`, `member:N`, `epoch:N`, `tasks:N` and `session:N` for the value that the server assigned in step N.
 """
 
+import contextlib
 import re
+import socket
 import struct
 import time
 import uuid
-from dataclasses import dataclass
+from collections import defaultdict
+from dataclasses import dataclass, replace
 
 from harness import messages, wait
 
 import batches
 from servers import USER
 
-UNKNOWN = {"id": uuid.UUID(int=99), "producer": 10**12, "member": "unknown", "session": 99, "epoch": 99}
+UNKNOWN = {"id": uuid.UUID(int=99), "producer": 10**12, "member": "unknown", "session": 99, "epoch": 99, "tasks": []}
 # Runs share the servers, so listings also show the internal topics and what other runs left behind.
-FOREIGN = re.compile(r"run[0-9a-f]{8}-|^__")
+FOREIGN = re.compile(r"run[0-9a-f]{8}-|^__(?!cluster_metadata)")
 CHANGES_METADATA = re.compile(
-    r"Metadata|(Create|Delete)(Topics|Partitions|Acls)|\w*Alter(Configs|Client|User|Partition)|StreamsGroupHeartbeat"
+    r"Metadata|(Create|Delete)(Topics|Partitions|Acls)|\w*Alter(Configs|Client|User|Partition)"
 )
 CONCURRENT_TRANSACTIONS = 51
 WAIT_MS = 1000
-STALL_SECONDS = 5
 
 
 @dataclass
@@ -35,6 +37,8 @@ class Step:
     fields: dict
     # The field that has a boundary value, such as `Topics=repeated` or `Acks=2`.
     boundary: str = ""
+    # A client ID that no other step uses. It has no quota usage yet, so the length of its throttle time is predictable.
+    client_id: str | None = None
 
 
 def values(tree, suffix):
@@ -51,7 +55,7 @@ class Session:
     def __init__(self, server, prefix, timed):
         self.server, self.prefix, self.timed = server, prefix, timed
         self.admin = server.connect()
-        self.connections = {}
+        self.connections, self.idle = [], defaultdict(list)
         self.ids = {"id:zero": uuid.UUID(int=0)}
         self.symbols = {("id", uuid.UUID(int=0)): "id:zero"}
         self.barriers = 0
@@ -66,11 +70,14 @@ class Session:
         self._await_metadata()
         return self
 
-    def __exit__(self, *_):
-        """Deletes everything that could affect the next run."""
-        for connection in self.connections.values():
-            connection.socket.close()
+    def __exit__(self, error_type, *_):
+        """Ends the calls that still wait, and deletes everything that could affect the next run."""
+        for connection in self.connections:
+            with connection, contextlib.suppress(OSError):
+                connection.socket.shutdown(socket.SHUT_RDWR)
         with self.admin as admin:
+            if error_type:
+                return
             admin.call("DeleteTopics", 5, TopicNames=list(self._topics()), TimeoutMs=60_000)
             every_acl = dict.fromkeys(["ResourceNameFilter", "PrincipalFilter", "HostFilter"])
             every_acl |= dict.fromkeys(["ResourceTypeFilter", "PatternTypeFilter", "Operation", "PermissionType"], 1)
@@ -80,29 +87,48 @@ class Session:
                 admin.call("AlterClientQuotas", 1, Entries=[{"Entity": quota["Entity"], "Ops": removals}])
 
     def run(self, step):
-        """Returns the response in symbols, after the step's asynchronous effects have finished."""
+        return self.finish(step, self.call(step))
+
+    def call(self, step):
+        """Sends the request and returns the response. Several calls may wait at once, each on its own connection."""
+        idle = self.idle[step.user, step.client_id]
+        connection = idle.pop() if idle else self._connect(step)
         started = time.monotonic()
-        response = self._call(step)
-        # Clients retry this error, and whether they see it depends on how fast the markers are written.
-        if step.api == "InitProducerId" and response.get("ErrorCode") == CONCURRENT_TRANSACTIONS:
-            self._await_markers()
-            response = self._call(step)
+        response = self._exchange(connection, step)
         if self.timed and "Outcome" not in response and step.fields.get("MaxWaitMs") == WAIT_MS:
             response["Waited"] = time.monotonic() - started > 0.95 * WAIT_MS / 1000
         # A broker stops reading from a throttled connection.
-        if "Outcome" in response or response.get("ThrottleTimeMs"):
-            self.connections.pop(step.user).socket.close()
+        if "Outcome" not in response and not response.get("ThrottleTimeMs"):
+            idle.append(connection)
+        return response
+
+    def finish(self, step, response):
+        """Returns the response in symbols, after the step's asynchronous effects have finished."""
+        # Clients retry this error, and whether they see it depends on how fast the markers are written.
+        if step.api == "InitProducerId" and response.get("ErrorCode") == CONCURRENT_TRANSACTIONS:
+            self._await_markers()
+            response = self.call(step)
         if CHANGES_METADATA.match(step.api):
             self._await_metadata()
         elif step.api in ("EndTxn", "InitProducerId"):
             self._await_markers()
+        elif step.api == "ShareGroupHeartbeat" and response.get("MemberEpoch", 0) > 0:
+            response = self._await_share_assignment(step, response)
         return self._to_symbols("", response, step.number)
 
-    def _call(self, step):
-        if step.user not in self.connections:
-            self.connections[step.user] = self.server.connect(step.user, self.prefix + (step.user or "admin"))
-        connection, fields = self.connections[step.user], self._from_symbols("", step.fields)
-        connection.socket.settimeout(STALL_SECONDS if self.timed else wait.PATIENCE)
+    def describe_blocked(self, step):
+        """Returns the state of the group for which a request waits. This also names a member that it has added."""
+        groups = self._from_symbols("", [step.fields["GroupId"]])
+        return {"Blocked": self._to_symbols("", self.admin.call("DescribeGroups", 5, Groups=groups), step.number)}
+
+    def _connect(self, step):
+        connection = self.server.connect(step.user, self.prefix + (step.client_id or step.user or "admin"))
+        connection.socket.settimeout(None)
+        self.connections.append(connection)
+        return connection
+
+    def _exchange(self, connection, step):
+        fields = self._from_symbols("", step.fields)
         try:
             if fields.get("Acks") == 0:
                 codec = messages.Codec("ProduceRequest", step.version)
@@ -110,8 +136,6 @@ class Session:
                 connection.call("ApiVersions", 0)
                 return {}
             return connection.call(step.api, step.version, **fields)
-        except TimeoutError:
-            return {"Outcome": "no response"}
         except ConnectionError:
             return {"Outcome": "disconnected"}
         except (AssertionError, struct.error) as error:
@@ -125,12 +149,12 @@ class Session:
         """Waits until the broker has applied all earlier changes, which Kafka does after it has responded."""
         name = "run00000000-barrier"
         # Kafka shows the first change while it is still applying the batch that contains it.
-        for _ in range(2):
+        for _ in range(2 if self.server.name == "Kafka" else 0):
             self.barriers += 1
             entity = [{"EntityType": "client-id", "EntityName": name}]
             change = {"Entity": entity, "Ops": [{"Key": "producer_byte_rate", "Value": self.barriers}]}
             self.admin.call("AlterClientQuotas", 1, Entries=[change])
-            wait.until(lambda: self.barriers in self._quotas_of(name), "the metadata", every=0.002)
+            wait.until(lambda: self.barriers in self._quotas_of(name), "the metadata", every=0.005)
         for topic, topic_id in self._topics().items():
             self._bind("id", topic.replace(self.prefix, "$"), topic_id)
 
@@ -143,8 +167,27 @@ class Session:
         wait.until(
             lambda: not self.admin.call("ListTransactions", 0, StateFilters=ending)["TransactionStates"],
             "transaction markers",
-            every=0.002,
+            every=0.005,
         )
+
+    def _await_share_assignment(self, step, response):
+        """Kafka initializes share partitions in the background, and assigns them in the heartbeat after that."""
+        group = self._from_symbols("", step.fields["GroupId"])
+        members = self.admin.call("ShareGroupDescribe", 1, GroupIds=[group])
+        subscribed = {name for names in values(members, "SubscribedTopicNames") for name in names}
+
+        def partitions(topics, key):
+            return sum(len(topic["Partitions"]) for topic in topics if topic[key] in subscribed)
+
+        def initialized():
+            offsets = self.admin.call("DescribeShareGroupOffsets", 0, Groups=[{"GroupId": group, "Topics": None}])
+            return partitions(offsets["Groups"][0]["Topics"], "TopicName")
+
+        expected = partitions(self.admin.call("Metadata", 12, Topics=None)["Topics"], "Name")
+        wait.until(lambda: initialized() >= expected, f"share state on {self.server.name}", every=0.01)
+        member = {"GroupId": group, "MemberId": response["MemberId"], "MemberEpoch": response["MemberEpoch"]}
+        second = self.call(replace(step, fields=member))
+        return {**second, "Assignment": second["Assignment"] or response["Assignment"]}
 
     def _bind(self, kind, label, value):
         symbol = self.symbols.setdefault((kind, value), f"{kind}:{label}")
@@ -176,6 +219,8 @@ class Session:
     def _to_symbols(self, name, value, number):
         if name == "Records" and not isinstance(value, dict):
             value = batches.decode(value or b"")
+        if name == "ActiveTasks":
+            self.ids[f"tasks:{number}"] = value
         if isinstance(value, list):
             return [self._to_symbols(name, element, number) for element in value if not self._is_foreign(element)]
         if isinstance(value, dict):

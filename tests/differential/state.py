@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 from session import values
 
-MEMBER_ID_REQUIRED = 79
+REBALANCE_IN_PROGRESS, MEMBER_ID_REQUIRED = 27, 79
 
 
 @dataclass
@@ -19,8 +19,12 @@ class Producer:
 class Member:
     id: str = ""
     epoch: str | int = 0
-    assignment: list = field(default_factory=list)
+    assignment: list | str = field(default_factory=list)
     share_session_epoch: int = 0
+    acquired: list = field(default_factory=list)
+    # The request that the classic protocol expects next, and whether the last one is still waiting for its response.
+    next_api: str | None = "JoinGroup"
+    is_blocked: bool = False
 
 
 class State:
@@ -30,10 +34,14 @@ class State:
         self.members = defaultdict(Member)
         self.fetch_session = (0, 0)
 
-    def observe(self, request, response):
+    def observe(self, number, request, response):
         api, producer, member = request.api, request.producer, request.member
         error = response.get("ErrorCode")
-        if api == "Produce":
+        if api in ("JoinGroup", "SyncGroup"):
+            self._observe_rebalance(request, response)
+        elif error == REBALANCE_IN_PROGRESS:
+            member.next_api = "JoinGroup"
+        elif api == "Produce":
             self._observe_produce(request, response)
         elif api == "Fetch":
             session = response.get("SessionId", 0)
@@ -41,20 +49,27 @@ class State:
         elif api in ("InitProducerId", "EndTxn") and error == 0 and "ProducerId" in response:
             producer.id, producer.epoch = response["ProducerId"], response["ProducerEpoch"]
             producer.sequences.clear()
-        elif api == "JoinGroup" and error in (0, MEMBER_ID_REQUIRED):
-            member.id, member.epoch = response["MemberId"], response["GenerationId"]
         elif api == "LeaveGroup" and set(values(response, "ErrorCode")) == {0}:
             if request.fields.get("Members", True):
-                member.id, member.epoch = "", 0
+                member.id, member.epoch, member.next_api = "", 0, "JoinGroup"
         elif api.endswith("GroupHeartbeat") and error == 0:
             member.id = response["MemberId"] or member.id
             member.epoch = 0 if response["MemberEpoch"] in (-1, -2) else response["MemberEpoch"]
             if response.get("Assignment"):
                 member.assignment = response["Assignment"]["TopicPartitions"]
             elif response.get("ActiveTasks") is not None:
-                member.assignment = response["ActiveTasks"]
+                member.assignment = f"tasks:{number}"
         elif api in ("ShareFetch", "ShareAcknowledge"):
             member.share_session_epoch = request.fields["ShareSessionEpoch"] + 1 if error == 0 else 0
+            member.acquired = next(filter(None, values(response, "AcquiredRecords")), member.acquired)
+
+    def _observe_rebalance(self, request, response):
+        member, error = request.member, response.get("ErrorCode")
+        member.is_blocked = "Blocked" in response
+        member.next_api = "JoinGroup" if error else None
+        if request.api == "JoinGroup" and error in (0, MEMBER_ID_REQUIRED):
+            member.id, member.epoch = response["MemberId"], response["GenerationId"]
+            member.next_api = "JoinGroup" if error else "SyncGroup"
 
     def _observe_produce(self, request, response):
         for topic in response.get("Responses", []):

@@ -26,6 +26,7 @@ def definitions():
     return {definition["name"]: definition for definition in found}
 
 
+@functools.cache
 def versions(text):
     """Parses `1-3`, `2+`, `0` or `none` into a range."""
     if text == "none":

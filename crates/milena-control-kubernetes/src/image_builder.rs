@@ -67,6 +67,10 @@ pub struct ImageBuilder {
     objects: Arc<RwLock<Objects>>,
     lineage: watch::Sender<Lineage>,
     listed: Listed,
+    /// Whether the KafkaUsers were listed, or the broker started without authorization. Otherwise a refused list
+    /// would leave it without deny rules.
+    has_initial_acls: bool,
+    has_authorization: bool,
     versions: Versions,
     /// Whether a change requires an immediate liveness check.
     needs_liveness_check: bool,
@@ -109,6 +113,8 @@ impl ImageBuilder {
             objects,
             lineage: watch::Sender::default(),
             listed: Listed::default(),
+            has_initial_acls: false,
+            has_authorization: false,
             versions: Versions::default(),
             needs_liveness_check: false,
             next_liveness_check: Instant::ZERO,
@@ -127,7 +133,8 @@ impl ImageBuilder {
     pub fn is_complete(&self) -> bool {
         let Listed { cluster, topics, partitions, leases, users, credentials } = self.listed;
         let has_seen_cluster = self.wanted.is_some();
-        has_seen_cluster && cluster && topics && partitions && leases && users && credentials
+        let has_acls = self.has_initial_acls || !self.has_authorization;
+        has_seen_cluster && has_acls && cluster && topics && partitions && leases && users && credentials
     }
 
     /// Marks the metadata image as incomplete until every watch has listed its objects again.
@@ -227,7 +234,8 @@ impl ImageBuilder {
             Change::User(ObjectChange::Gone(name)) => {
                 self.assembler.change_users(|users| users.remove(&name));
             }
-            Change::User(ObjectChange::Listed | ObjectChange::Refused) => self.listed.users = true,
+            Change::User(ObjectChange::Listed) => (self.listed.users, self.has_initial_acls) = (true, true),
+            Change::User(ObjectChange::Refused) => self.listed.users = true,
             Change::Credentials(ObjectChange::Applied(secret)) => {
                 self.assembler.change_users(|users| users.set_credentials(credentials(&secret)));
                 mirror_plans::read(&secret).into_iter().for_each(|plans| self.assembler.set_mirrors(plans));
@@ -241,6 +249,7 @@ impl ImageBuilder {
                 self.listed.credentials = true;
             }
         }
+        self.has_initial_acls |= self.is_complete();
     }
 
     /// Updates each broker's liveness from its Lease, if a check is due. A Lease renewal that changes nothing
@@ -322,6 +331,7 @@ impl ImageBuilder {
             DeclaredRestore::of(cluster.clone().with_open_requests().metadata.annotations.as_ref());
         self.resources.declared = declared.map(|declared| declared.id);
         self.assembler.set_declared(self.resources.declared.clone());
+        self.has_authorization = cluster.spec.authorization.is_some();
         self.wanted = Some(cluster.spec.broker_ids());
         self.needs_liveness_check = true;
     }

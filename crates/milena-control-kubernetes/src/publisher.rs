@@ -110,37 +110,37 @@ impl ImagePublisher {
             let mut again = false;
             let judgement = self.builder.next_liveness_check().saturating_sub(begun.elapsed());
             tokio::select! {
-                            chunk = changes.next() => {
-                                let Some(chunk) = chunk else { return };
-                                let gone_back = registered.borrow().restores;
-                                if gone_back != restores {
-                                    // etcd was restored from a backup, so the watches list all objects again. Mark the
-                                    // metadata image as incomplete before applying any of the listed objects, so that it
-                                    // is not published until the lists have finished.
-                                    (restores, seen) = (gone_back, None);
-                                    self.builder.start_relist();
-            self.lost_writes = true;
-                                }
-                                let now = begun.elapsed();
-                                for change in chunk {
-                                    members.apply_change(&change);
-                                    self.builder.apply_change(change, now);
-                                }
-                            }
-                            () = sleep(judgement) => {}
-                            _ = retry.tick(), if behind.load(Ordering::Acquire) || self.plans.is_behind() || self.unchecked.is_some() => again = true,
-                            () = sleep_until((begun + FIRST_IMAGE_TIMEOUT).into()), if patient => {
-                                patient = false;
-                                self.publish_cached_image(place.broker);
-                            }
-                            changed = registered.changed(), if registering => {
-                                let epoch = registered.borrow_and_update().epoch;
-                                if let Some(epoch) = epoch {
-                                    block_in_place(|| self.memory.remember_epoch(epoch));
-                                }
-                                registering = changed.is_ok();
-                            }
-                        }
+                chunk = changes.next() => {
+                    let Some(chunk) = chunk else { return };
+                    let gone_back = registered.borrow().restores;
+                    if gone_back != restores {
+                        // etcd was restored from a backup, so the watches list all objects again. Mark the
+                        // metadata image as incomplete before applying any of the listed objects, so that it
+                        // is not published until the lists have finished.
+                        (restores, seen) = (gone_back, None);
+                        self.builder.start_relist();
+                        self.lost_writes = true;
+                    }
+                    let now = begun.elapsed();
+                    for change in chunk {
+                        members.apply_change(&change);
+                        self.builder.apply_change(change, now);
+                    }
+                }
+                () = sleep(judgement) => {}
+                _ = retry.tick(), if behind.load(Ordering::Acquire) || self.plans.is_behind() || self.unchecked.is_some() => again = true,
+                () = sleep_until((begun + FIRST_IMAGE_TIMEOUT).into()), if patient => {
+                    patient = false;
+                    self.publish_cached_image(place.broker);
+                }
+                changed = registered.changed(), if registering => {
+                    let epoch = registered.borrow_and_update().epoch;
+                    if let Some(epoch) = epoch {
+                        block_in_place(|| self.memory.remember_epoch(epoch));
+                    }
+                    registering = changed.is_ok();
+                }
+            }
             self.builder.update_liveness(begun.elapsed());
             if !self.builder.is_complete() {
                 continue;
@@ -221,12 +221,14 @@ impl ImagePublisher {
                 )
             }
             Some(image) => {
+                let Some(image) = self.known_users.as_ref().and_then(|users| users.add_to(&image)) else {
+                    return warn!("waiting for the API server: this broker cannot read its cached ACLs");
+                };
                 warn!(
                     topics = image.topics.len(),
                     "cannot load the metadata from the API server; starting from cached metadata"
                 );
-                let with_users = |known: &UserCache| Arc::new(known.add_to(&image));
-                self.publish(self.known_users.as_ref().map_or_else(|| image.clone(), with_users));
+                self.publish(Arc::new(image));
             }
             // This is not a warning, because the watches already log one if the API server is down or keeps
             // rejecting their requests.

@@ -15,11 +15,7 @@ use milena_control::{
 use milena_crds::{KafkaUser, KafkaUserSpec, credentials::UserCredentials, user::SharedQuotas};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use tokio::{
-    sync::watch,
-    task::block_in_place,
-    time::{Instant, sleep_until},
-};
+use tokio::{sync::watch, task::block_in_place, time::sleep};
 use tracing::warn;
 
 use crate::unparsed_user::parse_spec;
@@ -47,41 +43,39 @@ impl UserCache {
         UserCache(dir.join(FILE))
     }
 
-    /// Returns the image with the cached users added. The image already has the super users.
-    pub fn add_to(&self, image: &ClusterImage) -> ClusterImage {
-        let content = self.read().unwrap_or_else(|error| {
+    /// Returns the image with the cached users added. The image already has the super users. Returns `None` if
+    /// authorization is enabled and the cache is unreadable, because the image would lack the deny rules.
+    pub fn add_to(&self, image: &ClusterImage) -> Option<ClusterImage> {
+        let content = self.read().inspect_err(|error| {
             warn!(path = %self.0.display(), %error, "failed to read the cached users");
-            Content::default()
         });
+        let content = content.ok().or_else(|| image.users.authorization.is_none().then(Content::default))?;
         let mut users = Users { quotas: Arc::new(content.quotas), ..image.users.as_ref().clone() };
         for (object, spec) in content.objects {
             users.apply(&KafkaUser::new(&object, parse_spec(&object, &spec)));
         }
         users.set_credentials(content.credentials.into_iter());
-        ClusterImage { users: Arc::new(users), ..image.clone() }
+        Some(ClusterImage { users: Arc::new(users), ..image.clone() })
     }
 
     fn read(&self) -> io::Result<Content<Value>> {
-        let found = private_file::read(&self.0, MAX_BYTES)?;
-        Ok(found.map(|found| serde_json::from_slice(&found)).transpose()?.unwrap_or_default())
+        let found = private_file::read(&self.0, MAX_BYTES)?.ok_or(io::ErrorKind::NotFound)?;
+        Ok(serde_json::from_slice(&found)?)
     }
 
     /// Updates the file whenever the users change, until the channel closes.
     pub async fn follow(self, mut images: watch::Receiver<Arc<ClusterImage>>) {
         let mut kept = Arc::<Users>::default();
-        loop {
+        // The channel's initial image is an empty placeholder, which must not replace the file.
+        while images.changed().await.is_ok() {
             let users = images.borrow_and_update().clone();
             if !users.from_memory && !Arc::ptr_eq(&users.users, &kept) {
                 kept = users.users.clone();
                 if let Err(error) = block_in_place(|| self.write(&kept)) {
                     warn!(path = %self.0.display(), %error, "failed to cache users for a restart without the API server");
                 }
+                sleep(MIN_USERS_FILE_INTERVAL).await;
             }
-            let next = Instant::now() + MIN_USERS_FILE_INTERVAL;
-            if images.changed().await.is_err() {
-                return;
-            }
-            sleep_until(next).await;
         }
     }
 
@@ -130,7 +124,7 @@ mod tests {
         let authorization = Some(Arc::new(Authorization::default()));
         let remembered = Users { authorization, ..Users::default() };
         let image = ClusterImage { users: Arc::new(remembered), ..ClusterImage::default() };
-        assert!(file.add_to(&image).users.objects.is_empty());
+        assert!(file.add_to(&image).is_none());
 
         let mut users = image.users.as_ref().clone();
         let spec = milena_control::users::new_spec("demo", "alice--1", "Alice");
@@ -140,10 +134,11 @@ mod tests {
         );
         file.write(&users).unwrap();
         assert_eq!(fs::metadata(&file.0).unwrap().permissions().mode() & 0o777, 0o600);
-        let found = file.add_to(&image).users;
+        let found = file.add_to(&image).unwrap().users;
         assert_eq!(found.objects, users.objects);
         assert_eq!((found.credentials.len(), found.authorization.is_some()), (1, true));
         fs::write(&file.0, "{").unwrap();
-        assert!(file.add_to(&image).users.authorization.is_some());
+        assert!(file.add_to(&image).is_none());
+        assert!(file.add_to(&ClusterImage::default()).is_some());
     }
 }

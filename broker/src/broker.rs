@@ -103,7 +103,7 @@ impl Broker {
         metrics.connections.set(count(self.node.limits.connections.open()));
         metrics.queued_response_bytes.set(count(self.node.limits.responses.bytes()));
         let rollback = self.node.control.rollback_report();
-        metrics.missing_topics.set(count(rollback.missing.len()));
+        metrics.missing_topics.set(count(rollback.missing.len() + rollback.shrunk.len()));
         metrics.unaccepted_restore.set(i64::from(rollback.number > 0));
         let requests = &self.node.request_memory;
         metrics.memory.set_usage(memory::REQUEST_BUDGET, requests.used_bytes(), Some(requests.limit_bytes()));

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::names;
-use crate::settings::Config;
+use crate::settings::{Config, retention};
 
 /// Annotation of a KafkaCluster: the number of the last restore that an administrator has accepted.
 pub const ACCEPT_RESTORE: &str = "milena.dev/accept-restore";
@@ -45,12 +45,19 @@ pub struct RollbackReport {
     pub rolled_back: bool,
     /// The configs that apply instead of those in the resources, by topic ID or [`CLUSTER`].
     pub kept: BTreeMap<Uuid, Revision>,
+    /// The safest value of each config that is kept for topics that `kept` omits.
+    pub unlisted: Config,
+    /// The resources' own values of all kept configs, by topic ID or [`CLUSTER`]. Not shared in the Lease.
+    #[serde(skip)]
+    pub overridden: BTreeMap<Uuid, BTreeMap<String, Option<String>>>,
     /// Names of the topics that inherit a kept cluster default.
     pub inheriting: BTreeSet<String>,
     /// Names of the topics that lost their KafkaTopic without being deleted, by topic ID.
     pub missing: BTreeMap<Uuid, String>,
     /// Whether `missing` is incomplete.
     pub truncated: bool,
+    /// The name and former partition count of each topic that has lost partitions, by topic ID.
+    pub shrunk: BTreeMap<Uuid, (String, i32)>,
     /// Log generations that ended with a clean shutdown, which the restored Leases no longer show.
     pub clean_generations: BTreeSet<String>,
 }
@@ -74,15 +81,27 @@ impl RollbackReport {
     /// Returns the value of [`REPORT`], or `None` if there is nothing to report.
     #[must_use]
     pub fn annotation(&self) -> Option<String> {
-        let all = self.clone();
+        let mut all = self.clone();
+        self.kept.values().skip(MAX_IN_LEASE).for_each(|omitted| all.add_unlisted(&omitted.config));
         let bounded = Self {
             truncated: all.missing.len() > MAX_IN_LEASE,
             kept: all.kept.into_iter().take(MAX_IN_LEASE).collect(),
             inheriting: all.inheriting.into_iter().take(MAX_IN_MESSAGE + 1).collect(),
             missing: all.missing.into_iter().take(MAX_IN_LEASE).collect(),
+            shrunk: all.shrunk.into_iter().take(MAX_IN_MESSAGE + 1).collect(),
             ..all
         };
         serde_json::to_string(&bounded).ok().filter(|_| bounded != Self::default())
+    }
+
+    /// Adds a topic's kept configs to `unlisted`.
+    pub fn add_unlisted(&mut self, config: &Config) {
+        for (key, value) in config {
+            let safest = self.unlisted.entry(key.clone()).or_insert_with(|| value.clone());
+            if let Some(safer) = retention::safer(key, value.as_str(), safest.as_str()) {
+                *safest = safer;
+            }
+        }
     }
 
     /// Combines the reports of several brokers, without the restores up to the number `accepted`.
@@ -91,11 +110,16 @@ impl RollbackReport {
         let mut all = Self::default();
         for report in reports.cloned() {
             all.missing.extend(report.missing);
+            for (id, (name, count)) in report.shrunk {
+                let (_, highest) = all.shrunk.entry(id).or_insert((name, count));
+                *highest = count.max(*highest);
+            }
             all.truncated |= report.truncated;
             all.clean_generations.extend(report.clean_generations);
             if report.number > accepted {
                 all.number = all.number.max(report.number);
                 all.rolled_back |= report.rolled_back;
+                all.add_unlisted(&report.unlisted);
                 all.inheriting.extend(report.inheriting);
                 for (id, kept) in report.kept {
                     all.kept.entry(id).or_insert_with(|| kept.clone()).config.extend(kept.config);
@@ -117,7 +141,11 @@ impl RollbackReport {
         let annotate = format!("kubectl -n {namespace} annotate --overwrite kafkacluster {cluster}");
         let mut conditions = Vec::new();
         if self.number > 0 {
-            let reason = if self.kept.is_empty() { "ResourcesRolledBack" } else { "RetentionKept" };
+            let reason = if self.kept.is_empty() && self.unlisted.is_empty() {
+                "ResourcesRolledBack"
+            } else {
+                "RetentionKept"
+            };
             let message = format!(
                 "{}. Apply your current manifests, then accept the resources as they are: `{annotate} \
                  {ACCEPT_RESTORE}={}`",
@@ -136,6 +164,18 @@ impl RollbackReport {
             );
             conditions.push(("TopicsRecovered", "TopicsMissing", message));
         }
+        if !self.shrunk.is_empty() {
+            let commands = list(self.shrunk.values().map(|(name, count)| {
+                format!(
+                    "`milena topics alter {name} --partitions {count} --cluster {cluster} -n {namespace}`"
+                )
+            }));
+            let message = format!(
+                "Partitions that were added after the backup have records but are not served, and keys map to \
+                 other partitions. Bring them back: {commands}"
+            );
+            conditions.push(("PartitionsRecovered", "PartitionsMissing", message));
+        }
         conditions
     }
 
@@ -145,16 +185,26 @@ impl RollbackReport {
             let access =
                 "The resources were restored from a backup, so revoked passwords and ACLs may be back";
             findings.push(access.to_owned());
+            // A remounted volume cannot be told from a block snapshot of the stopped broker.
+            if !self.clean_generations.is_empty() {
+                let volumes = "The brokers stopped cleanly, but if you also restored volume snapshots, the records \
+                               written after those snapshots are lost";
+                findings.push(volumes.to_owned());
+            }
         }
         if !self.kept.is_empty() {
             let kept = list(self.kept.iter().map(|(id, kept)| {
-                let configs = list(kept.config.iter().map(|(key, value)| format!("{key}={value}")));
+                let configs = list_configs(&kept.config);
                 format!("{} {} ({configs})", if *id == CLUSTER { "cluster" } else { "topic" }, kept.name)
             }));
             findings.push(format!(
                 "Restored or re-created resources would delete more data than before, so brokers apply these \
                  configs instead: {kept}"
             ));
+        }
+        if !self.unlisted.is_empty() {
+            let configs = list_configs(&self.unlisted);
+            findings.push(format!("Too many topics are affected to list, so others may also have {configs}"));
         }
         if !self.inheriting.is_empty() {
             findings.push(format!(
@@ -164,6 +214,10 @@ impl RollbackReport {
         }
         findings
     }
+}
+
+fn list_configs(config: &Config) -> String {
+    list(config.iter().map(|(key, value)| format!("{key}={value}")))
 }
 
 fn list(mut items: impl Iterator<Item = String>) -> String {

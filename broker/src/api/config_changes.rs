@@ -7,6 +7,7 @@ use kafka_protocol::ResponseError;
 use milena_auth::acl::AclOperation;
 use milena_control::{ConfigChanges, Refusal, Scope as Metadata};
 use milena_crds::{
+    rollback::{ACCEPT_RESTORE, CLUSTER},
     settings,
     settings::{
         Config, Scope, Setting, SettingError, broker_setting, canonical, group_setting, topic_setting,
@@ -14,6 +15,7 @@ use milena_crds::{
 };
 use milena_mirror_io::{Mirrors, TopicProxy};
 use milena_node::audit::{broker_object_name, shown};
+use uuid::Uuid;
 
 use super::{
     Call, broker_loggers,
@@ -101,7 +103,23 @@ pub async fn apply(
 /// Returns whether some configs in effect differ from the restored resources (safety rule 25). A request for
 /// a value that is already in effect must then be stored, or accepting the restore would undo it.
 fn has_kept_configs(call: &Call) -> bool {
-    !call.node.control.rollback_report().kept.is_empty()
+    !call.node.control.rollback_report().overridden.is_empty()
+}
+
+/// Rejects a request for a restored value that brokers override. It would leave the resource unchanged, so no
+/// broker could tell it from the restore.
+fn check_not_overridden(call: &Call, resource: Uuid, changes: &ConfigChanges) -> Result<(), Refusal> {
+    let report = call.node.control.rollback_report();
+    let mut overridden = report.overridden.get(&resource).into_iter().flatten();
+    let Some((key, _)) = overridden.find(|(key, value)| changes.get(*key) == Some(*value)) else {
+        return Ok(());
+    };
+    let message = format!(
+        "This value of {key} came from a restore and would delete more data. Set a different value, or accept \
+         the restore by annotating the KafkaCluster with {ACCEPT_RESTORE}={}.",
+        report.number
+    );
+    Err(Refusal::new(ResponseError::PolicyViolation, message))
 }
 
 async fn apply_to_topic(
@@ -127,6 +145,7 @@ async fn apply_to_topic(
     for (name, value) in &mut changes {
         *value = value.take().map(|value| canonical(name, &value));
     }
+    check_not_overridden(call, topic.id, &changes)?;
     if validate_only || (after(&topic.config, &changes) == topic.config && !has_kept_configs(call)) {
         return Ok(());
     }
@@ -169,6 +188,7 @@ pub async fn apply_to_brokers(
             *given = broker_setting(name).map_or_else(|| given.clone(), |row| row.kind.canonical(given));
         }
     }
+    check_not_overridden(call, CLUSTER, &changes)?;
     if validate_only || (are_changes_applied(&changes, set) && !has_kept_configs(call)) {
         return Ok(());
     }

@@ -171,8 +171,8 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Topics have records but are not served, because their KafkaTopics were lost"
-          description: "milena health names the topics. To bring them back: milena topics restore --missing."
+          summary: "Topics or partitions have records but are not served, because their resources were lost"
+          description: "milena health names the topics and the command that brings them back."
           runbook_url: docs/production/troubleshooting.md#milenatopicsmissing
       - alert: MilenaRestoreNotAccepted
         expr: max by (cluster, namespace, kafka_cluster) (milena_unaccepted_restore) > 0

@@ -300,6 +300,17 @@ impl MetadataCache {
             }
     }
 
+    /// Returns the name and cached partition count of each topic that has fewer partitions in `seen`.
+    pub(crate) fn shrunk_topics(&self, seen: &ClusterImage) -> BTreeMap<Uuid, (String, i32)> {
+        let shrunk = self.image.topics.diff(&seen.topics).filter_map(|item| {
+            let DiffItem::Update { old: (_, cached), new: (_, topic) } = item else { return None };
+            let is_leaving = seen.away.contains_key(&topic.id) || seen.deleted.contains(&topic.id);
+            (cached.id == topic.id && cached.partition_count() > topic.partition_count() && !is_leaving)
+                .then(|| (topic.id, (topic.name.to_string(), cached.partition_count())))
+        });
+        shrunk.collect()
+    }
+
     /// Stores the broker epoch of this incarnation.
     pub fn remember_epoch(&mut self, epoch: i32) {
         if std::mem::replace(&mut self.broker_epoch, epoch) != epoch {

@@ -191,6 +191,7 @@ impl ImagePublisher {
         let published = self.memory.remember(&self.guard.apply(image, place.broker));
         let (before, mut report) =
             (self.rollback.load(), self.guard.report(|id| self.memory.is_lost(id, image)));
+        report.shrunk = self.memory.shrunk_topics(image);
         report.clean_generations.clone_from(&before.clean_generations);
         if report.number > before.number || report.missing.len() > before.missing.len() {
             for (_, reason, message) in report.conditions(&place.namespace, &place.cluster) {

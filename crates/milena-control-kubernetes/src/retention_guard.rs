@@ -66,6 +66,9 @@ pub struct RestoreState {
     rolled_back: bool,
     /// The configs that override the resources, by topic ID or [`CLUSTER`].
     kept: BTreeMap<Uuid, Config>,
+    /// The topics whose overrides are only a precaution. They are not listed, so that no broker that knows the
+    /// previous configs adopts them.
+    presumed: BTreeSet<Uuid>,
 }
 
 impl History {
@@ -109,6 +112,7 @@ impl History {
             return;
         }
         self.restore.accepted = report.number - 1;
+        let known = self.restore.kept.len();
         for (id, kept) in &report.kept {
             if self
                 .revisions
@@ -116,6 +120,21 @@ impl History {
                 .is_some_and(|own| own.uid == kept.uid && own.generation == kept.generation)
             {
                 for (key, value) in kept.config.iter().filter(|(key, _)| keys(*id).contains(&key.as_str())) {
+                    self.keep(*id, key, value.as_str());
+                }
+            }
+        }
+        if self.restore.kept.len() > known && !report.unlisted.is_empty() {
+            self.presume(&report.unlisted);
+        }
+    }
+
+    /// Applies `config` to all topics without overrides, because any of them may be missing from a report.
+    fn presume(&mut self, config: &Config) {
+        for id in self.revisions.clone().keys().filter(|id| **id != CLUSTER) {
+            if !self.restore.kept.contains_key(id) {
+                self.restore.presumed.insert(*id);
+                for (key, value) in config.iter().filter(|(key, _)| keys(*id).contains(&key.as_str())) {
                     self.keep(*id, key, value.as_str());
                 }
             }
@@ -129,6 +148,7 @@ impl History {
                 kept.iter().for_each(|(key, value)| self.keep(id, key, value.as_str()));
             }
         }
+        self.restore.presumed.retain(|id| self.restore.kept.contains_key(id));
     }
 }
 
@@ -242,8 +262,14 @@ impl RetentionGuard {
             let Some(mut revision) = self.seen.revisions.get(id).map(|seen| Revision::clone(seen)) else {
                 continue;
             };
-            revision.config.clone_from(kept);
-            report.kept.insert(*id, revision);
+            let own = |key: &String| (key.clone(), revision.config.get(key).map(ToString::to_string));
+            report.overridden.insert(*id, kept.keys().map(own).collect());
+            if restore.presumed.contains(id) {
+                report.add_unlisted(kept);
+            } else {
+                revision.config.clone_from(kept);
+                report.kept.insert(*id, revision);
+            }
         }
         let defaults = restore.kept.get(&CLUSTER).into_iter().flat_map(Config::keys);
         for setting in defaults.filter_map(|key| retention::inherited_as(key)) {
@@ -254,7 +280,7 @@ impl RetentionGuard {
         let lost = self.absent.iter().filter(|id| is_lost(**id));
         report.missing = lost.filter_map(|id| Some((*id, revisions.get(id)?.name.clone()))).collect();
         report.rolled_back = restore.rolled_back;
-        if report.rolled_back || !report.kept.is_empty() {
+        if report.rolled_back || !report.overridden.is_empty() {
             report.number = restore.accepted.saturating_add(1);
         }
         report

@@ -479,6 +479,7 @@ impl Controller {
         };
         topic_setting("unclean.leader.election.enable")
             .is_some_and(|row| effective(row, &entry.object.spec.config, &cluster.config) == "true")
+            && !self.is_unclean_election_withheld(topic, &entry.object.spec.config)
     }
 
     /// Returns the KafkaTopic that a partition belongs to.

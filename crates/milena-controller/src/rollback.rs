@@ -3,6 +3,7 @@
 use k8s_openapi::jiff::SignedDuration;
 use milena_crds::partition::PartitionState;
 use milena_crds::rollback::{CLUSTER, RollbackReport};
+use milena_crds::settings::{Config, retention::UNCLEAN_ELECTION};
 use uuid::Uuid;
 
 use crate::controller::Controller;
@@ -15,6 +16,14 @@ impl Controller {
     pub fn apply_rollback_report(&mut self, mut report: RollbackReport, is_incomplete: bool) {
         // A broker that is down still lists the topics that were brought back since.
         report.missing.retain(|id, _| !self.ids.contains_key(id) || self.chunks.deleted().get(*id).is_some());
+        report.shrunk.retain(|id, (_, count)| {
+            self.ids.contains_key(id)
+                && usize::try_from(*count).is_ok_and(|count| self.chunks.partitions(*id).len() < count)
+        });
+        if report.kept != self.rollback.kept || report.unlisted != self.rollback.unlisted {
+            // An unclean election may be allowed now.
+            self.dirty_chunks.extend(self.chunks.objects().keys());
+        }
         (self.rollback, self.awaits_rollback_reports) = (report, is_incomplete);
     }
 
@@ -31,6 +40,14 @@ impl Controller {
             || self.awaits_rollback_reports
             || self.rollback.may_be_missing(topic)
             || (self.rollback.rolled_back && self.orphans.contains_key(&topic))
+    }
+
+    /// Returns whether only restored resources enable unclean elections for a topic with this config.
+    pub(crate) fn is_unclean_election_withheld(&self, topic: Uuid, config: &Config) -> bool {
+        let kept = |id: Uuid| self.rollback.kept.get(&id).map(|kept| &kept.config);
+        let inherited = kept(CLUSTER).filter(|_| !config.contains_key(UNCLEAN_ELECTION));
+        kept(topic).unwrap_or(&self.rollback.unlisted).contains_key(UNCLEAN_ELECTION)
+            || inherited.is_some_and(|config| config.contains_key(UNCLEAN_ELECTION))
     }
 
     /// Returns how long soft-deleted topics can be restored.

@@ -4,6 +4,9 @@ use super::kind::{integer, list};
 use super::{Config, Setting, SettingType, broker_setting, effective, topic_setting};
 use crate::ConfigValue;
 
+/// The topic and broker config that lets an election discard acknowledged records.
+pub const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
+
 /// Topic configs that destroy records.
 pub const TOPIC_KEYS: &[&str] = &[
     "cleanup.policy",
@@ -12,6 +15,7 @@ pub const TOPIC_KEYS: &[&str] = &[
     "remote.log.delete.on.disable",
     "retention.bytes",
     "retention.ms",
+    UNCLEAN_ELECTION,
 ];
 
 /// Broker configs that destroy records, committed offsets or restore points.
@@ -26,6 +30,7 @@ pub const BROKER_KEYS: &[&str] = &[
     "milena.deleted.topics.retention.ms",
     "milena.remote.delete.delay.ms",
     "offsets.retention.minutes",
+    UNCLEAN_ELECTION,
 ];
 
 /// Returns the entries of a topic or broker config that affect [`TOPIC_KEYS`] or [`BROKER_KEYS`].
@@ -45,7 +50,7 @@ pub fn inherited_as(key: &str) -> Option<&'static Setting> {
 /// Returns the effective value of `key` in a topic's or broker's `config`. A topic inherits from `defaults`.
 #[must_use]
 pub fn value(key: &str, config: &Config, defaults: &Config) -> String {
-    match (inherited_as(key), setting(key)) {
+    match (inherited_as(key).filter(|topic| topic.name != key), setting(key)) {
         (Some(topic), _) => effective(topic, &Config::new(), config).into_owned(),
         (None, Some(setting)) => effective(setting, config, defaults).into_owned(),
         (None, None) => String::new(),

@@ -56,6 +56,8 @@ fn only_a_deliberate_change_destroys_more() {
         (TOPIC, "remote.log.delete.on.disable", "false", "true", "false"),
         (TOPIC, "cleanup.policy", "compact", "compact,delete", "compact"),
         (TOPIC, "cleanup.policy", "compact", "delete", ""),
+        (TOPIC, "unclean.leader.election.enable", "false", "true", "false"),
+        (CLUSTER, "unclean.leader.election.enable", "false", "true", "false"),
         (CLUSTER, "log.cleanup.policy", "delete", "compact", ""),
         (CLUSTER, "log.retention.ms", "9", "5", "9"),
         (CLUSTER, "log.retention.bytes", "-1", "5", "-1"),
@@ -174,4 +176,30 @@ fn report_of_many_topics_fits_a_lease_and_a_condition() {
     assert!(text.len() < 160 << 10);
     let read = RollbackReport::read(&[(REPORT.to_owned(), text)].into()).unwrap();
     assert!(read.may_be_missing(Uuid::from_u128(4999)));
+}
+
+#[test]
+fn broker_without_history_protects_topics_that_do_not_fit_a_lease() {
+    let (mut old, mut new) = (World::new(TOPIC, ""), World::new(TOPIC, ""));
+    for number in 2..=300 {
+        let id = Uuid::from_u128(number);
+        old.put(id, "a", 5, &format!("retention.ms={number}")).report();
+        new.put(id, "a", 4, "retention.ms=1");
+    }
+    old.resources = new.resources.clone();
+    let lease = |world: &mut World| {
+        let text = world.report().annotation().unwrap();
+        Arc::new(RollbackReport::read(&[(REPORT.to_owned(), text)].into()).unwrap())
+    };
+    new.resources.reports.insert(0, lease(&mut old));
+    old.resources.reports.insert(1, lease(&mut new));
+    let omitted = Uuid::from_u128(250);
+    let retention = |world: &mut World| {
+        world.restart().report();
+        world.guard.history().value(omitted, "retention.ms")
+    };
+    assert_eq!([retention(&mut old), retention(&mut new)], ["250", "300"]);
+    assert_eq!(retention(new.put(omitted, "a", 5, "retention.ms=2")), "2");
+    new.resources.accepted = 1;
+    assert_eq!(new.report().annotation(), None);
 }

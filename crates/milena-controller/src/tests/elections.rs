@@ -4,6 +4,8 @@ use k8s_openapi::jiff::SignedDuration;
 use milena_crds::elections::{ElectionRequest, ElectionType};
 use milena_crds::names;
 use milena_crds::partition::{Offline, PartitionKey, PartitionState};
+use milena_crds::rollback::{CLUSTER, RollbackReport};
+use milena_crds::settings::retention::UNCLEAN_ELECTION;
 
 use super::World;
 use crate::{Broker, Liveness};
@@ -225,4 +227,23 @@ fn leaders_stay_if_auto_rebalance_is_disabled() {
     world.now += SignedDuration::from_hours(10);
     world.settle();
     assert!(!world.states("a").iter().all(is_led_by_first));
+}
+
+#[test]
+fn restored_config_allows_no_unclean_election_until_it_is_accepted() {
+    for is_inherited in [true, false] {
+        let mut world = world(1);
+        let mut cluster = world.cluster.clone().unwrap();
+        cluster.config.insert(UNCLEAN_ELECTION.to_owned(), "true".into());
+        world.set_cluster(Some(cluster));
+        let mut report = RollbackReport::default();
+        let id = if is_inherited { CLUSTER } else { world.id("a") };
+        report.kept.entry(id).or_default().config.insert(UNCLEAN_ELECTION.to_owned(), "false".into());
+        world.controller.apply_rollback_report(report, false);
+        lost(&mut world);
+        assert_eq!(world.unclean, 0);
+        world.controller.apply_rollback_report(RollbackReport::default(), false);
+        world.settle();
+        assert_eq!(world.unclean, 1);
+    }
 }

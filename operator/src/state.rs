@@ -102,10 +102,12 @@ impl State {
     /// Stores a KafkaUser.
     fn apply_user(&mut self, mut user: KafkaUser) {
         // Only brokers need ACLs and quotas. Drop them to save memory, because there can be thousands of
-        // users.
-        let spec = &mut user.spec;
-        (spec.authorization, spec.quotas) = (None, None);
-        spec.quotas_by_client.clear();
+        // users. A restored user's ACLs decide which namespace may take it over.
+        if user.name_any() != names::restored_user(user.cluster_name(), &user.user_name()) {
+            let spec = &mut user.spec;
+            (spec.authorization, spec.quotas) = (None, None);
+            spec.quotas_by_client.clear();
+        }
         user.managed_fields_mut().clear();
         self.users.insert(user.name_any(), Arc::new(user));
     }

@@ -74,6 +74,20 @@ pub fn restrict(
     (!messages.is_empty()).then(|| format!("{}; {remedy}", messages.join("; ")))
 }
 
+/// Returns whether a user has ACLs, and the namespace could have granted all of its ACLs and quotas.
+pub fn is_within_scope(
+    spec: &KafkaUserSpec,
+    cluster: &KafkaClusterSpec,
+    namespace: &str,
+    topics: &BTreeSet<&str>,
+) -> bool {
+    let mut allowed = spec.clone();
+    restrict(&mut allowed, cluster, namespace, topics).is_none()
+        && spec.authorization.as_ref().zip(allowed.authorization).is_some_and(|(all, allowed)| {
+            !all.acls.is_empty() && all.acls.iter().all(|rule| allowed.acls.contains(rule))
+        })
+}
+
 /// Returns the parts of an ACL resource pattern that belong to the namespace.
 fn restrict_to_namespace(
     resource: &AclResource,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use kube::ResourceExt as _;
 use milena_auth::certificate::MappingRules;
-use milena_crds::names::restored_user;
+use milena_crds::names::{CREATED_BY, restored_user};
 use milena_crds::user::{GROUP_PREFIX, UserAuthenticationType};
 use milena_crds::{KafkaClusterSpec, KafkaUser};
 
@@ -26,6 +26,13 @@ pub fn normalize(name: &str) -> String {
 /// Returns whether the operator issues a certificate for the user.
 pub fn gets_certificate(user: &KafkaUser) -> bool {
     user.spec.authentication.as_ref().is_some_and(|how| how.kind == UserAuthenticationType::Tls)
+}
+
+/// Returns whether a restore created this KafkaUser for the user `name`.
+fn is_restored_as(user: &KafkaUser, name: &str) -> bool {
+    user.spec.authentication.is_none()
+        && user.annotations().contains_key(CREATED_BY)
+        && user.name_any() == restored_user(user.cluster_name(), name)
 }
 
 /// A KafkaUser that occupies a Kafka user name.
@@ -117,12 +124,14 @@ impl<'a> Names<'a> {
     }
 
     /// Checks whether a KafkaUser in `namespace` may use its Kafka user name, and returns the rejection if
-    /// not. `delegate` is its copy in the cluster's namespace, if it already has one.
+    /// not. `delegate` is its copy in the cluster's namespace, if it already has one. `may_replace` tells whether the
+    /// namespace may take over a restored user.
     pub fn check_name(
         &self,
         namespace: &str,
         user: &KafkaUser,
         delegate: Option<&Delegate<KafkaUser>>,
+        may_replace: impl Fn(&KafkaUser) -> bool,
     ) -> Option<Rejection> {
         let name = user.user_name();
         let accounts = format!("system:serviceaccount:{namespace}:");
@@ -152,13 +161,18 @@ impl<'a> Names<'a> {
                         .to_owned(),
                 );
             }
-            let mut holders = self.holders.get(&alias).into_iter().flatten();
+            let mut holders = self.holders.get(&alias).into_iter().flatten().filter(|holder| {
+!matches!(holder, Holder::Own(own) if is_restored_as(own, &name) && may_replace(own))
+});
             if let Some((space, holder)) = holders.find_map(|holder| holder.has_priority(namespace, delegate))
             {
                 // A restore point does not say which namespace a user came from.
                 let cluster = user.spec.cluster.rsplit('/').next().unwrap_or_default();
                 let remedy = match holder == restored_user(cluster, &name) {
-                    true => "a restore created it, so ask the cluster's administrator to delete it",
+                    true => {
+                        "a restore created it with ACLs that this namespace cannot grant. Take over its topics, or ask \
+                         the cluster's administrator to delete it"
+                    }
                     false => "choose a different name",
                 };
                 return no(NAME_TAKEN, format!("belongs to the KafkaUser {space}/{holder}: {remedy}"));

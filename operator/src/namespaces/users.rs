@@ -92,7 +92,10 @@ impl Planner<'_> {
         // keeps its access in the meantime.
         match self.inputs.permit(namespace) {
             Permit::Allowed
-                if self.names.check_name(namespace, &delegate.object, Some(delegate)).is_none() =>
+                if self
+                    .names
+                    .check_name(namespace, &delegate.object, Some(delegate), |_| false)
+                    .is_none() =>
             {
                 let (spec, _) = self.allowed_spec(namespace, &delegate.object);
                 plan::change(
@@ -145,7 +148,12 @@ impl Planner<'_> {
         if delegate.is_none() && self.known.all.iter().any(is_unmarked) {
             return vec![plan::adopt(own, &name)];
         }
-        if let Some(rejection) = self.names.check_name(&name.0, source, delegate) {
+        let may_replace = |restored: &KafkaUser| {
+            let none = BTreeSet::new();
+            let topics = self.topics.get(name.0.as_str()).unwrap_or(&none);
+            acls::is_within_scope(&restored.spec, &self.cluster.spec, &name.0, topics)
+        };
+        if let Some(rejection) = self.names.check_name(&name.0, source, delegate, may_replace) {
             return revoke_access(inputs, original, delegate, rejection);
         }
         let (spec, withheld) = self.allowed_spec(&name.0, source);

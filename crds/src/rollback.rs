@@ -12,6 +12,9 @@ use crate::settings::{Config, retention};
 pub const ACCEPT_RESTORE: &str = "milena.dev/accept-restore";
 /// Annotation of a broker's Lease: its [`RollbackReport`] as JSON.
 pub const REPORT: &str = "milena.dev/rollback";
+/// Start of a broker's `ObjectStorage` message while it serves no clients, because it cannot look for backups.
+pub const BACKUPS_UNKNOWN: &str =
+    "this cluster is new, and starts once it has checked its bucket for backups";
 /// The key of the KafkaCluster in maps whose other keys are topic IDs.
 pub const CLUSTER: Uuid = Uuid::nil();
 /// Maximum number of topics per list in a Lease. Every renewal rewrites the whole Lease.

@@ -17,7 +17,11 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use milena_controller::broker::{self, Broker, Liveness};
 use milena_controller::lease::{Instant, LeaseSnapshot, Leases, Verdict};
-use milena_crds::{KafkaPartitions, names, partition::Offline, rollback::RollbackReport};
+use milena_crds::{
+    KafkaPartitions, names,
+    partition::Offline,
+    rollback::{BACKUPS_UNKNOWN, RollbackReport},
+};
 use milena_internal::introduction::members::{Members, Registration};
 use milena_internal::{Endpoint, PublicKey};
 
@@ -373,7 +377,9 @@ impl Brokers {
     pub fn blocked_at_startup(&self) -> Vec<i32> {
         let is_blocked = |parsed: &ParsedLease| {
             let status = parsed.published.object_storage.as_deref().unwrap_or_default();
-            matches!(status.split_once(':'), Some(("BackupsFound" | "CannotBegin", _)))
+            status.split_once(": ").is_some_and(|(reason, message)| {
+                matches!(reason, "BackupsFound" | "CannotBegin") || message.starts_with(BACKUPS_UNKNOWN)
+            })
         };
         self.parsed_leases().filter(|(_, parsed)| is_blocked(parsed)).map(|(id, _)| id).collect()
     }

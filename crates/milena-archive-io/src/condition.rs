@@ -141,8 +141,7 @@ fn find_problem(
         return obstacle.or_else(|| Some((RESTORING, "restoring topics, ACLs and offsets".to_owned())));
     }
     if let Some(trouble) = storage.bucket.trouble() {
-        let reason = if matches!(trouble.error, BucketError::Denied(_)) { "Denied" } else { "Unavailable" };
-        return Some((reason, trouble.error.to_string()));
+        return Some(bucket_problem(&trouble.error));
     }
     let behind = || {
         (lag_seconds >= MAX_LAG_SECONDS)
@@ -161,6 +160,14 @@ fn find_problem(
         })
 }
 
+/// Describes a failed bucket request.
+pub(super) fn bucket_problem(error: &BucketError) -> Problem {
+    match error {
+        BucketError::Denied(_) => ("Denied", error.to_string()),
+        _ => ("Unavailable", format!("{error}. Brokers retry; check the endpoint and the network")),
+    }
+}
+
 /// Returns the cause of a failed ownership check. The proof of ownership is in the API server, so without the
 /// API server the failure says nothing about the prefix.
 pub(super) fn ownership_problem(storage: &Storage, node: &Node, error: &BucketError) -> Problem {
@@ -175,7 +182,7 @@ pub(super) fn ownership_problem(storage: &Storage, node: &Node, error: &BucketEr
             ("ApiServerUnavailable", message.to_owned())
         }
         BucketError::Denied(_) => ("PrefixRefused", error.to_string()),
-        _ => ("Unavailable", error.to_string()),
+        _ => bucket_problem(error),
     }
 }
 

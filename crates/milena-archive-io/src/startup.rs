@@ -8,30 +8,45 @@ use milena_archive::{
     bucket::BucketError,
     catalog::{Claim, list_restore_points, show_time},
 };
+use milena_crds::rollback::BACKUPS_UNKNOWN;
 use milena_node::node::Node;
 use tokio::time::{sleep, timeout};
 
-use super::{RETRY_DELAYS, Storage, claim, condition::Problem, tokens};
+use super::{
+    RETRY_DELAYS, Storage, claim,
+    condition::{Problem, bucket_problem},
+    tokens,
+};
 
-/// Time for which a new cluster waits for its bucket to respond, before it starts without the bucket.
+/// Timeout for one search for another cluster's restore points.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Waits while the cluster is new and its prefix has another cluster's restore points.
+/// Waits while the cluster is new and its prefix may have another cluster's restore points.
 pub(super) async fn wait_for_own_prefix(storage: &Storage, node: &Node) -> Result<(), String> {
-    let (mut delays, mut found) = (RETRY_DELAYS.build(), None);
+    let mut delays = RETRY_DELAYS.build();
+    let (url, [own, origin]) = (storage.ungated.location(), storage.url_options());
     while is_new_cluster(node) {
-        // A bucket failure does not undo an earlier finding.
-        if let Ok(Ok(newest_ms)) = timeout(PROBE_TIMEOUT, newest_foreign_restore_point(storage, node)).await {
-            found = newest_ms;
-        }
-        let Some(newest_ms) = found else { break };
-        let (url, newest) = (storage.ungated.location(), show_time(newest_ms));
-        let [own, origin] = storage.url_options();
-        let message = format!(
-            "this cluster is new, but {url} has another cluster's backups, up to {newest}. To restore them, set {own} to \
-             an unused prefix and {origin} to {url}. To leave them alone, only set {own} to an unused prefix"
-        );
-        block(storage, node, ("BackupsFound", message))?;
+        let found = timeout(PROBE_TIMEOUT, newest_foreign_restore_point(storage, node)).await;
+        let problem = match found
+            .unwrap_or_else(|_| Err(BucketError::Unavailable(format!("{url} does not respond"))))
+        {
+            Ok(None) => break,
+            Ok(Some(newest_ms)) => {
+                let message = format!(
+                    "this cluster is new, but {url} has another cluster's backups, up to {}. To restore them, set {own} to \
+                     an unused prefix and {origin} to {url}. To leave them alone, only set {own} to an unused prefix",
+                    show_time(newest_ms)
+                );
+                ("BackupsFound", message)
+            }
+            // A standalone broker has no status in which to report a wait, and is easy to start over.
+            Err(_) if storage.claimant.is_none() => break,
+            Err(error) => {
+                let (reason, cause) = bucket_problem(&error);
+                (reason, format!("{BACKUPS_UNKNOWN}: {cause}"))
+            }
+        };
+        block(storage, node, problem)?;
         sleep(delays.next().unwrap_or_default()).await;
     }
     Ok(())

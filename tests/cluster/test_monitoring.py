@@ -32,6 +32,9 @@ def test_cluster_label_can_be_dropped():
     ({"coordination_reachable": 0, "blocked_partitions": 2}, {"MilenaApiServerUnreachable", "MilenaWritesBlocked"}),
     ({"log_directory_size_bytes": 100, "log_directory_available_bytes": 10}, {"MilenaDiskFillingUp"}),
     ({"log_directory_size_bytes": 100, "log_directory_available_bytes": 30}, set()),
+    ({"log_directory_inodes": 100, "log_directory_available_inodes": 10}, {"MilenaDiskFillingUp"}),
+    # Some network file systems always report 0. MilenaDiskFull covers a real shortage.
+    ({"log_directory_inodes": 100, "log_directory_available_inodes": 0}, set()),
 ])
 def test_broker_alerts_need_no_operator(samples, expected):
     group, = monitoring()["PrometheusRule"]["spec"]["groups"]

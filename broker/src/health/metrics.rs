@@ -14,6 +14,8 @@ pub struct HealthMetrics {
     blocked_partitions: Gauge,
     size_bytes: ByDirectory,
     available_bytes: ByDirectory,
+    inodes: ByDirectory,
+    available_inodes: ByDirectory,
 }
 
 impl HealthMetrics {
@@ -27,6 +29,10 @@ impl HealthMetrics {
         registry.register("log_directory_size_bytes", help, metrics.size_bytes.clone());
         let help = "Free space of a log directory, without the reserved space";
         registry.register("log_directory_available_bytes", help, metrics.available_bytes.clone());
+        let help = "Inodes of a log directory's file system, or 0 if it has no limit";
+        registry.register("log_directory_inodes", help, metrics.inodes.clone());
+        let help = "Free inodes of a log directory's file system";
+        registry.register("log_directory_available_inodes", help, metrics.available_inodes.clone());
         metrics
     }
 
@@ -40,6 +46,10 @@ impl HealthMetrics {
             let label = [("directory", escape_label(&dir.path().to_string_lossy()))];
             self.size_bytes.get_or_create(&label).set(signed(space.total));
             self.available_bytes.get_or_create(&label).set(signed(dir.available_bytes().min(space.free)));
+            if let Ok(stat) = rustix::fs::statvfs(dir.path()) {
+                self.inodes.get_or_create(&label).set(signed(stat.f_files));
+                self.available_inodes.get_or_create(&label).set(signed(stat.f_favail));
+            }
         }
     }
 }

@@ -82,10 +82,11 @@ groups:
           milena_log_directory_available_bytes / milena_log_directory_size_bytes < 0.15
           or milena_log_directory_available_bytes / milena_log_directory_size_bytes < 0.4
           and predict_linear(milena_log_directory_available_bytes[1h], 4 * 3600) < 0
+          or (milena_log_directory_available_inodes > 0) / milena_log_directory_inodes < 0.15
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.pod }} has {{ $value | humanizePercentage }} of its disk left before it rejects writes"
+          summary: "{{ $labels.pod }} has {{ $value | humanizePercentage }} of its disk space or inodes left before it rejects writes"
           description: "Expand the volume or reduce retention."
           runbook_url: docs/production/troubleshooting.md#milenadiskfillingup
       - alert: MilenaDiskFull

@@ -227,11 +227,15 @@ impl KafkaTopic {
         let requested = spec.partitions;
         if requested < partitions {
             let message = format!("spec.partitions is {requested}, but the topic has {partitions}");
-            all.push(("PartitionsStay", format!("{message}: the partition count cannot be reduced")));
+            all.push((
+                "PartitionsStay",
+                format!("{message}: the partition count cannot be reduced, so revert it"),
+            ));
         } else if requested > partitions && names::is_internal(name) {
             let message =
                 format!("spec.partitions is {requested}, but this internal topic keeps {partitions}");
-            let why = "changing the count would move groups and transactions to other coordinators";
+            let why = "changing the count would move groups and transactions to other coordinators, so \
+                 revert it";
             all.push(("PartitionsStay", format!("{message}: {why}")));
         }
         let (reason, _) = all.first().filter(|_| partitions > 0)?;

@@ -246,7 +246,10 @@ async fn reconcile_batch(
             // MiB limit. Report that on each user whose password was not stored.
             Err(Error::Refused(why)) => {
                 for one in done.iter_mut().filter(|one| one.entry.is_some()) {
-                    one.result = Err(UserProblem::new("PasswordNotStored", why.clone()));
+                    one.result = Err(UserProblem::new(
+                        "PasswordNotStored",
+                        format!("{why}. If the Secret is full, delete unused users"),
+                    ));
                 }
             }
             Err(error) => return Err(error),

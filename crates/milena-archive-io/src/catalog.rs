@@ -68,8 +68,8 @@ pub(super) async fn maintain_restore_points(storage: &Storage, broker: &Services
                 let is_overdue = failing_since.is_some_and(|since| since.elapsed() >= FALLBACK_DELAY);
                 is_written = is_overdue && write_without_cut(storage, broker).await.is_ok();
             }
-            *storage.restore_point_error.lock() =
-                failure.map(|error| format!("no consistent restore point: {error}"));
+            *storage.restore_point_error.lock() = failure
+                .map(|error| format!("no consistent restore point: {error}. Start any broker that is down"));
             last = is_written.then(|| (begun, describe(&image, &config)));
             expires |= is_written;
         }

@@ -116,7 +116,11 @@ pub(super) async fn report(storage: &Storage, node: &Node) {
 /// put more than money at risk.
 fn add_fallback(problem: Option<Problem>, fallback: Option<&str>) -> Option<Problem> {
     let Some(cause) = fallback else { return problem };
-    let (reason, cause) = problem.unwrap_or_else(|| (TRANSPORT_FALLBACK, cause.to_owned()));
+    let (reason, cause) = problem.unwrap_or_else(|| {
+        let advice = "Check the bucket's latency, and that nothing else deletes its objects. If it is always \
+                      slow, raise milena.replication.transport.timeout.ms";
+        (TRANSPORT_FALLBACK, format!("{cause}. {advice}"))
+    });
     Some((reason, format!("object-storage topics fall back to direct replication across zones: {cause}")))
 }
 
@@ -144,8 +148,11 @@ fn find_problem(
         return Some(bucket_problem(&trouble.error));
     }
     let behind = || {
-        (lag_seconds >= MAX_LAG_SECONDS)
-            .then(|| "segments roll faster than they are uploaded to the bucket".to_owned())
+        (lag_seconds >= MAX_LAG_SECONDS).then(|| {
+            "segments roll faster than they are uploaded to the bucket. Check the bandwidth, or raise \
+             remote.log.manager.copy.max.bytes.per.second"
+                .to_owned()
+        })
     };
     obstacle
         .or_else(|| {

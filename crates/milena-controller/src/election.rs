@@ -202,7 +202,7 @@ pub fn explain(key: PartitionKey, state: &PartitionState, brokers: &Brokers) -> 
         let id = member.broker;
         reasons.push(match brokers.get(&id) {
             None => format!("broker {id} is not registered"),
-            Some(broker) if broker.liveness == Liveness::Dead => format!("broker {id} is down"),
+            Some(broker) if broker.liveness == Liveness::Dead => format!("broker {id} is down, so start it"),
             Some(broker) if broker.liveness == Liveness::Unknown => format!("broker {id} has not been seen alive yet"),
             Some(broker) if broker.generation.disk != member.generation.disk => format!(
                 "broker {id} restarted with a different disk that lacks these records; reattach the old volume, or delete \
@@ -212,7 +212,8 @@ pub fn explain(key: PartitionKey, state: &PartitionState, brokers: &Brokers) -> 
                 format!("the log directory of broker {id} is offline; check its disk, then restart the broker")
             }
             Some(broker) if broker.generation != member.generation => {
-                format!("broker {id} lost its unsynced data when its machine stopped")
+                format!("broker {id} lost its unsynced data when its machine stopped, so start all replicas \
+                     to elect the longest log")
             }
             Some(_) => format!("broker {id} is about to be elected"),
         });

@@ -133,7 +133,10 @@ impl Controller {
         let most = state.original().len().saturating_sub(1).max(1);
         let needed = self.min_in_sync(key, state).clamp(1, most);
         (others < needed).then(|| {
-            format!("{others} other replicas are in sync and running, but {needed} are needed ({state})")
+            format!(
+                "{others} other replicas are in sync and running, but {needed} are needed ({state}); bring \
+                 them into sync, or add a replica"
+            )
         })
     }
 }

@@ -126,7 +126,11 @@ fn invalid_pin_annotation(object: &KafkaTopic) -> Option<(&'static str, String)>
     let error = object.metadata.annotations.as_ref()?.get(names::PINNED)?.parse::<Pinned>().err()?;
     Some((
         "AllPinned",
-        format!("the annotation {} is invalid: {error}; all partitions are treated as pinned", names::PINNED),
+        format!(
+            "the annotation {} is invalid: {error}; all partitions are treated as pinned until you correct \
+             it",
+            names::PINNED
+        ),
     ))
 }
 
@@ -159,8 +163,11 @@ pub(crate) fn of_topic(
         .or_else(|| invalid_pin_annotation(object));
     let differs = differs.map(|(reason, message)| condition(SPEC_APPLIED, false, reason, message));
     let paused = is_paused(object).then(|| {
-        let message =
-            format!("paused by the annotation {}: partitions are not created or reassigned, but leader elections continue", names::PAUSED);
+        let message = format!(
+            "paused by the annotation {}: partitions are not created or reassigned, but leader elections \
+             continue. Remove the annotation to resume",
+            names::PAUSED
+        );
         condition(PAUSED, true, PAUSED, message)
     });
     let states = || found.iter().filter_map(|found| found.state.as_ref());

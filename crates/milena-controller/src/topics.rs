@@ -96,8 +96,10 @@ impl Controller {
         writes: &Writes<'_>,
     ) -> Option<TopicReadiness> {
         if self.cluster.is_none() {
-            let message =
-                format!("KafkaCluster {} does not exist in this namespace; create it", object.cluster_name());
+            let message = format!(
+                "KafkaCluster {} does not exist in this namespace; create it, or correct spec.cluster",
+                object.cluster_name()
+            );
             return not_ready("ClusterNotFound", message);
         }
         let Some(id) = id else {
@@ -121,7 +123,7 @@ impl Controller {
     ) -> Option<TopicReadiness> {
         let topic = object.topic_name();
         if let Err(error) = check_topic_name(topic) {
-            return not_ready("InvalidName", error.to_string());
+            return not_ready("InvalidName", format!("{error}; create a KafkaTopic with a valid name"));
         }
         if let Some(holder) = self.first(self.claims.get(topic), chunks).filter(|first| *first != name) {
             let message = format!(
@@ -138,7 +140,7 @@ impl Controller {
                 object,
                 id,
                 "TopicDeleted",
-                format!("the topic with id {id} was deleted"),
+                format!("the topic with id {id} was deleted, so only a backup can have its records"),
             ));
         }
         None

@@ -123,7 +123,13 @@ fn source_error_report(error: &Error) -> MirrorFindings {
     };
     MirrorFindings {
         waits_for: vec!["waiting for the source's topic list".to_owned()],
-        troubles: vec![blocking_trouble(reason, format!("cannot list the source's topics: {error}"))],
+        troubles: vec![blocking_trouble(
+            reason,
+            format!(
+                "cannot list the source's topics: {error}. Check the source cluster, and the address and \
+                 credentials in spec.source"
+            ),
+        )],
         ..MirrorFindings::default()
     }
 }

@@ -39,7 +39,10 @@ impl<E: Into<Error>> From<E> for ApplyError {
 pub fn to_status_problem(error: &Error) -> Option<Invalid> {
     match error {
         Error::Refused(message) => Some(Invalid { reason: "Refused", message: message.clone() }),
-        Error::Api(error) => Some(Invalid { reason: "ApiServerTrouble", message: error.to_string() }),
+        Error::Api(error) => Some(Invalid {
+            reason: "ApiServerTrouble",
+            message: format!("{error}. The operator retries; check the API server and admission webhooks"),
+        }),
         _ => None,
     }
 }

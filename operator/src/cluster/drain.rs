@@ -57,8 +57,10 @@ fn drain_state(
     }
     if summary.moving == 0 && !summary.away.is_empty() {
         let ids: Vec<String> = summary.away.iter().map(ToString::to_string).collect();
-        let message =
-            format!("{left}; waiting for broker {} to become available as a target", ids.join(", "));
+        let message = format!(
+            "{left}; waiting for broker {} to become available as a target. Start it if it is down",
+            ids.join(", ")
+        );
         return ("False", "WaitingForBrokers", message);
     }
     ("False", "Emptying", format!("{left}: {}", progress(summary)))

@@ -158,7 +158,7 @@ fn keep_previous_fields(cluster: &KafkaCluster, wanted: &mut KafkaClusterStatus)
     if is_paused(cluster) {
         let message = format!(
             "reconciliation is paused by the annotation {}: spec changes are not applied. Leader elections \
-             continue",
+             continue. Remove the annotation to resume",
             names::PAUSED
         );
         wanted.conditions.push(condition(cluster, PAUSED, "True", PAUSED, message));

@@ -133,7 +133,10 @@ pub fn validate(
     let metadata = &cluster.metadata;
     let (Some(name), Some(namespace), Some(uid)) = (&metadata.name, &metadata.namespace, &metadata.uid)
     else {
-        return Err(Invalid::new("InvalidObject", "the object has no name, namespace or uid".to_owned()));
+        return Err(Invalid::new(
+            "InvalidObject",
+            "the object has no name, namespace or uid; re-create it".to_owned(),
+        ));
     };
     check_name(name)?;
     let spec = &cluster.spec;

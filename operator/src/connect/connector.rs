@@ -164,7 +164,8 @@ impl ConnectorReconciler {
         }
         status.conditions.push(status::condition(READY, verdict, &before.conditions, generation));
         if !ignored.is_empty() {
-            let verdict = Err(NotReady::new("PassedOver", ignored.join("; ")));
+            let verdict =
+                Err(NotReady::new("PassedOver", ignored.join("; ") + ". Correct or remove the annotation"));
             status.conditions.push(status::condition(REQUESTS, verdict, &before.conditions, generation));
         }
         (status.restarts, status.last_restart) = (self.restarts.count, self.restarts.last.map(Time));

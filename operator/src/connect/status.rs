@@ -20,6 +20,8 @@ pub const MAX_LISTED: usize = 200;
 /// Maximum total size, in bytes, of the connector offsets that a KafkaConnector's status lists.
 const MAX_OFFSET_BYTES: usize = 32_000;
 
+const RESTART_ADVICE: &str = "Fix the cause, then restart the connector unless spec.autoRestart does";
+
 /// The content of a status condition: `Ok` with the reason and message if the condition is true, and `Err` if
 /// it is false.
 pub type Verdict = Result<(&'static str, String), NotReady>;
@@ -51,7 +53,10 @@ pub fn now() -> Timestamp {
 pub fn readiness(seen: &ConnectorStatus, state: ConnectorState, workers: &Workers) -> Verdict {
     if seen.connector.state == "FAILED" {
         let error = error_of(&seen.connector, workers).unwrap_or_default();
-        return Err(NotReady::new("ConnectorFailed", format!("the connector has failed: {error}")));
+        return Err(NotReady::new(
+            "ConnectorFailed",
+            format!("the connector has failed: {error}. {RESTART_ADVICE}"),
+        ));
     }
     let failed: Vec<&InstanceStatus> = seen.tasks.iter().filter(|task| task.state == "FAILED").collect();
     if let Some(first) = failed.first() {
@@ -61,7 +66,10 @@ pub fn readiness(seen: &ConnectorStatus, state: ConnectorState, workers: &Worker
         } else {
             String::new()
         };
-        return Err(NotReady::new("TaskFailed", format!("task {id} has failed{others}: {error}")));
+        return Err(NotReady::new(
+            "TaskFailed",
+            format!("task {id} has failed{others}: {error}. {RESTART_ADVICE}"),
+        ));
     }
     if !seen.is(state) {
         let message = format!("the connector and its tasks are not all {} yet", state_name(state));

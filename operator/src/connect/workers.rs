@@ -179,7 +179,8 @@ impl ConnectReconciler {
     ) -> Result<Result<DynamicObject, NotReady>, Error> {
         let (connect, context) = (Arc::clone(&self.object), self.context.clone());
         if is_paused_or_deleting(&*self.object) {
-            return Ok(Err(NotReady::new("Paused", "reconciliation of the workers' objects is paused")));
+            let message = "reconciliation is paused: remove the annotation milena.dev/paused to resume";
+            return Ok(Err(NotReady::new("Paused", message)));
         }
         let plan = self.resolve_access().await?.and_then(|access| {
             let (settings, named) = properties::settings(&connect, &access)?;

@@ -35,7 +35,9 @@ pub async fn issue(
     }
     let made = match authority.sign_user(&subject, unix_time()) {
         Ok(made) => made,
-        Err(error) => return Ok(Err(UserProblem::new("CertificateNotMade", error.to_string()))),
+        Err(error) => {
+            return Ok(Err(UserProblem::new("CertificateNotMade", format!("{error}; check the cluster CA"))));
+        }
     };
     let wanted = DesiredSecret {
         name: &name,

@@ -77,9 +77,10 @@ impl From<Blocker> for BalanceStatus {
             Blocker::OtherMoves => (PARTITIONS, "other reassignments are in progress".to_owned()),
             Blocker::Offline => (PARTITIONS, "partitions have no leader".to_owned()),
             Blocker::Down(ids) => (BROKERS, broker(ids, "is down")),
-            Blocker::Old(ids) => {
-                ("OlderBrokers", broker(ids, "runs an older Milena release that cannot report its load"))
-            }
+            Blocker::Old(ids) => (
+                "OlderBrokers",
+                broker(ids, "runs an older Milena release that cannot report its load; upgrade it"),
+            ),
             Blocker::Silent(ids) => (BROKERS, broker(ids, "does not report its load to the operator")),
             Blocker::Behind(ids) => (BROKERS, broker(ids, "is catching up or handing over its leadership")),
             Blocker::Leaving(ids) => (BROKERS, broker(ids, "is being drained")),

@@ -20,7 +20,10 @@ pub(super) fn admit(
         (known.cloned(), Some(Obstacle::new(reason, message + goes_on)))
     };
     if !snapshot.has_cluster {
-        let message = format!("KafkaCluster {} does not exist in this namespace; create it", spec.cluster);
+        let message = format!(
+            "KafkaCluster {} does not exist in this namespace; create it, or correct spec.cluster",
+            spec.cluster
+        );
         return (known.cloned(), Some(Obstacle::new("ClusterNotFound", message)));
     }
     let client = match &mirror.client {

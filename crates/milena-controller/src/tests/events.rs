@@ -35,7 +35,7 @@ fn a_dead_broker_takes_its_partitions_offline_and_brings_them_back() {
     assert_eq!(world.reason("a"), "PartitionsOffline");
     assert_eq!(
         world.condition("a").message,
-        "1 of 2 partitions have no leader; partition 0: broker 0 is down"
+        "1 of 2 partitions have no leader; partition 0: broker 0 is down, so start it"
     );
     assert_eq!(world.controller.summary().offline, 1);
     world.start(0, true);

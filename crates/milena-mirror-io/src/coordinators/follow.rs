@@ -188,7 +188,10 @@ impl Follower {
         }
         troubles.extend(self.refusal.iter().map(|refusal| MirrorIssue {
             reason: "GroupsNotFollowing".to_owned(),
-            message: format!("cannot mirror groups or transactions: {refusal}"),
+            message: format!(
+                "cannot mirror groups or transactions: {refusal}. Fix that, or exclude the group from \
+                 spec.groups"
+            ),
             stops_cut: true,
         }));
         if !self.groups_with_source_members.is_empty() {
@@ -199,7 +202,8 @@ impl Follower {
             troubles.push(MirrorIssue {
                 reason: "MembersAtSource".to_owned(),
                 message: format!(
-                    "these groups have members that are connected to the source, which a cutover does not move: {}",
+                    "these groups have members that are connected to the source, which a cutover does not \
+                     move: {}. Point them at this cluster",
                     names.join(", ")
                 ),
                 stops_cut: false,

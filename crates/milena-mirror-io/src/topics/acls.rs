@@ -69,8 +69,13 @@ impl AclSync {
         // Otherwise the ACLs are not needed.
         if let Some(error) = rules.as_ref().err().filter(|it| users.authorization.is_some() && is_refusal(it))
         {
-            troubles
-                .push(warning_trouble("RightsHidden", format!("cannot mirror the source's ACLs: {error}")));
+            troubles.push(warning_trouble(
+                "RightsHidden",
+                format!(
+                    "cannot mirror the source's ACLs: {error}. Grant the mirror's principal Describe on the \
+                     cluster"
+                ),
+            ));
         }
         let changes = user_changes(plan, &users, rules.as_deref().ok(), quotas.as_ref().ok());
         let mut jobs: Vec<_> =
@@ -93,8 +98,11 @@ impl AclSync {
             None => self.quotas = quotas.unwrap_or_else(|_| std::mem::take(&mut self.quotas)),
         }
         if !left_out.is_empty() {
-            let message =
-                format!("these ACLs and quotas of the source are not mirrored: {}", first_few(left_out));
+            let message = format!(
+                "these ACLs and quotas of the source are not mirrored: {}. Set equivalents here if you need \
+                 them",
+                first_few(left_out)
+            );
             troubles.push(warning_trouble("RightsLeftOut", message));
         }
         self.troubles = troubles;

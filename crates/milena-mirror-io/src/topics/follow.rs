@@ -351,13 +351,18 @@ impl Follower {
         });
         troubles.extend(self.unmirrored_configs.iter().map(|(name, found)| match found {
             Ok(lacking) => {
-                let message = format!("these source configs of topic {name} are not mirrored: {}", first_few(lacking));
+                let message = format!(
+                    "these source configs of topic {name} are not mirrored: {}. Set \
+                     equivalents here if you need them",
+                    first_few(lacking)
+                );
                 warning_trouble("SettingsLeftOut", message)
             }
             Err(error) => {
                 let message = format!(
-                    "cannot read the configs of topic {name} at the source, so a newly mirrored topic has unlimited \
-                     retention: {error}"
+                    "cannot read the configs of topic {name} at the source, so a newly mirrored topic has \
+                     unlimited retention: {error}. Grant the mirror's principal DescribeConfigs on the \
+                     topic"
                 );
                 warning_trouble("SettingsHidden", message)
             }

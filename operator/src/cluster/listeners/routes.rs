@@ -147,7 +147,8 @@ impl Route<'_> {
                 continue;
             }
             if text("status") == "False" && [accepted, "ResolvedRefs"].contains(&text("type")) {
-                return Err(format!("{} {}", text("reason"), text("message")).trim().to_owned());
+                let cause = format!("{} {}", text("reason"), text("message"));
+                return Err(format!("{}; check the Gateway or router", cause.trim()));
             }
             acceptances += usize::from(text("status") == "True" && text("type") == accepted);
         }
@@ -198,7 +199,7 @@ mod tests {
             route.check_accepted(&serde_json::from_value(live).unwrap())
         };
         assert_eq!(check(parent("True", 2)), Ok(()));
-        assert_eq!(check(parent("False", 2)), Err("No".to_owned()));
+        assert_eq!(check(parent("False", 2)), Err("No; check the Gateway or router".to_owned()));
         assert!(check(parent("True", 1)).unwrap_err().starts_with("waiting"));
     }
 }

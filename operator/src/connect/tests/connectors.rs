@@ -196,7 +196,8 @@ fn failure_message_is_short_and_redacted() {
     let workers = Workers { secrets: Some(values("sesame")), ..Workers::default() };
     assert_eq!(
         status::readiness(&failed, Running, &workers).unwrap_err().message,
-        "task 1 has failed: ConnectException: Cannot log in to a.b; caused by SQLException: wrong password [hidden]"
+        "task 1 has failed: ConnectException: Cannot log in to a.b; caused by SQLException: wrong password [hidden]. \
+         Fix the cause, then restart the connector unless spec.autoRestart does"
     );
     assert_eq!(redact("port 1", Some(&values("1"))), "port 1");
     assert_eq!(status::readiness(&seen("RUNNING"), Running, &workers).unwrap_err().reason, "NoTasks");

@@ -6,6 +6,7 @@ from pathlib import Path
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 TROUBLESHOOTING = REPOSITORY / "docs/production/troubleshooting.md"
+CONDITIONS = REPOSITORY / "docs/reference/conditions.md"
 METRICS = REPOSITORY / "docs/reference/metrics.md"
 ALERTS = REPOSITORY / "charts/milena/files/alerts.yaml"
 
@@ -92,9 +93,11 @@ def test_every_alert_links_to_its_entry() -> None:
 def test_every_reason_is_documented() -> None:
     found = {name: path for path, code in rust_sources(*REASON_SOURCES) for name in REASON.findall(code)}
     assert {"TooFewBrokers", "SourceUnreachable", "CannotBegin"} <= found.keys(), "the search no longer finds reasons"
-    known = table_entries(TROUBLESHOOTING) | {name for names in NOT_REASONS.values() for name in names.split()}
+    known = table_entries(CONDITIONS) | {name for names in NOT_REASONS.values() for name in names.split()}
     missing = {name: path for name, path in found.items() if name not in known}
-    assert not missing, f"add these to {TROUBLESHOOTING.name}, or to NOT_REASONS: {missing}"
+    assert not missing, f"add these to crds/src/bin/gen/conditions.rs, or to NOT_REASONS: {missing}"
+    unused = table_entries(CONDITIONS) - found.keys()
+    assert not unused, f"the source does not report these: {unused}"
 
 
 def test_every_metric_is_documented() -> None:

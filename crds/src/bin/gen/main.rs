@@ -1,6 +1,7 @@
-//! Generates `crds/*.yaml`, the chart's copies of those files, and `docs/reference/configuration.md`. With `--check`, only
+//! Generates `crds/*.yaml`, the chart's copies of those files, and the reference pages. With `--check`, only
 //! reports outdated files.
 
+mod conditions;
 mod reference;
 
 use std::{
@@ -29,6 +30,7 @@ fn generated() -> Result<Vec<(PathBuf, String)>, Box<dyn Error>> {
         values.push(value);
     }
     files.push((crds.join("../docs/reference/crds.md"), reference::page(&values)));
+    files.push((crds.join("../docs/reference/conditions.md"), conditions::page()));
     Ok(files)
 }
 

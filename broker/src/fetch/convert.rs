@@ -1,18 +1,14 @@
-//! Conversions for old clients. Fetch before version 4 needs legacy message sets, and before version 10
-//! cannot read zstd.
+//! Conversions for old clients. Fetch before version 4 needs legacy message sets.
 
 use bytes::Bytes;
-use kafka_protocol::ResponseError;
 use milena_protocol::Records;
-use milena_records::{Batches, Compression, MessageFormat, down_convert};
+use milena_records::{Batches, MessageFormat, down_convert};
 use milena_replicas::{FetchFrom, Fetched, Partition, PartitionError, ReadLimits};
 
 /// First Fetch version that supports message format 1. Earlier versions support only format 0.
 const MAGIC_1: i16 = 2;
 /// First Fetch version that supports record batches (message format 2).
 const MAGIC_2: i16 = 4;
-/// First version that supports zstd (KIP-110).
-const ZSTD: i16 = 10;
 /// Maximum decompressed size of the batches in one conversion.
 const MAX_DECOMPRESSED_BYTES: usize = 100 * 1024 * 1024;
 
@@ -22,8 +18,7 @@ const MAX_DECOMPRESSED_BYTES: usize = 100 * 1024 * 1024;
 /// The next batches are then read, because the client would otherwise fetch the same offset forever.
 ///
 /// # Errors
-/// Those of [`Partition::fetch`], a conversion error, or UNSUPPORTED_COMPRESSION_TYPE for a topic with
-/// `compression.type=zstd`.
+/// Those of [`Partition::fetch`], or a conversion error.
 pub fn fetch(
     version: i16,
     replica: &Partition,
@@ -32,13 +27,7 @@ pub fn fetch(
 ) -> Result<Fetched, PartitionError> {
     let index = replica.index;
     if version >= MAGIC_2 {
-        let fetched = replica.fetch(from, limits)?;
-        let is_zstd = version < ZSTD && stores_zstd(replica);
-        if is_zstd && !fetched.records.is_empty() {
-            let message = "the topic's compression.type is zstd, which requires Fetch version 10 or later";
-            return Err(PartitionError::new(index, ResponseError::UnsupportedCompressionType, message));
-        }
-        return Ok(fetched);
+        return replica.fetch(from, limits);
     }
     let format = if version >= MAGIC_1 { MessageFormat::V1 } else { MessageFormat::V0 };
     let mut next = from;
@@ -64,10 +53,4 @@ fn next_offset(index: i32, records: &Bytes) -> Result<i64, PartitionError> {
         next = batch.map_err(|error| PartitionError::records(index, &error))?.header.next_offset();
     }
     Ok(next)
-}
-
-/// Returns whether the topic's config requires zstd. If only a producer chose zstd, its consumers are assumed
-/// to support it.
-fn stores_zstd(replica: &Partition) -> bool {
-    replica.config().compression.is_some_and(|codec| codec.compression == Compression::Zstd)
 }

@@ -1,4 +1,4 @@
-"""Runs three local Apache Kafka nodes, each a broker and controller, using the script in MILENA_KAFKA_TOOLS."""
+"""Runs three local Apache Kafka brokers, using the script in MILENA_KAFKA_TOOLS."""
 
 import contextlib
 import os
@@ -21,13 +21,15 @@ CONFIG = "min.insync.replicas=2\noffsets.topic.num.partitions=4\ngroup.initial.r
 
 
 class Apache:
-    """An Apache Kafka cluster with fault injection."""
+    """An Apache Kafka cluster with fault injection. Without dedicated `controllers`, each broker is a controller."""
 
     bootstrap = ",".join(f"127.0.0.1:{PORT + broker}" for broker in range(3))
 
-    def __init__(self):
+    def __init__(self, controllers=0):
         self.home = Path(tempfile.mkdtemp(prefix="apache-kafka-"))
         self.environment = {**os.environ, "KAFKA_PORT": str(PORT), "KAFKA_DIR": str(self.home), "KAFKA_CONFIG": CONFIG}
+        self.environment["KAFKA_CONTROLLERS"] = str(controllers)
+        self.environment.setdefault("KAFKA_RELEASE", "4.4.0")
         self.processes, self.commands = {}, {}
 
     def tool(self, *arguments):
@@ -77,6 +79,7 @@ class Apache:
                 self.commands[broker], stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
             )
         self.processes[broker] = again.pid
+        (self.home / f"{broker + 1}.pid").write_text(str(again.pid))
 
     def pause(self, broker, seconds):
         os.kill(self.processes[broker], signal.SIGSTOP)
@@ -86,9 +89,9 @@ class Apache:
             os.kill(self.processes[broker], signal.SIGCONT)
 
     def close(self):
-        for pid in self.processes.values():
+        for file in self.home.glob("*.pid"):
             with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGKILL)
+                os.kill(int(file.read_text()), signal.SIGKILL)
         time.sleep(1)
         shutil.rmtree(self.home, ignore_errors=True)
 

@@ -3,7 +3,8 @@
     MILENA_BENCH_ROUNDS=3 tests/bench/cluster/run -k beside_kafka
 
 Milena runs in pods and shares the CPUs with the test cluster's control plane, kubelets, and operator. Kafka runs as
-three processes, each a broker and controller. A killed process is restarted immediately in both cases.
+processes: once with three dedicated controllers, which no fault hits, and once with each broker as a controller.
+A killed process is restarted immediately in all cases.
 """
 import os
 import statistics
@@ -21,7 +22,7 @@ ROUNDS = int(os.environ.get("MILENA_BENCH_ROUNDS", "0"))
 # Seconds that a lost broker stays down or a paused broker stays paused.
 AWAY = 20
 
-pytestmark = pytest.mark.skipif(not ROUNDS, reason="a comparison: set MILENA_BENCH_ROUNDS")
+pytestmark = pytest.mark.skipif(ROUNDS < 3, reason="a comparison: set MILENA_BENCH_ROUNDS to at least 3")
 
 
 def measure(load, fault, is_in_sync, notes):
@@ -82,15 +83,16 @@ def test_milena(scene, load, figure):
     load.end()
 
 
-def test_apache_kafka(figure):
-    kafka = apache.Apache()
+@pytest.mark.parametrize("mode", ["dedicated", "combined"])
+def test_apache_kafka(figure, mode):
+    kafka = apache.Apache(controllers=3 if mode == "dedicated" else 0)
     load = None
     try:
         kafka.start()
         kafka.create("matrix", 6)
         load = Load(apache.client, kafka.bootstrap, "matrix", 6)
         load.flows()
-        show(figure, "Apache Kafka", rounds(load, {
+        show(figure, f"Apache Kafka with {mode} controllers", rounds(load, {
             "the leader killed": kafka.kill,
             "the leader stopped cleanly": kafka.stop,
             "the leader lost": lambda broker: kafka.kill(broker, AWAY),

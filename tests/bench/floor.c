@@ -2,6 +2,8 @@
  *
  *   floor produce FILE BYTES   reads each batch from a socket, appends it to FILE, and sends a short response
  *   floor consume FILE BYTES   reads a short request, and responds with the next batch of FILE by sendfile
+ *   floor small FILE PARTITIONS   stores 200 records per second on 3 replicas, and sends each to 3 consumers whose
+ *                                 fetches list PARTITIONS partitions; prints the time per record
  *
  * The server does not parse, checksum, index or flush anything. The client is a child process on the loopback interface.
  */
@@ -20,6 +22,14 @@
 
 #define BATCH 1000000L /* librdkafka's default batch.size; its fetches return one such batch */
 #define SHORT 64L      /* approximate size of a Produce response or a Fetch request */
+
+#define RECORD 1070L            /* a batch with one record of 1,000 bytes */
+#define RECORDS 1000
+#define INTERVAL_US 5000
+#define FOLLOWERS 2
+#define GROUPS 3
+#define REQUESTED_PARTITION 33L /* size of a partition in a Fetch request, version 16 */
+#define RETURNED_PARTITION 37L  /* size of an idle partition in the response */
 
 static char buffer[BATCH];
 
@@ -72,12 +82,33 @@ static void serve_fetch(int socket, int file) {
     check(sendfile(socket, file, NULL, BATCH) == BATCH, "sendfile");
 }
 
-int main(int argc, char **argv) {
-    if (argc != 4 || (strcmp(argv[1], "produce") && strcmp(argv[1], "consume")) || atol(argv[3]) < BATCH)
-        return fprintf(stderr, "usage: floor produce|consume FILE BYTES (at least %ld)\n", BATCH), 2;
-    int is_produce = !strcmp(argv[1], "produce");
-    long batches = atol(argv[3]) / BATCH;
+static void run_small_clients(int socket, long partitions) {
+    for (int i = 0; i < RECORDS; i++) {
+        for (int group = 0; group < GROUPS; group++) put(socket, SHORT + partitions * REQUESTED_PARTITION);
+        usleep(INTERVAL_US);
+        put(socket, SHORT + RECORD);
+        receive(socket, SHORT);
+        for (int group = 0; group < GROUPS; group++) receive(socket, SHORT + RECORD + partitions * RETURNED_PARTITION);
+    }
+}
 
+/* One thread does the work of the leader and of its followers, so it sleeps only while it waits for clients. */
+static void serve_record(int socket, int file, int leader, int follower, long partitions) {
+    for (int group = 0; group < GROUPS; group++) receive(socket, SHORT + partitions * REQUESTED_PARTITION);
+    receive(socket, SHORT + RECORD);
+    put(file, RECORD);
+    for (int i = 0; i < FOLLOWERS; i++) {
+        put(leader, SHORT + RECORD);
+        receive(follower, SHORT + RECORD);
+        put(file, RECORD);
+        put(follower, SHORT);
+        receive(leader, SHORT);
+    }
+    put(socket, SHORT);
+    for (int group = 0; group < GROUPS; group++) put(socket, SHORT + RECORD + partitions * RETURNED_PARTITION);
+}
+
+static void connect_pair(int *client_end, int *server_end) {
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     struct sockaddr *name = (struct sockaddr *)&address;
     socklen_t length = sizeof address;
@@ -87,10 +118,24 @@ int main(int argc, char **argv) {
     int server = accept(listener, NULL, NULL);
     disable_nagle(client);
     disable_nagle(server);
+    *client_end = client;
+    *server_end = server;
+}
+
+int main(int argc, char **argv) {
+    const char *mode = argc == 4 ? argv[1] : "";
+    long amount = argc == 4 ? atol(argv[3]) : 0, batches = amount / BATCH;
+    int is_produce = !strcmp(mode, "produce"), is_consume = !strcmp(mode, "consume"), is_small = !strcmp(mode, "small");
+    if (!(is_small ? amount > 0 && amount <= 20000 : (is_produce || is_consume) && batches > 0))
+        return fprintf(stderr, "usage: floor produce|consume FILE BYTES (at least %ld)\n"
+                               "       floor small FILE PARTITIONS (at most 20000)\n", BATCH), 2;
+    int client, server, follower, leader;
+    connect_pair(&client, &server);
+    connect_pair(&follower, &leader);
 
     int file = open(argv[2], O_RDWR | O_CREAT | O_EXCL, 0600);
     check(file >= 0 && !unlink(argv[2]), argv[2]);
-    if (!is_produce) {
+    if (is_consume) {
         for (long i = 0; i < batches; i++) put(file, BATCH);
         lseek(file, 0, SEEK_SET);
     }
@@ -100,12 +145,14 @@ int main(int argc, char **argv) {
     close(child ? client : server);
     memset(buffer, 'x', BATCH);
     if (!child) {
-        (is_produce ? run_producer : run_consumer)(client, batches);
+        if (is_small) run_small_clients(client, amount);
+        else (is_produce ? run_producer : run_consumer)(client, batches);
         return 0;
     }
     double before = cpu_seconds();
-    for (long i = 0; i < batches; i++) (is_produce ? serve_produce : serve_fetch)(server, file);
-    printf("%f\n", cpu_seconds() - before);
+    if (is_small) for (int i = 0; i < RECORDS; i++) serve_record(server, file, leader, follower, amount);
+    else for (long i = 0; i < batches; i++) (is_produce ? serve_produce : serve_fetch)(server, file);
+    printf("%.9f\n", (cpu_seconds() - before) / (is_small ? RECORDS : 1));
     int status;
     return wait(&status) < 0 || status;
 }

@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 
 from . import client, report, servers, wire
+from .comparison import MIN_ROUNDS
 from .plan import QUICK, Plan
 from .rows import HEADLINES, ROWS
 from .runner import Runner
@@ -21,6 +22,7 @@ def arguments():
     parser.add_argument("--quick", action="store_true", help="run all rows with shorter measurements")
     parser.add_argument("--rounds", type=int, help="number of measurements per row and server")
     parser.add_argument("--steady", type=int, metavar="SECONDS", help="length of the load at 100 MB/s (300)")
+    parser.add_argument("--everything-rate", type=int, metavar="N", help="records per second and producer (100)")
     parser.add_argument("--without-kafka", action="store_true", help="measure only Milena, even if Kafka is available")
     parser.add_argument(
         "--write", action="store_true", help="measure the rows in docs/reference/benchmarks.md and update it"
@@ -28,7 +30,10 @@ def arguments():
     parser.add_argument("--keep", action="store_true", help="merge with the results of the last run")
     parser.add_argument("--dir", type=Path, metavar="DIR", help="where servers keep their data (/var/tmp)")
     parser.add_argument("--port", type=int, help="first port; Kafka's ports start 50 higher")
-    return parser.parse_args()
+    options = parser.parse_args()
+    if options.write and (options.rounds or MIN_ROUNDS) < MIN_ROUNDS:
+        parser.error(f"--write needs at least {MIN_ROUNDS} rounds")
+    return options
 
 
 def main():
@@ -42,7 +47,9 @@ def main():
     plan = QUICK if options.quick else Plan()
     plan.rounds = options.rounds or plan.rounds
     plan.steady_seconds = options.steady or plan.steady_seconds
-    client.build()
+    plan.everything_rate = options.everything_rate or plan.everything_rate
+    if any(row.group != "Small batches" for row in wanted):
+        client.build()
     kinds = [servers.Milena]
     if servers.KAFKA_TOOLS and not options.without_kafka:
         kinds.append(servers.Kafka)

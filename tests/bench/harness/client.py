@@ -111,4 +111,4 @@ def at_rate(bootstrap, topic, rate, seconds, **options):
         raise RuntimeError(
             f"{' '.join(command)}: some records were not acknowledged or consumed: {found | {'series': []}}"
         )
-    return found
+    return found | {"handled": seconds / found["seconds"]}

@@ -25,9 +25,7 @@ from .tiering import buckets
 
 GB, MIB = 1e9, 1 << 20
 PARTITIONS, SIZE = 1000, 1000
-# Records per second from each of the two producers. A higher rate saturates 2 cores, which also run the clients.
-RATE = 1000
-# Every partition uploads one segment in this time. The measurement should last a multiple of it.
+# A partition with new records uploads a segment in this time. The measurement should last a multiple of it.
 SEGMENT_SECONDS = 30
 # Seconds that the producers continue after the measurement.
 TAIL_SECONDS = 5
@@ -39,7 +37,7 @@ APPLICATIONS = [sys.executable, "-m", "harness.applications"]
 NOTE = (
     "*Everything on* is 3 brokers with TLS on all connections that carry records, SCRAM-SHA-512, ACLs, and a tiered "
     f"topic with {PARTITIONS:,} partitions and 3 replicas. A Java and a librdkafka producer send "
-    f"{2 * RATE * SIZE / 1e6:.0f} MB/s in total, with idempotence and zstd. One Java and two librdkafka consumer "
+    "1 KB records at a fixed rate, with idempotence and zstd. One Java and two librdkafka consumer "
     "groups each receive every record. Milena uploads to MinIO. Kafka includes no S3 plugin, so it copies segments to "
     "a local directory with `LocalTieredStorage`. Kafka's CPU time excludes JIT compilation."
 )
@@ -94,12 +92,12 @@ class Clients:
             commands[name] = [*APPLICATIONS, "consume", config, self.topic]
         return [Group(name, self.start(command, subprocess.PIPE)) for name, command in commands.items()]
 
-    def start_producers(self, count: int, has_started: Callable[[], bool]) -> list[subprocess.Popen]:
+    def start_producers(self, count: int, rate: int, has_started: Callable[[], bool]) -> list[subprocess.Popen]:
         payloads = self.server.home / "payloads"
         write_payloads(payloads)
         java = [KAFKA_TOOLS, "producer-perf", *self.java_options("producer", PRODUCER), "--payload-file", payloads]
-        java += ["--num-records", count, "--throughput", RATE]
-        librdkafka = [*APPLICATIONS, "produce", self.librdkafka_config(PRODUCER), self.topic, payloads, count, RATE]
+        java += ["--num-records", count, "--throughput", rate]
+        librdkafka = [*APPLICATIONS, "produce", self.librdkafka_config(PRODUCER), self.topic, payloads, count, rate]
         # A JVM starts slowly, so wait for its first record. Both producers then finish at about the same time.
         first = self.start(java, subprocess.DEVNULL)
         wait_for(lambda: first.poll() is not None or has_started(), "the Java producer's first record", TIMEOUT)
@@ -168,14 +166,17 @@ def measure(start: Callable, plan: Plan) -> dict[str, float]:
         groups = clients.start_groups()
         for group in groups:
             group.wait_until(lambda group: group.is_assigned, "get its partitions")
-        count = RATE * (plan.everything_warm_seconds + plan.everything_seconds + TAIL_SECONDS)
-        producers = clients.start_producers(count, lambda: any(group.positions for group in groups))
+        rate = plan.everything_rate
+        count = rate * (plan.everything_warm_seconds + plan.everything_seconds + TAIL_SECONDS)
+        producers = clients.start_producers(count, rate, lambda: any(group.positions for group in groups))
         time.sleep(plan.everything_warm_seconds)
 
         began, cpu, marks = time.monotonic(), server.cpu_without_jit(), [len(group.latencies) for group in groups]
+        positions = [group.positions.copy() for group in groups]
         records, stored = count_records(), size_of(bucket.root)
         time.sleep(max(0, began + plan.everything_seconds - time.monotonic()))
         took, cpu, resident = time.monotonic() - began, server.cpu_without_jit() - cpu, server.resident()
+        consumed = min((group.positions.copy() - before).total() for group, before in zip(groups, positions))
         total = (count_records() - records) * SIZE
         pairs = [pair for group, mark in zip(groups, marks) for pair in group.latencies[mark:]]
         uploaded = size_of(bucket.root) - stored
@@ -194,6 +195,7 @@ def measure(start: Callable, plan: Plan) -> dict[str, float]:
     return {
         "cpu": cpu / total * GB,
         "rate": total / took / 1e6,
+        "handled": min(total / SIZE, consumed) / (took * rate * len(producers)),
         "p50": percentiles[49],
         "p99": percentiles[98],
         "resident": resident / MIB,

@@ -84,6 +84,7 @@ def measure(start: Callable, plan: Plan) -> dict[str, float]:
     return {
         "record_cpu": spent / count * 1e6,
         "rate": count / took,
+        "handled": count / took / RATE,
         "p50": percentiles[49],
         "p99": percentiles[98],
         "resident": resident / MIB,

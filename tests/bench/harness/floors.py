@@ -1,4 +1,4 @@
-"""Floors: the CPU time per GB that floor.c needs on this machine for the unavoidable socket and file work."""
+"""Floors: the CPU time that floor.c needs on this machine for the unavoidable socket and file work."""
 
 import subprocess
 import tempfile
@@ -13,12 +13,20 @@ SOURCE = Path(__file__).resolve().parents[1] / "floor.c"
 RECORD_OVERHEAD = 10
 
 
-def measure(home: Path, plan: Plan, mode: str, size: int) -> dict[str, float]:
+def large_batches(mode: str, size: int, home: Path, plan: Plan) -> dict[str, float]:
     """Transfers as many bytes as a broker does in one round. `mode` is "produce" or "consume"."""
     total = plan.bytes_of(size)
     transferred = total // size * (size + RECORD_OVERHEAD)
+    return {"cpu": run(home, mode, transferred, touched_bytes=total * 3 // 2) / total * GB}
+
+
+def small_batches(listed_partitions: int, home: Path, _plan: Plan) -> dict[str, float]:
+    """Replicates and delivers single records. Each fetch lists `listed_partitions` partitions."""
+    return {"record_cpu": run(home, "small", listed_partitions) * 1e6}
+
+
+def run(home: Path, mode: str, amount: int, touched_bytes: int = 0) -> float:
     with tempfile.TemporaryDirectory(prefix="floor-bench-", dir=home) as folder:
         client.run("cc", "-O2", "-o", "floor", SOURCE, cwd=folder)
-        machine.touch_memory(folder, total * 3 // 2)
-        seconds = float(subprocess.check_output(["./floor", mode, "log", str(transferred)], cwd=folder, timeout=600))
-    return {"cpu": seconds / total * GB}
+        machine.touch_memory(folder, touched_bytes)
+        return float(subprocess.check_output(["./floor", mode, "log", str(amount)], cwd=folder, timeout=600))

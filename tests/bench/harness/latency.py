@@ -16,11 +16,11 @@ def low_load(server, plan, step=1000):
         server.bootstrap, topic, 30e6, plan.latency_seconds, size=1000, consumers=1, linger=0, warm=2, interval=step
     )
     server.delete(topic)
-    return {**found["carried"], "due": found["end_to_end"]["p50"]}
+    return {**found["carried"], "due": found["end_to_end"]["p50"], "handled": found["handled"]}
 
 
-def steady(server, plan):
-    """Measures latency for several minutes at 100 MB/s.
+def steady(server, plan, rate=100e6):
+    """Measures latency for several minutes at `rate` bytes per second.
 
     Retention bounds disk usage, but keeps segments long enough for the kernel to write them to disk.
     """
@@ -29,7 +29,7 @@ def steady(server, plan):
     found = client.at_rate(
         server.bootstrap,
         topic,
-        100e6,
+        rate,
         plan.steady_seconds,
         size=1000,
         consumers=1,
@@ -40,4 +40,16 @@ def steady(server, plan):
     )
     spent = server.cpu() - before
     server.delete(topic)
-    return {**found["end_to_end"], "cpu": spent / (100e6 * plan.steady_seconds) * 1e9, "series": found["series"]}
+    return {
+        **found["end_to_end"],
+        "paced": found["paced"]["p99"],
+        "cpu": spent / (rate * plan.steady_seconds) * 1e9,
+        "handled": found["handled"],
+        "series": found["series"],
+    }
+
+
+def kernel_writeback(start, plan):
+    """Like `steady`, without Milena's write-back thread, to show that thread's effect on latency."""
+    with start(config={"milena.log.writeback.inflight.bytes": 0}) as server:
+        return steady(server, plan)

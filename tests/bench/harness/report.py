@@ -5,7 +5,7 @@ import json
 import re
 import statistics
 
-from . import machine, plot
+from . import comparison, machine, plot
 from .rows import HEADLINES, ROWS
 from .servers import KAFKA_RELEASE
 from .targets import TARGETS
@@ -20,11 +20,12 @@ def header(plan, home):
     date = datetime.datetime.now(datetime.UTC).date().isoformat()
     return [
         f"Measured on {date} by `tests/bench/run` on {machine.describe(home)}. A value with a range is the "
-        f"median of up to {plan.rounds} rounds, with the minimum and maximum. A round has {plan.large / 1e9:.1f} GB of "
+        f"median of {plan.rounds} rounds, with the minimum and maximum. A round has {plan.large / 1e9:.1f} GB of "
         f"1 KB records or {plan.small / 1e9:.1f} GB of 100 B records, and Kafka was warmed up with "
         f"{plan.warm / 1e9:.0f} GB. The load at 100 MB/s runs for {plan.steady_seconds} s. 1 GB is 10^9 bytes of "
         "uncompressed records. The floor is the CPU time of a program that does only the unavoidable socket and file "
-        "work, measured in the same rounds.",
+        "work, measured in the same rounds. "
+        f"A ratio needs {comparison.MIN_ROUNDS} rounds in which neither server fell behind.",
         "",
         f"| | Milena | Apache Kafka {KAFKA_RELEASE} | Milena / Kafka | Floor | Milena / floor |",
         "|---|---|---|---|---|---|",
@@ -53,43 +54,42 @@ def page(results, plan, home):
 
 
 def line(title, quantity, found):
-    ours = values(found, "Milena", quantity.key)
-    cells = [f"{title}, {quantity.unit}{steal_note(found)}", format_values(ours)]
+    ours = found.get("Milena", [])
+    cells = [f"{title}, {quantity.unit}{steal_note(found)}", format_rounds(ours, quantity.key)]
     for baseline in ("Kafka", "floor"):
-        theirs = values(found, baseline, quantity.key)
-        ratio = divide_medians(ours, theirs)
-        cells += [format_values(theirs), "" if ratio is None else f"{ratio:.2f}"]
+        theirs = found.get(baseline, [])
+        cells += [format_rounds(theirs, quantity.key), format_ratio(comparison.ratio(ours, theirs, quantity.key))]
     return f"| {' | '.join(cells)} |"
 
 
 def notes(results: dict) -> list[str]:
     """Returns a paragraph for each measured row that has a note."""
-    measured = (row for row in ROWS if row.note and results.get(f"{row.group}: {row.title}"))
-    return [text for row in measured for text in ("", row.note)]
+    measured = (row.note for row in ROWS if row.note and results.get(f"{row.group}: {row.title}"))
+    return [text for note in dict.fromkeys(measured) for text in ("", note)]
 
 
 def target_table(results: dict) -> list[str]:
     """Returns a table of the targets whose rows were measured."""
     lines = []
     for target in TARGETS:
-        ours = values(results.get(target.row, {}), "Milena", target.key)
-        theirs = values(results.get(target.baseline_row or target.row, {}), target.baseline, target.key)
-        result = divide_medians(ours, theirs if target.baseline else [1])
-        if result is not None:
-            verdict = "met" if result <= target.limit else "**missed**"
-            lines.append(f"| {target.title} | {number(result)} | {target.limit} | {verdict} |")
-    return ["", "| Target | Result | At most | |", "|---|---|---|---|", *lines] if lines else []
+        ours = results.get(target.row, {}).get("Milena", [])
+        if target.baseline:
+            theirs = results.get(target.baseline_row or target.row, {}).get(target.baseline, [])
+            result = format_ratio(comparison.ratio(ours, theirs, target.key))
+        else:
+            result = format_rounds(ours, target.key)
+        if result:
+            lines.append(f"| {target.title} | {result} | {target.limit} |")
+    return ["", "| Target | Result | At most |", "|---|---|---|", *lines] if lines else []
 
 
 def ratio_of(found, key):
-    """Returns Milena's median divided by Kafka's, or None if either is missing."""
-    return divide_medians(values(found, "Milena", key), values(found, "Kafka", key))
+    """Returns Milena's median divided by Kafka's, or None if they cannot be compared."""
+    return comparison.ratio(found.get("Milena", []), found.get("Kafka", []), key)
 
 
-def divide_medians(ours: list[float], theirs: list[float]) -> float | None:
-    if ours and theirs and statistics.median(theirs) > 0:
-        return statistics.median(ours) / statistics.median(theirs)
-    return None
+def format_ratio(ratio: float | None) -> str:
+    return "" if ratio is None else "< 0.01" if ratio < 0.01 else f"{ratio:.2f}"
 
 
 def steal_note(found):
@@ -98,14 +98,13 @@ def steal_note(found):
     return f" (up to {steal:.0%} CPU steal)" if steal >= STEAL_THRESHOLD else ""
 
 
-def values(found, server, key):
-    return [entry[key] for entry in found.get(server, []) if entry.get(key) is not None]
-
-
-def format_values(found):
-    """Formats the median of the values, followed by their range if there are several."""
+def format_rounds(rounds: list[dict], key: str) -> str:
+    """Formats the median of the rounds, followed by their range if there are several."""
+    found = comparison.values(rounds, key)
     if not found:
         return ""
+    if comparison.is_saturated(rounds):
+        return "saturated"
     middle = number(statistics.median(found))
     return middle if len(found) == 1 else f"{middle} ({number(min(found))}–{number(max(found))})"
 
@@ -118,6 +117,8 @@ def chart(results):
     """Returns the lines of a Mermaid chart of the headline CPU results."""
     ratios = {title.split(":")[0]: ratio_of(results.get(row, {}), key) for row, key, title in HEADLINES if key == "cpu"}
     percents = {title: round(100 * ratio) for title, ratio in ratios.items() if ratio is not None}
+    if not percents:
+        return []
     return [
         "```mermaid",
         "xychart-beta horizontal",
@@ -132,8 +133,8 @@ def chart(results):
 def write_headlines(results, plan, home, file):
     """Writes the `HEADLINES` results into the Markdown `file`, between the `BEGIN` and `END` comments."""
     quantities = {(f"{row.group}: {row.title}", one.key): one for row in ROWS for one in row.quantities}
-    lines = [line(title, quantities[row, key], results.get(row, {})) for row, key, title in HEADLINES]
-    sections = [*notes(results), *target_table(results), "", *chart(results)]
+    lines = [line(title, quantities[row, key], results[row]) for row, key, title in HEADLINES if row in results]
+    sections = [*notes(results), "", *chart(results)]
     block = "\n".join([BEGIN, *header(plan, home), *lines, *sections, END])
     file.write_text(re.sub(f"{BEGIN}.*{END}", lambda _: block, file.read_text(), flags=re.DOTALL))
 
@@ -146,10 +147,10 @@ def write_plot(results, folder):
 
 
 def latency_series(results):
-    """Returns each server's per-second latencies from the last repetition of the benchmark."""
+    """Returns each server's per-second latencies from the last round of the first sustained load."""
     series = {}
     for row in ROWS:
         for name, rounds in results.get(f"{row.group}: {row.title}", {}).items():
             if rounds[-1].get("series"):
-                series[name] = rounds[-1]["series"]
+                series.setdefault(name, rounds[-1]["series"])
     return series

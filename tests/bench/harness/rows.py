@@ -2,8 +2,9 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import partial
 
-from . import everything, fan_in, idle, kafka_perf, latency, limits, memory, starts, throughput
+from . import everything, fan_in, floors, idle, kafka_perf, latency, limits, memory, small_batches, starts, throughput
 
 KIB, MIB = 1024, 1024 * 1024
 
@@ -30,13 +31,12 @@ class Row:
     quantities: list[Quantity]
     # The servers to measure: a key of `runner.SHARED`, or "own" if the workload starts and stops its own.
     needs: str = "running"
-    rounds: int | None = None
     options: dict = field(default_factory=dict)
     # Whether to measure Apache Kafka too. False if that would take too long or the result would be
     # meaningless.
     kafka: bool = True
-    # The mode of floor.c to measure in each round, for records of `options["size"]` bytes.
-    floor: str | None = None
+    # Measures the floor in each round, given the data directory and the plan.
+    floor: Callable | None = None
     # A description of the workload, shown below the table.
     note: str = ""
 
@@ -49,10 +49,9 @@ TIMES = [
     Quantity("p999", "p99.9", "ms"),
     Quantity("max", "max", "ms"),
 ]
-# The load generator sends records at fixed intervals, so each record first waits for the next send. That wait
-# does not depend on the server, so the latencies in TIMES exclude it. DUE is the only latency that includes
-# it.
+# Each record first waits for the load generator's next send. The low-load rows include that wait only in DUE.
 DUE = [Quantity("due", "p50 including the wait in the load generator", "ms")]
+SUSTAINED = [*TIMES, Quantity("paced", "p99 of the wait in the load generator", "ms"), CPU]
 
 
 def produce(size, acks, codec="none", partitions=1):
@@ -60,11 +59,27 @@ def produce(size, acks, codec="none", partitions=1):
     title += f", {codec}" if codec != "none" else ""
     title += f", {partitions:,} partitions" if partitions > 1 else ""
     options = {"size": size, "acks": acks, "codec": codec, "partitions": partitions}
-    floor = "produce" if codec == "none" and partitions == 1 else None
+    floor = partial(floors.large_batches, "produce", size) if codec == "none" and partitions == 1 else None
     return Row("Produce", title, throughput.produce, [CPU, RATE], options=options, floor=floor)
 
 
+def small_batch_row(partitions: int, library: str) -> Row:
+    # librdkafka lists all of a broker's partitions in each fetch. A Java consumer's session lists only the changes.
+    listed = partitions // small_batches.BROKERS if library == "librdkafka" else 1
+    return Row(
+        "Small batches",
+        f"{partitions:,} partitions, {library}",
+        small_batches.measure,
+        [Quantity("record_cpu", "CPU of all brokers", "µs per record"), *TIMES[:2]],
+        needs="own",
+        options={"partitions": partitions, "library": library},
+        floor=partial(floors.small_batches, listed),
+        note=small_batches.NOTE,
+    )
+
+
 ROWS = [
+    *(small_batch_row(partitions, library) for library in ("librdkafka", "Java") for partitions in (30, 300, 3000)),
     Row(
         "Everything on",
         "Java and librdkafka clients",
@@ -77,7 +92,6 @@ ROWS = [
             Quantity("uploaded", "uploads", "MB/s"),
         ],
         needs="own",
-        rounds=1,
         note=everything.NOTE,
     ),
     produce(1000, 1),
@@ -88,14 +102,27 @@ ROWS = [
     produce(100, 1, "lz4"),
     produce(1000, 1, partitions=1000),
     produce(100, 1, partitions=1000),
-    Row("Consume", "catch-up, 1 KB records", throughput.catch_up, [CPU, RATE], options={"size": 1000}, floor="consume"),
-    Row("Consume", "catch-up, 100 B records", throughput.catch_up, [CPU, RATE], options={"size": 100}, floor="consume"),
+    Row(
+        "Consume",
+        "catch-up, 1 KB records",
+        throughput.catch_up,
+        [CPU, RATE],
+        options={"size": 1000},
+        floor=partial(floors.large_batches, "consume", 1000),
+    ),
+    Row(
+        "Consume",
+        "catch-up, 100 B records",
+        throughput.catch_up,
+        [CPU, RATE],
+        options={"size": 100},
+        floor=partial(floors.large_batches, "consume", 100),
+    ),
     Row(
         "Consume",
         "tail, one consumer",
         throughput.tail,
         [CPU],
-        rounds=2,
         options={"consumers": 1, "rate": 60e6},
     ),
     Row(
@@ -103,7 +130,6 @@ ROWS = [
         "tail, ten consumers",
         throughput.tail,
         [CPU],
-        rounds=2,
         options={"consumers": 10, "rate": 25e6},
     ),
     Row(
@@ -111,22 +137,34 @@ ROWS = [
         "end to end at 30 MB/s of 1 KB records",
         latency.low_load,
         [*TIMES, *DUE],
-        rounds=2,
     ),
     Row(
         "Latency",
         "end to end at 30 MB/s of 1 KB records, sent every 0.3 ms instead of every 1 ms",
         latency.low_load,
         [*TIMES, *DUE],
-        rounds=2,
         options={"step": 300},
     ),
     Row(
         "Latency",
         "end to end at 100 MB/s of 1 KB records, sustained, with disk writeback",
         latency.steady,
-        [*TIMES, CPU],
-        rounds=1,
+        SUSTAINED,
+    ),
+    Row(
+        "Latency",
+        "end to end at 30 MB/s of 1 KB records, sustained, with disk writeback",
+        latency.steady,
+        SUSTAINED,
+        options={"rate": 30e6},
+    ),
+    Row(
+        "Latency",
+        "end to end at 100 MB/s of 1 KB records, sustained, with writeback left to the kernel",
+        latency.kernel_writeback,
+        SUSTAINED,
+        needs="own",
+        kafka=False,
     ),
     Row(
         "Fan-in",
@@ -139,7 +177,6 @@ ROWS = [
             Quantity("resident", "RSS", "MiB"),
         ],
         needs="own",
-        rounds=1,
         note=fan_in.NOTE,
     ),
     Row(
@@ -148,7 +185,6 @@ ROWS = [
         idle.measure,
         [Quantity("usage", "CPU of all brokers", "% of one core")],
         needs="own",
-        rounds=1,
         kafka=False,
         note=idle.NOTE,
     ),
@@ -230,7 +266,6 @@ ROWS = [
             Quantity("partition", "per idle partition, with 10,000 created", "KiB"),
         ],
         needs="own",
-        rounds=1,
     ),
     Row(
         "Memory",
@@ -243,7 +278,6 @@ ROWS = [
             Quantity("kernel_each", "kernel memory per connection", "KiB"),
         ],
         needs="own",
-        rounds=1,
         kafka=False,
     ),
     Row(
@@ -251,7 +285,6 @@ ROWS = [
         "after the produce, consume and latency workloads",
         memory.after_load,
         [Quantity("resident", "RSS", "MiB"), Quantity("anonymous", "anonymous", "MiB")],
-        rounds=1,
     ),
     Row(
         "Start",
@@ -259,7 +292,6 @@ ROWS = [
         starts.empty,
         [Quantity("seconds", "time", "ms")],
         needs="own",
-        rounds=1,
     ),
     Row(
         "Start",
@@ -267,7 +299,6 @@ ROWS = [
         starts.many_partitions,
         [Quantity("seconds", "time until all partitions have leaders", "ms")],
         needs="own",
-        rounds=1,
         kafka=False,
     ),
     Row(
@@ -276,7 +307,6 @@ ROWS = [
         starts.killed,
         [Quantity("seconds", "time until all partitions have leaders", "ms")],
         needs="own",
-        rounds=1,
     ),
     Row(
         "Limits",
@@ -284,7 +314,6 @@ ROWS = [
         limits.compaction,
         [Quantity("part", "I/O rate relative to the limit", "%")],
         needs="own",
-        rounds=1,
         kafka=False,
     ),
     Row(
@@ -296,10 +325,9 @@ ROWS = [
             Quantity("fast", "deviation after raising the limit to 1 MB/s", "%"),
         ],
         needs="own",
-        rounds=1,
         kafka=False,
     ),
-    Row("Kafka's own tools", "producer-perf, 1 KB records", kafka_perf.producer, [CPU, RATE], rounds=1),
+    Row("Kafka's own tools", "producer-perf, 1 KB records", kafka_perf.producer, [CPU, RATE]),
     *(
         Row(
             "Kafka's own tools",
@@ -310,19 +338,23 @@ ROWS = [
         )
         for codec in ("lz4", "zstd")
     ),
-    Row("Kafka's own tools", "consumer-perf, 1 KB records", kafka_perf.consumer, [CPU, RATE], rounds=1),
+    Row("Kafka's own tools", "consumer-perf, 1 KB records", kafka_perf.consumer, [CPU, RATE]),
     Row(
         "Kafka's own tools",
         "e2e-latency, 1 KB records, one at a time",
         kafka_perf.end_to_end,
         [Quantity("p50", "p50", "ms"), Quantity("p99", "p99", "ms"), Quantity("p999", "p99.9", "ms")],
-        rounds=1,
     ),
 ]
 
 # The results shown in docs/reference/benchmarks.md: the workload's name, the quantity's key, and the label to
 # show.
 HEADLINES = [
+    *(
+        (f"Small batches: {load}", key, f"Small batches, {load}: {title}")
+        for load in ("300 partitions, librdkafka", "3,000 partitions, librdkafka", "300 partitions, Java")
+        for key, title in (("record_cpu", "CPU of all brokers"), ("p99", "end-to-end p99"))
+    ),
     ("Everything on: Java and librdkafka clients", "cpu", "Everything on: CPU of all brokers"),
     ("Everything on: Java and librdkafka clients", "rate", "Everything on: throughput"),
     ("Everything on: Java and librdkafka clients", "p99", "Everything on: end-to-end p99"),
@@ -350,7 +382,7 @@ HEADLINES = [
     ),
     ("Replication 3: sequential transactions of 100 records", "rate", "Transactions of 100 records"),
     (
-        "Latency: end to end at 30 MB/s of 1 KB records",
+        "Latency: end to end at 30 MB/s of 1 KB records, sustained, with disk writeback",
         "p99",
         "End-to-end latency at 30 MB/s: p99",
     ),

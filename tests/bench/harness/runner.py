@@ -6,7 +6,7 @@ import json
 import time
 import traceback
 
-from . import client, floors, machine
+from . import client, machine
 from .rows import Row
 from .servers import Kafka
 
@@ -86,7 +86,7 @@ class Runner:
     def measure(self, row):
         print(f"-- {row.group}: {row.title}", flush=True)
         found = self.results[f"{row.group}: {row.title}"] = {}
-        for _ in range(row.rounds or self.plan.rounds):
+        for _ in range(self.plan.rounds):
             for kind in self.kinds:
                 if kind is Kafka and not row.kafka:
                     continue
@@ -113,12 +113,12 @@ class Runner:
 
     def measure_floor(self, row: Row, found: dict[str, list]) -> None:
         try:
-            values = floors.measure(self.home, self.plan, row.floor, row.options["size"])
+            values = row.floor(self.home, self.plan)
         except Exception as error:
             self.fail(f"floor: {row.group}: {row.title}", error)
             return
         found.setdefault("floor", []).append(values)
-        print(f"   floor   {values['cpu']:.3f} s/GB", flush=True)
+        print(f"   floor   {values}", flush=True)
 
     def fail(self, what, error):
         self.failures.append(what)

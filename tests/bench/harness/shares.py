@@ -13,6 +13,7 @@ from pathlib import Path
 
 from confluent_kafka import Producer
 
+from . import comparison, report
 from .servers import KAFKA_TOOLS, REPOSITORY, Kafka, Milena
 
 RECORD = bytes(1024)
@@ -67,9 +68,10 @@ def measure(server, program, options):
         # Warm up the JVM.
         produce(producer, topic, options, options.seconds)
         settle(crowd)
-        cpu, before = server.cpu(), crowd.records
+        cpu, before, began = server.cpu(), crowd.records, time.monotonic()
         sent = produce(producer, topic, options, options.seconds)
         busy, memory = server.cpu() - cpu, server.resident()
+        handled = (crowd.records - before) / (time.monotonic() - began) / options.rate
         settle(crowd)
         cpu = server.cpu()
         time.sleep(options.seconds / 2)
@@ -81,6 +83,7 @@ def measure(server, program, options):
             "CPU under load, % of one core": 100 * busy / options.seconds,
             "CPU when idle, % of one core": 200 * idle / options.seconds,
             "memory under load, MiB": memory / 2**20,
+            "handled": handled,
         }
     finally:
         crowd.process.kill()
@@ -99,20 +102,22 @@ def main():
     with tempfile.TemporaryDirectory() as folder:
         program = Path(folder) / "driver"
         subprocess.run(["go", "build", "-o", program, "."], cwd=REPOSITORY / "tests/clients/drivers/go", check=True)
-        for kind in (Milena, Kafka) if KAFKA_TOOLS else (Milena,):
+        for kind in ([Milena, Kafka] if KAFKA_TOOLS else [Milena]) * comparison.MIN_ROUNDS:
             server = kind(options.port, home=options.dir, config={"group.share.max.size": 1000})
             try:
                 server.start()
-                figures[kind.name] = measure(server, program, options)
+                figures.setdefault(kind.name, []).append(measure(server, program, options))
             finally:
                 server.close()
     print(f"\n{options.consumers} consumers, {options.partitions} partitions, {options.rate} KB a second\n")
     print("| | Milena | Kafka | ratio |\n|---|---|---|---|")
     is_within = True
-    for name, ours in figures["Milena"].items():
-        theirs = figures.get("Kafka", {}).get(name)
-        print(f"| {name} | {ours:.1f} | " + (f"{theirs:.1f} | {ours / theirs:.2f} |" if theirs else "| |"))
-        is_within &= not theirs or ours <= BOUND * theirs
+    ours, theirs = figures["Milena"], figures.get("Kafka", [])
+    for name in (name for name in ours[0] if name != "handled"):
+        ratio = comparison.ratio(ours, theirs, name)
+        cells = [name, report.format_rounds(ours, name), report.format_rounds(theirs, name), report.format_ratio(ratio)]
+        print(f"| {' | '.join(cells)} |")
+        is_within &= ratio is None or ratio <= BOUND
     sys.exit(0 if is_within else f"Milena uses more than {BOUND} times Kafka's resources")
 
 

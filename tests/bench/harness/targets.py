@@ -1,4 +1,4 @@
-"""Performance targets. The report shows whether each is met, but a missed target does not fail the run."""
+"""Performance targets. The full report lists them next to the results. They never fail a run."""
 
 from dataclasses import dataclass
 
@@ -19,19 +19,15 @@ class Target:
 
 
 TARGETS = [
-    Target("Produce with TLS: CPU / Kafka's", "TLS 1.3: produce, 1 KB records", "cpu", 0.25, "Kafka"),
+    Target("Small batches: CPU / Kafka's", "Small batches: 300 partitions, librdkafka", "record_cpu", 0.15, "Kafka"),
     Target(
-        "3 replicas: CPU with TLS everywhere / plaintext",
-        "Replication 3: 1 KB records, acks=all, client and inter-broker TLS",
-        "cpu",
-        1.4,
+        "Small batches: CPU with 3,000 partitions / 300",
+        "Small batches: 3,000 partitions, librdkafka",
+        "record_cpu",
+        2,
         "Milena",
-        "Replication 3: 1 KB records, acks=all, all brokers",
+        "Small batches: 300 partitions, librdkafka",
     ),
-    Target("Catch-up consume: CPU / Kafka's", "Consume: catch-up, 1 KB records", "cpu", 0.25, "Kafka"),
-    Target("Catch-up consume: CPU / floor", "Consume: catch-up, 1 KB records", "cpu", 1.5, "floor"),
-    Target("100 B records, acks=all: CPU / floor", "Produce: 100 B records, acks=all", "cpu", 1.3, "floor"),
-    Target("Tiering: CPU with tiering on / off", "Tiering: produce and upload, 1 KB records", "ratio", 1.4),
     Target(
         "End-to-end latency at 100 MB/s: p99, ms",
         "Latency: end to end at 100 MB/s of 1 KB records, sustained, with disk writeback",

@@ -52,14 +52,19 @@ def catch_up(server, plan, size):
 def tail(server, plan, consumers, rate):
     """Measures the CPU time that tailing consumers add to producing at the same rate."""
     topic = server.create()
-    spent = {}
+    spent, runs = {}, []
     for count in (0, consumers):
         before = server.cpu()
-        client.at_rate(server.bootstrap, topic, rate, plan.tail_seconds, size=1000, consumers=count, linger=5, warm=1)
+        options = {"size": 1000, "consumers": count, "linger": 5, "warm": 1}
+        runs.append(client.at_rate(server.bootstrap, topic, rate, plan.tail_seconds, **options))
         spent[count] = server.cpu() - before
         time.sleep(0.2)
     server.delete(topic)
-    return {"cpu": (spent[consumers] - spent[0]) / (rate * plan.tail_seconds * consumers) * GB}
+    return {
+        "cpu": (spent[consumers] - spent[0]) / (rate * plan.tail_seconds * consumers) * GB,
+        "handled": min(run["handled"] for run in runs),
+        "p99": runs[-1]["end_to_end"]["p99"],
+    }
 
 
 def transactions(server, plan, records):

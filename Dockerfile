@@ -14,7 +14,15 @@ RUN case $(dpkg --print-architecture)-$TARGETARCH in \
 WORKDIR /source
 COPY . .
 ARG PROFILE=release
-RUN ARCH=${TARGETARCH} PROFILE=${PROFILE} .ci/static /out && ARCH=${TARGETARCH} .ci/kafka-root /out/kafka
+# Downloaded and compiled crates outlive a build. Cargo compares modification times, and a file from another checkout can be
+# older than the cache, so files whose content differs from the last build are touched first.
+RUN --mount=type=cache,id=milena-registry,target=/usr/local/cargo/registry,sharing=locked \
+    --mount=type=cache,id=milena-target,target=/target,sharing=locked \
+    export ARCH=$TARGETARCH CARGO_TARGET_DIR=/target/$TARGETARCH-$PROFILE && \
+    sha256sum --check --quiet "$CARGO_TARGET_DIR.sources" 2>/dev/null | cut -d: -f1 | xargs -r touch -c && \
+    find . -type f -exec sha256sum {} + >/tmp/sources && cat /tmp/sources >>"$CARGO_TARGET_DIR.sources" && \
+    .ci/static /out && mv /tmp/sources "$CARGO_TARGET_DIR.sources"
+RUN ARCH=$TARGETARCH .ci/kafka-root /out/kafka
 
 FROM scratch AS runtime
 # Panics print a backtrace. Ordinary errors capture none, because that is slow and clients can trigger them.

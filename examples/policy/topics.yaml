@@ -1,0 +1,45 @@
+# Rules for topics, in place of Kafka's CreateTopicPolicy and AlterConfigPolicy. They apply to kubectl and to Kafka clients,
+# which get POLICY_VIOLATION. Each rule checks only new values, so existing topics and the operator's own updates pass.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: topic-rules
+spec:
+  matchConstraints:
+    resourceRules:
+    - apiGroups: [milena.dev]
+      apiVersions: ["*"]
+      operations: [CREATE, UPDATE]
+      resources: [kafkatopics]
+  matchConditions:
+  - name: not-internal
+    expression: >-
+      !(object.spec.?topicName.orValue('') in ['__consumer_offsets', '__transaction_state', '__share_group_state', '_schemas'])
+  variables:
+  - name: isNew
+    expression: oldObject == null
+  - name: retention
+    expression: int(object.spec.?config[?'retention.ms'].orValue(dyn(0)))
+  validations:
+  - message: a topic name must have the form team.name, in lowercase
+    reason: Forbidden
+    expression: >-
+      !variables.isNew || object.spec.?topicName.orValue(object.metadata.name).matches('^[a-z]+[.][a-z0-9.-]+$')
+  # Without spec.replicas, the cluster's default.replication.factor applies.
+  - message: a topic needs at least 3 replicas
+    reason: Forbidden
+    expression: >-
+      object.spec.?replicas.orValue(3) >= 3 || (!variables.isNew && object.spec.?replicas == oldObject.spec.?replicas)
+  - message: retention.ms must be at most 30 days
+    reason: Forbidden
+    expression: >-
+      (variables.retention >= 0 && variables.retention <= 2592000000) ||
+      (!variables.isNew && variables.retention == int(oldObject.spec.?config[?'retention.ms'].orValue(dyn(0))))
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: topic-rules
+spec:
+  policyName: topic-rules
+  validationActions: [Deny]

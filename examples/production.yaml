@@ -6,6 +6,15 @@
 #      --set monitoring.podMonitors.enabled=true,monitoring.alerts.enabled=true,monitoring.dashboard.enabled=true
 # 3. kubectl create namespace kafka
 #    kubectl apply --namespace kafka -f examples/production.yaml
+apiVersion: storage.k8s.io/v1
+kind: StorageClass
+metadata:
+  name: milena
+provisioner: ebs.csi.aws.com # CHANGE
+reclaimPolicy: Retain # the volumes survive the deletion of their claims or of the namespace
+volumeBindingMode: WaitForFirstConsumer # each volume is created in its broker's zone
+allowVolumeExpansion: true
+---
 apiVersion: milena.dev/v1alpha1
 kind: KafkaCluster
 metadata:
@@ -13,7 +22,8 @@ metadata:
 spec:
   brokers: 3
   storage:
-    size: 2Ti # from the default StorageClass; set storageClassName to use another
+    size: 2Ti
+    storageClassName: milena
   resources:
     requests: {cpu: "2", memory: 8Gi}
     limits: {memory: 8Gi} # most of it is page cache

@@ -23,6 +23,8 @@ def load_example(bucket_folder: Path) -> list[dict]:
     # All nodes share one small machine.
     spec["resources"]["requests"] = {"cpu": "100m", "memory": "128Mi"}
     spec["storage"]["size"] = "1Gi"
+    provisioner = kubectl("get", "storageclasses", "-o", "jsonpath={.items[0].provisioner}")
+    resources[0]["provisioner"] = provisioner
     # A shared folder replaces S3.
     with_folder = bucket.with_bucket(bucket_folder, CLUSTER)["spec"]
     spec["objectStorage"] = with_folder["objectStorage"]
@@ -67,7 +69,7 @@ def test_production_example(space: Namespace, tmp_path: Path) -> None:
     with bucket.folder(space) as bucket_folder:
         resources = [*load_example(bucket_folder), topic("private", CLUSTER)]
         space.apply(*resources)
-        for resource in resources:
+        for resource in resources[1:]:
             space.wait_ready(resource["kind"].lower(), resource["metadata"]["name"])
         admin, checkout, billing = (connect_as(space, user, tmp_path) for user in ("admin", "checkout", "billing"))
 

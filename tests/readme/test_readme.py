@@ -43,14 +43,10 @@ ELSEWHERE = {
     "kubectl port-forward service/demo-bootstrap 8080:9404": "tests/cluster/test_cluster_resources.py",
     "kubectl taint node node-2 node.kubernetes.io/out-of-service=": "tests/cluster/test_lost_node.py",
     "kubectl annotate --overwrite kc demo milena.dev/restored=": "tests/cluster/test_etcd_restore.py",
-    "kafka-configs.sh --bootstrap-server localhost:9092 --entity-type broker-loggers": "tests/clients/test_tools.py",
-    "kubectl -n milena-system annotate lease milena milena.dev/log-levels=": "tests/cluster/test_monitoring.py",
     "milena topics deleted": "tests/cluster/test_deletion.py",
     "milena topics restore": "tests/cluster/test_deletion.py",
     "cp 00000000000000004711": "not tested: it only gives the file a name that Kafka's tool accepts",
     "kafka-dump-log.sh --files /tmp/": "the standalone walk, with a local segment",
-    "kafka-configs.sh --bootstrap-server BROKER --alter --topic": "tests/clients/test_tools.py, with another key",
-    "kafka-acls.sh": "tests/clients/test_acls.py",
     "milena-broker --tls": "tests/clients/test_tls.py",
     "kubectl apply -n kafka -f mirror-user.yaml": "nothing: it needs Strimzi",
     "kubectl get -n kafka kafkas,": "nothing: it needs Strimzi",
@@ -64,7 +60,6 @@ ELSEWHERE = {
     "kubectl milena support-bundle": "tests/cluster/test_cli_and_console.py",
     "curl localhost:8082/": "tests/clients/test_rest.py",
     "curl 'localhost:8082/": "tests/clients/test_rest.py",
-    "kubectl exec demo-0 -- milena -b BOOTSTRAP_SERVER": "tests/clients/test_msk_iam.py, outside a pod and against a mock",
     "mvn -f examples/iceberg/pom.xml": "tests/cluster/test_iceberg.py",
     "printf 'FROM busybox": "not tested: it pushes to a registry",
     "kubectl create secret generic warehouse": "tests/cluster/test_iceberg.py",
@@ -95,10 +90,7 @@ STRIMZI = "apiVersion: kafka.strimzi.io/"
 # resources.
 FOREIGN_YAML = (
     STRIMZI,
-    "apiVersion: argoproj.io/",
     "apiVersion: gateway.networking.k8s.io/",
-    "apiVersion: helm.toolkit.fluxcd.io/",
-    "apiVersion: keda.sh/",
     # A Compose file.
     "services:",
     # Part of a pod manifest. tests/cluster/test_service_accounts.py runs a pod with these fields.
@@ -152,6 +144,12 @@ def test_every_command_is_tested():
 def test_links_resolve():
     broken = manual.broken_links()
     assert not broken, "\n".join(broken)
+
+
+def test_index_lists_every_page():
+    docs = REPOSITORY / "docs"
+    linked = {docs / path for path, _ in manual.LINK.findall((docs / "index.md").read_text())}
+    assert set(docs.rglob("*.md")) - linked == {docs / "index.md"}
 
 
 def test_cargo_run_starts_the_broker():

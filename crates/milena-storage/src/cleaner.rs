@@ -34,7 +34,7 @@ use crate::{
     fs,
     index::{IndexEntry as _, OffsetEntry, SegmentIndex, TimeEntry},
     log::Shared,
-    segment::{Segment, file_name},
+    segment::{Segment, Summary, file_name},
     transactions::AbortedTransaction,
 };
 
@@ -88,7 +88,7 @@ pub struct Cleaned {
     first_dirty: Option<i64>,
     /// The state that the cleaned log shares with its readers.
     shared: Arc<Shared>,
-    truncations: u64,
+    rewrites: u64,
     stats: CleanStats,
     /// A clone of `Shared::cleaning`. While it exists, retention deletes no segments of the log.
     retention_guard: Arc<()>,
@@ -104,10 +104,10 @@ impl Cleaned {
     /// be installed in order. Installing blocks appends, so installing one part at a time keeps each pause
     /// short.
     pub fn parts(self) -> impl Iterator<Item = Cleaned> {
-        let Cleaned { groups, first_dirty, shared, truncations, stats, retention_guard } = self;
+        let Cleaned { groups, first_dirty, shared, rewrites, stats, retention_guard } = self;
         let part = move |groups, first_dirty| {
             let (shared, retention_guard) = (shared.clone(), retention_guard.clone());
-            Cleaned { groups, first_dirty, shared, truncations, stats, retention_guard }
+            Cleaned { groups, first_dirty, shared, rewrites, stats, retention_guard }
         };
         let last = part(Vec::new(), first_dirty);
         groups.into_iter().map(move |group| part(vec![group], None)).chain([last])
@@ -132,8 +132,8 @@ pub struct CleanStats {
 #[derive(Debug)]
 struct Group {
     sources: Vec<Arc<Segment>>,
-    /// Size in bytes and indexes of the new segment. `None` if no record was retained.
-    replacement: Option<(u64, SegmentIndex)>,
+    /// Summary and indexes of the new segment. `None` if no record was retained.
+    replacement: Option<(Summary, SegmentIndex)>,
     /// Aborted transactions of the new segment.
     aborted: Vec<AbortedTransaction>,
 }

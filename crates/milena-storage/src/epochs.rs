@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use milena_records::BatchHeader;
+
 use crate::{
     checkpoint,
     error::StorageError,
@@ -129,6 +131,26 @@ impl LeaderEpochs {
     pub(crate) fn epoch_at(&self, offset: i64) -> Option<i32> {
         let above = self.entries.partition_point(|entry| entry.start_offset <= offset);
         above.checked_sub(1).and_then(|i| self.entries.get(i)).map(|entry| entry.epoch)
+    }
+
+    /// Returns whether a batch has the epoch that is recorded for its offset, if any is.
+    pub(crate) fn agrees_with(&self, header: &BatchHeader) -> bool {
+        header.is_message()
+            || self.epoch_at(header.last_offset()).is_none_or(|epoch| epoch == header.partition_leader_epoch)
+    }
+
+    /// Adds the entries of `other` that fit between two known entries, or that start a known epoch earlier.
+    pub(crate) fn merge(&mut self, other: &LeaderEpochs) {
+        for &new in &other.entries {
+            let at = self.entries.partition_point(|entry| entry.epoch < new.epoch);
+            if let Some(&[before, after]) = self.entries.get(at.saturating_sub(1)..=at)
+                && before.start_offset < new.start_offset
+                && new.start_offset < after.start_offset
+            {
+                self.entries.splice(at..at + usize::from(after.epoch == new.epoch), [new]);
+                self.mark_dirty();
+            }
+        }
     }
 
     /// Removes the epochs that start at or after `end_offset`.

@@ -168,6 +168,11 @@ pub(crate) fn drop_cache(file: &File) -> io::Result<()> {
     os::drop_cache(file).map_err(io::Error::from)
 }
 
+/// Makes reads of an open file bypass the page cache. Returns `false` if that is not supported.
+pub(crate) fn bypass_cache(file: &File) -> bool {
+    os::bypass_cache(file)
+}
+
 /// Syncs a file if it exists.
 pub(crate) fn sync_existing(path: &Path) -> Result<(), StorageError> {
     match open_existing(path)? {

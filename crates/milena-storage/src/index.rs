@@ -1,8 +1,10 @@
 //! Sparse indexes of a segment: from offsets to positions (`.index`), from timestamps to offsets (`.timeindex`).
 
+mod check;
 mod entry;
 mod table;
 
+pub(crate) use check::IndexCheck;
 pub(crate) use entry::{IndexEntry, OffsetEntry, TimeEntry};
 pub(crate) use table::{IndexTable, Lookup};
 

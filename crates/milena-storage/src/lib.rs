@@ -15,6 +15,7 @@
 //! - A successful append is in the page cache and survives a process crash. Records below the recovery point
 //!   ([`Log::flush`]) also survive a power loss.
 //! - The [`Generation`] changes whenever a directory may have lost acknowledged records (safety rule 3).
+//! - Known damage is neither served nor copied, and the records after it stay readable (safety rule 26).
 //! - A failed write or sync is never retried, because the kernel may have dropped the data. The directory
 //!   goes offline instead. An append that fails because the disk is full leaves the log unchanged.
 
@@ -59,8 +60,11 @@ pub use dir::{
 pub use epochs::{EpochEnd, EpochEntry};
 pub use error::StorageError;
 pub use garbage::Garbage;
-pub use log::{ActiveSegment, AppendInfo, FlushTask, Log, LogStart, OpenMode, RecoveryReport, SealedSegment};
+pub use log::{
+    ActiveSegment, AppendInfo, Findings, FlushTask, Log, LogStart, OpenMode, RecoveryReport, Repair,
+    RepairSource, SealedSegment, SegmentStatus, Verification,
+};
 pub use producer::{Check, Origin, ProducerError, ProducerState};
-pub use reader::{FileSlice, LogReader, ReadSlice, RemoteSegment, TimestampOffset};
-pub use segment::{SegmentSource, limit_open_files};
+pub use reader::{Chunk, FileSlice, LogReader, ReadSlice, RemoteSegment, TimestampOffset};
+pub use segment::{SegmentSource, limit_open_files, verification_requests};
 pub use transactions::AbortedTransaction;

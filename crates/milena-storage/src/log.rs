@@ -8,23 +8,28 @@ mod flush_state;
 mod open;
 mod preallocation;
 mod recover;
+mod repair;
 mod replay;
 mod retention;
 mod roll;
 mod shared;
 mod snapshots;
+mod summaries;
 mod tiers;
 mod truncate;
+mod verify;
 mod wipe;
 
 pub(crate) use end::reaches;
-pub(crate) use replay::marker_of;
+pub(crate) use replay::{marker_of, read_marker};
 pub(crate) use shared::{Offsets, Shared};
 
 pub use append::AppendInfo;
 pub use flush::FlushTask;
 pub use open::{LogStart, OpenMode, RecoveryReport};
+pub use repair::{Repair, RepairSource};
 pub use tiers::{ActiveSegment, SealedSegment};
+pub use verify::{Findings, SegmentStatus, Verification};
 
 use std::{path::Path, sync::Arc};
 
@@ -37,7 +42,7 @@ use crate::{
     metadata,
     producer::ProducerState,
     reader::LogReader,
-    segment::Segment,
+    segment::{Digest, Segment},
 };
 
 use cut_files::CutFiles;
@@ -53,6 +58,10 @@ pub struct Log {
     pub(crate) config: Arc<LogConfig>,
     topic_id: Option<Uuid>,
     active: Arc<Segment>,
+    /// Digest of the active segment's batches, if this process has appended all of them.
+    active_heads: Option<Digest>,
+    /// Number of entries in the file of segment summaries.
+    stored_summaries: usize,
     pub(crate) producers: ProducerState,
     /// First offset that is not compacted yet, as far as this process knows.
     pub(crate) first_dirty: i64,

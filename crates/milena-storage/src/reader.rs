@@ -1,11 +1,13 @@
 //! The read side of a log. Any number of readers run concurrently with the single writer.
 
+mod intact;
 mod lookup;
 mod read;
 mod remote;
 mod tail;
 mod timestamp;
 
+pub use intact::Chunk;
 use lookup::BatchLocation;
 pub use read::{FileSlice, ReadSlice};
 pub use remote::RemoteSegment;
@@ -92,7 +94,7 @@ impl LogReader {
             let first = segments.partition_point(|segment| segment.base_offset <= from).saturating_sub(1);
             let mut found: Vec<AbortedTransaction> = Vec::new();
             for segment in segments.get(first..).unwrap_or_default() {
-                let entries = segment.aborted()?;
+                let entries = segment.checked_aborted()?;
                 // Skip aborted transactions that were already found. While compaction merges segments, the
                 // same one can be in the index of both the new segment and an old one.
                 let known = found.last().map_or(-1, |last| last.last_offset);

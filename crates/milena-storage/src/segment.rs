@@ -2,14 +2,20 @@
 
 mod aborted;
 mod handle;
+mod integrity;
 mod names;
 mod open_files;
 mod rebuild;
 mod record_timestamps;
 mod scan;
 mod source;
+mod survey;
+mod uncached;
+mod walk;
 
-pub(crate) use names::{SegmentFile, file_name, parse_file_name};
+pub use integrity::verification_requests;
+pub(crate) use integrity::{Digest, Span, Summary};
+pub(crate) use names::{SUMMARIES_FILE, SegmentFile, file_name, parse_file_name};
 pub(crate) use open_files::OPEN_FILES;
 pub use open_files::limit_open_files;
 pub(crate) use rebuild::{IndexBuilder, clear_index_files, indexed_batch, rebuild_index};
@@ -17,6 +23,9 @@ use record_timestamps::ScannedTimestamps;
 use scan::ScanPath;
 pub(crate) use scan::{Scan, ScanEnd, Scanned};
 pub use source::SegmentSource;
+pub(crate) use survey::{Survey, Surveyor};
+pub(crate) use uncached::UncachedFile;
+pub(crate) use walk::{Step, Walk};
 
 use std::{
     fs::File,
@@ -32,6 +41,7 @@ use parking_lot::Mutex;
 
 use aborted::AbortedTable;
 use handle::Handle;
+use integrity::Integrity;
 
 use crate::{
     error::StorageError,
@@ -70,6 +80,13 @@ pub(crate) struct Segment {
     scanned_timestamps: Mutex<ScannedTimestamps>,
     /// How much of the `.log` file has been written back from the page cache to disk.
     pub(crate) write_back: WriteBackState,
+    /// The expected content, and known damage. No other lock is taken while this one is held.
+    pub(crate) integrity: Mutex<Integrity>,
+}
+
+/// Pairs each segment with the base offset of the next one, and the last with `i64::MAX`.
+pub(crate) fn with_ends(segments: &[Arc<Segment>]) -> impl Iterator<Item = (&Arc<Segment>, i64)> {
+    segments.iter().zip(segments.iter().skip(1).map(|next| next.base_offset).chain([i64::MAX]))
 }
 
 impl Segment {
@@ -122,6 +139,7 @@ impl Segment {
             aborted: Mutex::new(None),
             scanned_timestamps: Mutex::new(ScannedTimestamps::NOTHING),
             write_back: WriteBackState::after(size),
+            integrity: Mutex::default(),
         }
     }
 
@@ -287,6 +305,19 @@ impl Segment {
     pub(crate) fn set_index(&self, index: SegmentIndex) {
         self.has_index_files.store(true, Ordering::Relaxed);
         *self.index.lock() = Some(index);
+    }
+
+    /// Replaces a sealed segment's indexes and their files.
+    pub(crate) fn replace_index(&self, index: SegmentIndex) -> Result<(), StorageError> {
+        let mut slot = self.index.lock();
+        *slot = None;
+        *slot = Some(rebuild::store_index(self, index)?);
+        Ok(())
+    }
+
+    /// Returns the number of entries in the offset index and in the time index, if they are loaded.
+    pub(crate) fn index_lengths(&self) -> Option<(usize, usize)> {
+        self.index.lock().as_ref().map(|index| (index.offsets.len(), index.times.len()))
     }
 
     /// Rebuilds the indexes from the log after an entry pointed to a position where no batch starts.

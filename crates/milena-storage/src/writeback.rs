@@ -268,6 +268,8 @@ fn handle_error(log: &Shared, error: &StorageError) {
             }
             tracing::info!(%error, "the file system does not support write-back of file ranges; leaving write-back to the kernel");
         }
+        // The file of a sealed segment is missing.
+        error if !error.is_failed_read() && log.suspect_damage(error) => {}
         error if error.leaves_log_intact() => {
             tracing::debug!(%error, "cannot start write-back; leaving it to the kernel")
         }

@@ -36,6 +36,7 @@ dispatch! {
     allocate(file: &File, position: u64, len: u64) -> Result<(), Errno>;
     available_memory() -> Option<usize>;
     boot_id() -> String;
+    bypass_cache(file: &File) -> bool;
     drop_cache(file: &File) -> Result<(), Errno>;
     tune_allocator(limit: usize);
     hold_partial_packets(socket: impl AsFd, hold: bool) -> bool;

@@ -86,6 +86,11 @@ pub fn drop_cache(_: &File) -> Result<(), Errno> {
     Ok(())
 }
 
+/// Returns `false`, because there is no portable way to bypass the page cache.
+pub fn bypass_cache(_: &File) -> bool {
+    false
+}
+
 /// Syncs every file under `path` individually, because outside Linux a call that syncs everything may return
 /// before it is done.
 ///

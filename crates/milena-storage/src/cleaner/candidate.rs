@@ -67,7 +67,9 @@ impl Log {
             return Ok(None);
         }
         let sources = self.clean_sources(now_ms, high_watermark)?;
-        self.backlog(&sources, now_ms).map(Some)
+        self.backlog(&sources, now_ms).map(Some).inspect_err(|error| {
+            self.shared.suspect_damage(error);
+        })
     }
 
     /// Returns a task that compacts all eligible segments, or `None` if compaction is not due.
@@ -96,7 +98,7 @@ impl Log {
             last_records: self.producers.last_records(),
             delete_retention_ms: Some(self.config.delete_retention_ms),
             now_ms,
-            truncations: self.shared.truncations(),
+            rewrites: self.shared.rewrites(),
             retention_guard: self.shared.cleaning.clone(),
         }))
     }
@@ -109,7 +111,9 @@ impl Log {
     }
 
     fn may_be_cleaned(&self) -> bool {
-        self.config.cleanup_compact && !self.shared.cleaning_paused.load(Ordering::Acquire)
+        self.config.cleanup_compact
+            && !self.shared.cleaning_paused.load(Ordering::Acquire)
+            && !self.reader().is_damaged()
     }
 
     /// Returns the first offset that is not compacted yet, as stored in `cleaner-offset-checkpoint`.

@@ -29,7 +29,7 @@ impl Log {
         // This partition's `Log` may have been replaced while the cleaner ran. `cleaned` then belongs to the
         // old `Log` and must be discarded.
         let other = !Arc::ptr_eq(&self.shared, &cleaned.shared);
-        if paused || other || self.shared.truncations() != cleaned.truncations {
+        if paused || other || self.shared.rewrites() != cleaned.rewrites {
             return self.discard(&cleaned.groups).map(|()| garbage);
         }
         if let Some(last) = cleaned.groups.last().and_then(|group| group.sources.last()) {
@@ -49,6 +49,7 @@ impl Log {
                 self.discard(&[group])?;
                 continue;
             };
+            self.forget_summaries(&group.sources)?;
             if group.replacement.is_some()
                 && let Some(first) = group.sources.first()
             {
@@ -85,19 +86,21 @@ impl Log {
         }
         let replacement = match group.replacement {
             None => None,
-            Some((size, index)) => {
+            Some((summary, index)) => {
                 fs::rename(&path("log.swap"), &path("log"))?;
                 for suffix in INDEXES {
                     fs::rename(&cleaned_path(&dir, base, suffix), &path(suffix))?;
                 }
-                Some(Arc::new(Segment::adopt(&dir, base, size, index)))
+                let segment = Segment::adopt(&dir, base, summary.size, index);
+                segment.integrity.lock().summary = Some(summary);
+                Some(Arc::new(segment))
             }
         };
         let mut segments = self.shared.segments().to_vec();
         segments.splice(at..at.saturating_add(group.sources.len()), replacement);
         self.shared.set_segments(segments);
         self.shared.dir_changed.store(true, Ordering::Release);
-        Ok(())
+        self.store_summaries()
     }
 }
 

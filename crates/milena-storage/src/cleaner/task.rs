@@ -17,9 +17,10 @@ use crate::{
     epochs,
     error::StorageError,
     fs::Durability,
-    log::{Shared, marker_of},
+    log::{Shared, read_marker},
     producer::LastRecord,
-    segment::{Scan, Segment},
+    reader::LogReader,
+    segment::{Digest, Scan, Segment, Summary},
     transactions::AbortedTransaction,
 };
 
@@ -39,7 +40,7 @@ pub struct CleanTask {
     pub(super) last_records: HashMap<i64, LastRecord>,
     pub(super) delete_retention_ms: Option<i64>,
     pub(super) now_ms: i64,
-    pub(super) truncations: u64,
+    pub(super) rewrites: u64,
     pub(super) retention_guard: Arc<()>,
 }
 
@@ -80,13 +81,13 @@ impl CleanTask {
             // Check first whether the log was closed or deleted during compaction. An I/O error from its
             // missing files must not be treated as a disk failure.
             self.shared.check_writable()?;
-            if error.is_failed_disk() {
+            if !self.shared.suspect_damage(error) && error.is_failed_disk() {
                 self.shared.poison(error);
             }
         }
         let (first_dirty, stats) = done?;
-        let CleanTask { shared, truncations, retention_guard, .. } = self;
-        Ok(Cleaned { groups, first_dirty: Some(first_dirty), shared, truncations, stats, retention_guard })
+        let CleanTask { shared, rewrites, retention_guard, .. } = self;
+        Ok(Cleaned { groups, first_dirty: Some(first_dirty), shared, rewrites, stats, retention_guard })
     }
 
     fn clean(
@@ -253,11 +254,12 @@ impl CleanTask {
                 }
                 meter.read(milena_records::HEADER_LEN)?;
                 let marker = match batch.header.is_control() {
-                    true => marker_of(&segment.read_batch(&batch)?),
+                    true => read_marker(segment, &batch)?,
                     false => None,
                 };
                 aborted.note(&batch.header, marker.map(|marker| marker.commit));
             }
+            scan.finish()?;
         }
         match aborted.first_open() {
             Some(first) if first < self.sources_end => Err(stopped(
@@ -314,8 +316,9 @@ impl CleanTask {
         let create = || Writer::create(&self.shared, base_offset, interval, limits.io_bytes);
         let mut writer = if sources.len() > 1 { Some(create()?) } else { None };
         for segment in &sources {
-            let mut scan = self.scan(segment, 0, limits)?;
+            let (mut scan, mut heads) = (self.scan(segment, 0, limits)?, Digest::EMPTY);
             while let Some((scanned, bytes)) = scan.next_verified()? {
+                heads = heads.with_head(&scanned.header);
                 meter.read(bytes.len())?;
                 if filter.aborted.is_none()
                     && (scanned.header.is_transactional() || scanned.header.is_control())
@@ -339,21 +342,35 @@ impl CleanTask {
                 }
             }
             scan.finish()?;
+            self.check_heads(segment, heads)?;
         }
         let Some(writer) = writer else { return Ok(None) };
-        let finished = writer.finish(last.modified_ms()?, meter)?;
+        let (heads, aborted) = (Some(writer.heads), aborted_at_markers(&sources, &filter.needed_markers)?);
+        let (size, index) = writer.finish(last.modified_ms()?, meter)?;
+        let summary =
+            Summary { size, heads, aborted: Some(Digest::of_aborted(&aborted)), verified_ms: self.now_ms };
         // The log's first segment is kept even if empty, because compaction must not move the log start
         // offset.
         let is_first = self.sources.first().is_some_and(|first| first.base_offset == base_offset);
-        let replacement = Some(finished).filter(|(size, _)| *size > 0 || is_first);
+        let replacement = (size > 0 || is_first).then_some((summary, index));
         if replacement.is_none() {
             discard(&self.shared.dir, base_offset)?;
         }
-        Ok(Some(Group {
-            aborted: aborted_at_markers(&sources, &filter.needed_markers)?,
-            sources,
-            replacement,
-        }))
+        Ok(Some(Group { aborted, sources, replacement }))
+    }
+
+    /// Verifies the offsets and leader epochs that were read from `segment`. In a new segment, damage to them could
+    /// no longer be detected.
+    fn check_heads(&self, segment: &Segment, heads: Digest) -> Result<(), StorageError> {
+        match segment.summary().and_then(|summary| summary.heads) {
+            Some(expected) if expected == heads => Ok(()),
+            Some(_) => Err(segment.corrupt(0, "a base offset or leader epoch has changed")),
+            None => {
+                let next = self.sources.iter().find(|next| next.base_offset > segment.base_offset);
+                let end = next.map_or(self.sources_end, |next| next.base_offset);
+                LogReader::new(self.shared.clone()).verify(segment.base_offset..end)
+            }
+        }
     }
 
     /// Copies a segment's batches before file position `to` into the new segment. Compaction changes none of
@@ -394,7 +411,7 @@ fn aborted_at_markers(
 ) -> Result<Vec<AbortedTransaction>, StorageError> {
     let mut needed = Vec::new();
     for source in sources {
-        let entries = source.aborted()?;
+        let entries = source.checked_aborted()?;
         needed.extend(entries.iter().filter(|entry| markers.binary_search(&entry.last_offset).is_ok()));
     }
     Ok(needed)

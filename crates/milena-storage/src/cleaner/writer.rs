@@ -12,7 +12,7 @@ use crate::{
     index::SegmentIndex,
     log::Shared,
     num::to_u64,
-    segment::{IndexBuilder, Scanned},
+    segment::{Digest, IndexBuilder, Scanned},
 };
 
 pub(super) struct Writer {
@@ -20,6 +20,8 @@ pub(super) struct Writer {
     path: PathBuf,
     base_offset: i64,
     index: IndexBuilder,
+    /// Digest of the batches so far.
+    pub(super) heads: Digest,
     buffer: Vec<u8>,
     buffer_bytes: usize,
     written: u64,
@@ -36,7 +38,16 @@ impl Writer {
         let file =
             write_compacted(&path, 0, || fs::open(&path, Access::Replace).map_err(failed("create", &path)))?;
         let index = IndexBuilder::new(base_offset, index_interval, SegmentIndex::new());
-        Ok(Writer { file, path, base_offset, index, buffer: Vec::new(), buffer_bytes, written: 0 })
+        Ok(Writer {
+            file,
+            path,
+            base_offset,
+            index,
+            heads: Digest::EMPTY,
+            buffer: Vec::new(),
+            buffer_bytes,
+            written: 0,
+        })
     }
 
     pub(super) fn put(&mut self, batch: &[u8], meter: &mut IoMeter<'_>) -> Result<(), StorageError> {
@@ -46,6 +57,7 @@ impl Writer {
             let reason = format!("offset {} is too far from the segment's base offset", header.last_offset());
             return Err(StorageError::Corrupt { path: self.path.clone(), position, reason });
         }
+        self.heads = self.heads.with_head(&header);
         self.buffer.extend_from_slice(batch);
         if self.buffer.len() >= self.buffer_bytes { self.write(meter) } else { Ok(()) }
     }

@@ -77,6 +77,11 @@ impl Checkpoints {
         self.recovery_points.lower(tp, offset)
     }
 
+    /// Lowers a log's first dirty offset.
+    pub(super) fn lower_cleaner_offset(&self, tp: &TopicPartition, offset: i64) -> Result<(), StorageError> {
+        self.cleaner_offsets.lower(tp, offset)
+    }
+
     /// Clears all high watermarks.
     pub(super) fn forget_high_watermarks(&self) -> Result<(), StorageError> {
         self.high_watermarks.replace(BTreeMap::new())

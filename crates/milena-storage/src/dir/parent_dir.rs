@@ -24,6 +24,11 @@ impl ParentDir {
         self.checkpoints.lower(&self.tp, offset)
     }
 
+    /// Durably marks the records from `offset` on as not compacted.
+    pub(crate) fn lower_cleaner_offset(&self, offset: i64) -> Result<(), StorageError> {
+        self.checkpoints.lower_cleaner_offset(&self.tp, offset)
+    }
+
     /// Records the log end offset in the witness file. That file is in shared memory, so the next startup can
     /// use it to detect a volume that was rolled back to a snapshot. Call this after an append, before
     /// readers can see the new records.

@@ -171,7 +171,7 @@ impl LogDir {
             // power loss, the log missed its recovery, so recover it now.
             start = LogStart { mode: OpenMode::Recover, ..self.log_start(tp) };
         }
-        let (mut log, report) = Log::open(&self.partition_path(tp), config, start, now_ms)
+        let (mut log, report) = Log::open_for_repair(&self.partition_path(tp), config, start, now_ms)
             .inspect_err(|error| self.parent_dir(tp).note_if_sync_failed(error))?;
         // If the checkpointed recovery point or high watermark is past the log end, lower it. Otherwise,
         // records appended from now on would look synced or committed after the next restart.

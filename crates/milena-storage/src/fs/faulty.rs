@@ -91,6 +91,11 @@ pub(super) fn pread(file: &File, buffer: &mut Vec<u8>, position: u64) -> Result<
     }
 }
 
+/// Direct reads would also bypass fault injection.
+pub(super) fn bypass_cache(file: &File) -> bool {
+    with(|_| false).unwrap_or_else(|| sys::bypass_cache(file))
+}
+
 pub(super) fn is_in_memory(file: &File, position: u64) -> bool {
     sys::is_in_memory(file, position)
 }

@@ -15,7 +15,7 @@ use crate::dir::Space;
 #[cfg_attr(test, expect(unused_imports))]
 pub(super) use milena_system::drop_cache;
 pub(super) use milena_system::{
-    allocate, boot_id, is_in_memory, list_dir as list, mount_id, start_write_back,
+    allocate, boot_id, bypass_cache, is_in_memory, list_dir as list, mount_id, start_write_back,
     sync_file_system as sync_fs, wait_for_write_back,
 };
 

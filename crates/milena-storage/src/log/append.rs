@@ -9,7 +9,7 @@ use crate::{
     fs::{self, Durability},
     num::to_u64,
     producer::{Check, EndedTransaction, Origin},
-    segment::indexed_batch,
+    segment::{Digest, indexed_batch},
 };
 
 /// Number of index entries buffered in memory before a write. After a crash, recovery rebuilds the lost ones
@@ -374,6 +374,8 @@ impl Log {
 
     /// Makes the batch visible to readers.
     fn publish(&mut self, header: &BatchHeader, position: u64) {
+        let heads = if position == 0 { Some(Digest::EMPTY) } else { self.active_heads };
+        self.active_heads = heads.map(|heads| heads.with_head(header));
         if let Some(dir) = self.shared.parent_dir() {
             dir.witness_end(header.next_offset());
         }

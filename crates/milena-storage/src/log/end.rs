@@ -1,11 +1,15 @@
 //! Checks how far a log extends without opening it.
 
-use std::{io, path::Path, sync::Arc};
+use std::{io, ops::ControlFlow, path::Path, sync::Arc};
 
 use super::{OpenMode, open::Listing, recover::last_indexed};
-use crate::{error::StorageError, segment::Segment};
+use crate::{
+    epochs::LeaderEpochs,
+    error::StorageError,
+    segment::{Segment, Span, Step, Walk},
+};
 
-/// Returns whether the log in `dir` extends to `offset`, judging by batch headers. Returns `true` if the
+/// Returns whether the log in `dir` has an intact batch that reaches `offset`. Returns `true` if the
 /// directory does not exist.
 ///
 /// # Errors
@@ -23,11 +27,23 @@ pub(crate) fn reaches(dir: &Path, offset: i64) -> Result<bool, StorageError> {
     listing.note_index_files(&last, OpenMode::SameBoot);
     let mut scan = last.scan(last_indexed(&last)?.0, size)?;
     while let Some(batch) = scan.next_header()? {
-        if batch.header.next_offset() >= offset {
+        if batch.header.next_offset() >= offset
+            && last.scan(batch.position, batch.end())?.next_verified()?.is_some()
+        {
             return Ok(true);
         }
     }
     // The scan may have stopped at records that a newer Milena version wrote in an unknown format. Their
     // offsets cannot be read, so assume in that case that the log extends to `offset`.
-    Ok(scan.check_format().is_err())
+    if scan.check_format().is_err() {
+        return Ok(true);
+    }
+    // Recovery keeps the batches that follow damage.
+    let (span, epochs) = (Span { offsets: base_offset..i64::MAX, bytes: 0..size }, &LeaderEpochs::default());
+    let mut reaches = false;
+    Walk { source: last.source()?, path: last.path(), span, epochs, trusts_epochs: false }.run(|step| {
+        reaches |= matches!(step, Step::Batch(batch) if batch.header.next_offset() >= offset);
+        ControlFlow::Continue(())
+    })?;
+    Ok(reaches)
 }

@@ -140,6 +140,8 @@ impl FlushTask {
                 // Retention deleted the segment before it was synced. Make the deletion durable by syncing
                 // the directory, or a power loss could bring the segment back without its last records.
                 Err(StorageError::Deleted { .. }) => self.shared.dir_changed.store(true, Ordering::Release),
+                // The file is missing. Its repair syncs the replacement.
+                Err(error) if !error.is_failed_read() && self.shared.suspect_damage(&error) => {}
                 other => other?,
             }
         }

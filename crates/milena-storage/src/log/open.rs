@@ -13,12 +13,14 @@ use super::{
     cut_files::{CutFile, CutFileWriter, CutFiles},
     preallocation::Preallocation,
     recover::{
-        ConfirmedEpoch, SUSPECT_TAIL, ScanDepth, has_message_before, recover_segment, refuse_newer_format,
+        ConfirmedEpoch, Placement, SUSPECT_TAIL, ScanDepth, has_message_before, recover_segment,
+        refuse_newer_format,
     },
     replay::{Range, load_producers},
     roll::RollClock,
     shared::{Offsets, Shared},
     snapshots::Snapshots,
+    summaries::StoredSummaries,
 };
 use crate::{
     cleaner::adopt_swaps,
@@ -142,6 +144,8 @@ impl Log {
             clock,
             preallocation: Preallocation::default(),
             epochs_due: 0,
+            active_heads: None,
+            stored_summaries: 0,
             busy_at_ms: now_ms,
         })
     }
@@ -154,22 +158,52 @@ impl Log {
     pub fn open(
         dir: &Path,
         config: Arc<LogConfig>,
+        start: LogStart,
+        now_ms: i64,
+    ) -> Result<(Log, RecoveryReport), StorageError> {
+        Log::open_keeping(dir, config, start, i64::MIN, now_ms)
+    }
+
+    /// Like [`Log::open`], but keeps damage that intact records follow, unless a power loss explains it (safety
+    /// rule 26).
+    pub(crate) fn open_for_repair(
+        dir: &Path,
+        config: Arc<LogConfig>,
+        start: LogStart,
+        now_ms: i64,
+    ) -> Result<(Log, RecoveryReport), StorageError> {
+        let complete_to = if start.mode == OpenMode::Recover { start.recovery_point } else { i64::MAX - 1 };
+        Log::open_keeping(dir, config, start, complete_to, now_ms)
+    }
+
+    /// Opens the log, and keeps the holes that end at or below the offset `complete_to`.
+    fn open_keeping(
+        dir: &Path,
+        config: Arc<LogConfig>,
         mut start: LogStart,
+        complete_to: i64,
         now_ms: i64,
     ) -> Result<(Log, RecoveryReport), StorageError> {
         let dir: Arc<Path> = Arc::from(dir);
         let topic_id = metadata::read(&dir)?;
         let mut listing = Listing::read(&dir)?;
         adopt_swaps(&dir, &listing.swaps, &mut listing.logs)?;
+        let summaries = match listing.has_summaries {
+            true => StoredSummaries::load(&dir, &mut listing.logs, start)?,
+            false => StoredSummaries::default(),
+        };
         let mut segments: Vec<Arc<Segment>> = listing
             .logs
             .iter()
             .map(|(&base_offset, &size)| Arc::new(Segment::existing(&dir, base_offset, size)))
             .collect();
         segments.iter().for_each(|segment| listing.note_index_files(segment, start.mode));
+        summaries.mark_missing(&segments);
         let unfinished_from = (start.mode != OpenMode::Clean).then_some(start.recovery_point);
         let mut cut_writer = CutFileWriter::new(&dir, now_ms, unfinished_from);
-        let (mut epochs, mut report) = recover(&dir, &mut segments, &config, &mut start, &mut cut_writer)?;
+        let (mut epochs, mut report) =
+            recover(&dir, &mut segments, &config, &mut start, complete_to, &mut cut_writer)?;
+        summaries.apply(&segments, &epochs)?;
         listing.cuts.append(&mut cut_writer.files);
         listing.remove_leftovers(&dir)?;
         let mut snapshots = Snapshots::new(listing.snapshots);
@@ -215,12 +249,15 @@ impl Log {
         // Opening 10,000 logs must not leave 10,000 files open.
         segments.iter().for_each(|segment| segment.close_file());
         let shared = Shared::new(dir, segments, offsets, epochs);
-        shared.set_undecided(&producers);
+
         // Checkpoint the recovered leader epochs now, because the next startup may scan less of the log and
         // miss them.
         shared.write_epochs(config.epoch_durability())?;
         let kept = (snapshots, CutFiles::new(listing.cuts));
-        Ok((Log::from_parts(shared, config, topic_id, producers, kept, now_ms)?, report))
+        let mut log = Log::from_parts(shared, config, topic_id, producers, kept, now_ms)?;
+        log.publish_producers();
+        log.adopt_summaries(&summaries)?;
+        Ok((log, report))
     }
 }
 
@@ -230,6 +267,7 @@ fn recover(
     segments: &mut Vec<Arc<Segment>>,
     config: &LogConfig,
     start: &mut LogStart,
+    complete_to: i64,
     cut_writer: &mut CutFileWriter<'_>,
 ) -> Result<(LeaderEpochs, RecoveryReport), StorageError> {
     let mut report = RecoveryReport::default();
@@ -275,13 +313,16 @@ fn recover(
     while let Some(segment) = segments.get(at).cloned() {
         let is_last = segments.iter().skip(at.saturating_add(1)).all(|later| later.size() == 0);
         let interval = config.index_interval_bytes;
+        let end = segments.get(at.saturating_add(1)).map_or(i64::MAX, |next| next.base_offset);
+        let placement = Placement { end, is_last, complete_to };
         let found =
-            recover_segment((&segment, is_last), depth, interval, &mut confirmed, &mut epochs, cut_writer)?;
+            recover_segment(&segment, placement, depth, interval, &mut confirmed, &mut epochs, cut_writer)?;
         report.log_end_offset = found.next_offset;
         report.verified_bytes = report.verified_bytes.saturating_add(found.verified_bytes);
         at = at.saturating_add(1);
         let lost = segments
             .get(at)
+            .filter(|_| segment.size() > 0 || segment.holes().is_empty())
             .and_then(|next| missing_tail_reason(found.next_offset, next.base_offset, *start));
         if let Some((bytes, reason)) = found.cut.or(lost.map(|reason| (0, reason))) {
             report.truncated_bytes = bytes;
@@ -397,6 +438,7 @@ pub(super) struct Listing {
     aborted: BTreeSet<i64>,
     swaps: Vec<i64>,
     garbage: Vec<PathBuf>,
+    has_summaries: bool,
 }
 
 impl Listing {
@@ -420,6 +462,7 @@ impl Listing {
                 SegmentFile::Cut => listing.cuts.extend(CutFile::parse(dir, entry.name(), entry.size()?)),
                 SegmentFile::Garbage => listing.garbage.push(dir.join(entry.name())),
                 SegmentFile::Swap(offset) => listing.swaps.push(offset),
+                SegmentFile::Summaries => listing.has_summaries = true,
                 SegmentFile::Other => {}
             }
             Ok(())

@@ -1,5 +1,7 @@
 //! Recovers one segment: finds the end of its valid batches and truncates the rest.
 
+use std::ops::ControlFlow;
+
 use milena_records::BatchHeader;
 
 use super::cut_files::CutFileWriter;
@@ -8,7 +10,7 @@ use crate::{
     error::StorageError,
     fs::{self, failed, not_synced},
     index::SegmentIndex,
-    segment::{IndexBuilder, ScanEnd, Segment, clear_index_files},
+    segment::{IndexBuilder, ScanEnd, Segment, Span, Step, Walk, clear_index_files},
 };
 
 /// Minimum number of bytes verified at the end of a segment after a process crash.
@@ -55,6 +57,17 @@ impl ConfirmedEpoch<'_> {
         ConfirmedEpoch { stored, newest: -1 }
     }
 
+    /// Returns a batch's leader epoch, or the checkpoint's if the batch names an epoch that had ended before it.
+    /// A damaged batch must not erase later epochs from a checkpoint that is known to be complete.
+    fn epoch_after_clean_shutdown(&self, header: &BatchHeader) -> i32 {
+        let epoch = header.partition_leader_epoch;
+        let is_known = self.stored.entries().binary_search_by_key(&epoch, |entry| entry.epoch).is_ok();
+        self.stored
+            .epoch_at(header.base_offset)
+            .filter(|_| is_known)
+            .map_or(epoch, |stored| stored.max(epoch))
+    }
+
     /// Checks the leader epoch of the next batch, and returns the reason if it is invalid.
     fn check_epoch(&mut self, header: &BatchHeader) -> Option<String> {
         let epoch = header.partition_leader_epoch;
@@ -68,13 +81,24 @@ impl ConfirmedEpoch<'_> {
     }
 }
 
-/// Scans a segment, truncates it after its last valid batch, and updates its indexes. `is_last` says that no
-/// later segment has data.
+/// Where a segment lies in its log.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Placement {
+    /// Base offset of the next segment, or `i64::MAX`.
+    pub(super) end: i64,
+    /// Whether no later segment has data.
+    pub(super) is_last: bool,
+    /// Offset up to which invalid data cannot be an unfinished write, and is therefore kept for a repair.
+    pub(super) complete_to: i64,
+}
+
+/// Scans a segment, truncates it after its last valid batch, and updates its indexes.
 ///
 /// # Errors
 /// A file cannot be read or written, or [`StorageError::NewerFormat`], in which case nothing is modified.
 pub(super) fn recover_segment(
-    (segment, is_last): (&Segment, bool),
+    segment: &Segment,
+    placement: Placement,
     depth: ScanDepth,
     interval: u32,
     confirmed: &mut ConfirmedEpoch<'_>,
@@ -108,12 +132,23 @@ pub(super) fn recover_segment(
     // - the scan started at an index entry and failed right there, because the entry itself may be corrupt
     // - the scan read only batch headers, because it may have missed earlier corruption
     let doubtful = result.good == start && start > 0 || depth == ScanDepth::Headers;
-    if result.bad.is_some() && doubtful {
+    if result.bad.is_some() && result.newer_format.is_none() && doubtful {
         pass = Pass { depth: ScanDepth::Whole, start: 0, ..pass };
         result = pass.run(None, confirmed.clone())?;
     }
+    if result.bad.is_some() && segment.base_offset < placement.complete_to {
+        let whole = Pass { depth: ScanDepth::Whole, start: 0, ..pass };
+        if let Some(longer) =
+            whole.run_past_damage(placement, confirmed)?.filter(|longer| longer.good > result.good)
+        {
+            (pass, result) = (whole, longer);
+        }
+    }
+    if let Some(error) = result.newer_format.take() {
+        return Err(error);
+    }
     if result.bad.is_some() {
-        cut_writer.keep_tail(segment, result.good, result.next_offset, is_last)?;
+        cut_writer.keep_tail(segment, result.good, result.next_offset, placement.is_last)?;
     }
     confirmed.newest = result.confirmed;
     pass.apply(result, confirmed.stored, epochs)
@@ -197,6 +232,10 @@ struct PassResult {
     good: u64,
     /// Why the data at `good` is invalid, if the scan stopped early.
     bad: Option<String>,
+    /// The error to return if the data at `good` is in a newer release's format.
+    newer_format: Option<StorageError>,
+    /// The damaged parts before `good`.
+    holes: Vec<Span>,
 }
 
 impl Pass<'_> {
@@ -226,7 +265,10 @@ impl Pass<'_> {
                 bad = Some(format!("offset {} is too far from the base offset", batch.header.last_offset()));
                 break;
             }
-            let epoch = batch.header.partition_leader_epoch;
+            let epoch = match self.depth {
+                ScanDepth::Headers => confirmed.epoch_after_clean_shutdown(&batch.header),
+                _ => batch.header.partition_leader_epoch,
+            };
             if epochs.last().is_none_or(|last| last.epoch != epoch) {
                 let unknown = epochs.is_empty() && self.start > 0;
                 let after = if unknown { batch.header.base_offset } else { next_offset };
@@ -235,12 +277,84 @@ impl Pass<'_> {
             good = batch.end();
             next_offset = batch.header.next_offset();
         }
-        scan.check_format()?;
+        let newer_format = scan.check_format().err();
         if let ScanEnd::Corrupt(why) = scan.end() {
             bad = bad.or(Some(why));
         }
         let (index, confirmed) = (builder.into_index(), confirmed.newest);
-        Ok(PassResult { index, rebuilt, epochs, confirmed, next_offset, good, bad })
+        Ok(PassResult {
+            index,
+            rebuilt,
+            epochs,
+            confirmed,
+            next_offset,
+            good,
+            bad,
+            newer_format,
+            holes: Vec::new(),
+        })
+    }
+
+    /// Scans the whole segment, and continues after holes that can be repaired. Returns `None` if there is none.
+    fn run_past_damage(
+        &self,
+        placement: Placement,
+        confirmed: &ConfirmedEpoch<'_>,
+    ) -> Result<Option<PassResult>, StorageError> {
+        let (segment, base) = (self.segment, self.segment.base_offset);
+        let mut builder = IndexBuilder::new(base, self.interval, SegmentIndex::new());
+        let (mut epochs, mut holes) = (Vec::<EpochStart>::new(), Vec::new());
+        let (mut next_offset, mut after, mut good) = (base, base, 0);
+        let span = Span { offsets: base..placement.end, bytes: 0..segment.size() };
+        let walk = Walk {
+            source: segment.source()?,
+            path: segment.path(),
+            span,
+            epochs: confirmed.stored,
+            trusts_epochs: false,
+        };
+        walk.run(|step| {
+            match step {
+                Step::Hole(hole)
+                    if hole.offsets.end > placement.complete_to
+                        || hole.offsets.start == placement.complete_to =>
+                {
+                    return ControlFlow::Break(());
+                }
+                Step::Hole(hole) => {
+                    builder.mark_next();
+                    (next_offset, good) = (hole.offsets.end, hole.bytes.end);
+                    holes.push(hole);
+                }
+                Step::Batch(batch) => {
+                    builder.add(&batch);
+                    let epoch = batch.header.partition_leader_epoch;
+                    if epochs.last().is_none_or(|last| last.epoch != epoch) {
+                        epochs.push(EpochStart { epoch, offset: batch.header.base_offset, after });
+                    }
+                    after = batch.header.next_offset();
+                    (next_offset, good) = (after, batch.end());
+                }
+            }
+            ControlFlow::Continue(())
+        })?;
+        let mut rest = segment.scan(good, segment.size())?;
+        rest.next_header()?;
+        let newer_format = rest.check_format().err();
+        let bad = (good < segment.size()).then(|| "the last batches are invalid".to_owned());
+        let (index, confirmed) = (builder.into_index(), confirmed.newest);
+        let result = PassResult {
+            index,
+            rebuilt: true,
+            epochs,
+            confirmed,
+            next_offset,
+            good,
+            bad,
+            newer_format,
+            holes,
+        };
+        Ok(Some(result).filter(|result| !result.holes.is_empty()))
     }
 
     /// Applies the result of the scan to the segment's files and to the leader epochs.
@@ -268,6 +382,10 @@ impl Pass<'_> {
         }
         if recovered.entries() != epochs.entries() {
             *epochs = recovered;
+        }
+        if !result.holes.is_empty() {
+            segment.integrity.lock().holes = result.holes;
+            segment.suspect();
         }
         let cut_bytes = segment.size().saturating_sub(result.good);
         if result.bad.is_some() {

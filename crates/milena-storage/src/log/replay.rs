@@ -4,13 +4,19 @@ use std::{path::Path, sync::Arc};
 
 use milena_records::Batch;
 
-use super::snapshots::{self, Snapshots};
+use super::{
+    Log,
+    snapshots::{self, ReplayGap, Snapshots},
+};
 use crate::{
     config::LogConfig,
+    epochs::LeaderEpochs,
     error::StorageError,
     fs,
     producer::{EndTxnMarker, ProducerState},
-    segment::Segment,
+    reader::first_readable,
+    segment::{Digest, Scanned, Segment, Span, with_ends},
+    transactions::AbortedTransaction,
 };
 
 /// The offset range of the log whose producer state is rebuilt.
@@ -34,6 +40,7 @@ pub(super) fn load_producers(
     // the batches needed to bring them up to date have been deleted.
     let first = segments.first().map_or(0, |segment| segment.base_offset);
     snapshots.remove_where(dir, |offset| offset > range.log_end || offset < first)?;
+    snapshots.gap = None;
     let mut state = ProducerState::default();
     let mut from = range.log_start;
     while let Some(offset) = snapshots.latest() {
@@ -53,39 +60,144 @@ pub(super) fn load_producers(
     Ok(state)
 }
 
-/// Applies all batches at or after offset `from` to the producer state.
+/// Applies all intact batches at or after offset `from` to the producer state.
 fn replay(
     segments: &[Arc<Segment>],
     state: &mut ProducerState,
     snapshots: &mut Snapshots,
-    from: i64,
+    mut from: i64,
 ) -> Result<(), StorageError> {
-    let first = segments.partition_point(|segment| segment.base_offset <= from).saturating_sub(1);
-    for segment in segments.get(first..).unwrap_or_default() {
-        let start = if segment.base_offset < from { segment.position_before(from)? } else { 0 };
-        let mut scan = segment.scan(start, segment.size())?;
-        while let Some(batch) = scan.next_corrected_header()? {
-            if batch.header.last_offset() < from {
-                continue;
+    for (segment, end) in with_ends(segments).skip(first_readable(segments, from)) {
+        let mut is_surveyed = false;
+        while from < end {
+            match segment
+                .span_at(from, end)
+                .map(|span| replay_span(segment, &span, state, snapshots, &mut from))
+            {
+                Ok(Err(StorageError::Corrupt { .. })) if !is_surveyed => {
+                    is_surveyed = true;
+                    segment.locate_damage(end, &LeaderEpochs::default())?;
+                }
+                Ok(replayed) => replayed?,
+                Err(hole) => {
+                    let gap = snapshots.gap.get_or_insert(ReplayGap { offset: from, undecided_from: None });
+                    gap.undecided_from = gap.undecided_from.or(state.first_undecided_offset());
+                    from = hole.offsets.end;
+                }
             }
-            snapshots.written(crate::num::to_u64(batch.header.size_in_bytes()));
-            if !batch.header.has_producer_id() {
-                continue;
-            }
-            if !batch.header.is_control() {
-                state.update(&batch.header, batch.header.base_offset);
-            } else if let Some(marker) = marker_of(&segment.read_batch(&batch)?) {
-                // If the marker aborts a transaction, add that transaction to the transaction index again,
-                // because a crash may have lost the index entry.
-                let ended = state.end(&batch.header, marker);
-                ended
-                    .and_then(|ended| ended.aborted)
-                    .map_or(Ok(()), |aborted| segment.add_aborted(aborted))?;
-            }
+        }
+    }
+    Ok(())
+}
+
+/// Applies the batches of `span` from offset `from` on, and advances `from`.
+fn replay_span(
+    segment: &Segment,
+    span: &Span,
+    state: &mut ProducerState,
+    snapshots: &mut Snapshots,
+    from: &mut i64,
+) -> Result<(), StorageError> {
+    let start = if span.offsets.start < *from { segment.position_before(*from)? } else { 0 };
+    let mut scan = segment.scan(start.max(span.bytes.start), span.bytes.end)?;
+    while let Some(batch) = scan.next_corrected_header()? {
+        if batch.header.last_offset() < *from {
+            continue;
+        }
+        snapshots.written(crate::num::to_u64(batch.header.size_in_bytes()));
+        // Add an aborted transaction to the transaction index again, because a crash may have lost the entry.
+        apply_batch(segment, &batch, state)?.map_or(Ok(()), |aborted| segment.add_aborted(aborted))?;
+        *from = batch.header.next_offset().min(span.offsets.end.saturating_sub(1));
+    }
+    scan.finish().map(|()| *from = span.offsets.end)
+}
+
+/// Applies a batch to the producer state. Returns the transaction that it aborts, if any.
+fn apply_batch(
+    segment: &Segment,
+    batch: &Scanned,
+    state: &mut ProducerState,
+) -> Result<Option<AbortedTransaction>, StorageError> {
+    if !batch.header.has_producer_id() {
+        return Ok(None);
+    }
+    if !batch.header.is_control() {
+        state.update(&batch.header, batch.header.base_offset);
+        return Ok(None);
+    }
+    Ok(read_marker(segment, batch)?.and_then(|marker| state.end(&batch.header, marker)?.aborted))
+}
+
+/// Computes the transaction index of the segment at `base_offset`, starting at the nearest producer snapshot.
+pub(super) fn rebuild_aborted(
+    segments: &[Arc<Segment>],
+    base_offset: i64,
+) -> Result<Vec<AbortedTransaction>, StorageError> {
+    let segments = segments.get(..=first_readable(segments, base_offset)).unwrap_or_default();
+    let load = |(at, segment): (usize, &Arc<Segment>)| {
+        let bytes = fs::read_small(&snapshots::path(segment.dir(), segment.base_offset)).ok()??;
+        Some((at, ProducerState::from_snapshot(&bytes, 0, i64::MAX)?))
+    };
+    let (first, mut state) = segments.iter().enumerate().rev().find_map(load).unwrap_or_default();
+    let mut aborted = Vec::new();
+    for segment in segments.iter().skip(first) {
+        if let Some(hole) = segment.holes().first() {
+            return Err(segment.hole_error(hole));
+        }
+        aborted.clear();
+        let mut scan = segment.scan(0, segment.size())?;
+        while let Some(batch) = scan.next_header()? {
+            aborted.extend(apply_batch(segment, &batch, &mut state)?);
         }
         scan.finish()?;
     }
-    Ok(())
+    Ok(aborted)
+}
+
+impl Log {
+    /// Shows readers the open transactions of a newly loaded producer state.
+    pub(super) fn publish_producers(&self) {
+        self.shared.set_undecided(&self.producers);
+        if let Some(offset) = self.snapshots.gap.and_then(|gap| gap.undecided_from) {
+            self.shared.hold_last_stable_offset(offset);
+        }
+    }
+
+    /// Loads the producer state again if it lacks batches that have since been repaired or deleted.
+    pub(super) fn complete_replay(&mut self, now_ms: i64) -> Result<(), StorageError> {
+        let is_filled =
+            |gap: &ReplayGap| self.reader().damaged_offsets().iter().all(|hole| hole.end <= gap.offset);
+        let Some(gap) = self.snapshots.gap.filter(is_filled) else { return Ok(()) };
+        // The transaction indexes after the hole were derived from the incomplete state. Only those of sealed
+        // segments can be rebuilt.
+        if !self.active.aborted()?.is_empty() {
+            self.roll(now_ms)?;
+        }
+        let segments = self.shared.segments();
+        let range = Range { log_start: self.log_start_offset(), log_end: self.log_end_offset() };
+        let loaded =
+            load_producers(&self.shared.dir, &segments, &mut self.snapshots, range, &self.config, now_ms);
+        self.producers = loaded.inspect_err(|_| self.snapshots.gap = Some(gap))?;
+        for segment in segments.iter().skip(first_readable(&segments, gap.offset)) {
+            if !segment.aborted()?.is_empty() {
+                let mut state = segment.integrity.lock();
+                state.summary.iter_mut().for_each(|summary| summary.aborted = Some(Digest::OUTDATED));
+                state.is_aborted_checked = false;
+                drop(state);
+                segment.request_verification();
+            }
+        }
+        self.shared.count_rewrite();
+        self.publish_producers();
+        self.store_summaries()
+    }
+}
+
+/// Reads and verifies a control batch, and returns its transaction marker.
+pub(crate) fn read_marker(segment: &Segment, batch: &Scanned) -> Result<Option<EndTxnMarker>, StorageError> {
+    let bytes = segment.read_batch(batch)?;
+    let verified = Batch { header: batch.header, bytes: &bytes }.verify_crc();
+    verified.map(|()| marker_of(&bytes)).map_err(|error| segment.corrupt(batch.position, error.to_string()))
 }
 
 /// Parses the transaction marker in a control batch. Returns `None` for other or malformed control records.

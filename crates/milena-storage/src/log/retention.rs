@@ -22,6 +22,7 @@ impl Log {
     pub fn retention(&mut self, now_ms: i64, high_watermark: i64) -> Result<Garbage, StorageError> {
         self.shared.check_writable()?;
         let mut garbage = self.delete_old_segments(now_ms, high_watermark)?;
+        self.complete_replay(now_ms)?;
         self.remove_expired_cut_files(clock::trusted_now_ms(now_ms), &mut garbage);
         Ok(garbage)
     }
@@ -136,6 +137,7 @@ impl Log {
         let Some(first) = kept.first().map(|segment| segment.base_offset) else {
             return Ok(Garbage::default());
         };
+        self.forget_summaries(gone)?;
         // Block new reads from these segments before removing their files.
         self.shared.set_log_start_offset(self.log_start_offset().max(first));
         let mut garbage = Garbage::default();
@@ -175,6 +177,10 @@ fn count_older(segments: &[Arc<Segment>], now_ms: i64, age_ms: i64) -> Result<us
     let is_older = |time: i64| deletion::may_expire(time, age_ms, now_ms);
     for (count, segment) in segments.iter().enumerate() {
         let all_are = match segment.max_timestamp()?.timestamp {
+            // The damaged records may be the newest.
+            newest if !segment.holes().is_empty() => {
+                is_older(newest) && segment.modified_ms().is_ok_and(is_older)
+            }
             -1 => is_older(segment.modified_ms()?),
             // The time index may understate the segment's newest timestamp, because older Milena releases did
             // not validate the timestamps in batch headers. So if the file was modified within the last
@@ -200,6 +206,8 @@ impl LogReader {
         if retention_ms < 0 {
             return Ok(());
         }
-        count_older(&self.shared.segments(), now_ms, retention_ms).map(drop)
+        count_older(&self.shared.segments(), now_ms, retention_ms).map(drop).inspect_err(|error| {
+            self.shared.suspect_damage(error);
+        })
     }
 }

@@ -5,7 +5,10 @@ use std::sync::{Arc, atomic::Ordering};
 use milena_records::BatchHeader;
 
 use super::Log;
-use crate::{error::StorageError, segment::Segment};
+use crate::{
+    error::StorageError,
+    segment::{Digest, Segment, Summary},
+};
 
 /// State for time-based rolling of the active segment.
 #[derive(Clone, Copy, Debug)]
@@ -126,15 +129,21 @@ impl Log {
         if self.active.size() == 0 {
             // The active segment is empty, so the new one replaces it.
             segments.pop();
+        } else {
+            let aborted = self.active.aborted().ok().map(|entries| Digest::of_aborted(&entries));
+            let summary =
+                Summary { size: self.active.size(), heads: self.active_heads, aborted, verified_ms: now_ms };
+            self.active.integrity.lock().summary = Some(summary);
         }
         segments.push(segment.clone());
         self.shared.set_segments(segments);
         self.shared.dir_changed.store(true, Ordering::Release);
-        let empty = std::mem::replace(&mut self.active, segment);
-        if empty.size() == 0 && empty.base_offset != base_offset {
-            empty.mark_removed();
-            crate::garbage::remove_segment(&self.shared.dir, empty.base_offset)?;
+        let previous = std::mem::replace(&mut self.active, segment);
+        if previous.size() == 0 && previous.base_offset != base_offset {
+            previous.mark_removed();
+            crate::garbage::remove_segment(&self.shared.dir, previous.base_offset)?;
         }
+        self.save_summary(&previous);
         self.clock = RollClock::new(now_ms);
         Ok(())
     }

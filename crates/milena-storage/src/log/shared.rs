@@ -18,7 +18,7 @@ use crate::{
     error::StorageError,
     fs::{self, Durability, not_synced},
     producer::{EndedTransaction, ProducerState},
-    segment::Segment,
+    segment::{Segment, SegmentFile, parse_file_name, with_ends},
     transactions::Undecided,
 };
 
@@ -35,6 +35,8 @@ pub(crate) struct Shared {
     log_end_offset: AtomicI64,
     /// Truncation counter. If it changes during a read, the bytes that were read may have been replaced.
     truncations: Arc<AtomicU64>,
+    /// Number of times that damage was found or repaired.
+    repairs: AtomicU64,
     deleted: AtomicBool,
     closed: AtomicBool,
     poison: OnceLock<String>,
@@ -81,6 +83,7 @@ impl Shared {
             log_start_offset: AtomicI64::new(offsets.log_start),
             log_end_offset: AtomicI64::new(offsets.log_end),
             truncations: Arc::default(),
+            repairs: AtomicU64::new(0),
             deleted: AtomicBool::new(false),
             closed: AtomicBool::new(false),
             poison: OnceLock::new(),
@@ -206,6 +209,15 @@ impl Shared {
         self.truncations.clone()
     }
 
+    /// Returns a counter that invalidates work on sealed segments that ran without the log's lock.
+    pub(crate) fn rewrites(&self) -> u64 {
+        self.truncations().wrapping_add(self.repairs.load(Ordering::SeqCst))
+    }
+
+    pub(crate) fn count_rewrite(&self) {
+        self.repairs.fetch_add(1, Ordering::SeqCst);
+    }
+
     pub(crate) fn count_truncation(&self) {
         self.truncations.fetch_add(1, Ordering::SeqCst);
     }
@@ -231,6 +243,11 @@ impl Shared {
     /// forgotten.
     pub(crate) fn set_undecided(&self, producers: &ProducerState) {
         self.change_undecided(|undecided| *undecided = Undecided::of(producers));
+    }
+
+    /// Keeps the last stable offset at or below `offset` until the next [`Shared::set_undecided`].
+    pub(crate) fn hold_last_stable_offset(&self, offset: i64) {
+        self.change_undecided(|undecided| undecided.end(offset, i64::MAX));
     }
 
     /// Updates the readers' view of the oldest open transaction, which limits the last stable offset. Call
@@ -299,10 +316,39 @@ impl Shared {
         }
     }
 
+    /// Requests a verification of the segment that `error` concerns, if a repair can fix such an error. Returns
+    /// whether it can.
+    pub(crate) fn suspect_damage(&self, error: &StorageError) -> bool {
+        let (path, position) = match error {
+            StorageError::Corrupt { path, position, .. } => (path, Some(*position)),
+            StorageError::Io { action: "open" | "read", path, .. } if error.is_failed_disk() => (path, None),
+            _ => return false,
+        };
+        let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+        let (SegmentFile::Log(base) | SegmentFile::Index(base) | SegmentFile::Aborted(base)) =
+            parse_file_name(name)
+        else {
+            return false;
+        };
+        let segments = self.segments();
+        match with_ends(&segments).find(|(segment, _)| segment.base_offset == base) {
+            // An I/O error in the active segment also threatens appends.
+            Some((segment, end)) if position.is_some() || end < i64::MAX => {
+                if segment.holes().iter().all(|hole| Some(hole.bytes.start) != position) {
+                    segment.suspect();
+                }
+                true
+            }
+            _ => false,
+        }
+    }
+
     /// Takes the directory offline if a read error indicates a disk failure. Otherwise, the broker would keep
     /// leading partitions that it cannot serve.
     pub(crate) fn note_failed_read(&self, error: &StorageError) {
-        if let Some(disk) = self.disk.get().filter(|_| error.is_failed_read()) {
+        if !self.suspect_damage(error)
+            && let Some(disk) = self.disk.get().filter(|_| error.is_failed_read())
+        {
             disk.fail(&error.to_string());
         }
     }

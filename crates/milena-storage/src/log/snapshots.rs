@@ -14,12 +14,22 @@ const INTERVAL_BYTES: u64 = 64 << 20;
 pub(super) struct Snapshots {
     offsets: BTreeSet<i64>,
     bytes_since: u64,
+    /// Set while the producer state lacks damaged batches. No snapshot is taken of such a state.
+    pub(super) gap: Option<ReplayGap>,
+}
+
+/// The first hole that a replay has skipped.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ReplayGap {
+    pub(super) offset: i64,
+    /// First offset of the oldest transaction whose outcome may be wrong because of the hole.
+    pub(super) undecided_from: Option<i64>,
 }
 
 impl Snapshots {
     /// Creates the set from the snapshots found on disk.
     pub(super) fn new(offsets: BTreeSet<i64>) -> Snapshots {
-        Snapshots { offsets, bytes_since: 0 }
+        Snapshots { offsets, ..Snapshots::default() }
     }
 
     /// Counts `bytes` toward the next periodic producer snapshot. They were either appended, or replayed
@@ -111,6 +121,9 @@ impl Log {
     /// an older one. The file is therefore written in place and not synced, and a failure is not an error.
     pub(super) fn take_snapshot(&mut self, offset: i64) {
         self.snapshots.bytes_since = 0;
+        if self.snapshots.gap.is_some() {
+            return;
+        }
         let dir = self.shared.dir.clone();
         let content = match self.config.tiered {
             true => self.producers.to_snapshot_with_recent_batches(),

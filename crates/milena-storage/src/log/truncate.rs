@@ -10,7 +10,7 @@ use super::{
     roll::RollClock,
 };
 use crate::{
-    epochs,
+    epochs::{self, LeaderEpochs},
     error::StorageError,
     fs::{self, Durability, failed, not_synced},
     garbage::remove_segment,
@@ -38,7 +38,15 @@ impl Log {
         let Some(active) = segments.get(above.saturating_sub(1)).cloned() else {
             return Ok(self.log_end_offset());
         };
-        let cut = self.shared.guard(truncation_point(&active, offset))?;
+        let end = segments.get(above).map_or(i64::MAX, |next| next.base_offset);
+        let cut = truncation_point(&active, offset).or_else(|error| match error {
+            StorageError::Corrupt { .. } => {
+                active.locate_damage(end, &LeaderEpochs::default())?;
+                truncation_point(&active, offset)
+            }
+            _ => Err(error),
+        });
+        let cut = self.shared.guard(cut)?;
         self.shared.lower_recovery_point(cut.1)?;
         let shared = self.shared.clone();
         shared.poison_on_any_error(self.truncate_segments(offset, cut, above, now_ms))
@@ -64,6 +72,9 @@ impl Log {
             self.restart_at(log_start, now_ms)?;
             return Ok(log_start);
         }
+        if !gone.is_empty() {
+            self.forget_summaries(segments.get(kept.len().saturating_sub(1)..).unwrap_or_default())?;
+        }
         // Hide the records from readers first. A read in progress sees the truncation counter change and
         // retries.
         self.shared.set_log_end_offset(end);
@@ -76,6 +87,11 @@ impl Log {
         }
         truncate_segment(&active, offset, position)?;
         active.truncate_aborted(end)?;
+        self.active_heads = None;
+        active.integrity.lock().holes.retain(|hole| hole.bytes.start < position);
+        if !active.holes().is_empty() {
+            active.suspect();
+        }
         self.shared.count_truncation();
         self.preallocation = Preallocation::default();
         self.active = active;
@@ -99,6 +115,7 @@ impl Log {
 
     fn restart_at(&mut self, offset: i64, now_ms: i64) -> Result<(), StorageError> {
         let gone = self.shared.segments();
+        self.forget_summaries(&gone)?;
         self.shared.count_truncation();
         // Remove the segments oldest first. A crash partway through then leaves only the newest segments, so
         // the log keeps its end offset and deleted records do not reappear.
@@ -128,7 +145,7 @@ impl Log {
         let segments = self.shared.segments();
         self.producers =
             load_producers(&self.shared.dir, &segments, &mut self.snapshots, range, &self.config, now_ms)?;
-        self.shared.set_undecided(&self.producers);
+        self.publish_producers();
         if let Some(segment) = segments.last() {
             segment.sync_aborted()?;
         }
@@ -148,15 +165,21 @@ impl Log {
 }
 
 /// Returns the byte position at which to truncate the segment, and the resulting log end offset. The position
-/// is the start of the batch that contains `offset`, or else of the next batch.
+/// is the start of the batch that contains `offset`, or else of the next batch. A hole at the new end is removed too.
 fn truncation_point(segment: &Segment, offset: i64) -> Result<(u64, i64), StorageError> {
-    let mut scan = segment.scan(segment.position_before(offset)?, segment.size())?;
+    let span = match segment.span_at(offset.saturating_sub(1), i64::MAX) {
+        Ok(span) => span,
+        Err(hole) => return Ok((hole.bytes.start, hole.offsets.start)),
+    };
+    let start = segment.position_before(offset)?.max(span.bytes.start).min(span.bytes.end);
+    let mut scan = segment.scan(start, span.bytes.end)?;
     while let Some(batch) = scan.next_header()? {
         if batch.header.last_offset() >= offset {
             return Ok((batch.position, offset.min(batch.header.base_offset.max(segment.base_offset))));
         }
     }
-    Ok((scan.position(), offset))
+    let position = scan.position();
+    scan.finish().map(|()| (position, offset))
 }
 
 fn truncate_segment(segment: &Segment, offset: i64, position: u64) -> Result<(), StorageError> {
@@ -207,7 +230,8 @@ mod tests {
             }
             log.delete_records(1).unwrap();
             // Not ENOSPC, because retention then removes the file without renaming it.
-            let failure = Some(Failure { op: Op::Rename, after: 0, errno: Errno::MFILE });
+            // The first rename is that of the segment summaries.
+            let failure = Some(Failure { op: Op::Rename, after: 1, errno: Errno::MFILE });
             disk.disk(|disk| disk.plan(Plan { failure, ..Plan::default() }));
             log.retention(0, 4).unwrap_err();
             disk.disk(|disk| disk.plan(Plan::default()));

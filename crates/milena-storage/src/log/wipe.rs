@@ -2,6 +2,8 @@
 
 use std::{fs::File, path::Path};
 
+use milena_records::Batches;
+
 use crate::{
     error::StorageError,
     fs::{self, failed, not_synced},
@@ -25,6 +27,7 @@ pub(super) fn wipe_after(file: &File, path: &Path, end: u64) -> Result<(), Stora
     if len <= end {
         return Ok(());
     }
+    invalidate_batches(file, end, len).map_err(failed("wipe", path))?;
     let zeros = vec![0; usize::try_from(CHUNK.min(len.saturating_sub(end))).unwrap_or(0)];
     let mut at = end;
     while at < len {
@@ -34,6 +37,20 @@ pub(super) fn wipe_after(file: &File, path: &Path, end: u64) -> Result<(), Stora
     }
     fs::sync_all(file).map_err(not_synced("sync", path))?;
     fs::set_len(file, end).map_err(failed("truncate", path))
+}
+
+/// Breaks the checksums of the batches in `from..to`, last one first. If a crash left zeros before a valid batch,
+/// recovery would keep both and report damage.
+fn invalidate_batches(file: &File, from: u64, to: u64) -> std::io::Result<()> {
+    let mut bytes = Vec::new();
+    fs::read_at(file, from, usize::try_from(to - from).unwrap_or(0), &mut bytes)?;
+    let batches: Vec<_> = Batches::new(&bytes).map_while(Result::ok).map(|batch| batch.bytes).collect();
+    let mut end = from + batches.iter().map(|batch| to_u64(batch.len())).sum::<u64>();
+    for batch in batches.iter().skip(1).rev() {
+        fs::write_at(file, end - 1, &[batch.last().map_or(0, |byte| !byte)], &[])?;
+        end -= to_u64(batch.len());
+    }
+    Ok(())
 }
 
 #[cfg(test)]

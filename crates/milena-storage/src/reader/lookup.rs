@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::LogReader;
 use crate::{
     error::StorageError,
-    segment::{ScanEnd, Scanned, Segment},
+    segment::{ScanEnd, Scanned, Segment, Span},
 };
 
 /// Read size in bytes while searching for a batch. It roughly matches the index interval.
@@ -21,6 +21,8 @@ pub(super) struct BatchLocation {
     pub(super) batch: Scanned,
     /// Base offset of the next segment. A batch that reaches this offset is corrupt.
     pub(super) end: i64,
+    /// File position of the next known damage, or else the size of the segment.
+    pub(super) limit: u64,
 }
 
 impl LogReader {
@@ -71,7 +73,8 @@ impl LogReader {
         let first = segments.partition_point(|segment| segment.base_offset <= offset).saturating_sub(1);
         let ends = segments.iter().skip(first.saturating_add(1)).map(|next| next.base_offset);
         for (segment, end) in segments.iter().skip(first).zip(ends.chain([i64::MAX])) {
-            if let Some(batch) = find_in(segment, offset)? {
+            let span = segment.span_at(offset, end).map_err(|hole| segment.hole_error(&hole))?;
+            if let Some(batch) = find_in(segment, &span, offset)? {
                 if batch.header.last_offset() >= end {
                     let reason = format!(
                         "the batch's last offset is {}, but the next segment starts at {end}",
@@ -79,7 +82,12 @@ impl LogReader {
                     );
                     return Err(segment.corrupt(batch.position, reason));
                 }
-                return Ok(Some(BatchLocation { segment: segment.clone(), batch, end }));
+                return Ok(Some(BatchLocation {
+                    segment: segment.clone(),
+                    batch,
+                    end,
+                    limit: span.bytes.end,
+                }));
             }
         }
         Ok(None)
@@ -87,16 +95,16 @@ impl LogReader {
 }
 
 /// Returns the batch of a segment that contains or first follows `offset`.
-fn find_in(segment: &Segment, offset: i64) -> Result<Option<Scanned>, StorageError> {
-    let size = segment.size();
-    if size == 0 {
+fn find_in(segment: &Segment, span: &Span, offset: i64) -> Result<Option<Scanned>, StorageError> {
+    let size = span.bytes.end;
+    if span.bytes.is_empty() {
         return Ok(None);
     }
-    let start = segment.position_before(offset)?;
+    let start = segment.position_before(offset)?.max(span.bytes.start);
     match walk(segment, start, size, offset)? {
         WalkResult::Found(batch) => return Ok(Some(batch)),
         WalkResult::Ended => return Ok(None),
-        WalkResult::Lost { position, reason } if start == 0 || segment.index_is_repaired() => {
+        WalkResult::Lost { position, reason } if start == span.bytes.start || segment.index_is_repaired() => {
             return Err(segment.corrupt(position, reason));
         }
         WalkResult::Lost { .. } => {}
@@ -105,7 +113,7 @@ fn find_in(segment: &Segment, offset: i64) -> Result<Option<Scanned>, StorageErr
     // is corrupt.
     tracing::warn!(segment = %segment.path().display(), "an index entry does not point to a valid batch; rebuilding the segment's indexes");
     segment.repair_index()?;
-    match walk(segment, segment.position_before(offset)?, size, offset)? {
+    match walk(segment, segment.position_before(offset)?.max(span.bytes.start), size, offset)? {
         WalkResult::Found(batch) => Ok(Some(batch)),
         WalkResult::Ended => Ok(None),
         WalkResult::Lost { position, reason } => Err(segment.corrupt(position, reason)),
@@ -119,6 +127,12 @@ enum WalkResult {
 }
 
 fn walk(segment: &Segment, start: u64, size: u64, offset: i64) -> Result<WalkResult, StorageError> {
+    if start > size {
+        return Ok(WalkResult::Lost {
+            position: start,
+            reason: "the index points past the end of the batches".to_owned(),
+        });
+    }
     let mut scan = segment.scan(start, size)?.chunk(LOOKUP_CHUNK);
     let mut first = true;
     while let Some(batch) = scan.next_header()? {

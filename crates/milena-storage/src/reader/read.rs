@@ -118,18 +118,28 @@ impl LogReader {
         let Some(location) = self.find(offset)? else { return Ok(empty) };
         let first = &location.batch.header;
         let first_len = first.size_in_bytes();
-        if first.last_offset() >= up_to || (first_len > max_bytes && !min_one) {
+        if first.last_offset() >= up_to {
+            // A damaged offset must not look like the end of the records.
+            return self.verify(offset..up_to).map(|()| empty);
+        }
+        if first_len > max_bytes && !min_one {
             return Ok(empty);
         }
-        let size = location.segment.size();
-        let available = usize::try_from(size.saturating_sub(location.batch.position)).unwrap_or(usize::MAX);
+        let available =
+            usize::try_from(location.limit.saturating_sub(location.batch.position)).unwrap_or(usize::MAX);
         let wanted = max_bytes.max(first_len).min(available);
         let mut bytes = allocate(wanted);
         let path = location.segment.path();
         let source = location.segment.source()?;
         source.read_range(location.batch.position, wanted, &mut bytes).map_err(failed("read", &path))?;
         let whole = whole_batches(&location, &bytes, up_to)?;
+        if whole == 0 {
+            return Err(location
+                .segment
+                .corrupt(location.batch.position, "the file ends in the middle of a batch"));
+        }
         bytes.truncate(whole);
+        self.verify_heads(offset, &bytes)?;
         Ok(ReadSlice { first_batch_base_offset: first.base_offset, bytes: bytes.into() })
     }
 
@@ -166,15 +176,18 @@ impl LogReader {
         if offset >= up_to || (!min_one_batch && (max_bytes == 0 || !OPEN_FILES.evict_excess())) {
             return Ok(None);
         }
-        let Some(BatchLocation { segment, batch, end }) = self.find(offset)? else { return Ok(None) };
+        let Some(BatchLocation { segment, batch, end, limit }) = self.find(offset)? else { return Ok(None) };
         let up_to = up_to.min(end);
         let first_len = batch.header.size_in_bytes();
-        if !is_below(&batch.header, up_to) || (first_len > max_bytes && !min_one_batch) {
+        if !is_below(&batch.header, up_to) {
+            return self.verify(offset..up_to).map(|()| None);
+        }
+        if first_len > max_bytes && !min_one_batch {
             return Ok(None);
         }
         let most = to_u64(max_bytes.max(first_len));
         let (end, next_offset) =
-            end_of_batches(&segment, &batch, batch.position.saturating_add(most), up_to)?;
+            end_of_batches(&segment, &batch, batch.position.saturating_add(most).min(limit), up_to)?;
         verify(&segment, batch.position, end)?;
         Ok(Some(FileSlice {
             file: segment.file()?,
@@ -276,11 +289,10 @@ fn verify(segment: &Segment, from: u64, to: u64) -> Result<(), StorageError> {
 }
 
 /// Returns the length of the leading complete batches in `bytes` that are below `up_to` and have increasing
-/// offsets. Checksums of data that this process did not write are verified on first access.
+/// offsets, after verifying their checksums.
 fn whole_batches(location: &BatchLocation, bytes: &[u8], up_to: i64) -> Result<usize, StorageError> {
     let segment = &location.segment;
     let start = location.batch.position;
-    let verified = segment.verified();
     let mut batches = Batches::new(bytes);
     let mut end = 0usize;
     let up_to = up_to.min(location.end);
@@ -291,9 +303,7 @@ fn whole_batches(location: &BatchLocation, bytes: &[u8], up_to: i64) -> Result<u
             break;
         }
         next_offset = batch.header.next_offset();
-        if position >= verified {
-            check(&batch).map_err(|reason| segment.corrupt(position, reason))?;
-        }
+        check(&batch).map_err(|reason| segment.corrupt(position, reason))?;
         end = batches.position();
     }
     segment.set_verified(start, start.saturating_add(to_u64(end)));

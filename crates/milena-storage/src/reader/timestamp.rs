@@ -43,7 +43,13 @@ impl LogReader {
     /// # Errors
     /// The log is corrupt or cannot be read.
     pub fn offset_for_timestamp(&self, timestamp: i64) -> Result<Option<TimestampOffset>, StorageError> {
-        self.with_retry(None, || self.find_time(timestamp))
+        let found = self.with_retry(None, || self.find_time(timestamp))?;
+        // If the result directly follows damage, an earlier match may be among the damaged records.
+        let offset = found.map_or(self.log_end_offset(), |found| found.offset);
+        match self.damaged_offsets().into_iter().find(|hole| hole.end == offset) {
+            Some(hole) => self.verify(hole).map(|()| found),
+            None => Ok(found),
+        }
     }
 
     fn find_time(&self, timestamp: i64) -> Result<Option<TimestampOffset>, StorageError> {

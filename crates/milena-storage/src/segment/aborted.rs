@@ -38,6 +38,7 @@ impl Segment {
             Some(table) => table,
             empty => {
                 let entries = transactions::read(self.dir(), self.base_offset)?;
+                self.integrity.lock().is_aborted_checked = false;
                 let in_file = entries.len();
                 empty.insert(AbortedTable { entries: Arc::new(entries), in_file, unsynced: false })
             }
@@ -77,6 +78,13 @@ impl Segment {
             *table = AbortedTable { entries: Arc::new(entries), in_file, unsynced: false };
             Ok(())
         })
+    }
+
+    /// Replaces a damaged transaction index, without reading it.
+    pub(crate) fn restore_aborted(&self, entries: &[AbortedTransaction]) -> Result<(), StorageError> {
+        let mut slot = self.aborted.lock();
+        *slot = None;
+        transactions::replace(self.dir(), self.base_offset, entries)
     }
 
     /// Removes the aborted transactions whose abort markers are at or after `offset` from the transaction

@@ -1,5 +1,9 @@
 //! File names in a log's directory.
 
+/// The file with the summaries of the sealed segments. Releases that do not maintain it would leave it outdated.
+/// The suffix makes them delete it when they open the log.
+pub(crate) const SUMMARIES_FILE: &str = ".segment-summaries.tmp";
+
 /// Returns a segment file name: `base_offset` padded to 20 digits, a dot and `suffix`.
 pub(crate) fn file_name(base_offset: i64, suffix: &str) -> String {
     format!("{base_offset:020}.{suffix}")
@@ -22,12 +26,17 @@ pub(crate) enum SegmentFile {
     Garbage,
     /// `.log.swap`: a compacted segment that replaces older segments, which may already be deleted
     Swap(i64),
+    /// [`SUMMARIES_FILE`]
+    Summaries,
     /// Any other file
     Other,
 }
 
 /// Classifies a file by its name.
 pub(crate) fn parse_file_name(name: &str) -> SegmentFile {
+    if name == SUMMARIES_FILE {
+        return SegmentFile::Summaries;
+    }
     // The broker never creates a `.log.tmp` file, so it must be a user's and must not be deleted as garbage.
     let is_user_file = name.ends_with(".log.tmp");
     if [".deleted", ".cleaned", ".tmp"].iter().any(|suffix| name.ends_with(suffix)) && !is_user_file {

@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// The `index.interval.bytes` used when an index is rebuilt without access to the log's config.
-const DEFAULT_INTERVAL: u32 = 4096;
+pub(super) const DEFAULT_INTERVAL: u32 = 4096;
 
 /// Builds index entries from batches in log order.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ impl IndexBuilder {
     }
 
     /// Forces an index entry for the next batch, regardless of the interval.
-    pub(super) fn mark_next(&mut self) {
+    pub(crate) fn mark_next(&mut self) {
         self.index.since_entry = u64::MAX;
     }
 
@@ -83,6 +83,7 @@ pub(super) fn rebuild_index_around_damage(
         }
         if let ScanEnd::Corrupt(reason) = scan.end() {
             let position = scan.position();
+            segment.suspect();
             next = next_valid_position(segment, old, position, next_offset)?;
             tracing::error!(
                 segment = %segment.path().display(), position, reason, next_valid_position = next,
@@ -91,7 +92,11 @@ pub(super) fn rebuild_index_around_damage(
             builder.mark_next();
         }
     }
-    let mut index = builder.into_index();
+    store_index(segment, builder.into_index())
+}
+
+/// Replaces a sealed segment's index files with the entries of a new `index`.
+pub(super) fn store_index(segment: &Segment, mut index: SegmentIndex) -> Result<SegmentIndex, StorageError> {
     clear_index_files(segment)?;
     index.complete(segment.dir(), segment.base_offset)?;
     // Sync the rebuilt index files now, because flushes skip segments below the recovery point.

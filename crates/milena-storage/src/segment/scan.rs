@@ -166,6 +166,12 @@ impl Scan {
         Ok(self.bytes(scanned.position, len).map(|bytes| (scanned, bytes)))
     }
 
+    /// Returns the unchecked leading fields of the next batch, without advancing.
+    pub(super) fn peek_frame(&mut self) -> Result<Option<Frame>, StorageError> {
+        self.fill(HEADER_LEN)?;
+        Ok(Frame::parse(self.buffered()))
+    }
+
     /// Returns an error if the scan stopped at data that a newer release may have written.
     pub(crate) fn check_format(&self) -> Result<(), StorageError> {
         match self.newer_format {

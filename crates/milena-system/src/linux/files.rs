@@ -98,6 +98,12 @@ pub fn read_ahead(file: &File, position: u64, len: usize) {
     let _ = fadvise(file, position, len, Advice::WillNeed);
 }
 
+/// Makes I/O on an open file bypass the page cache, so that it must be aligned to blocks. Returns `false` if the
+/// file system does not support that.
+pub fn bypass_cache(file: &File) -> bool {
+    rustix::fs::fcntl_setfl(file, OFlags::DIRECT).is_ok()
+}
+
 /// Evicts a file from the page cache, so that later reads come from the disk.
 ///
 /// # Errors

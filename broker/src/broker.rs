@@ -23,6 +23,7 @@ use crate::{
     health::HealthMetrics,
     login::Logins,
     schemas::{SchemaMetrics, Schemas},
+    scrub::ScrubMetrics,
 };
 
 /// One Kafka broker, with all the components that serve its requests.
@@ -45,6 +46,7 @@ pub struct Broker {
     pub mirrors: Arc<Mirrors>,
     /// The schema registry.
     pub schemas: Arc<Schemas>,
+    pub(crate) scrub_metrics: Arc<ScrubMetrics>,
     lags: Arc<Lags>,
     health: HealthMetrics,
 }
@@ -64,6 +66,7 @@ impl Broker {
         lags.register(metrics.registry());
         let queue_metrics = QueueMetrics::register(metrics.registry());
         let schema_metrics = SchemaMetrics::register(metrics.registry());
+        let scrub_metrics = Arc::new(ScrubMetrics::register(metrics.registry()));
         let health = HealthMetrics::register(metrics.registry());
         let node = Arc::new(Node::new(id, advertised, config, control, dirs, metrics));
         let config = node.config();
@@ -81,6 +84,7 @@ impl Broker {
             logins: Arc::new(Logins::new(node.clone())),
             moves: Arc::new(Moves::new(node.throttles.directories.clone())),
             fetch_sessions,
+            scrub_metrics,
             lags,
             health,
             peers,
@@ -124,6 +128,7 @@ impl Broker {
         metrics.show_replicas(self.node.id, &view.hosted);
         metrics.show_replication(&view.hosted);
         metrics.update_damage(&view.hosted);
+        self.scrub_metrics.refresh(&view.hosted);
         self.health.refresh(&self.peers);
         milena_archive_io::metrics_text(&self.node) + &metrics.text().unwrap_or_default()
     }

@@ -117,6 +117,7 @@ pub fn conditions(peers: &Peers) -> Vec<BrokerCondition> {
     for state in ClientState::ALL.into_iter().filter(|state| state.is_full()) {
         add("Memory", "MemoryBudgetFull", state.explain_refusal());
     }
+    conditions.extend(crate::scrub::conditions(node));
     conditions
 }
 

@@ -35,6 +35,7 @@ mod reassign;
 mod reports;
 pub mod run;
 mod schemas;
+mod scrub;
 mod temporary;
 #[cfg(test)]
 mod testing;

@@ -111,6 +111,7 @@ pub struct Running {
     server: JoinHandle<()>,
     manager: JoinHandle<()>,
     transport: JoinHandle<()>,
+    scrubber: JoinHandle<()>,
 }
 
 impl Running {
@@ -146,7 +147,12 @@ impl Running {
             join!(clients, OptionFuture::from(members));
         });
         let transport = tokio::spawn(transport::run(broker.peers.clone()));
-        Running { broker, stop, server, manager, transport }
+        let scrubber = tokio::spawn(crate::scrub::run(
+            broker.peers.clone(),
+            broker.scrub_metrics.clone(),
+            stop.subscribe(),
+        ));
+        Running { broker, stop, server, manager, transport, scrubber }
     }
 
     /// Returns the broker.
@@ -198,6 +204,8 @@ impl Running {
             );
             abort.abort();
         }
+        // The scrubber keeps the log directories open.
+        let _ = timeout(DRAIN_TIMEOUT, self.scrubber).await;
         if timeout(DRAIN_TIMEOUT, self.broker.node.transport.drain()).await.is_err() {
             warn!(
                 broker = self.broker.node.id,
@@ -315,6 +323,7 @@ mod tests {
         testing::host(&broker.peers, &partition);
         let task = || tokio::spawn(async {});
         let running = Running {
+            scrubber: tokio::spawn(async {}),
             transport: task(),
             broker: broker.clone(),
             stop: watch::Sender::new(false),

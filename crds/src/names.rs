@@ -149,6 +149,8 @@ pub const BYTES_TO_SEND: &str = "milena.dev/bytes-to-send";
 /// Annotation of a broker's Lease: its object storage status, `Ready` or `Reason: message`. Absent without a
 /// bucket.
 pub const OBJECT_STORAGE: &str = "milena.dev/object-storage";
+/// Annotation of a broker's Lease: `Reason: message` while its logs have damaged records.
+pub const DAMAGE: &str = "milena.dev/damage";
 /// Annotation of a broker's Lease, which the operator sets when it presumes the broker dead. The value is the
 /// broker epoch of the dead process. Leaders remove that broker from their ISRs. Renewing the Lease clears
 /// the annotation.

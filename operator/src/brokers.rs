@@ -575,6 +575,11 @@ impl Brokers {
         self.records.get(&broker).is_some_and(|record| record.is_lease_current && record.parsed.is_some())
     }
 
+    /// Returns the damaged records that each broker reports.
+    pub fn damage(&self) -> BTreeMap<i32, String> {
+        self.parsed_leases().filter_map(|(id, parsed)| Some((id, parsed.published.damage.clone()?))).collect()
+    }
+
     /// Returns the object storage status that each broker reports.
     pub fn object_storage(&self) -> BTreeMap<i32, String> {
         self.parsed_leases()

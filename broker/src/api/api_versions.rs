@@ -10,7 +10,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use milena_control::cluster::{Features, NEARBY_READS};
+use milena_control::cluster::{Features, LOG_REPAIR, NEARBY_READS};
 use milena_mirror_io::coordinators::CoordinatorProxy;
 use milena_protocol::{messages::ApiVersionsRequest, response_frame};
 
@@ -60,8 +60,9 @@ pub async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResp
         return ApiVersionsResponse::default().with_error_code(ResponseError::RebootstrapRequired.code());
     }
     let own = Features::own();
-    let visible =
-        own.iter().filter(|(name, _)| call.head.api_version >= KNOWS_LEVEL_0 && *name != NEARBY_READS);
+    let visible = own.iter().filter(|(name, _)| {
+        call.head.api_version >= KNOWS_LEVEL_0 && ![NEARBY_READS, LOG_REPAIR].contains(name)
+    });
     let supported = visible.map(|(name, level)| {
         SupportedFeatureKey::default().with_name(name_of(name)).with_min_version(0).with_max_version(level)
     });
@@ -74,7 +75,7 @@ pub async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResp
     let levels = || {
         common
             .iter()
-            .filter(|(name, _)| *name != NEARBY_READS)
+            .filter(|(name, _)| ![NEARBY_READS, LOG_REPAIR].contains(name))
             .map(|(name, level)| (name, if name == "transaction.version" { level.min(limit) } else { level }))
     };
     let allowed = levels().map(|(name, level)| (name, level.min(call.node.feature_level(name))));

@@ -3,6 +3,7 @@
 
 mod connections;
 mod deleted_topics;
+mod integrity;
 mod json_list;
 mod mirrors;
 mod offsets_reached;
@@ -191,6 +192,9 @@ fn describe(
                 let message = format!("There is no topic '{name}'.");
                 return Err(Refusal::new(ResponseError::UnknownTopicOrPartition, message));
             };
+            if integrity::is_requested(resource) {
+                return Ok(integrity::describe(call, &view, topic.id));
+            }
             if peer_cluster::is_requested(resource) {
                 return Ok(peer_cluster::describe(call, &view.image, topic));
             }

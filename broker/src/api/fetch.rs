@@ -154,6 +154,7 @@ fn fetch_params(call: &Call, request: &FetchRequest, quota: Option<&FetchQuota<'
         any_replica,
         nearby,
         waits_for_bucket: false,
+        verifies: request.unknown_tagged_fields.contains_key(&milena_admin::VERIFIED_FETCH_TAG),
         permissions,
     }
 }

@@ -1,6 +1,7 @@
 //! IncrementalAlterConfigs (KIP-339): sets or deletes keys, or edits lists. Keys that the request omits are
 //! unchanged.
 
+mod integrity;
 mod serving;
 
 use kafka_protocol::{
@@ -36,8 +37,12 @@ pub async fn handle(
             Err(refusal) => Err(refusal),
             Ok(Some((mirror, value))) => serving::set(call, mirror, value, request.validate_only).await,
             Ok(None) => {
-                let changes = |subject: &CurrentConfig<'_>| changes(subject, &resource.configs);
-                config_changes::apply(call, mirrors, kind, name, request.validate_only, changes).await
+                if let Some(command) = integrity::command(resource) {
+                    integrity::start(call, name, command, request.validate_only).await
+                } else {
+                    let changes = |subject: &CurrentConfig<'_>| changes(subject, &resource.configs);
+                    config_changes::apply(call, mirrors, kind, name, request.validate_only, changes).await
+                }
             }
         };
         let response = AlterConfigsResourceResponse::default()

@@ -7,7 +7,7 @@ use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use milena_archive_io::answer_restore_point;
-use milena_internal::{Member, Request, lag, restore_points, schemas};
+use milena_internal::{Member, Request, lag, repair, restore_points, schemas};
 use milena_net::{Connection, ConnectionLimits, Connections, FairShare, Listener, Slot};
 use milena_node::{
     auth::Requester,
@@ -25,7 +25,7 @@ use tokio::{sync::watch, task::JoinSet, time::sleep};
 use tracing::{Instrument as _, debug, info_span, warn};
 
 use super::{ingress_link, invalid, stopped};
-use crate::{api, broker::Broker, reports};
+use crate::{api, broker::Broker, reports, scrub};
 
 /// Limits on unauthenticated connections, in total and per IP. Connections from other brokers' addresses are
 /// exempt.
@@ -159,6 +159,12 @@ async fn serve_member(
             }
             _ if schemas::is_request(&frame) => {
                 handle_registry_request(&connection, &frame, member, &broker).await?
+            }
+            Member::Broker(_) if repair::is_request(&frame) => {
+                let (request, node) =
+                    (repair::Request::decode(&frame).map_err(invalid)?, broker.node.clone());
+                let response = tokio::task::spawn_blocking(move || scrub::serve(&node, &request)).await?;
+                frame::write(&connection, &response).await?;
             }
             Member::Broker(_) if restore_points::is_request(&frame) => {
                 let question = restore_points::Request::decode(&frame).map_err(invalid)?;

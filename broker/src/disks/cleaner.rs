@@ -43,8 +43,19 @@ struct Pool {
     stop: AtomicBool,
     began: Instant,
     throttle: Mutex<Throttle>,
-    /// Logs that cannot be compacted. Each is skipped until it is reopened.
-    uncleanable: Mutex<HashMap<(Uuid, i32), Weak<Partition>>>,
+    /// Logs that cannot be compacted. Each is skipped until it is reopened or repaired.
+    uncleanable: Mutex<HashMap<(Uuid, i32), Uncleanable>>,
+}
+
+struct Uncleanable {
+    replica: Weak<Partition>,
+    /// The [`repair_state`] at the time of the failure.
+    state: (u64, u64),
+}
+
+/// Returns a value that changes when a segment or an index is repaired.
+fn repair_state(replica: &Partition) -> (u64, u64) {
+    (replica.reader().rewrites(), replica.repair_count())
 }
 
 impl Default for Cleaner {
@@ -130,7 +141,12 @@ impl Cleaner {
 impl Pool {
     /// Queues the logs that are due for compaction.
     fn queue_due(&self, logs: &[Arc<Partition>], metrics: &CleanerMetrics) {
-        self.uncleanable.lock().retain(|_, replica| replica.strong_count() > 0);
+        self.uncleanable.lock().retain(|_, known| {
+            known
+                .replica
+                .upgrade()
+                .is_some_and(|replica| replica.is_damaged() || repair_state(&replica) == known.state)
+        });
         let now_ms = clock::now_ms();
         let (mut due, mut dirtiest) = (Vec::new(), 0);
         for replica in logs.iter().filter(|replica| !self.is_uncleanable(replica)) {
@@ -217,10 +233,13 @@ impl Pool {
                 if matches!(error, StorageError::Records(milena_records::RecordsError::BeyondMemory { .. })) {
                     error!(%partition, %error, "compaction is disabled for this partition until the broker restarts with more memory");
                 } else {
-                    error!(%partition, %error, "DAMAGE: the log is corrupt, so compaction is disabled for this partition until the broker restarts; rebuild this replica from a healthy one, or delete the records up to the corrupt batch");
+                    error!(%partition, %error, "DAMAGE: the log is corrupt, so compaction is disabled for this partition until it is repaired");
                 }
                 let mut uncleanable = self.uncleanable.lock();
-                uncleanable.insert((replica.topic_id, replica.index), Arc::downgrade(replica));
+                uncleanable.insert(
+                    (replica.topic_id, replica.index),
+                    Uncleanable { replica: Arc::downgrade(replica), state: repair_state(replica) },
+                );
                 metrics.uncleanable_partitions.set(i64::try_from(uncleanable.len()).unwrap_or(i64::MAX));
             }
             error => warn!(%partition, %error, "compaction failed; retrying in the next round"),
@@ -230,7 +249,7 @@ impl Pool {
     fn is_uncleanable(&self, replica: &Arc<Partition>) -> bool {
         let uncleanable = self.uncleanable.lock();
         let known = uncleanable.get(&(replica.topic_id, replica.index));
-        known.is_some_and(|known| std::ptr::eq(known.as_ptr(), Arc::as_ptr(replica)))
+        known.is_some_and(|known| std::ptr::eq(known.replica.as_ptr(), Arc::as_ptr(replica)))
     }
 }
 

@@ -64,6 +64,8 @@ pub struct FetchParams {
     /// Whether a fetch that has no records yet keeps waiting for reads from object storage that are in
     /// progress.
     pub waits_for_bucket: bool,
+    /// Whether the client is a mirror, which must not copy damage (safety rule 26).
+    pub verifies: bool,
     /// The client's permissions.
     pub permissions: Permissions,
 }
@@ -202,7 +204,19 @@ impl Entry {
         if self.may_be_ingress {
             replica.check_in_sync()?;
         }
-        let found = convert::fetch(params.version, &replica, from, limits)?;
+        let found = match convert::fetch(params.version, &replica, from, limits) {
+            Err(error) if params.any_replica && !params.verifies => {
+                let other = replica.undamaged_replica(from.offset)?.ok_or(error)?;
+                return Ok(Fetched { nearer: Some(other), ..replica.check_fetch(from)? });
+            }
+            found => found?,
+        };
+        if params.verifies
+            && !found.records.is_empty()
+            && from.offset < replica.reader().active_segment().base_offset
+        {
+            replica.verify_read(from.offset, found.records.len())?;
+        }
         if let Some(nearby) = &params.nearby {
             nearby.count(&replica, found.records.len());
         }

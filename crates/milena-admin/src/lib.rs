@@ -36,6 +36,7 @@ mod dial;
 mod error;
 mod groups;
 mod health;
+mod integrity;
 mod log_dirs;
 mod mirrors;
 mod offsets;
@@ -78,6 +79,7 @@ pub use groups::{
     StreamsTask,
 };
 pub use health::{Condition, Diagnosis, Health, REMOTE_FAILURE_TAG, UnhealthyPartition};
+pub use integrity::{DamagedRange, ReplicaIntegrity, VERIFIED_FETCH_TAG};
 pub use log_dirs::{LogDir, Replica};
 pub use mirrors::{Mirror, MirrorCondition, MirrorSwitch, MirroredTopic, PossiblyMissingRecords};
 pub use offsets::{OffsetSpec, Offsets};

@@ -35,7 +35,7 @@ pub enum Resource {
 }
 
 impl Resource {
-    fn kind(&self) -> i8 {
+    pub(crate) fn kind(&self) -> i8 {
         match self {
             Resource::Topic(_) => 2,
             Resource::Broker(_) | Resource::Brokers => 4,
@@ -44,7 +44,7 @@ impl Resource {
         }
     }
 
-    fn name(&self) -> StrBytes {
+    pub(crate) fn name(&self) -> StrBytes {
         StrBytes::from_string(match self {
             Resource::Topic(name) | Resource::Group(name) => name.clone(),
             Resource::Broker(id) | Resource::LogLevels(id) => id.to_string(),

@@ -274,6 +274,19 @@ impl BrokerConfig {
     }
 }
 
+impl BrokerConfig {
+    /// Returns the interval at which closed segments are verified, or `None` if the scan is disabled.
+    pub fn scrub_interval(&self) -> Option<Duration> {
+        Some(Duration::read(self.values.text("milena.log.scrub.interval.ms")))
+            .filter(|interval| !interval.is_zero())
+    }
+
+    /// Returns the maximum rate at which segments are verified.
+    pub fn scrub_bytes_per_second(&self) -> u64 {
+        i64::read(self.values.text("milena.log.scrub.max.bytes.per.second")).unsigned_abs()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

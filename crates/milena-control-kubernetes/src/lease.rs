@@ -188,6 +188,12 @@ impl Registration {
         self.report.send_if_modified(|report| report.object_storage.replace(state.clone()) != Some(state));
     }
 
+    /// Reports this broker's damaged records in the Lease.
+    pub fn report_damage(&self, damage: Option<String>) {
+        self.report
+            .send_if_modified(|report| std::mem::replace(&mut report.damage, damage.clone()) != damage);
+    }
+
     /// Publishes this broker's ownership tokens in its Lease, where the other brokers read them. The tokens
     /// prove that the cluster owns its prefix in the object storage bucket.
     pub fn share_owner_tokens(&self, tokens: Vec<Uuid>) {

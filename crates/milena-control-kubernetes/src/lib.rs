@@ -495,6 +495,10 @@ impl ControlPlane for Kubernetes {
         self.registration.delete_for_good(topic, uid);
     }
 
+    fn report_damage(&self, damage: Option<String>) {
+        self.registration.report_damage(damage);
+    }
+
     fn report_object_storage(&self, state: String) {
         self.registration.report_object_storage(state);
     }

@@ -178,6 +178,9 @@ pub trait ControlPlane: Send + Sync {
     /// Reports this broker's object storage state: `Ready`, or `Reason: message`.
     fn report_object_storage(&self, _state: String) {}
 
+    /// Reports this broker's damaged records to the operator, as `Reason: message`.
+    fn report_damage(&self, _damage: Option<String>) {}
+
     /// Publishes this broker's tokens that prove the cluster's ownership of its bucket prefix. Other brokers
     /// find them in [`Lineage::owner_tokens`].
     fn share_owner_tokens(&self, _tokens: Vec<Uuid>) {}

@@ -80,7 +80,9 @@ pub async fn write_frame(
                 until_writable(connection, node).await?;
             }
             Err(error) => {
-                if let Some(path) = frame.file().and_then(|range| path_of(range.file())) {
+                if let Some(path) = frame.file().and_then(|range| path_of(range.file()))
+                    && !start_repair(node, &path, &error)
+                {
                     node.dirs.opened().iter().for_each(|dir| dir.read_failed(&path, &error));
                 }
                 return Err(error);
@@ -119,4 +121,15 @@ pub fn idle(limit: Duration) -> io::Error {
         io::ErrorKind::TimedOut,
         format!("connection was idle for {limit:?} (connections.max.idle.ms)"),
     )
+}
+
+/// Reports a failed send to the log that owns the file at `path`. Returns whether a repair can handle the error.
+fn start_repair(node: &Node, path: &std::path::Path, error: &io::Error) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, NotConnected, TimedOut};
+    let replica = || {
+        let (topic, index) = path.parent()?.file_name()?.to_str()?.rsplit_once('-')?;
+        node.partition(topic, index.parse().ok()?)
+    };
+    !matches!(error.kind(), BrokenPipe | ConnectionAborted | ConnectionReset | NotConnected | TimedOut)
+        && replica().is_some_and(|replica| replica.reader().report_read_error(path, error))
 }

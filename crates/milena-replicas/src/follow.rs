@@ -94,6 +94,8 @@ impl Partition {
     /// Records that a follower failed to append the response to `fetch`. Returns false if that was already
     /// known.
     pub fn follower_cannot_append(&self, fetch: &FollowerFetch) -> bool {
+        // The follower may have rejected a batch that is damaged here. If so, this starts its repair.
+        let _ = self.verify_read(fetch.offset, 1);
         let changed = self.replica.lock().leader_mut().is_some_and(|leader| leader.cannot_append(fetch));
         if changed {
             warn!(partition = %self.name(), follower = fetch.replica.broker, "a follower cannot append; check its disk");
@@ -133,6 +135,7 @@ impl Partition {
     ) -> Result<Option<(Records, i64)>, StorageError> {
         let reader = self.reader();
         if at_least == 0
+            && offset >= self.high_watermark()
             && let Some((bytes, next_offset)) = reader.read_tail(offset, max_bytes, up_to)
         {
             return Ok(Some((Records::Memory(bytes), next_offset)));
@@ -140,6 +143,11 @@ impl Partition {
         let located = reader.locate(offset, max_bytes, up_to, true)?;
         let Some(slice) = located.filter(|slice| slice.len >= at_least) else { return Ok(None) };
         let next_offset = slice.next_offset;
+        if offset < self.high_watermark() {
+            // These records may be old. The follower checks their CRCs, but would accept a damaged offset or
+            // leader epoch (safety rule 26).
+            reader.verify(offset..next_offset)?;
+        }
         if slice.len > MAX_FOLLOWER_READ_IN_MEMORY {
             return Ok(Some((file_backed_records(slice), next_offset)));
         }

@@ -19,7 +19,7 @@ impl Partition {
     /// because they only affect reads.
     pub fn is_log_failing(&self) -> bool {
         let age_ms = clock::now_ms().saturating_sub(self.error_logged_at_ms.load(Ordering::Relaxed));
-        let has_failed = (0..2 * ERROR_LOG_INTERVAL_MS).contains(&age_ms) && !self.is_damaged();
+        let has_failed = (0..2 * ERROR_LOG_INTERVAL_MS).contains(&age_ms);
         has_failed || self.reader().check_writable().is_err()
     }
 }

@@ -22,6 +22,7 @@ use uuid::Uuid;
 use super::{
     PartitionError, Traffic, Waiter,
     active::TrackedReplica,
+    damage::Repairs,
     follower_slots::{FollowerSlot, FollowerSlots},
     leadership::LeadershipEpochs,
     log_start,
@@ -74,8 +75,8 @@ pub struct Partition {
     /// Time at which a storage error was last logged. Logging is rate-limited, because clients retry a failed
     /// request many times per second.
     pub(super) error_logged_at_ms: AtomicI64,
-    /// Whether corrupt records were found on disk.
-    damaged: AtomicBool,
+    /// The progress of repairs of the log.
+    pub(super) repairs: Mutex<Repairs>,
     pub(super) waiters: Waiters,
     /// Requests that wait for a flush.
     pub(super) flush_waiters: Waiters,
@@ -138,7 +139,7 @@ impl Partition {
             replica: Mutex::new(TrackedReplica::new(Replica::new(me, remembered, false))),
             leadership: LeadershipEpochs::default(),
             error_logged_at_ms: AtomicI64::new(0),
-            damaged: AtomicBool::new(false),
+            repairs: Mutex::default(),
             waiters: Waiters::default(),
             followers: FollowerSlots::default(),
             isr_queued: AtomicBool::new(false),
@@ -445,12 +446,16 @@ impl Partition {
         PartitionError { leader: self.leader().map(|known| (known.leader, known.epoch)), ..error }
     }
 
-    /// Returns whether corruption was found in the log since the broker started.
-    pub fn is_damaged(&self) -> bool {
-        self.damaged.load(Ordering::Relaxed)
-    }
-
     pub(super) fn storage_error(&self, error: &StorageError) -> PartitionError {
+        if self.is_damaged()
+            && matches!(
+                error,
+                StorageError::Corrupt { .. } | StorageError::Io { action: "open" | "read", .. }
+            )
+        {
+            // The scrubber logs the damage.
+            return self.damage_error(error);
+        }
         let refused = PartitionError::storage(self.index, error);
         if matches!(error, StorageError::Reserved { .. } | StorageError::DirOffline { .. }) {
             // Do not log the error here. It is logged once for the full or offline log directory, not for
@@ -460,13 +465,11 @@ impl Partition {
         let now_ms = clock::now_ms();
         let last = self.error_logged_at_ms.load(Ordering::Relaxed);
         let due = now_ms.saturating_sub(last) > ERROR_LOG_INTERVAL_MS;
-        if let StorageError::Corrupt { .. } = error {
-            self.damaged.store(true, Ordering::Relaxed);
-            if due {
-                self.error_logged_at_ms.store(now_ms, Ordering::Relaxed);
-                error!(partition = %self.name(), %error, "DAMAGE: corrupt records cannot be served; check the disk");
-            }
-        } else if refused.code == ResponseError::KafkaStorageError && due {
+        // A read can find its segment deleted while a repair or compaction replaces it.
+        if refused.code == ResponseError::KafkaStorageError
+            && due
+            && !matches!(error, StorageError::Deleted { .. })
+        {
             self.error_logged_at_ms.store(now_ms, Ordering::Relaxed);
             error!(partition = %self.name(), %error, "failed to read or write the partition's log");
         }

@@ -775,6 +775,19 @@ pub const BROKER_SETTINGS: &[Setting] = &[
     )
     .without_effect("recent records are served from the operating system's page cache"),
     setting(
+        "milena.log.scrub.interval.ms",
+        long(0),
+        "604800000",
+        "Interval at which each closed segment and its indexes are verified. 0 disables the scan, but damage that a \
+         read finds is still repaired.",
+    ),
+    setting(
+        "milena.log.scrub.max.bytes.per.second",
+        long(65536),
+        "16777216",
+        "Maximum rate at which a broker reads segments to verify them, also for `milena topics verify`.",
+    ),
+    setting(
         "milena.log.writeback.inflight.bytes",
         long(0),
         "1048576",

@@ -59,6 +59,8 @@ pub struct PublishedState {
     pub version: Option<String>,
     /// The broker's object storage status, `Ready` or `Reason: message`. `None` without a bucket.
     pub object_storage: Option<String>,
+    /// `Reason: message` while the broker has damaged records.
+    pub damage: Option<String>,
     /// The broker's report about restored resources.
     pub rollback: Option<RollbackReport>,
     /// When the broker process acquired the Lease, by its node's clock.
@@ -116,6 +118,12 @@ pub fn read(cluster: &str, lease: &Lease) -> Option<(i32, ParsedLease)> {
         operator: note(names::OPERATOR_KEY).and_then(|text| read_operator(text, incarnation)),
         version: note(names::BROKER_VERSION).cloned(),
         object_storage: note(names::OBJECT_STORAGE).filter(|_| is_held).cloned(),
+        // After a downgrade, the broker no longer maintains the annotation.
+        damage: note(names::DAMAGE)
+            .filter(|_| {
+                is_held && note(names::FEATURES).is_some_and(|all| all.contains("milena.log.repair.version"))
+            })
+            .cloned(),
         rollback: RollbackReport::read(lease.annotations()),
         acquired: spec.acquire_time.as_ref().map(|time| time.0),
         is_held,

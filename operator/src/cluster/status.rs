@@ -290,6 +290,7 @@ fn status(
     KafkaClusterStatus {
         conditions: iter::once(ready_condition(cluster, verdict))
             .chain(log_directories_condition(cluster, &summary.with_offline_partitions))
+            .chain(damage_condition(cluster, &summary.damage))
             .chain(restored_condition(cluster, &summary))
             .chain(
                 rollback.map(|(type_, reason, message)| condition(cluster, type_, "False", reason, message)),
@@ -434,6 +435,18 @@ fn balanced_condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condi
     }
     let value = status.is_even.map_or("Unknown", |is_even| if is_even { "True" } else { "False" });
     Some(condition(cluster, BALANCED, value, status.reason, status.message.clone()))
+}
+
+/// Builds the `RecordsIntact` condition from the most severe damage. It is present only while there is damage.
+fn damage_condition(cluster: &KafkaCluster, reported: &BTreeMap<i32, String>) -> Option<Condition> {
+    const MAX_MESSAGE_CHARS: usize = 8000;
+    ["NoGoodCopy", "RepairBlocked", "Repairing"].into_iter().find_map(|reason| {
+        let describe =
+            |(id, text): (&i32, &String)| Some(format!("broker {id}{}", text.strip_prefix(reason)?));
+        let parts: Vec<String> = reported.iter().filter_map(describe).collect();
+        let message = parts.join("; ").chars().take(MAX_MESSAGE_CHARS).collect();
+        (!parts.is_empty()).then(|| condition(cluster, "RecordsIntact", "False", reason, message))
+    })
 }
 
 #[cfg(test)]

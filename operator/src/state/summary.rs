@@ -67,6 +67,8 @@ pub struct Summary {
     pub has_all_members: bool,
     /// The object storage status that each broker reports.
     pub object_storage: BTreeMap<i32, String>,
+    /// `Reason: message` of each broker that has damaged records.
+    pub damage: BTreeMap<i32, String>,
 }
 
 /// Computes the summary from the cached state.
@@ -109,5 +111,6 @@ pub fn summarize(state: &State) -> Summary {
         version: state.brokers.version(&brokers),
         has_all_members: state.brokers.has_all_members(),
         object_storage: state.brokers.object_storage(),
+        damage: state.brokers.damage(),
     }
 }

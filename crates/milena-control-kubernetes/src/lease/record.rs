@@ -68,6 +68,8 @@ pub struct LeaseReport {
     /// Whether this broker can access the object storage bucket: `Ready`, or `Reason: message`. `None` if no
     /// bucket is configured.
     pub object_storage: Option<String>,
+    /// `Reason: message` while logs have damaged records.
+    pub damage: Option<String>,
     /// The random tokens with which this broker proves that its cluster owns the bucket prefix (safety rule
     /// 22). An empty list leaves the tokens in the Lease unchanged, because the Lease has the only copy if
     /// the broker has lost its volume.
@@ -127,8 +129,8 @@ impl Incarnation {
         lease.labels_mut().extend(self.place.labels());
         lease.labels_mut().remove(names::RENEWAL);
         let annotations = lease.metadata.annotations.get_or_insert_default();
-        let rollback = (rollback::REPORT, report.rollback.clone());
-        for (name, value) in self.place.annotations(self.generation, report).into_iter().chain([rollback]) {
+        let reports = [(rollback::REPORT, report.rollback.clone()), (names::DAMAGE, report.damage.clone())];
+        for (name, value) in self.place.annotations(self.generation, report).into_iter().chain(reports) {
             match value {
                 Some(value) => annotations.insert(name.to_owned(), value),
                 None => annotations.remove(name),

@@ -12,6 +12,7 @@ const OWN: &[(&str, i16)] = &[
     (STREAMS_VERSION, 1),
     ("transaction.version", 2),
     (NEARBY_READS, 1),
+    (LOG_REPAIR, 1),
 ];
 
 /// Enables share groups at level 1, and their dead-letter topics at level 2.
@@ -23,6 +24,10 @@ pub const STREAMS_VERSION: &str = "streams.version";
 /// automatically, even if those consumers have not opted in to follower fetching (KIP-392). It is not listed
 /// in ApiVersions responses.
 pub const NEARBY_READS: &str = "milena.nearby.reads.version";
+
+/// The feature that a broker declares if it provides copies of records for repairs (safety rule 26). It is not
+/// listed in ApiVersions responses.
+pub const LOG_REPAIR: &str = "milena.log.repair.version";
 
 /// The feature that a broker declares if it can read from its cluster's object storage bucket.
 ///

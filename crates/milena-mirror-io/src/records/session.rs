@@ -118,7 +118,8 @@ impl Session {
     pub fn request(&mut self, version: i16, partition_max_bytes: i32) -> FetchRequest {
         self.requests += 1;
         let (moved, forgotten) = (std::mem::take(&mut self.moved), std::mem::take(&mut self.forgotten));
-        let mut request = FetchRequest::default();
+        let mut request = FetchRequest::default()
+            .with_unknown_tagged_field(milena_admin::VERIFIED_FETCH_TAG, bytes::Bytes::new());
         let mut named: Vec<(&Key, &Entry)> = if self.epoch == 0 {
             self.entries.iter().collect()
         } else {

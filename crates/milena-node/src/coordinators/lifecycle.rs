@@ -164,7 +164,15 @@ async fn serve<M: HostedMachine>(coordinators: Arc<Coordinators>, shard: Arc<Sha
                 );
                 M::all(&coordinators).mark_unreadable(&shard);
                 M::all(&coordinators).changed();
-                sleep(UNREADABLE_LOG_RETRY_DELAY).await;
+                let delay = if shard.partition.is_damaged() {
+                    MIN_RELOAD_INTERVAL
+                } else {
+                    UNREADABLE_LOG_RETRY_DELAY
+                };
+                sleep(delay).await;
+                while shard.partition.is_damaged() && shard.is_current() && !shard.is_closed() {
+                    sleep(MIN_RELOAD_INTERVAL).await;
+                }
             }
         }
     }

@@ -27,6 +27,7 @@ fn fetch(session: &mut Session, view: &Arc<View>, reach: Reach, partitions: &[i3
         memory_bytes: 1000,
         any_replica: true,
         nearby: None,
+        verifies: false,
         waits_for_bucket: false,
         permissions: Permissions::default(),
     };

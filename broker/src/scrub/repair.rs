@@ -1,0 +1,75 @@
+//! Repairs the damaged replicas of this broker.
+
+use std::time::{Duration, Instant};
+
+use milena_node::retention::remove_later;
+use milena_replicas::{Damage, Partition, RepairState, clock};
+use milena_storage::StorageError;
+use tracing::{error, info, warn};
+
+use super::{MAX_DELAY, Scrubber, copies::Copies, report};
+
+/// Ratio of the pause after an unsuccessful attempt to the attempt's duration. It bounds the I/O of a repair
+/// that keeps failing.
+const RETRY_PAUSE_FACTOR: u32 = 4;
+/// Longest pause after an unsuccessful attempt.
+const MAX_RETRY_PAUSE: Duration = Duration::from_secs(30);
+
+/// Tries to repair each damaged replica. Returns the time until the next attempt.
+pub(super) fn run(scrubber: &Scrubber) -> Duration {
+    let (node, began) = (&scrubber.peers.node, Instant::now());
+    let damaged: Vec<_> =
+        node.view().hosted.replicas().filter(|replica| replica.is_damaged()).cloned().collect();
+    for replica in damaged.iter().take_while(|_| !scrubber.is_stopping()) {
+        let before = replica.damage();
+        let result = repair(scrubber, replica);
+        let mut after = replica.damage();
+        for damage in &mut after {
+            if let Err(error) = &result
+                && (damage.state != RepairState::Lost || damage.is_skipped)
+            {
+                damage.state = RepairState::Blocked(error.to_string());
+            }
+            if damage.state != RepairState::Repairing && !before.contains(damage) {
+                error!("DAMAGE: {}", report::describe(replica, damage));
+            }
+        }
+        replica.set_damage(after);
+        // Followers whose reads have failed wait for this.
+        replica.announce_change();
+    }
+    let worst = report::conditions(node).into_iter().next();
+    node.control.report_damage(worst.map(|condition| format!("{}: {}", condition.reason, condition.message)));
+    match damaged.is_empty() {
+        true => MAX_DELAY,
+        false => began.elapsed().saturating_mul(RETRY_PAUSE_FACTOR).min(MAX_RETRY_PAUSE),
+    }
+}
+
+fn repair(scrubber: &Scrubber, replica: &Partition) -> Result<(), StorageError> {
+    let reader = replica.reader();
+    for segment in reader.segment_statuses().iter().filter(|segment| segment.is_suspect) {
+        scrubber.verify(replica, segment.base_offset, scrubber)?;
+    }
+    // Each round repairs one segment.
+    for _ in reader.damaged_offsets() {
+        let (mut copies, mut damage) = (Copies::new(scrubber, replica), replica.damage());
+        damage.iter_mut().try_for_each(|damage| copies.assess(damage))?;
+        replica.set_damage(damage.clone());
+        if !damage.iter().any(|damage: &Damage| damage.state == RepairState::Repairing || damage.is_skipped) {
+            break;
+        }
+        let Some(repair) = reader.prepare_repair(&replica.config().log, &mut copies)? else { break };
+        let installed = replica.with_log(|log| log.install_repair(repair, clock::now_ms()));
+        let Some(garbage) = installed.transpose()?.flatten() else { break };
+        remove_later(garbage);
+        if copies.has_skipped {
+            warn!(partition = %replica.name(), "DATA LOSS: skipped damaged records as requested");
+        } else {
+            info!(partition = %replica.name(), "repaired a damaged segment");
+            scrubber.metrics.repaired.inc();
+            replica.count_repair();
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,69 @@
+//! Describes damage for conditions, `milena health` and `milena topics verify`.
+
+use milena_admin::{BrokerCondition, DamagedRange, ReplicaIntegrity};
+use milena_node::node::Node;
+use milena_replicas::{Damage, Partition, RepairState};
+
+/// Maximum number of damaged ranges that one condition names.
+const MAX_LISTED: usize = 5;
+
+fn reason(damage: &Damage) -> &'static str {
+    match damage.state {
+        RepairState::Lost => DamagedRange::NO_GOOD_COPY,
+        RepairState::Blocked(_) => DamagedRange::BLOCKED,
+        _ => DamagedRange::REPAIRING,
+    }
+}
+
+/// Names the damaged offsets and the remedy.
+pub(super) fn describe(replica: &Partition, damage: &Damage) -> String {
+    let (name, offsets) = (replica.name(), format!("{}-{}", damage.offsets.start, damage.offsets.end - 1));
+    match &damage.state {
+        RepairState::Lost => format!(
+            "offsets {offsets} of {name} are damaged and have no good copy. To give them up, run `milena topics \
+             skip-damaged {} --partition {} --offsets {offsets}`",
+            replica.topic, replica.index
+        ),
+        RepairState::Blocked(cause) => {
+            format!("offsets {offsets} of {name} are damaged and cannot be repaired yet: {cause}")
+        }
+        _ => format!("offsets {offsets} of {name} are damaged and are being repaired"),
+    }
+}
+
+/// Returns one condition for each state of the damage on this broker, most severe first.
+pub fn conditions(node: &Node) -> Vec<BrokerCondition> {
+    let mut all = Vec::new();
+    for replica in node.view().hosted.replicas() {
+        all.extend(replica.damage().iter().map(|damage| (reason(damage), describe(replica, damage))));
+    }
+    all.sort();
+    let condition = |same: &[(&str, String)]| {
+        let mut parts: Vec<String> = same.iter().take(MAX_LISTED).map(|(_, text)| text.clone()).collect();
+        parts.extend(
+            (same.len() > MAX_LISTED).then(|| format!("and {} more ranges", same.len() - MAX_LISTED)),
+        );
+        let (kind, reason) = ("RecordsIntact".to_owned(), same.first()?.0.to_owned());
+        Some(BrokerCondition { broker: node.id, kind, reason, message: parts.join("; ") })
+    };
+    // The reasons sort by severity.
+    all.chunk_by(|one, other| one.0 == other.0).filter_map(condition).collect()
+}
+
+/// Returns a replica's verification progress and damage.
+pub fn replica_status(replica: &Partition) -> ReplicaIntegrity {
+    let mut status = ReplicaIntegrity::default();
+    (status.broker, status.partition) = (replica.member().broker, replica.index);
+    for segment in replica.reader().segment_statuses() {
+        status.bytes += segment.bytes;
+        if segment.is_requested || segment.is_suspect {
+            status.pending_segments += 1;
+            status.pending_bytes += segment.bytes;
+        }
+    }
+    let range =
+        |damage: &Damage| DamagedRange::new(&damage.offsets, reason(damage), describe(replica, damage));
+    status.damage = replica.damage().iter().map(range).collect();
+    status.repairs = replica.repair_count();
+    status
+}

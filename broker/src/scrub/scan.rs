@@ -1,0 +1,75 @@
+//! Verifies each sealed segment once per `milena.log.scrub.interval.ms`, and on request.
+
+use std::{
+    cell::{Cell, RefCell},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use milena_replicas::clock;
+use milena_storage::{Pace, Throttle, verification_requests};
+use tracing::debug;
+
+use super::{MAX_DELAY, Scrubber};
+
+/// Bytes read between two pauses.
+const STEP_BYTES: u64 = 256 << 10;
+/// Interval at which a paused scan checks for shutdown.
+const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Verifies the requested segments, and then those that are due, oldest first. Returns the time until the next
+/// one is due.
+pub(super) fn run(scrubber: &Scrubber) -> Duration {
+    let (node, now_ms, requests) = (&scrubber.peers.node, clock::now_ms(), verification_requests());
+    let interval = node.config().scrub_interval();
+    let (mut due, mut delay) = (Vec::new(), interval.unwrap_or(MAX_DELAY));
+    for replica in node.view().hosted.replicas() {
+        for segment in replica.reader().segment_statuses() {
+            // A time in the future comes from a wrong clock, and must not postpone the scan indefinitely.
+            let age = segment.verified_ms.map(|time| Duration::from_millis(time.abs_diff(now_ms)));
+            let wait = interval.zip(age).map_or(MAX_DELAY, |(interval, age)| interval.saturating_sub(age));
+            if segment.is_requested || wait.is_zero() {
+                due.push((segment, Arc::downgrade(replica)));
+            }
+            delay = delay.min(if segment.is_requested { Duration::ZERO } else { wait });
+        }
+    }
+    due.sort_by_key(|(segment, _)| (!segment.is_requested, segment.verified_ms));
+    let throttle = RefCell::new(Throttle::new(None));
+    let pace = RateLimit { scrubber, throttle, began: Instant::now(), uncharged: Cell::new(0) };
+    for (segment, replica) in due {
+        let Some(replica) = replica.upgrade() else { continue };
+        if let Err(error) = scrubber.verify(&replica, segment.base_offset, &pace) {
+            debug!(partition = %replica.name(), %error, "cannot verify a segment; will retry");
+        }
+        let is_outdated = verification_requests() != requests || node.config().scrub_interval() != interval;
+        if scrubber.is_stopping() || is_outdated && !segment.is_requested {
+            break;
+        }
+    }
+    delay
+}
+
+/// Applies `milena.log.scrub.max.bytes.per.second`.
+struct RateLimit<'a> {
+    scrubber: &'a Scrubber,
+    throttle: RefCell<Throttle>,
+    began: Instant,
+    uncharged: Cell<u64>,
+}
+
+impl Pace for RateLimit<'_> {
+    fn charge(&self, bytes: u64) -> bool {
+        self.uncharged.set(self.uncharged.get().saturating_add(bytes));
+        if self.uncharged.get() >= STEP_BYTES {
+            let mut throttle = self.throttle.borrow_mut();
+            throttle.set_rate(Some(self.scrubber.peers.node.config().scrub_bytes_per_second()));
+            let mut pause = throttle.charge(self.began.elapsed(), self.uncharged.take());
+            while !pause.is_zero() && !self.scrubber.is_stopping() {
+                std::thread::sleep(pause.min(STOP_CHECK_INTERVAL));
+                pause = pause.saturating_sub(STOP_CHECK_INTERVAL);
+            }
+        }
+        self.scrubber.charge(bytes)
+    }
+}

@@ -2,6 +2,7 @@
 
 mod deleted;
 mod describe;
+mod integrity;
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -92,6 +93,24 @@ enum Action {
         #[command(flatten)]
         confirmation: ConfirmArgs,
     },
+    /// Verify all replicas of a topic now, and repair any damage
+    Verify {
+        /// Topic to verify
+        topic: String,
+    },
+    /// Give up damaged records that have no good copy, so that consumers can continue
+    SkipDamaged {
+        /// Topic with the damaged records
+        topic: String,
+        /// Partition with the damaged records
+        #[arg(short, long, value_name = "N")]
+        partition: i32,
+        /// Offsets to give up, exactly as `milena health` reports them
+        #[arg(long, value_name = "FIRST-LAST", value_parser = integrity::offset_range)]
+        offsets: (i64, i64),
+        #[command(flatten)]
+        confirmation: ConfirmArgs,
+    },
     /// List soft-deleted topics, which were deleted through Kubernetes or by a mirror and can be restored
     Deleted,
     /// Restore a soft-deleted or missing topic with its records, offsets, configs and id
@@ -143,6 +162,10 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult 
             alter(&topic, partitions, set, unset, confirmation, cluster, out).await
         }
         Some(Action::Delete { topics, confirmation }) => delete(&topics, confirmation, cluster, out).await,
+        Some(Action::Verify { topic }) => integrity::verify(&topic, cluster, out).await,
+        Some(Action::SkipDamaged { topic, partition, offsets, confirmation }) => {
+            integrity::skip(&topic, partition, offsets, confirmation, cluster, out).await
+        }
         Some(Action::Deleted) => deleted::list(cluster, out).await,
         Some(Action::Restore { topic: None, .. } | Action::Restore { missing: true, .. }) => {
             deleted::restore_missing(cluster, out).await

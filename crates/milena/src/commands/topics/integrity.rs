@@ -1,0 +1,175 @@
+//! `milena topics verify` and `milena topics skip-damaged`
+
+use std::{
+    collections::BTreeSet,
+    io::{IsTerminal as _, stderr},
+    time::Duration,
+};
+
+use milena_admin::{Cluster, DamagedRange, ReplicaIntegrity};
+use tokio::time::sleep;
+
+use crate::{
+    CommandError, CommandResult,
+    args::ConfirmArgs,
+    input::confirm,
+    output::{Cell, Out, Progress, Style, Table, bytes, escape},
+};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Number of polls for which `verify` waits for a blocked repair. Its source may be busy with its own repair.
+const MAX_BLOCKED_POLLS: usize = 20;
+/// Number of polls for which `skip-damaged` waits.
+const MAX_SKIP_POLLS: usize = 600;
+
+/// Parses `FIRST-LAST`.
+pub fn offset_range(text: &str) -> Result<(i64, i64), String> {
+    let range =
+        text.split_once('-').and_then(|(first, last)| Some((first.parse().ok()?, last.parse().ok()?)));
+    range.ok_or_else(|| "expected FIRST-LAST, such as 1200-1219".to_owned())
+}
+
+/// Verifies all replicas of a topic, and waits for their repairs. Fails if one stays damaged or unverified.
+pub async fn verify(topic: &str, cluster: &Cluster, out: &mut Out) -> CommandResult {
+    let partitions = cluster.topic(topic).await?.partitions;
+    let all = || partitions.iter().flat_map(|partition| partition.replicas.iter().copied());
+    let (mut brokers, mut before) = (Vec::new(), Vec::new());
+    for broker in all().collect::<BTreeSet<i32>>() {
+        match cluster.integrity(broker, topic).await {
+            Ok(replicas) => {
+                cluster.start_verification(broker, topic).await?;
+                before.extend(replicas);
+                brokers.push(broker);
+            }
+            Err(error) if error.kafka().is_some_and(|error| !error.is_retriable()) => {
+                return Err(error.into());
+            }
+            Err(error) => {
+                eprintln!("warning: skipping broker {broker}: {}", escape::line(&error.to_string()))
+            }
+        }
+    }
+    let mut replicas = wait_for_verification(topic, &brokers, cluster).await?;
+    let key = |replica: &ReplicaIntegrity| (replica.partition, replica.broker);
+    replicas.sort_by_key(key);
+    for old in before.iter().filter(|old| old.repairs > 0) {
+        if let Some(new) = replicas.iter_mut().find(|new| key(new) == key(old)) {
+            new.repairs = new.repairs.saturating_sub(old.repairs);
+        }
+    }
+    out.show(&replicas, |replica| format!("{topic}-{}", replica.partition), |replicas, _| table(replicas))?;
+    out.flush()?;
+    let damage: BTreeSet<_> =
+        replicas.iter().flat_map(|replica| &replica.damage).map(|range| &range.message).collect();
+    damage.iter().for_each(|message| eprintln!("{}", escape::line(message)));
+    match all().count() {
+        total if replicas.len() < total => {
+            Err(CommandError::new(format!("only {} of {total} replicas were verified", replicas.len())))
+        }
+        _ if damage.is_empty() => Ok(()),
+        _ => Err(CommandError::CheckFailed),
+    }
+}
+
+async fn poll(
+    topic: &str,
+    brokers: &[i32],
+    cluster: &Cluster,
+) -> Result<Vec<ReplicaIntegrity>, CommandError> {
+    let mut replicas = Vec::new();
+    for broker in brokers {
+        replicas.extend(cluster.integrity(*broker, topic).await?);
+    }
+    Ok(replicas)
+}
+
+async fn wait_for_verification(
+    topic: &str,
+    brokers: &[i32],
+    cluster: &Cluster,
+) -> Result<Vec<ReplicaIntegrity>, CommandError> {
+    let mut blocked_polls = 0;
+    let (mut progress, mut printed) = (Progress::new(true), None);
+    loop {
+        let replicas = poll(topic, brokers, cluster).await?;
+        let total: u64 = replicas.iter().map(|replica| replica.bytes).sum();
+        let done = total.saturating_sub(replicas.iter().map(|replica| replica.pending_bytes).sum());
+        let percent = done.saturating_mul(100).checked_div(total).unwrap_or(100);
+        let line = || format!("{} of {} verified ({percent}%)", size(done), size(total));
+        progress.update(line);
+        if !stderr().is_terminal() && printed.replace(percent / 10) != Some(percent / 10) {
+            eprintln!("{}", line());
+        }
+        let has = |reason: &str| {
+            replicas.iter().flat_map(|replica| &replica.damage).any(|range| range.reason == reason)
+        };
+        let is_busy =
+            has(DamagedRange::REPAIRING) || replicas.iter().any(|replica| replica.pending_segments > 0);
+        blocked_polls = if is_busy { 0 } else { blocked_polls + 1 };
+        if !is_busy && (!has(DamagedRange::BLOCKED) || blocked_polls > MAX_BLOCKED_POLLS) {
+            return Ok(replicas);
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn size(count: u64) -> String {
+    bytes(i64::try_from(count).unwrap_or(i64::MAX))
+}
+
+fn table(replicas: &[ReplicaIntegrity]) -> Table {
+    let mut table = Table::new(&[">PARTITION", ">BROKER", ">SIZE", "STATE"]);
+    for replica in replicas {
+        let ranges: Vec<_> =
+            replica.damage.iter().map(|range| format!("{}-{}", range.first, range.last)).collect();
+        let state = match replica.repairs {
+            _ if !ranges.is_empty() => Cell::styled(format!("damaged at {}", ranges.join(", ")), Style::Bad),
+            0 => Cell::styled("ok", Style::Good),
+            _ => Cell::styled("repaired", Style::Warn),
+        };
+        table.row([replica.partition.into(), replica.broker.into(), size(replica.bytes).into(), state]);
+    }
+    table
+}
+
+/// Gives up a range of records that has no good copy, and waits until all replicas have skipped it.
+pub async fn skip(
+    topic: &str,
+    partition: i32,
+    (first, last): (i64, i64),
+    confirmation: ConfirmArgs,
+    cluster: &Cluster,
+    out: &mut Out,
+) -> CommandResult {
+    let subject = format!("offsets {first}-{last} of {topic}-{partition}");
+    let found = cluster.topic(topic).await?.partitions.into_iter().find(|it| it.partition == partition);
+    let brokers =
+        found.ok_or_else(|| milena_admin::Error::Missing(format!("partition {topic}-{partition}")))?.replicas;
+    let range_of = |replica: &ReplicaIntegrity| {
+        replica
+            .damage
+            .iter()
+            .find(|range| (replica.partition, range.first, range.last) == (partition, first, last))
+            .cloned()
+    };
+    let replicas = poll(topic, &brokers, cluster).await?;
+    let mut damaged = replicas.iter().filter_map(|replica| Some((replica, range_of(replica)?)));
+    let Some((replica, range)) = damaged.find(|(_, range)| range.reason == DamagedRange::NO_GOOD_COPY) else {
+        return Err(CommandError::new_with_advice(
+            format!("{subject} are not reported as having no good copy"),
+            "Run `milena health` to see the exact offsets.",
+        ));
+    };
+    confirm(confirmation.yes, &format!("Permanently give up the records at {subject}?"))?;
+    cluster.skip_damaged(topic, replica, &range).await?;
+    for _ in 0..MAX_SKIP_POLLS {
+        sleep(POLL_INTERVAL).await;
+        if poll(topic, &brokers, cluster).await?.iter().all(|replica| range_of(replica).is_none()) {
+            return Ok(out.message(&format!("{subject} skipped"))?);
+        }
+    }
+    Err(CommandError::new_with_advice(
+        format!("{subject} are not skipped yet"),
+        "Run `milena health` to see the cause.",
+    ))
+}

@@ -84,7 +84,7 @@ def normalize(step, name, value):
         if name in ORDERED:
             return elements
         # Clients look results up by key, so an exact copy of a result tells them nothing.
-        if step.boundary.endswith("=repeated") and all(map(identity, elements)):
+        if step.boundary.endswith("=repeated") and step.api != "CreateAcls":
             elements = {str(element): element for element in elements}.values()
         return sorted(elements, key=sort_key)
     return value > 0 if name == "ThrottleTimeMs" and not step.client_id else value

@@ -214,7 +214,11 @@ TABLE = {
     "InitializeShareGroupState.StartOffset WriteShareGroupState.StartOffset": [-1, 0, 3, 5],
     "ReadShareGroupState.LeaderEpoch WriteShareGroupState.LeaderEpoch": [0, 1, 1, 2],
     "StateBatches": state_batches,
-    "NodeType": [1, 2, 3],
+    "Nodes": [
+        [{"Name": "in", "NodeType": 1, "SourceTopics": ["$t0"], "Successors": ["out"]}],
+        [{"Name": "count", "NodeType": 2, "Stores": ["counts"]}, {"Name": "out", "NodeType": 3, "SinkTopic": "$t1"}],
+        [{"Name": "unknown", "NodeType": 4}],
+    ],
     "GlobalStores": [[], [{"Source": {"NodeType": 1}, "Processor": {"NodeType": 2}}], [{}]],
     # The controller
     "DescribeQuorum.TopicName": ["__cluster_metadata", "__cluster_metadata", "$t0"],

@@ -196,7 +196,8 @@ class Session:
 
     def _from_symbols(self, name, value):
         if isinstance(value, list):
-            return [self._from_symbols(name, element) for element in value]
+            elements = [self._from_symbols(name, element) for element in value]
+            return [task for tasks in elements for task in tasks] if name == "ActiveTasks" else elements
         if isinstance(value, dict):
             fields = {key: self._from_symbols(key, inner) for key, inner in value.items()}
             return batches.encode(fields) if name == "Records" else fields

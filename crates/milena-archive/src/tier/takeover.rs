@@ -40,7 +40,7 @@ impl Keeper {
             return match by_epochs {
                 Lineage::Same | Lineage::Shorter if !may_drop_log => Err(self.irreconcilable_error(
                     "the bucket's records start after the end of the local log",
-                    "move the manifest's folder out of the prefix and give up the tiered records",
+                    "move the manifest's folder out of the prefix",
                 )),
                 _ => Ok(by_epochs),
             };
@@ -86,8 +86,8 @@ impl Keeper {
     fn irreconcilable_error(&self, cause: &str, remedy: &str) -> TierError {
         TierError::Local(format!(
             "after this cluster took over the bucket prefix, the local log cannot be reconciled with {}, because {cause}. \
-             The log and the bucket stay unchanged. To use the bucket's records, restore a new cluster from this prefix. To use the \
-             log's records instead, {remedy}",
+             The log and the bucket stay unchanged. To use the bucket's records, restore a new cluster from a restore point \
+             before the takeover. To use the log's records instead, {remedy}",
             self.log.folder.manifest()
         ))
     }

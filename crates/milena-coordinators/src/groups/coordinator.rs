@@ -48,6 +48,9 @@ struct Slot<R> {
     last_write: Option<WriteId>,
     /// Set while this group is only a local copy of a group that a mirror's source cluster coordinates.
     copied: Option<Box<Copied>>,
+    /// Whether clients have changed offsets since the last cleanup. As in Kafka, the group then exists until
+    /// the next cleanup, even without members and offsets.
+    has_recent_offsets: bool,
     /// The group's estimated memory in bytes, as counted in [`Coordinator::memory_bytes`].
     bytes: usize,
 }
@@ -63,6 +66,7 @@ impl<R> Slot<R> {
             writes: 0,
             last_write: None,
             copied: None,
+            has_recent_offsets: false,
             bytes: 0,
         })
     }
@@ -428,7 +432,8 @@ impl<R> Coordinator<R> {
     fn reschedule(&mut self, group_id: &str) {
         let Some((group_id, slot)) = self.groups.get_key_value(group_id) else { return };
         let group_id = group_id.clone();
-        let unused = slot.group.is_unused() && slot.offsets.is_empty() && slot.writes == 0;
+        let unused =
+            slot.group.is_unused() && slot.offsets.is_empty() && slot.writes == 0 && !slot.has_recent_offsets;
         let wake_at_ms = slot.wake_at_ms();
         let wanted_ms = (!unused && wake_at_ms < i64::MAX).then_some(wake_at_ms);
         if wanted_ms != slot.scheduled_ms {

@@ -33,6 +33,7 @@ impl<R> Coordinator<R> {
 
 impl<R> Slot<R> {
     fn clean_up(&mut self, doubted_ms: i64, cx: &mut Context<'_, R>) {
+        self.has_recent_offsets = false;
         let Some(base) = self.group.expiry_base().filter(|_| self.copied.is_none()) else { return };
         let retention_ms = cx.config.offsets_retention_ms;
         let trusted_ms = cx.wall_clock_ms().saturating_sub(doubted_ms);

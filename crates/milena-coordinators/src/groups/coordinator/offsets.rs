@@ -164,6 +164,7 @@ impl<R> Coordinator<R> {
 
 impl<R> Slot<R> {
     pub(super) fn commit(&mut self, request: CommitRequest, token: R, cx: &mut Context<'_, R>) {
+        self.has_recent_offsets = true;
         if let Group::Classic(group) = &mut self.group {
             group.committed(&request.member_id, cx.now_ms);
         }
@@ -199,6 +200,7 @@ impl<R> Slot<R> {
 
     fn delete_offsets(&mut self, topics: &[(String, Vec<i32>)], token: R, cx: &mut Context<'_, R>) {
         let group_id = self.group.group_id().clone();
+        self.has_recent_offsets = true;
         let mut deleted = Vec::new();
         let mut outcome = Vec::new();
         for (topic, partitions) in topics {

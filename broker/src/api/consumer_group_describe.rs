@@ -129,12 +129,16 @@ fn member(image: &ClusterImage, described: DescribedMember) -> Member {
         .with_client_host(text(metadata.client_host))
         .with_subscribed_topic_names(topics.collect())
         .with_subscribed_topic_regex(nullable(metadata.subscription.regex.clone()))
-        .with_assignment(assignment(image, indexes(current.assigned)))
+        .with_assignment(assignment(image, owned(current.assigned, current.revoking)))
         .with_target_assignment(assignment(image, target.into_iter()))
         .with_member_type(kind)
 }
 
-fn indexes(held: HeldPartitions) -> impl Iterator<Item = (Uuid, BTreeSet<i32>)> {
+/// Returns the partitions that a member still consumes, including those that it has yet to revoke.
+fn owned(mut held: HeldPartitions, revoking: HeldPartitions) -> impl Iterator<Item = (Uuid, BTreeSet<i32>)> {
+    for (topic_id, partitions) in revoking {
+        held.entry(topic_id).or_default().extend(partitions);
+    }
     held.into_iter().map(|(topic_id, partitions)| (topic_id, partitions.into_keys().collect()))
 }
 

@@ -51,8 +51,13 @@ async fn write(
     // Only brokers may write commit markers, because only the transaction coordinator knows whether a
     // transaction committed. An admin client may only write abort markers.
     let may = may && (!marker.is_commit || call.peer().is_broker());
-    let other = if may { 0 } else { ResponseError::ClusterAuthorizationFailed.code() };
-    let codes = if may { write_markers(coordinators, marker, &partitions).await } else { Codes::default() };
+    let (codes, other) = if !may {
+        (Codes::default(), ResponseError::ClusterAuthorizationFailed.code())
+    } else if marker.producer.id < 0 || marker.producer.epoch < 0 {
+        (Codes::default(), ResponseError::InvalidRequest.code())
+    } else {
+        (write_markers(coordinators, marker, &partitions).await, 0)
+    };
     let mut topics: Vec<WritableTxnMarkerTopicResult> = Vec::with_capacity(partitions.len());
     for topic in requested.topics {
         let response = |index: i32| {

@@ -125,15 +125,21 @@ pub fn prepare(call: &Call, request: &ProduceRequest, outcomes: &mut Outcomes) -
     }
     let mut verification = VerificationBuilder::default();
     for (_, batch, destination) in outcomes.routed() {
-        if let Ok(header) = BatchHeader::parse(&batch.records) {
+        if let Some(header) = single_batch(&batch.records) {
             *destination = Destination::Log(verification.note(call, request, &batch.replica, &header));
         }
     }
     verification.membership(call, request)
 }
 
+/// Returns the header if `records` is exactly one batch. The append rejects anything else, so the partition must
+/// not join the transaction.
+fn single_batch(records: &[u8]) -> Option<BatchHeader> {
+    BatchHeader::parse(records).ok().filter(|header| header.size_in_bytes() == records.len())
+}
+
 fn has_several_writers(outcomes: &mut Outcomes) -> bool {
-    let headers = outcomes.routed().filter_map(|(_, batch, _)| BatchHeader::parse(&batch.records).ok());
+    let headers = outcomes.routed().filter_map(|(_, batch, _)| single_batch(&batch.records));
     let mut writers = headers.filter(BatchHeader::is_transactional).map(|header| writer(&header));
     writers.next().is_some_and(|first| writers.any(|other| other != first))
 }

@@ -113,7 +113,9 @@ def acknowledgments(request):
     acquired = request.pick(*request.member.acquired)
     first = request.pick(*[acquired["FirstOffset"]] * 3, acquired["LastOffset"], offset(request))
     last = request.pick(first, first + 1, *[acquired["LastOffset"]] * 3)
-    types = [request.pick(0, 1, 2, 2, 3, *[4] * 5 * request.renews) for _ in range(request.pick(1, last - first + 1))]
+    # In Kafka, a release races with the fetch in the same request.
+    kinds = [0, 1, 3] + [2] * 4 * (request.api == "ShareAcknowledge") + [4] * 5 * request.renews
+    types = [request.pick(*kinds) for _ in range(request.pick(1, last - first + 1))]
     return [{"FirstOffset": first, "LastOffset": last, "AcknowledgeTypes": types}]
 
 

@@ -20,6 +20,7 @@ CONFIG = {
     "share.coordinator.state.topic.num.partitions": 1,
     # Only requests may change the state, so every timer is either off or longer than a sequence.
     "log.retention.check.interval.ms": DAY_MS,
+    "offsets.retention.check.interval.ms": DAY_MS,
     "log.cleaner.enable": "false",
     "group.share.record.lock.duration.ms": 900_000,
     "group.share.max.record.lock.duration.ms": 900_000,

@@ -5,6 +5,7 @@
 //! `MILENA_SIM_SEED=17 cargo test -p milena-replication simulation::tests::replay -- --nocapture`
 
 mod checker;
+mod damage;
 mod exchange;
 mod faults;
 mod heal;
@@ -36,6 +37,7 @@ struct RunResult {
     acknowledgements: u64,
     troubles: u32,
     cuts: u64,
+    repairs: u64,
     bucket: transport::Bucket,
     /// Number of partition states recovered after an etcd restore.
     put_back: u32,
@@ -61,6 +63,9 @@ fn run(seed: u64, case: Option<&Case>, trace: bool) -> RunResult {
     let profile =
         case.map_or_else(|| Profile::random(&mut rng).with_random_transport(seed), |case| case.profile);
     let mut world = World::new(profile, rng, broken, trace);
+    if broken.map_or(seed.is_multiple_of(4), |broken| broken == Broken::RepairLineage) {
+        world.damage = damage::Damage::new(seed);
+    }
     if let Some(stage) = case.and_then(|case| case.stage) {
         stage(&mut world);
     }
@@ -79,6 +84,7 @@ fn run(seed: u64, case: Option<&Case>, trace: bool) -> RunResult {
         acknowledgements: world.checker.acknowledgements,
         troubles: world.troubles,
         cuts: world.checker.cuts,
+        repairs: world.damage.repairs,
         bucket: world.bucket,
         put_back: world.put_back,
         undetected_restores: world.undetected_restores,

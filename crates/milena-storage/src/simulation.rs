@@ -84,3 +84,17 @@ fn acknowledged_records_survive_every_fault() {
         world.end();
     });
 }
+
+#[test]
+fn damage_is_found_and_repaired_under_faults() {
+    with_seeds(|seed| {
+        let mut world = World::new(seed);
+        for step in 1..=STEPS / 2 {
+            world.step();
+            if step % 10 == 0 {
+                world.damage_and_repair();
+            }
+        }
+        world.end();
+    });
+}

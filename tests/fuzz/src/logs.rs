@@ -27,6 +27,7 @@ pub const LOG_FILES: &[(u8, &str)] = &[
     (b'S', "00000000000000000009.snapshot"),
     (b'e', "leader-epoch-checkpoint"),
     (b'p', "partition.metadata"),
+    (b'm', ".segment-summaries.tmp"),
 ];
 
 /// Returns a config with which even small logs have index entries and several segments.
@@ -102,6 +103,10 @@ fn read(log: &Log, mode: OpenMode) {
         let _ = reader.offset_for_timestamp(requested);
     }
     let _ = (reader.offset_for_timestamp(NOW), reader.max_timestamp(), reader.last_stable_offset(end));
+    for segment in reader.segment_statuses() {
+        let _ = reader.verify_segment(segment.base_offset, 64, &());
+        let _ = reader.read_chunk(segment.base_offset..end);
+    }
     for epoch in [-1, 0, 1, i32::MAX] {
         let _ = log.epoch_end_offset(epoch);
     }

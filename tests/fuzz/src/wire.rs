@@ -52,6 +52,8 @@ pub fn inquiry(input: &[u8]) {
     let _ = log_ends::Response::decode(input);
     let _ = milena_internal::restore_points::Request::decode(input);
     let _ = milena_internal::restore_points::Response::decode(input);
+    let _ = milena_internal::repair::Request::decode(input);
+    let _ = milena_internal::repair::Response::split(input);
     let _ = known_states::Response::decode(input);
     let _ = disk_topics::Response::decode(input);
     let _ = milena_internal::usage::Response::decode(input);

@@ -237,10 +237,10 @@ impl World {
         let high_watermark = self.nodes[broker].process.as_ref().unwrap().parts[partition].high_watermark;
         let response = LeaderResponse::Records { high_watermark, log_start: log.log_start() };
         let Some(up_to) = self.send_references(partition, life, broker, fetch, response) else { return };
-        let log = &self.nodes[broker].disk.logs[partition];
         let most = self.rng.within(0, self.max_fetch_records);
-        let records =
-            (fetch.offset..up_to.min(fetch.offset + most)).map_while(|offset| log.record(offset)).collect();
+        let records = (fetch.offset..up_to.min(fetch.offset + most))
+            .map_while(|offset| self.intact_record(broker, partition, offset))
+            .collect();
         self.respond(partition, life, broker, fetch, response, records);
     }
 

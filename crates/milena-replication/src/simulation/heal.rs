@@ -16,6 +16,7 @@ impl World {
     pub fn heal(&mut self) {
         self.trace(|| "all faults are healed".to_owned());
         self.net.heal();
+        self.damage.clear();
         self.max_fetch_records = 50;
         self.profile.odds = super::profile::Odds::default();
         self.profile.misjudged = 0;

@@ -74,6 +74,8 @@ pub enum Broken {
     LeaderEndsMoves,
     /// A broker verifies the checksum of what it reads from the bucket (safety rule 24).
     Checksum,
+    /// A damaged record is replaced with whatever another replica has at its offset.
+    RepairLineage,
 }
 
 /// A test case that disables one safety rule, with a simulation profile under which that causes a violation.
@@ -343,4 +345,9 @@ pub const CASES: &[Case] = &[
     machine("references_in_epoch", Rule::ReferencesInEpoch, TRANSPORT)
         .staged(scenarios::leader_returns_with_truncated_log),
     machine("forgets_rejected", Rule::ForgetsRejected, TRANSPORT),
+    case(
+        "repair_lineage",
+        Broken::RepairLineage,
+        Profile { odds: Odds { false_death: 200, cut: 100, ..ODDS }, ..BASE },
+    ),
 ];

@@ -66,12 +66,13 @@ fn deposed_leader_may_serve_record_that_whole_isr_lost() {
 #[test]
 fn nothing_is_lost_in_the_fixed_runs() {
     let (mut acknowledgements, mut cuts, mut troubles) = (0, 0, 0);
-    let (mut rebuilt, mut fallbacks) = (0, 0);
+    let (mut rebuilt, mut fallbacks, mut repairs) = (0, 0, 0);
     let (mut put_back, mut undetected_restores) = (0, 0);
     for seed in 0..number("MILENA_SIM_SEEDS").unwrap_or(FIXED) {
         let ended = must_hold(seed);
         acknowledgements += ended.acknowledgements;
         cuts += ended.cuts;
+        repairs += ended.repairs;
         rebuilt += ended.bucket.rebuilt;
         fallbacks += ended.bucket.fallbacks;
         troubles += u64::from(ended.troubles);
@@ -85,6 +86,7 @@ fn nothing_is_lost_in_the_fixed_runs() {
     // The runs must include enough acknowledgments and faults to be meaningful.
     assert!(acknowledgements > 5000 && cuts > 30 && troubles > 2000);
     println!("bucket: {rebuilt} records rebuilt from references, {fallbacks} fallbacks");
+    assert!(repairs > 100, "{repairs} damaged records were repaired");
     assert!(rebuilt > 1000 && fallbacks > 500);
     assert!(put_back > 100 && undetected_restores < put_back);
 }
@@ -122,7 +124,7 @@ each_matters! {
     shrink_succeeds truncate_epoch truncation_synced reads_in_epoch clean_only leader_shrinks elr_cleared elr_generation
     resumes_waiting recovery recovery_waits recovery_keeps remember restore_stopped restore_holds restore_memory
     restore_all restore_above report_freezes leaves_in_sync leaves_in_new_epoch
-    leader_ends_moves checksum references_in_epoch forgets_rejected
+    leader_ends_moves checksum references_in_epoch forgets_rejected repair_lineage
 }
 
 /// Prints, for each disabled rule, how often each violation occurs and its first seed. Useful when changing

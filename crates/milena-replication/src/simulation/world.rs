@@ -4,6 +4,7 @@ use milena_crds::partition::{Generation, Member, PartitionState, check_transitio
 use milena_test_support::random::Random;
 
 use super::checker::{Checker, HeldSnapshot, Violation};
+use super::damage::Damage;
 use super::log::Log;
 use super::moves::RequestedAssignment;
 use super::network::{Message, Network};
@@ -25,6 +26,7 @@ pub struct World {
     pub store: Store,
     pub net: Network,
     pub bucket: Bucket,
+    pub damage: Damage,
     pub nodes: Vec<Node>,
     pub operators: Vec<Operator>,
     pub checker: Checker,
@@ -107,6 +109,7 @@ impl World {
             store: Store::new(&states, leases, broken != Some(Broken::Swap)),
             net: Network { lost, late, repeated, ..Network::default() },
             bucket: Bucket::default(),
+            damage: Damage::default(),
             nodes: all.iter().map(node).collect(),
             operators: (0..operators).map(|_| Operator::new(0, brokers)).collect(),
             checker: Checker::new(partitions, brokers, broken.is_none()),
@@ -156,6 +159,7 @@ impl World {
             self.write_to(broker);
         }
         self.inject_fault(broker);
+        self.damage_and_repair();
         if let Some(broker) = self.checker.check(&self.store, &self.nodes) {
             self.expose(broker);
         }

@@ -162,3 +162,14 @@ fn reported_sendfile_error_takes_the_directory_offline() {
     fixture.dir.read_failed(&file, &Errno::IO.into());
     assert!(fixture.dir.failure().is_some_and(|why| why.contains("00000000000000000000.log")));
 }
+
+#[test]
+fn read_error_in_a_sealed_segment_starts_a_repair() {
+    let mut fixture = failing(Op::Allocate, Errno::NOSPC);
+    fixture.log.roll(NOW).unwrap();
+    let failure = Some(Failure { op: Op::Read, after: 0, errno: Errno::IO });
+    fixture.mounted.disk(|disk| disk.plan(Plan { failure, ..Plan::default() }));
+    fixture.log.reader().read(0, 1000, i64::MAX, true).unwrap_err();
+    assert!(fixture.log.reader().is_damaged());
+    assert_eq!(fixture.dir.failure(), None);
+}

@@ -1,5 +1,6 @@
 //! Simulates a broker with one data directory and one log through crashes and restarts.
 
+mod damage;
 mod operations;
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};

@@ -33,6 +33,7 @@ mod mutations;
 mod newer_format;
 mod old_formats;
 mod remote;
+mod repair;
 mod transactions;
 #[cfg(target_os = "linux")]
 mod volumes;

@@ -1,0 +1,297 @@
+//! Verification of segments, and their repair from another log (safety rule 26).
+
+use std::{fs, ops::Range, path::PathBuf, sync::Arc};
+
+use bytes::Bytes;
+use milena_records::{BatchBuilder, Batches};
+use milena_storage::{
+    Chunk, CleanerLimits, Findings, Log, LogConfig, LogDir, LogReader, LogStart, OpenMode, Owner,
+    RepairSource, StorageError, TopicPartition,
+};
+use milena_test_support::log::{NOW, abort, batch, commit, in_transaction, placed, read_all, scratch};
+use uuid::Uuid;
+
+const OWNER: Owner<'_> = Owner { cluster_id: None, node_id: 1 };
+
+struct Replica {
+    log: Log,
+    dir: LogDir,
+    folder: tempfile::TempDir,
+}
+
+struct Peer(LogReader);
+
+impl RepairSource for Peer {
+    fn fetch(&mut self, offsets: Range<i64>) -> Result<Chunk, StorageError> {
+        self.0.read_chunk(offsets)
+    }
+}
+
+impl Replica {
+    /// Creates a log in leader epoch 5 with `per_segment` single-record batches in each segment.
+    fn new(batches: &[Bytes], per_segment: usize, cleanup_compact: bool) -> Replica {
+        let config = LogConfig {
+            index_interval_bytes: 0,
+            cleanup_compact,
+            delete_retention_ms: 0,
+            min_cleanable_dirty_millionths: 0,
+            ..LogConfig::default()
+        };
+        let folder = scratch();
+        let dir = LogDir::open(folder.path(), OWNER).unwrap();
+        let mut log =
+            dir.create_log(&TopicPartition::new("t", 0), Uuid::from_u128(1), Arc::new(config), NOW).unwrap();
+        dir.mark_recovered().unwrap();
+        for (offset, bytes) in batches.iter().enumerate() {
+            if offset % per_segment == 0 {
+                log.roll(NOW).unwrap();
+            }
+            log.append_as_follower(&placed(bytes, offset as i64, 5), NOW).unwrap();
+        }
+        Replica { log, dir, folder }
+    }
+
+    fn plain(per_segment: usize) -> Replica {
+        Replica::new(&vec![batch(NOW, &[b"value"]); 14], per_segment, false)
+    }
+
+    fn crash_and_restart(self) -> Replica {
+        let Replica { log, dir, folder } = self;
+        let config = log.config().clone();
+        drop((log, dir));
+        let dir = LogDir::open(folder.path(), OWNER).unwrap();
+        Replica { log: dir.open_log(&TopicPartition::new("t", 0), config, NOW).unwrap().0, dir, folder }
+    }
+
+    fn path(&self, base: i64, suffix: &str) -> PathBuf {
+        self.log.dir().join(format!("{base:020}.{suffix}"))
+    }
+
+    fn change(&self, base: i64, suffix: &str, change: impl FnOnce(&mut Vec<u8>)) {
+        let mut bytes = fs::read(self.path(base, suffix)).unwrap();
+        change(&mut bytes);
+        fs::write(self.path(base, suffix), bytes).unwrap();
+    }
+
+    /// Returns the first and last offset of each damaged range.
+    fn damage(&self) -> Vec<(i64, i64)> {
+        self.log.reader().damaged_offsets().iter().map(|range| (range.start, range.end - 1)).collect()
+    }
+
+    fn verify(&mut self) -> Vec<Findings> {
+        let reader = self.log.reader();
+        let read = |base| reader.verify_segment(base, 0, &()).unwrap().unwrap();
+        let segments = reader.segment_statuses();
+        segments.iter().map(|it| self.log.apply_verification(read(it.base_offset), NOW).unwrap()).collect()
+    }
+
+    fn repair_from(&mut self, peer: &Replica) {
+        self.verify();
+        while let Some(repair) =
+            self.log.reader().prepare_repair(self.log.config(), &mut Peer(peer.log.reader())).unwrap()
+        {
+            self.log.install_repair(repair, NOW).unwrap().unwrap().remove().unwrap();
+        }
+        self.verify();
+    }
+
+    fn compact(&mut self, now_ms: i64) {
+        self.log.resume_cleaning_at(0);
+        let task = self.log.clean_task(now_ms, self.log.log_end_offset()).unwrap().unwrap();
+        self.log.install(task.run(&CleanerLimits::default(), &()).unwrap()).unwrap().remove().unwrap();
+    }
+
+    fn content(&self) -> Vec<u8> {
+        read_all(&self.log, 0, 1 << 20)
+    }
+}
+
+fn batch_len() -> usize {
+    batch(NOW, &[b"value"]).len()
+}
+
+fn keyed(key: &str, value: Option<&[u8]>) -> Bytes {
+    let mut builder = BatchBuilder::new(0);
+    builder.append(NOW, Some(key.as_bytes()), value, &[]).unwrap();
+    builder.build().unwrap()
+}
+
+#[test]
+fn every_flipped_bit_is_located_and_never_copied() {
+    let (mut replica, peer) = (Replica::plain(4), Replica::plain(5));
+    // One bit per byte is enough where the CRC applies.
+    for bit in (0..4 * batch_len() * 8).filter(|bit| bit % 8 == 0 || bit / 8 % batch_len() < 17) {
+        replica.change(4, "log", |bytes| bytes[bit / 8] ^= 1 << (bit % 8));
+        let offset = 4 + (bit / 8 / batch_len()) as i64;
+        assert!(replica.log.reader().read(offset, 1, i64::MAX, true).is_err(), "bit {bit}");
+        assert!(replica.log.reader().is_damaged(), "bit {bit}");
+        replica.verify();
+        assert_eq!(replica.damage(), [(offset, offset)], "bit {bit}");
+        replica.repair_from(&peer);
+        assert_eq!(replica.content(), peer.content(), "bit {bit}");
+    }
+}
+
+#[test]
+fn missing_or_shortened_segment_is_not_mistaken_for_a_gap() {
+    for (base, kept, restarts) in [0, 4, 8]
+        .into_iter()
+        .flat_map(|base| [(base, 0, false), (base, 0, true), (base, 2, false), (base, 2, true)])
+    {
+        let (mut replica, peer) = (Replica::plain(4), Replica::plain(5));
+        replica.change(base, "log", |bytes| bytes.truncate(kept * batch_len()));
+        for suffix in ["log", "index", "timeindex"].iter().filter(|_| kept == 0) {
+            fs::remove_file(replica.path(base, suffix)).unwrap();
+        }
+        if restarts {
+            replica = replica.crash_and_restart();
+        } else {
+            replica.verify();
+        }
+        assert_eq!(replica.damage(), [(base + kept as i64, base + 3)]);
+        assert!(replica.log.reader().locate(base + 3, 1, i64::MAX, true).is_err());
+        replica.repair_from(&peer);
+        assert_eq!(replica.content(), peer.content());
+    }
+}
+
+#[test]
+fn only_records_without_a_good_copy_stay_damaged() {
+    let (mut replica, mut peer) = (Replica::plain(8), Replica::plain(8));
+    replica.change(0, "log", |bytes| (2..5).for_each(|at| bytes[at * batch_len() + 65] ^= 1));
+    peer.change(0, "log", |bytes| bytes[3 * batch_len() + 65] ^= 1);
+    peer.verify();
+    replica.repair_from(&peer);
+    let replica = replica.crash_and_restart();
+    assert_eq!(replica.damage(), [(3, 3)]);
+    assert_eq!(fs::read(replica.path(2, "damaged")).unwrap().len(), 3 * batch_len());
+    assert_eq!(read_all(&replica.log, 4, 1 << 20).len(), 10 * batch_len());
+}
+
+#[test]
+fn truncation_keeps_records_after_earlier_damage() {
+    let (mut replica, peer) = (Replica::plain(8), Replica::plain(5));
+    replica.change(0, "log", |bytes| bytes[2 * batch_len()..3 * batch_len()].fill(0));
+    replica.verify();
+    assert_eq!(replica.log.truncate_to(6, NOW).unwrap(), 6);
+    replica.repair_from(&peer);
+    assert_eq!(replica.content(), peer.content()[..6 * batch_len()]);
+}
+
+fn transactions() -> Vec<Bytes> {
+    let data = |sequence| in_transaction(7, sequence, &[b"value"]);
+    vec![data(0), abort(7), data(1), commit(7), data(2), abort(7), data(3), commit(7)]
+}
+
+#[test]
+fn damaged_indexes_are_rebuilt() {
+    for suffix in ["index", "timeindex", "txnindex"] {
+        let mut replica = Replica::new(&transactions(), 7, false);
+        let original = fs::read(replica.path(0, suffix)).unwrap();
+        assert!(replica.verify().iter().all(|findings| *findings == Findings::default()));
+        for at in 0..original.len() + 2 {
+            match at.checked_sub(original.len()) {
+                None => replica.change(0, suffix, |bytes| bytes[at] ^= 1),
+                Some(0) => replica.change(0, suffix, |bytes| bytes.truncate(bytes.len() / 2)),
+                Some(_) => fs::remove_file(replica.path(0, suffix)).unwrap(),
+            }
+            replica = replica.crash_and_restart();
+            assert_eq!(replica.log.reader().aborted(0, 8).is_err(), suffix == "txnindex");
+            assert!(replica.verify()[0].damaged_index, "byte {at} of {suffix}");
+            assert_eq!(fs::read(replica.path(0, suffix)).unwrap(), original);
+        }
+    }
+}
+
+#[test]
+fn recovery_keeps_records_and_transactions_after_a_damaged_marker() {
+    let batches = transactions();
+    for byte in [7, 9, 16, 65] {
+        let (replica, peer) = (Replica::new(&batches, 99, false), Replica::new(&batches, 3, false));
+        replica.change(0, "log", |bytes| bytes[batches[0].len() + byte] ^= 1);
+        let mut replica = replica.crash_and_restart();
+        assert_eq!((replica.log.log_end_offset(), replica.damage()), (8, vec![(1, 1)]), "byte {byte}");
+        assert_eq!(
+            replica.log.reader().last_stable_offset(8),
+            0,
+            "the first transaction's outcome is unknown"
+        );
+        replica.repair_from(&peer);
+        assert_eq!(replica.content(), peer.content());
+        assert_eq!(replica.log.reader().last_stable_offset(8), 8);
+        assert_eq!(replica.log.reader().aborted(0, 8).unwrap(), peer.log.reader().aborted(0, 8).unwrap());
+    }
+}
+
+fn with_tombstone() -> Vec<Bytes> {
+    let value = Some(&b"value"[..]);
+    vec![
+        keyed("deleted", value),
+        keyed("a", value),
+        keyed("deleted", None),
+        keyed("b", value),
+        keyed("c", value),
+    ]
+}
+
+#[test]
+fn repair_across_compaction_progress_does_not_revive_a_deleted_key() {
+    for peer_is_ahead in [true, false] {
+        let (behind, mut ahead) =
+            (Replica::new(&with_tombstone(), 2, true), Replica::new(&with_tombstone(), 2, true));
+        // Keep the segments apart.
+        ahead.log.set_config(Arc::new(LogConfig { segment_bytes: 1, ..(**ahead.log.config()).clone() }));
+        ahead.compact(NOW + 1);
+        ahead.compact(NOW + 9);
+        let (mut replica, peer, base) = if peer_is_ahead { (behind, ahead, 2) } else { (ahead, behind, 0) };
+        fs::remove_file(replica.path(base, "log")).unwrap();
+        replica.repair_from(&peer);
+        let offsets: Vec<i64> =
+            Batches::new(&replica.content()).map(|it| it.unwrap().header.base_offset).collect();
+        assert_eq!(offsets, if peer_is_ahead { vec![1, 3, 4] } else { vec![0, 1, 2, 3, 4] });
+        assert_eq!(replica.log.first_dirty_offset(), 0);
+    }
+}
+
+#[test]
+fn offset_that_moved_within_a_gap_stops_compaction_and_is_repaired() {
+    let [mut replica, mut peer] = [(); 2].map(|()| Replica::new(&with_tombstone(), 2, true));
+    replica.compact(NOW);
+    peer.compact(NOW);
+    replica.change(0, "log", |bytes| bytes[7] ^= 1);
+    replica.log.resume_cleaning_at(0);
+    assert!(replica.log.clean_task(NOW, 5).unwrap().unwrap().run(&CleanerLimits::default(), &()).is_err());
+    assert!(replica.log.clean_task(NOW, 5).unwrap().is_none());
+    replica.repair_from(&peer);
+    assert_eq!(replica.content(), peer.content());
+}
+
+#[test]
+fn verification_progress_survives_a_restart() {
+    let mut replica = Replica::plain(4);
+    replica.log.request_verification().unwrap();
+    let verification = replica.log.reader().verify_segment(4, 0, &()).unwrap().unwrap();
+    replica.log.apply_verification(verification, NOW + 7).unwrap();
+    let segments = replica.crash_and_restart().log.reader().segment_statuses();
+    let progress: Vec<_> = segments.iter().map(|it| (it.verified_ms, it.is_requested)).collect();
+    assert_eq!(progress, [(Some(NOW), true), (Some(NOW + 7), false), (Some(NOW), true), (None, false)]);
+}
+
+#[test]
+fn missing_segment_is_damage_after_a_power_loss_but_not_after_kafka_ran() {
+    for (mode, may_have_gaps) in [(OpenMode::Recover, false), (OpenMode::Clean, true)] {
+        let replica = Replica::plain(4);
+        fs::remove_file(replica.path(4, "log")).unwrap();
+        let start = LogStart { mode, recovery_point: 0, log_start_offset: 0, may_have_gaps };
+        let (log, _) = Log::open(replica.log.dir(), replica.log.config().clone(), start, NOW).unwrap();
+        assert_eq!((log.log_end_offset(), log.reader().is_damaged()), (14, !may_have_gaps));
+    }
+}
+
+#[test]
+fn zeros_that_end_in_a_base_offset_damage_that_batch_too() {
+    let mut replica = Replica::plain(4);
+    replica.change(0, "log", |bytes| bytes[..batch_len() + 8].fill(0));
+    replica.verify();
+    assert_eq!(replica.damage(), [(0, 1)]);
+}

@@ -256,7 +256,9 @@ def test_data_truncated_by_recovery_is_kept_for_inspection(start_broker, admin_o
     broker.kill()
     [path] = broker.segments(name)
     damaged = segment.batches(path)[4]
-    segment.flip(path, damaged.end - 3)
+    # Recovery keeps damage that an intact batch follows, so break the checksums of all later batches too.
+    for batch in segment.batches(path)[4:]:
+        segment.flip(path, batch.position + 20)
     lost = path.read_bytes()[damaged.position :]
     broker.start()
     assert len(admin.read_all(name)) == 4

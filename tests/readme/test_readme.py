@@ -44,6 +44,7 @@ ELSEWHERE = {
     "kubectl taint node node-2 node.kubernetes.io/out-of-service=": "tests/cluster/test_lost_node.py",
     "kubectl annotate --overwrite kc demo milena.dev/restored=": "tests/cluster/test_etcd_restore.py",
     "milena topics deleted": "tests/cluster/test_deletion.py",
+    "milena topics skip-damaged": "tests/clients/test_damage.py",
     "milena topics restore": "tests/cluster/test_deletion.py",
     "cp 00000000000000004711": "not tested: it only gives the file a name that Kafka's tool accepts",
     "kafka-dump-log.sh --files /tmp/": "the standalone walk, with a local segment",

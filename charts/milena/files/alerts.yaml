@@ -122,12 +122,19 @@ groups:
           description: "No data is at risk, but the traffic costs money. The ObjectStorage condition shows the cause: kubectl -n {{ $labels.namespace }} describe kafkacluster."
           runbook_url: docs/production/troubleshooting.md#milenatransportfallback
       - alert: MilenaDiskFailed
-        expr: milena_offline_log_directories > 0 or milena_failed_replicas > 0 or milena_damaged_replicas > 0
+        expr: milena_offline_log_directories > 0 or milena_failed_replicas > 0 or min_over_time(milena_damaged_replicas[5m]) > 0
         labels: {severity: critical}
         annotations:
           summary: "A broker has an offline log directory, or a failed or damaged replica"
           description: "The broker's log says what failed and what to do."
           runbook_url: docs/production/troubleshooting.md#milenadiskfailed
+      - alert: MilenaRecordsUnrepairable
+        expr: milena_unrepairable_offsets > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Offsets {{ $labels.offsets }} of {{ $labels.topic }}-{{ $labels.partition }} are damaged and have no good copy"
+          description: "Consumers stop there. To give up the records, run milena topics skip-damaged {{ $labels.topic }} --partition {{ $labels.partition }} --offsets {{ $labels.offsets }}."
+          runbook_url: docs/production/troubleshooting.md#milenarecordsunrepairable
       - alert: MilenaRecordsSetAside
         expr: milena_set_aside_bytes > 0
         labels: {severity: warning}

@@ -31,6 +31,7 @@ const SECTIONS: &[(&str, &[(&str, &str)])] = &[
         ("Paused", "That the annotation `milena.dev/paused` is set."),
         ("Listeners", "Problems with listeners and certificates."),
         ("LogDirectories VolumesResized", "Failed disks and volume expansion."),
+        ("RecordsIntact", "Damaged records."),
         ("BrokersEmpty BrokersReplaced", "Draining and volume replacement."),
         ("Upgraded", "The rollout of a new image."),
         ("Balanced", "Load balancing."),
@@ -42,6 +43,11 @@ const SECTIONS: &[(&str, &[(&str, &str)])] = &[
         ("OtherOperator", "A check for another operator."),
         ("CaughtUp", "Whether the lag is low enough for a cutover or failback."),
         ("Requests", "Annotations that were ignored."),
+    ]),
+    ("Damaged records", &[
+        ("Repairing", "A broker is replacing damaged records with a good copy."),
+        ("RepairBlocked", "The repair waits for a broker, the bucket or disk space."),
+        ("NoGoodCopy", "Neither a replica nor the bucket has the records. Consumers stop at them until they are skipped."),
     ]),
     ("KafkaTopic", &[
         ("ClusterNotFound", "The KafkaCluster does not exist."),

@@ -31,6 +31,12 @@ def between(address, others):
         yield
 
 
+def one_way(source, destination, port):
+    """Drops the packets of connections that `source` opens to a port. Connections in the other direction work."""
+    ip = family(source)
+    return applied([f"add rule inet faults forward {ip} saddr {source} {ip} daddr {destination} tcp dport {port} drop"])
+
+
 @contextlib.contextmanager
 def from_api_server(address):
     """Cuts `address` off from the API server by port (6443), because any node network address reaches the server."""

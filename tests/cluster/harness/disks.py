@@ -5,6 +5,7 @@ import os
 import shutil
 import struct
 import subprocess
+from pathlib import Path
 
 from harness import machine
 
@@ -13,6 +14,8 @@ SIZE = 768 << 20
 USER = 65532
 # ext4's FS_IOC_SHUTDOWN, and the flag that skips the final flush. Every later write and sync fails.
 SHUTDOWN, NOLOGFLUSH = 0x8004587D, 2
+# The ioctls FIFREEZE and FITHAW.
+FREEZE, THAW = 0xC0045877, 0xC0045878
 
 
 def run(*command):
@@ -32,10 +35,27 @@ class Disk:
     def path(self):
         return self.home / "mount" / "data"
 
+    @property
+    def image(self):
+        return self.home / f"{self.lives}.ext4"
+
+    @contextlib.contextmanager
+    def _opened(self):
+        """Yields a descriptor of the mounted image. Without the mount, a fault would hit the machine's own file system."""
+        descriptor = os.open(self.path.parent, os.O_RDONLY)
+        try:
+            device = os.fstat(descriptor).st_dev
+            backing = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/loop/backing_file")
+            if not backing.exists() or backing.read_text().strip() != str(self.image.resolve()):
+                raise RuntimeError(f"{self.image} is not mounted at {self.path.parent}")
+            yield descriptor
+        finally:
+            os.close(descriptor)
+
     def make(self):
         """Creates an empty file system and a PersistentVolume reserved for this broker's claim."""
         self.lives += 1
-        mount, image = self.home / "mount", self.home / f"{self.lives}.ext4"
+        mount, image = self.home / "mount", self.image
         mount.mkdir(parents=True)
         with image.open("wb") as file:
             file.truncate(SIZE)
@@ -57,7 +77,9 @@ class Disk:
 
     def fill(self):
         """Uses up all free space."""
-        with (self.home / "mount" / "filler").open("wb", buffering=0) as file:
+        with self._opened(), (self.home / "mount" / "filler").open("ab", buffering=0) as file:
+            with contextlib.suppress(OSError):
+                os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(self.path).free - (4 << 20))
             for size in (1 << 20, 1 << 12):
                 with contextlib.suppress(OSError):
                     while file.write(b"x" * size) == size:
@@ -68,9 +90,29 @@ class Disk:
 
     def fail(self):
         """Makes every later write and sync fail."""
-        mount = os.open(self.path.parent, os.O_RDONLY)
-        fcntl.ioctl(mount, SHUTDOWN, struct.pack("I", NOLOGFLUSH))
-        os.close(mount)
+        with self._opened() as mount:
+            fcntl.ioctl(mount, SHUTDOWN, struct.pack("I", NOLOGFLUSH))
+
+    @contextlib.contextmanager
+    def frozen(self):
+        """Blocks every write."""
+        with self._opened() as mount:
+            try:
+                fcntl.ioctl(mount, FREEZE)
+                yield
+            finally:
+                fcntl.ioctl(mount, THAW)
+
+    def sync(self):
+        run("sync", "--file-system", self.path)
+
+    def remount(self):
+        """Mounts a copy of the image, which has only the synced data. Existing pods keep the old mount."""
+        copy = self.image.with_suffix(".copy")
+        run("cp", "--sparse=always", self.image, copy)
+        run("umount", "-l", self.path.parent)
+        copy.replace(self.image)
+        run("mount", "-o", "loop", self.image, self.path.parent)
 
     def partitions(self, topic):
         """Returns the partitions of a topic that have a log on this disk."""

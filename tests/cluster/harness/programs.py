@@ -16,6 +16,10 @@ def from_conda_forge(package, program):
     return home / "bin" / program
 
 
+def minio():
+    return from_conda_forge("minio-server=2025.01.20.14.49.07", "minio")
+
+
 def copy_jars(pom, folder, *options):
     """Copies the runtime dependencies of a Maven project."""
     goal = ["dependency:copy-dependencies", "-DincludeScope=runtime", f"-DoutputDirectory={folder}"]

@@ -39,7 +39,7 @@ class Minio(contextlib.AbstractContextManager):
         user, password = KEYS.values()
         self.process = machine.start_inside(
             "env", f"MINIO_ROOT_USER={user}", f"MINIO_ROOT_PASSWORD={password}", "MINIO_UPDATE=off", "MINIO_BROWSER=off",
-            programs.from_conda_forge("minio-server=2025.01.20.14.49.07", "minio"),
+            programs.minio(),
             # Without MD5 ETags, MinIO takes less of the CPU that it shares with the brokers.
             "--no-compat", "server", "--quiet", "--address", machine.host_and_port(self.host, self.port), self.folder)
         until("MinIO responds", lambda: machine.http_get(self.host, self.port, "minio/health/cluster") == "")

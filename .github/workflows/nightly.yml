@@ -23,3 +23,38 @@ jobs:
         with:
           name: differences
           path: target/differential
+
+  chaos:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 350
+    # The campaign creates network namespaces, loop devices and cgroups.
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged --cgroupns=host --init --volume /dev:/dev --volume /var/tmp --volume /var/lib/containers
+    steps:
+      # The release to upgrade from is built from the history.
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with:
+          fetch-depth: 0
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/setup-go@d35c59abb061a4a6fb18e82ac0862c26744d6ab5 # v5.5.0
+        with:
+          go-version: stable
+          cache: false
+      - uses: mamba-org/setup-micromamba@add3a49764cedee8ee24e82dfde87f5bc2914462 # v2.0.7
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - run: apt-get update && apt-get install --yes --no-install-recommends python3-venv
+      - run: tests/tools/cluster/cluster build
+      - run: .ci/images target/images
+      - run: tests/cluster/released target/released 68a8b5eb
+      - run: tests/chaos/run --hours 3 --released target/released
+      # The disk images are sparse.
+      - run: tar --create --sparse --gzip --file chaos.tar.gz target/chaos
+        if: failure()
+      - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
+        if: failure()
+        with:
+          name: chaos
+          path: chaos.tar.gz

@@ -1,0 +1,301 @@
+"""The operator actions. Each starts among a round's faults, and continues after its `yield` when they have healed."""
+
+import contextlib
+import copy
+import itertools
+import json
+import time
+from datetime import datetime
+
+from harness import clusters, etcd, kube
+from harness.wait import until
+
+import manifests
+import recovery
+from clients.common import partitions
+from deployment import NoTarget
+
+OWNED_KINDS = (
+    "statefulsets",
+    "services",
+    "configmaps",
+    "secrets",
+    "leases",
+    "kafkapartitions",
+    "roles",
+    "rolebindings",
+    "poddisruptionbudgets",
+)
+# The resources that a backup restores, in Velero's order. The operator re-creates the others.
+BACKED_UP_KINDS = ("kafkaclusters", "kafkapartitions", "kafkatopics", "kafkausers", "leases")
+
+
+def toggle(mapping, key, first, second):
+    mapping[key] = second if mapping.get(key, first) == first else first
+    return mapping[key]
+
+
+def set_retention(cluster, ms):
+    cluster.record("retention", topic="expiring", ms=ms)
+    cluster.manifests["expiring"]["spec"]["config"]["retention.ms"] = ms
+    cluster.apply("expiring")
+
+
+@contextlib.contextmanager
+def change_retention(cluster, _step):
+    config = cluster.manifests["expiring"]["spec"]["config"]
+    set_retention(cluster, toggle(config, "retention.ms", manifests.SHORT_RETENTION_MS, manifests.LONG_RETENTION_MS))
+    yield
+
+
+@contextlib.contextmanager
+def change_and_revert_config(cluster, step):
+    changes = [{"min.insync.replicas": 3}, {"segment.ms": 2000}, {"compression.type": "gzip"}]
+    if "tiering" in cluster.features:
+        changes += [{"remote.storage.enable": False}, {"remote.log.copy.disable": True}]
+    if "transport" in cluster.features:
+        changes.append({"milena.replication.transport": "direct"})
+    changed = copy.deepcopy(cluster.manifests["events"])
+    changed["spec"]["config"] |= step.choose(changes)
+    cluster.space.apply(changed)
+    if any(key.startswith("remote.") for key in changed["spec"]["config"]):
+        cluster.not_backed_up.add("events")
+    yield
+    cluster.apply("events")
+
+
+@contextlib.contextmanager
+def restart_brokers(cluster, _step):
+    """Changes a config that needs a rolling restart."""
+    toggle(cluster.spec["config"], "log.retention.check.interval.ms", 2000, 2001)
+    cluster.apply("demo")
+    yield
+
+
+@contextlib.contextmanager
+def scale(cluster, _step):
+    if not cluster.disks[3].lives:
+        cluster.disks[3].make()
+    toggle(cluster.spec, "brokers", 3, 4)
+    cluster.apply("demo")
+    yield
+
+
+@contextlib.contextmanager
+def reassign(cluster, step):
+    """Shrinks each partition to 2 replicas, and then gives it 3 again."""
+
+    def request(count):
+        replicas = ",".join(map(str, step.choose(list(itertools.permutations(cluster.brokers, count)))))
+        moves = ";".join(f"{partition}={replicas}" for partition in partitions("events"))
+        cluster.space.run("annotate", "--overwrite", "kafkatopic", "events", f"milena.dev/reassign={moves}")
+
+    request(2)
+    yield
+    request(3)
+
+
+@contextlib.contextmanager
+def apply_force(cluster, step):
+    """Forces a change that cannot be applied. kubectl would delete the resource if the API server rejected it."""
+    smaller = cluster.spec["storage"] | {"size": "256Mi"}
+    name, change = step.choose(
+        [("events", {"partitions": 1}), ("events", {"topicName": "typo"}), ("demo", {"storage": smaller})]
+    )
+    manifest = cluster.manifests[name]
+    cluster.space.apply(manifest | {"spec": manifest["spec"] | change}, options=["--force"])
+    yield
+    cluster.apply(name)
+
+
+@contextlib.contextmanager
+def change_access(cluster, step):
+    """Grants the guest access, or revokes it by removing the ACL or the KafkaUser."""
+    allowed = cluster.guest_allowed = not cluster.guest_allowed
+    cluster.record("grant", allowed=allowed)
+    if allowed or step.choose([True, False]):
+        cluster.manifests["demo-guest"] = manifests.guest(allowed)
+        cluster.apply("demo-guest")
+    else:
+        del cluster.manifests["demo-guest"]
+        cluster.space.delete("kafkauser", "demo-guest")
+    yield
+
+
+def delete_scratch_topic(cluster):
+    """Returns the topic's ID. The deletion counts only once the operator has observed it."""
+    topic_id = cluster.space.get("kafkatopic", "scratch")["status"]["topicId"]
+    cluster.space.delete("kafkatopic", "scratch")
+    until("the topic is soft-deleted", lambda: topic_id in cluster.milena("topics", "deleted").stdout, every=1)
+    return topic_id
+
+
+@contextlib.contextmanager
+def recreate_topic(cluster, _step):
+    cluster.record("deletion", topic="scratch")
+    delete_scratch_topic(cluster)
+    cluster.apply("scratch")
+    yield
+
+
+@contextlib.contextmanager
+def undelete_topic(cluster, _step):
+    topic_id = delete_scratch_topic(cluster)
+    yield
+
+    def restore():
+        cluster.milena("topics", "restore", topic_id)
+        return cluster.space.get("kafkatopic", "scratch")
+
+    until("the topic is restored", restore, every=2)
+
+
+@contextlib.contextmanager
+def delete_owned_resource(cluster, step):
+    kind = step.choose(OWNED_KINDS)
+    if not (names := [one["metadata"]["name"] for one in cluster.space.list(kind, "milena.dev/cluster=demo")]):
+        raise NoTarget
+    cluster.record("note", message=f"deleting {kind}/{step.choose(names)}")
+    cluster.space.delete(kind, step.choose(names), "--wait=false", "--ignore-not-found")
+    yield
+
+
+@contextlib.contextmanager
+def recreate_cluster(cluster, step):
+    cluster.space.delete("kafkacluster", "demo", f"--cascade={step.choose(['background', 'foreground', 'orphan'])}")
+    cluster.apply("demo")
+    yield
+
+
+@contextlib.contextmanager
+def recreate_crds(cluster, _step):
+    names = [f"{kind}.milena.dev" for kind in BACKED_UP_KINDS if kind.startswith("kafka")]
+    saved = [cluster.space.get("crd", name) for name in names]
+    kube.kubectl("delete", "crd", *names)
+    try:
+        yield
+    finally:
+        create_again(cluster, saved)
+
+
+def create_again(cluster, resources):
+    """Creates saved resources without their identity, owners and status. Like Velero, it skips existing ones."""
+    for one in resources:
+        one["metadata"] = {key: one["metadata"].get(key) for key in ("name", "labels", "annotations")}
+        one.pop("status", None)
+    try:
+        cluster.space.run("create", "--validate=false", "-f", "-", input="\n".join(map(json.dumps, resources)))
+    except kube.Refused as error:
+        if any("already exists" not in line for line in str(error).splitlines()):
+            raise
+
+
+def change_after_backup(cluster):
+    """Makes the changes that a restore of the resources must not turn into a loss of records."""
+    if "retention" in cluster.features:
+        set_retention(cluster, manifests.LONG_RETENTION_MS)
+    cluster.create_topic("late", {})
+
+
+@contextlib.contextmanager
+def restore_etcd(cluster, step):
+    """Restores etcd while the brokers keep running."""
+    backup = etcd.backup(f"chaos-{time.time_ns()}")
+    change_after_backup(cluster)
+    yield
+    recovery.settle(cluster)
+    etcd.restore(backup)
+    if step.choose([True, False]):
+        cluster.space.run("annotate", "--overwrite", "kafkacluster", "demo", f"milena.dev/restored={step.seed}")
+    recovery.finish_restore(cluster)
+
+
+@contextlib.contextmanager
+def restore_like_velero(cluster, _step):
+    """Replaces the cluster with older resources that have new UIDs, on snapshots from after it stopped."""
+    backup = json.loads(cluster.space.run("get", ",".join(BACKED_UP_KINDS), "-o", "json"))["items"]
+    change_after_backup(cluster)
+    yield
+    recovery.settle(cluster)
+    cluster.space.delete("kafkacluster", "demo")
+    until("the brokers are gone", lambda: not clusters.pods(cluster.space, "demo"), every=1)
+    cluster.space.run("delete", "kafkapartitions,kafkatopics,kafkausers", "--all")
+    for broker in cluster.brokers:
+        # A broker cannot know that a snapshot is complete, so it may warn of a loss.
+        cluster.record("hazard", broker=broker, loses="process")
+        cluster.disks[broker].sync()
+        cluster.disks[broker].remount()
+    create_again(cluster, backup)
+    recovery.finish_restore(cluster)
+
+
+def restore_points(cluster):
+    """Returns each consistent restore point's name, and two times between which it was taken.
+
+    The times come from the bucket, because a broker's clock may have jumped.
+    """
+    listed = json.loads(
+        cluster.milena("backup", "list", cluster.spec["objectStorage"]["url"], "-o", "json").stdout or "[]"
+    )
+    written = {}
+    for point in listed:
+        with contextlib.suppress(FileNotFoundError):
+            name = point["moment"].replace("-", "").replace(":", "")
+            written[(cluster.objects / f"catalog/{name}.json/xl.meta").stat().st_mtime] = point
+    started = cluster.history.since(0, "settled")[0]["time"]
+    return [
+        (point["moment"], min(previous, datetime.fromisoformat(point["moment"]).timestamp()), end)
+        for (previous, _), (end, point) in itertools.pairwise(sorted(written.items()))
+        if point.get("sequence") is not None and previous > started
+    ]
+
+
+def container_state(cluster, pod):
+    return cluster.space.get("pod", pod)["status"]["containerStatuses"][0]["state"]
+
+
+@contextlib.contextmanager
+def restore_to_point(cluster, step):
+    """Restores any restore point as a second cluster, and audits it."""
+    yield
+    recovery.settle(cluster)
+    moment, as_of, written = step.choose(until("there is a restore point", lambda: restore_points(cluster), every=5))
+    name, bucket = f"copy-{step.seed}", cluster.spec["objectStorage"]
+    topics = [topic for topic in cluster.topics if topic in cluster.manifests and topic not in cluster.not_backed_up]
+    spec = cluster.spec | {
+        "brokers": 1,
+        "storage": {"size": "1Gi", "deleteWithCluster": True},
+        "objectStorage": bucket | {"url": f"{bucket['url']}-{name}"},
+        "restoreFrom": {"url": bucket["url"], "moment": moment, "topics": topics or ["none"]},
+    }
+    cluster.space.apply(manifests.resource("KafkaCluster", name, **spec))
+    started = until(f"{name} has started", lambda: container_state(cluster, f"{name}-0")["running"]["startedAt"])
+    restored = {"point": written, "began": datetime.fromisoformat(started).timestamp()}
+    clusters.await_reason(cluster.space, name, "ObjectStorage", "Ready")
+    cluster.space.wait_ready("kafkacluster", name)
+    cluster.run_client("audit", name, topics=topics, as_of=as_of, restored=restored)
+    if "acls" in cluster.features and "events" in topics:
+        cluster.space.apply(manifests.guest(True, name))
+        until("the restored cluster allows the guest", lambda: cluster.run_client("access", name), every=2)
+        cluster.space.apply(manifests.guest(False, name))
+        until("the restored cluster denies the guest", lambda: cluster.run_client("access", name) is False, every=2)
+    cluster.space.delete("kafkacluster", name, "--cascade=foreground")
+    cluster.space.run("delete", "kafkatopics,kafkausers", f"--field-selector=spec.cluster={name}")
+
+
+@contextlib.contextmanager
+def switch_mirror(cluster, _step):
+    """Cuts over, or fails back."""
+    toggle(cluster.manifests["mirror"]["spec"], "serving", "Source", "Here")
+    cluster.apply("mirror")
+    yield
+
+
+@contextlib.contextmanager
+def switch_release(cluster, _step):
+    """Upgrades, or rolls back."""
+    environment = cluster.environment
+    if "released" not in environment.charts:
+        raise NoTarget
+    environment.install("dev" if environment.tag == "released" else "released")
+    yield

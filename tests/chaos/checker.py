@@ -1,0 +1,332 @@
+"""Finds the anomalies in a history. It is pure, and knows nothing of the product but its documented guarantees."""
+
+import itertools
+import math
+from collections import Counter, defaultdict
+from typing import NamedTuple
+
+MIN_ISR = 2
+TOMBSTONE_SECONDS = 30
+# Brokers expire records by a clock that has jumped ahead by at most this many seconds.
+TRUSTED_JUMP = 15 * 60
+# Several times what a process needs for the campaign's load.
+MAX_MEMORY, MAX_DESCRIPTORS = 128 << 20, 250
+
+
+class Anomaly(NamedTuple):
+    kind: str
+    time: float
+    detail: str
+
+
+class Index:
+    """The events by type, and what follows from them about each record."""
+
+    def __init__(self, events):
+        self.events, self.of = events, defaultdict(list)
+        for event in events:
+            self.of[event["type"]].append(event)
+        self.sends = {send["id"]: send | {"order": order} for order, send in enumerate(self.of["send"])}
+        self.by_partition = defaultdict(list)
+        for send in self.sends.values():
+            self.by_partition[partition_of(send)].append(send)
+        self.acks = {ack["id"]: ack for ack in self.of["ack"]}
+        self.transactions = {(event["id"], event["state"]): event["time"] for event in self.of["transaction"]}
+        newest_first = sorted(self.observations(), key=lambda observation: -observation[0])
+        self.first_seen = {name: time for time, log in newest_first for name in ids(log)}
+        self.losses = [
+            (report["topic"], *self.round_of(report)) for report in self.of["loss_report"] if self.may_lose(report)
+        ]
+        deletions = [(deletion["topic"], -math.inf, self.round_of(deletion)[1]) for deletion in self.of["deletion"]]
+        # These records may be gone, and others may have their offsets.
+        self.exempt = {
+            name
+            for topic, start, end in self.losses + deletions
+            for name, send in self.sends.items()
+            if send["topic"] == topic and send["time"] < end and self.committed_at(send) > start
+        }
+
+    def round_of(self, event):
+        """Returns the times at which the cluster had settled before and after an event."""
+        times = [-math.inf, *(settled["time"] for settled in self.of["settled"]), math.inf]
+        return next((start, end) for start, end in itertools.pairwise(times) if event["time"] <= end)
+
+    def hazards(self, event):
+        start, end = self.round_of(event)
+        return [hazard for hazard in self.of["hazard"] if start < hazard["time"] <= end]
+
+    def may_lose(self, report):
+        """Returns whether the documented limit applies: all brokers of a possible ISR lost acknowledged data."""
+        return len({hazard["broker"] for hazard in self.hazards(report) if hazard["loses"] != "process"}) >= MIN_ISR
+
+    def has_lost(self, topic):
+        return any(lost == topic for lost, _, _ in self.losses)
+
+    def acknowledged_at(self, name):
+        return self.acks[name]["time"] if name in self.acks else math.inf
+
+    def committed_at(self, send):
+        """Returns when a producer or a consumer first learned that the record was committed."""
+        seen = self.first_seen.get(send["id"], math.inf)
+        if send.get("transaction"):
+            return min(seen, self.transactions.get((send["transaction"], "committed"), math.inf))
+        return min(seen, self.acknowledged_at(send["id"]))
+
+    def offset(self, name):
+        return self.acks.get(name, {}).get("offset")
+
+    def sends_to(self, log):
+        return self.by_partition[partition_of(log)]
+
+    def audited_logs(self):
+        return [(audit, log) for audit in self.of["audit"] for log in audit["logs"]]
+
+    def observations(self):
+        """Returns the time and content of each sequence of records that a client has read."""
+        reads = [(read["time"], read) for read in self.of["read"]]
+        return reads + [(audit["time"], log) for audit, log in self.audited_logs()]
+
+    def may_have_expired(self, send, audit):
+        """Returns whether a retention that the user had asked for could have deleted the record."""
+        jumps = [jump["seconds"] for jump in self.of["clock"] if 0 < jump["seconds"] <= TRUSTED_JUMP]
+        restored = audit.get("restored")
+        horizon = restored["point"] if restored else audit["time"]
+        changes = [one for one in self.of["retention"] if one["topic"] == send["topic"] and one["time"] < horizon]
+        for change, following in itertools.zip_longest(changes, changes[1:]):
+            # Brokers may apply the previous value until the cluster has settled.
+            end = min(horizon, self.round_of(following)[1] if following else math.inf)
+            age = end + max(jumps, default=0) - send["time"]
+            if restored and end == horizon:
+                age = max(age, audit["time"] - restored["began"])
+            if send["time"] < end and age * 1000 >= change["ms"]:
+                return True
+        return False
+
+
+def partition_of(event):
+    return f"{event['topic']}-{event['partition']}"
+
+
+def ids(log):
+    return [name for _, name, _ in log["records"]]
+
+
+def check_contents(index):
+    """Every record that was read was sent like that, and its producer asked for its transaction's commit."""
+    for time, log in index.observations():
+        for offset, name, checksum in log["records"]:
+            send, where = index.sends.get(name), f"{name} at {partition_of(log)}@{offset}"
+            if not send or (partition_of(send), send["checksum"]) != (partition_of(log), checksum):
+                yield Anomaly("corrupt-record", time, f"{where} differs from every record that was sent")
+            elif (
+                send.get("transaction") and index.transactions.get((send["transaction"], "committing"), math.inf) > time
+            ):
+                yield Anomaly("aborted-read", time, f"{where} is from an aborted or open transaction")
+
+
+def check_offsets(index):
+    """All clients agree on one offset per record and one record per offset, in the order of each producer."""
+    claims = [(ack["time"], partition_of(index.sends[name]), ack["offset"], name) for name, ack in index.acks.items()]
+    claims += [
+        (time, partition_of(log), *record[:2]) for time, log in index.observations() for record in log["records"]
+    ]
+    records, offsets, newest = {}, {}, {}
+    for time, partition, offset, name in claims:
+        if offset is None or name in index.exempt or name not in index.sends:
+            continue
+        if (other := records.setdefault((partition, offset), name)) != name:
+            yield Anomaly("inconsistent-offset", time, f"{partition}@{offset} has {other} and {name}")
+        if (other := offsets.setdefault(name, offset)) != offset:
+            yield Anomaly("duplicate", time, f"{name} is at {partition}@{other} and @{offset}")
+    for (partition, offset), name in sorted(records.items()):
+        send = index.sends[name]
+        previous = newest.get((partition, send["session"]), send)
+        if previous["order"] > send["order"]:
+            yield Anomaly("reordered", send["time"], f"{name} at {partition}@{offset} follows {previous['id']}")
+        newest[partition, send["session"]] = send
+
+
+def check_durability(index):
+    """An audit finds every committed record that the user has not deleted, and none from a deleted topic."""
+    for audit, log in index.audited_logs():
+        present, where = set(ids(log)), f"{partition_of(log)} of {audit['cluster']}"
+        if log.get("error"):
+            yield Anomaly("unreadable", audit["time"], f"{where}: {log['error']}")
+            continue
+        deletions = [one for one in index.of["deletion"] if one["topic"] == log["topic"]]
+        deleted = max((one["time"] for one in deletions if index.round_of(one)[1] < audit["as_of"]), default=-math.inf)
+        for send in index.sends_to(log):
+            name, committed = send["id"], index.committed_at(send)
+            is_required = committed < audit["as_of"] and name not in index.exempt and not send.get("key")
+            if name in present:
+                if committed < deleted:
+                    yield Anomaly("resurrected", audit["time"], f"{where} has {name} from before its deletion")
+                if audit.get("restored") and send["time"] > audit["restored"]["point"]:
+                    yield Anomaly("future-record", audit["time"], f"{where} has {name} from after its restore point")
+            elif is_required and not index.may_have_expired(send, audit):
+                yield Anomaly("lost", audit["time"], f"{where} lacks {name} at offset {index.offset(name)}")
+
+
+def check_keys(index):
+    """Compaction keeps the newest value of each key, and deleted keys stay deleted. Only compacted topics have keys."""
+    for audit, log in index.audited_logs():
+        if log.get("error"):
+            continue
+        newest = {index.sends[name].get("key"): offset for offset, name, _ in log["records"] if name in index.sends}
+        # A slow reader can see an old value and then miss its tombstone.
+        is_slow = audit["time"] - audit["began"] >= TOMBSTONE_SECONDS
+        versions = defaultdict(list)
+        for send in index.sends_to(log):
+            if send.get("key") and send["time"] < audit["time"]:
+                versions[send["key"]].append(send)
+        for key, sends in versions.items():
+            certain = [send for send in sends if index.acknowledged_at(send["id"]) < audit["as_of"]]
+            if not certain or any(send["id"] in index.exempt for send in sends):
+                continue
+            last, where = certain[-1], f"{key} in {partition_of(log)} of {audit['cluster']}"
+            may_be_deleted = any(send["checksum"] is None for send in sends if send is last or send not in certain)
+            if key not in newest:
+                if not may_be_deleted:
+                    yield Anomaly("lost", audit["time"], f"the key {where} is gone")
+            elif newest[key] < (index.offset(last["id"]) or 0) and not (may_be_deleted and is_slow):
+                kind = "resurrected" if last["checksum"] is None else "lost"
+                yield Anomaly(kind, audit["time"], f"the key {where} has a value from before {last['id']}")
+
+
+def check_transactions(index):
+    """A transaction is visible completely or not at all, whether or not its producer learned the outcome."""
+    for audit in index.of["audit"]:
+        present = {name for log in audit["logs"] for name in ids(log)}
+        readable = {partition_of(log) for log in audit["logs"] if not log.get("error")}
+        visible = {index.sends[name].get("transaction") for name in present if name in index.sends} - {None}
+        for name, send in index.sends.items():
+            is_absent = name not in present and partition_of(send) in readable
+            is_covered = audit.get("restored") or index.acknowledged_at(name) < audit["as_of"]
+            if send.get("transaction") in visible and is_absent and is_covered:
+                yield Anomaly("torn-transaction", audit["time"], f"{send['transaction']} lacks {name}")
+
+
+def check_pipeline(index):
+    """The consume-transform-produce loop writes exactly one record for each input record, in order."""
+    for audit, output in index.audited_logs():
+        sources = [source for name in ids(output) if (source := index.sends.get(name, {}).get("source")) in index.sends]
+        if not sources:
+            continue
+        origin = partition_of(index.sends[sources[0]])
+        inputs = next((ids(log) for log in audit["logs"] if partition_of(log) == origin), [])
+        repeated = [name for name, count in Counter(sources).items() if count > 1]
+        skipped = [name for name, source in zip(inputs, sources, strict=False) if name != source]
+        if repeated or skipped:
+            detail = f"repeats {repeated[0]}" if repeated else f"skips {skipped[0]}"
+            yield Anomaly("not-exactly-once", audit["time"], f"{partition_of(output)} {detail}")
+
+
+def check_groups(index):
+    """A group reads forward, never returns to a record that it has committed or accepted, and skips none."""
+    if index.has_lost("events") or index.has_lost("__consumer_offsets") or index.has_lost("__share_group_state"):
+        return
+    committed, accepted, delivered = {}, defaultdict(set), defaultdict(set)
+    for event in index.events:
+        client = event.get("client")
+        if event["type"] == "commit":
+            committed[client, partition_of(event)] = event["offset"]
+        elif event["type"] == "accept":
+            accepted[client].update(event["ids"])
+        elif event["type"] == "read":
+            position = committed.get((client, partition_of(event)), 0)
+            for offset, name, _ in event["records"]:
+                if offset < position or name in accepted[client]:
+                    detail = f"{client} returned to {partition_of(event)}@{offset}"
+                    yield Anomaly("offset-went-backward", event["time"], detail)
+                position = offset + 1
+                delivered[client].add(name)
+    for audit, log in index.audited_logs():
+        for (client, partition), position in committed.items():
+            for offset, name, _ in log["records"] if partition == partition_of(log) else []:
+                if offset < position and name not in delivered[client]:
+                    yield Anomaly("skipped", audit["time"], f"{client} never read {name} at {partition}@{offset}")
+    for audit, commit in itertools.product(index.of["audit"], index.of["commit"]):
+        stored = audit.get("offsets", {}).get(commit["client"], {}).get(partition_of(commit), math.inf)
+        if commit["time"] < audit["as_of"] and stored < commit["offset"]:
+            detail = f"{audit['cluster']} has {partition_of(commit)}@{stored} for {commit['client']}"
+            yield Anomaly("offset-went-backward", audit["time"], detail)
+
+
+def undelivered(events, client, before):
+    """Returns the records that a share group has yet to deliver. It starts wherever it first reads a partition."""
+    index = Index(events)
+    reads = [read for read in index.of["read"] if read["client"] == client]
+    delivered = {name for read in reads for name in ids(read)}
+    first_reads = {partition_of(read): read for read in reversed(reads)}
+    return [
+        send["id"]
+        for read in first_reads.values()
+        for send in index.sends_to(read)
+        if not index.losses and index.committed_at(send) < before and send["id"] not in delivered
+        if (index.offset(send["id"]) or 0) > read["records"][0][0]
+    ]
+
+
+def check_schemas(index):
+    """A schema ID keeps its meaning."""
+    if index.has_lost("_schemas"):
+        return
+    texts = {}
+    for schema in index.of["schema"]:
+        if texts.setdefault(schema["id"], schema["text"]) != schema["text"]:
+            yield Anomaly("schema-changed", schema["time"], f"two schemas have the ID {schema['id']}")
+        for audit in index.of["audit"]:
+            is_covered = "schemas" in audit and schema["time"] < audit["as_of"]
+            if is_covered and audit["schemas"].get(str(schema["id"])) != schema["text"]:
+                yield Anomaly("schema-changed", audit["time"], f"{audit['cluster']} lacks schema {schema['id']}")
+
+
+def check_access(index):
+    """Once a revocation has taken effect, every broker denies access until the next grant."""
+    for probe in index.of["access"]:
+        grants = [grant for grant in index.of["grant"] if grant["time"] < probe["time"]]
+        if probe["allowed"] and grants and not grants[-1]["allowed"] and index.round_of(grants[-1])[1] < probe["began"]:
+            yield Anomaly("access-not-revoked", probe["time"], f"broker {probe['broker']} allows the guest")
+
+
+def check_reports(index):
+    """The cluster tells the truth. It may warn of a loss if a whole ISR could have stopped uncleanly."""
+    for report in index.of["loss_report"]:
+        if len({hazard["broker"] for hazard in index.hazards(report)}) < MIN_ISR:
+            yield Anomaly("false-loss-report", report["time"], f"{report['reason']} for {report['topic']}")
+    for probe in index.of["health"]:
+        if probe["green"] and not probe["writable"]:
+            yield Anomaly("green-while-failing", probe["time"], "milena health succeeded while writes kept failing")
+
+
+def check_processes(index):
+    """The cluster recovers, and nothing panics or leaks."""
+    for usage in index.of["usage"]:
+        if usage["memory"] > MAX_MEMORY or usage["descriptors"] > MAX_DESCRIPTORS:
+            detail = f"{usage['pod']} has {usage['memory'] >> 20} MiB and {usage['descriptors']} file descriptors"
+            yield Anomaly("leak", usage["time"], detail)
+    for kind in ("stuck", "panic", "leak", "harness_error"):
+        yield from (Anomaly(kind, event["time"], event["message"]) for event in index.of[kind])
+
+
+CHECKS = (
+    check_contents,
+    check_offsets,
+    check_durability,
+    check_keys,
+    check_transactions,
+    check_pipeline,
+    check_groups,
+    check_schemas,
+    check_access,
+    check_reports,
+    check_processes,
+)
+
+
+def check(events):
+    """Returns the anomalies, oldest first."""
+    index = Index(events)
+    return sorted(
+        dict.fromkeys(anomaly for rule in CHECKS for anomaly in rule(index)), key=lambda anomaly: anomaly.time
+    )

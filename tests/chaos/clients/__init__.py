@@ -1,0 +1,1 @@
+"""The Kafka clients. They run in processes of their own, with the DNS of a pod."""

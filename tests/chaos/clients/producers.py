@@ -1,0 +1,144 @@
+"""Idempotent and transactional producers. No client sends a record again after its library has given up."""
+
+import asyncio
+import contextlib
+import functools
+import json
+import struct
+
+import confluent_kafka
+
+from clients.common import REQUEST_TIMEOUT, TIMEOUT, partitions, ticks
+
+
+class Librdkafka:
+    def __init__(self, session, **config):
+        timeouts = {"message_timeout_ms": TIMEOUT * 1000, "request_timeout_ms": REQUEST_TIMEOUT * 1000}
+        self.session = session
+        self.producer = confluent_kafka.Producer(session.librdkafka(enable_idempotence=True, **timeouts, **config))
+
+    def send(self, records):
+        errors = []
+
+        def on_delivery(record, error, message):
+            if error:
+                errors.append(error)
+            else:
+                self.session.acknowledge(record, message.offset())
+
+        for record in records:
+            self.producer.produce(**record, on_delivery=functools.partial(on_delivery, record))
+        if self.producer.flush(TIMEOUT) or errors:
+            raise OSError(f"delivery failed: {errors}")
+
+    def close(self):
+        self.producer.purge(blocking=False)
+        with contextlib.suppress(confluent_kafka.KafkaException):
+            self.producer.flush(1)
+        # librdkafka closes its connections when the last reference is dropped.
+        del self.producer
+
+
+class Transactional(Librdkafka):
+    def __init__(self, session):
+        super().__init__(session, transactional_id=session.client, transaction_timeout_ms=2 * TIMEOUT * 1000)
+        self.producer.init_transactions(TIMEOUT)
+
+    @contextlib.contextmanager
+    def transaction(self, commit=True):
+        name = self.session.new_id()
+        self.producer.begin_transaction()
+        yield name
+        if commit:
+            self.session.record("transaction", id=name, state="committing")
+            self.producer.commit_transaction(TIMEOUT)
+            self.session.record("transaction", id=name, state="committed")
+        else:
+            self.producer.abort_transaction(TIMEOUT)
+
+
+def python_options(session):
+    return {
+        "bootstrap_servers": session.bootstrap,
+        "enable_idempotence": True,
+        "request_timeout_ms": REQUEST_TIMEOUT * 1000,
+        "retry_backoff_ms": 500,
+    }
+
+
+class KafkaPython:
+    def __init__(self, session):
+        import kafka
+
+        self.session, self.producer = (
+            session,
+            kafka.KafkaProducer(**python_options(session), max_block_ms=TIMEOUT * 1000),
+        )
+
+    def send(self, records):
+        for record, future in [(record, self.producer.send(**record)) for record in records]:
+            self.session.acknowledge(record, future.get(TIMEOUT).offset)
+
+    def close(self):
+        self.producer.close(timeout=1)
+
+
+class Aiokafka:
+    def __init__(self, session):
+        self.session, self.runner, self.producer = session, asyncio.Runner(), None
+
+    async def _send(self, records):
+        import aiokafka
+
+        if not self.producer:
+            self.producer = aiokafka.AIOKafkaProducer(**python_options(self.session), compression_type="gzip")
+            await self.producer.start()
+        for record, future in [(record, await self.producer.send(**record)) for record in records]:
+            self.session.acknowledge(record, (await future).offset)
+
+    def send(self, records):
+        self.runner.run(asyncio.wait_for(self._send(records), TIMEOUT))
+
+    def close(self):
+        with self.runner:
+            if self.producer:
+                # `stop` would wait for undelivered records.
+                self.runner.run(asyncio.wait_for(self.producer.client.close(), TIMEOUT))
+
+
+def produce(session, topic, library=Librdkafka):
+    with contextlib.closing(library(session)) as producer:
+        for _ in ticks():
+            producer.send([session.new_record(topic, partition) for partition in [*partitions(topic)] * 2])
+
+
+def produce_keys(session):
+    """Writes each key, overwrites it, and then deletes every other key, in different segments."""
+    with contextlib.closing(Librdkafka(session)) as producer:
+        for tick in ticks():
+            changes = [(tick, False), (tick - 5, False), (tick - 15, tick % 2 == 0)]
+            producer.send(
+                [session.new_record("keys", 0, f"{session.name}/{key}", tombstone=deletes) for key, deletes in changes]
+            )
+
+
+def produce_typed(session):
+    """Registers a new schema, and writes records that refer to it."""
+    name = "V" + session.name.rpartition(".")[2]
+    text = json.dumps({"type": "fixed", "name": name, "size": 100}, sort_keys=True)
+    session.registry("config/typed-value", {"compatibility": "NONE"}, "PUT")
+    schema = session.registry("subjects/typed-value/versions", {"schema": text})["id"]
+    session.record("schema", id=schema, text=text)
+    with contextlib.closing(Librdkafka(session)) as producer:
+        for _ in ticks(20):
+            producer.send([session.new_record("typed", 0, prefix=struct.pack(">bi", 0, schema))])
+
+
+def produce_transactions(session):
+    """Aborts every fourth transaction. Each stays open for a tick, so that faults meet open transactions."""
+    with contextlib.closing(Transactional(session)) as producer:
+        for tick in ticks():
+            with producer.transaction(commit=tick % 4 != 3) as name:
+                producer.send([session.new_record("ledger", 0, transaction=name)])
+                for _ in ticks(1):
+                    producer.send([session.new_record("ledger", one, transaction=name) for one in partitions("ledger")])

@@ -1,0 +1,57 @@
+"""The clients that run throughout a seed, each in a thread."""
+
+import contextlib
+import sys
+import threading
+from functools import partial
+
+from confluent_kafka import KafkaException
+
+from clients import consumers, producers
+from clients.common import Session, partitions, ticks
+
+ALWAYS = {
+    "events-librdkafka": partial(producers.produce, topic="events"),
+    "events-kafka-python": partial(producers.produce, topic="events", library=producers.KafkaPython),
+    "events-aiokafka": partial(producers.produce, topic="events", library=producers.Aiokafka),
+    "scratch": partial(producers.produce, topic="scratch"),
+    "classic": consumers.consume_classic,
+    "consumer": consumers.consume,
+}
+BY_FEATURE = {
+    "transactions": {"ledger": producers.produce_transactions, "pipeline": consumers.transform},
+    "share": {"share": consumers.consume_shared},
+    "compaction": {"keys": producers.produce_keys},
+    "retention": {"expiring": partial(producers.produce, topic="expiring")},
+    "mirror": {"mirrored": partial(producers.produce, topic="mirrored")},
+    "schemas": {"typed": producers.produce_typed},
+    "acls": {"guest": consumers.probe_access},
+}
+
+
+def clients(features):
+    return ALWAYS | {name: client for feature in features for name, client in BY_FEATURE.get(feature, {}).items()}
+
+
+def run(parent, features):
+    """Runs the clients until standard input closes, and restarts each after any error, as Kubernetes would."""
+
+    def supervise(name, client):
+        for _ in ticks():
+            session = Session(parent.history, parent.namespace, parent.cluster, name)
+            try:
+                client(session)
+            except Exception as error:
+                session.record("client_error", message=repr(error))
+
+    for item in clients(features).items():
+        threading.Thread(target=supervise, args=item, daemon=True).start()
+    sys.stdin.read()
+
+
+def write(session, topic):
+    """Returns whether a new producer can write to every partition."""
+    with contextlib.suppress(OSError, KafkaException), contextlib.closing(producers.Librdkafka(session)) as producer:
+        producer.send([session.new_record(topic, partition) for partition in partitions(topic)])
+        return True
+    return False

@@ -1,0 +1,153 @@
+"""The KafkaCluster of one seed, with its disks, its clients and the user's intent."""
+
+import contextlib
+import json
+import os
+import signal
+import subprocess
+import sys
+
+from harness import machine, operators, people, processes, proxies, replicas, zoned
+from harness.disks import Disk
+from harness.faults import Scene
+from harness.kube import Namespace
+from harness.wait import until
+
+import manifests
+from clients.common import TIMEOUT
+
+
+class NoTarget(Exception):
+    """A step cannot start, usually because another step has removed its target."""
+
+
+class Deployment(Scene):
+    # The schedule decides how long a fault lasts.
+    hold = pause = 0
+
+    def __init__(self, environment, space, features, history):
+        # The fourth broker exists only after scaling.
+        volumes = {broker: [Disk(space, "demo", broker, f"node-{broker % 3 + 1}")] for broker in range(4)}
+        super().__init__(space, "demo", Namespace(operators.SYSTEM), volumes, "events")
+        self.environment, self.features, self.history, self.record = environment, features, history, history.record
+        self.endpoint = f"http://{proxies.HOST}:{environment.bucket.server_address[1]}"
+        self.manifests = manifests.initial(
+            features, {"url": f"s3://records/{space.name}/demo", "endpoint": self.endpoint}
+        )
+        # MinIO keeps each object in a directory of that name.
+        self.objects = environment.minio.folder / "records" / space.name / "demo"
+        topics = [(name, one["spec"]) for name, one in self.manifests.items() if one["kind"] == "KafkaTopic"]
+        self.topics = [spec.get("topicName", name) for name, spec in topics]
+        self.guest_allowed, self.seen_events = True, set()
+        # The content of each segment file after it was damaged.
+        self.damaged = {}
+        # Topics that some restore points rightly lack.
+        self.not_backed_up = {"scratch"}
+        # Reasons of conditions that rightly outlast their fault.
+        self.expected_reasons = set()
+
+    @property
+    def spec(self):
+        return self.manifests["demo"]["spec"]
+
+    @property
+    def brokers(self):
+        return range(self.spec["brokers"])
+
+    def apply(self, *names):
+        """Applies these manifests, or all of them."""
+        chosen = [self.manifests[name] for name in names or self.manifests]
+        until("the manifests are accepted", lambda: self.space.apply(*chosen, options=["--validate=false"]), every=2)
+
+    def create_topic(self, prefix, config):
+        """Creates a topic that is not in Git, writes to it, and returns its name."""
+        name = f"{prefix}-{len(self.topics)}"
+        self.space.apply(manifests.topic(name, config))
+        self.space.wait_ready("kafkatopic", name)
+        self.topics.append(name)
+        until(f"{name} accepts a record", lambda: self.run_client("write", topic=name))
+        return name
+
+    def objects_of(self, topic):
+        return self.objects / "topics" / self.space.get("kafkatopic", topic)["status"]["topicId"]
+
+    def address(self, broker):
+        if address := (self.space.get("pod", self.pod(broker)) or {}).get("status", {}).get("podIP"):
+            return address
+        raise NoTarget
+
+    def process(self, broker):
+        if (pod := self.space.get("pod", self.pod(broker))) and (pid := processes.of_pod(pod)):
+            return pid
+        raise NoTarget
+
+    def await_restart(self, broker, process):
+        """Returns at once, because another fault may prevent the restart."""
+
+    def client_command(self, command, cluster, arguments):
+        return [
+            sys.executable,
+            "-m",
+            "clients",
+            self.history.path,
+            self.space.name,
+            cluster,
+            command,
+            json.dumps(arguments),
+        ]
+
+    def run_client(self, command, cluster="demo", **arguments):
+        return json.loads(machine.inside(*self.client_command(command, cluster, arguments)))
+
+    def milena(self, *arguments):
+        """Runs the command line."""
+        command = [machine.TOOL, "exec", "timeout", str(TIMEOUT), people.MILENA, "-b", self.bootstrap, *arguments]
+        env = {name: value for name, value in os.environ.items() if not name.startswith("AWS_")}
+        env |= {
+            **zoned.KEYS,
+            "AWS_REGION": "us-east-1",
+            "AWS_METADATA_ENDPOINT": self.endpoint,
+            "MILENA_OBJECT_STORAGE_ENDPOINT": self.endpoint,
+        }
+        return subprocess.run(command, env=env, text=True, capture_output=True, stdin=subprocess.DEVNULL, check=False)
+
+    @contextlib.contextmanager
+    def workload(self):
+        command = [machine.TOOL, "exec", *self.client_command("workload", "demo", {"features": sorted(self.features)})]
+        with (
+            self.history.path.with_name("clients.log").open("a") as log,
+            subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, stderr=log, start_new_session=True) as process,
+        ):
+            try:
+                yield
+            finally:
+                process.kill()
+
+    def create(self):
+        for broker in self.brokers:
+            self.disks[broker].make()
+        self.record("retention", topic="expiring", ms=manifests.SHORT_RETENTION_MS)
+        self.apply()
+        self.space.wait_ready("kafkacluster", "demo")
+        if "mirror" in self.features:
+            # The topic starts with the source's replication factor of 1.
+            self.space.wait_ready("kafkatopic", "mirrored")
+            self.space.patch("kafkatopic", "mirrored", {"spec": {"replicas": 3}})
+            until(
+                "all topics have 3 replicas",
+                lambda: all(len(one.isr) == 3 for one in replicas.states(self.space, "demo").values()),
+            )
+
+    def destroy(self):
+        self.space.run("delete", "kafkaclusters,statefulsets", "--all", "--wait=false")
+
+        def are_pods_gone():
+            pods = self.space.list("pods")
+            for pid in filter(None, map(processes.of_pod, pods)):
+                processes.send(pid, signal.SIGKILL)
+            return not pods
+
+        until("the brokers are gone", are_pods_gone, every=1)
+        for disk in self.disks.values():
+            if disk.lives:
+                disk.destroy()

@@ -1,0 +1,246 @@
+"""The faults. Each takes a deployment and a step, and returns a context manager that heals the fault on exit."""
+
+import contextlib
+import json
+import shutil
+import signal
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+from harness import cuts, disks, faults, processes
+from harness.wait import until
+
+import manifests
+import proxy_faults
+from deployment import NoTarget
+
+INTERNAL_PORT = 9091
+DAY = 86_400
+
+
+def from_harness(fault, loses=None):
+    def inject(cluster, step):
+        if loses:
+            cluster.record("hazard", broker=step.broker, loses=loses)
+        return fault(cluster, step.broker)
+
+    return inject
+
+
+kill = from_harness(faults.killed, loses="process")
+# The kubelet kills a broker that stays unresponsive.
+pause = from_harness(faults.paused, loses="process")
+cut_from_everything = from_harness(faults.cut_from_everything, loses="process")
+delete_pod = from_harness(faults.deleted)
+cut_from_operator = from_harness(faults.cut_from_operator)
+cut_from_api_server = from_harness(faults.cut_from_api_server)
+fill_disk = from_harness(faults.disk_full)
+lose_volume = from_harness(faults.volume_lost, loses="synced")
+
+
+def stop_node(cluster, step):
+    for broker in cluster.brokers[step.broker :: 3]:
+        cluster.record("hazard", broker=broker, loses="process")
+    return faults.powered_off(cluster, step.broker)
+
+
+def kill_operator_pods(cluster, name=None):
+    for pod in cluster.operators():
+        if name in (None, pod["metadata"]["name"]) and (pid := processes.of_pod(pod)):
+            processes.send(pid, signal.SIGKILL)
+
+
+@contextlib.contextmanager
+def kill_operator(cluster, _step):
+    kill_operator_pods(cluster)
+    yield
+
+
+def jump_clock(cluster, step):
+    if not processes.CAN_SHIFT_CLOCK:
+        raise NoTarget
+    # A broker that is more than an hour behind rejects the producers' timestamps, as in Kafka.
+    seconds = step.choose([-1800, -20, 20, 3600, 30 * DAY])
+    cluster.record("clock", seconds=seconds)
+    return processes.clock_shifted(cluster.process(step.broker), seconds)
+
+
+def cut_from_brokers(cluster, step):
+    others = [cluster.address(other) for other in cluster.brokers if other != step.broker]
+    return cuts.between(cluster.address(step.broker), others)
+
+
+def cut_one_way(cluster, step):
+    other = (step.broker + step.choose([1, 2])) % 3
+    return cuts.one_way(cluster.address(step.broker), cluster.address(other), INTERNAL_PORT)
+
+
+# Disks
+
+
+@contextlib.contextmanager
+def slow_disk(cluster, step):
+    healed = threading.Event()
+
+    def stall():
+        while not healed.wait(0.1):
+            with cluster.disks[step.broker].frozen():
+                healed.wait(step.choose([0.5, 2, 8]))
+
+    with ThreadPoolExecutor() as pool:
+        stalling = pool.submit(stall)
+        try:
+            yield
+        finally:
+            healed.set()
+            stalling.result()
+
+
+@contextlib.contextmanager
+def cut_power(cluster, brokers):
+    """Silences the brokers and drops their unsynced data. They return in new pods, without their shared memory."""
+    pids = [cluster.process(broker) for broker in brokers]
+    try:
+        for broker, pid in zip(brokers, pids, strict=True):
+            cluster.record("hazard", broker=broker, loses="process" if "flush" in cluster.features else "unsynced")
+            processes.send(pid, signal.SIGSTOP)
+        for broker in brokers:
+            cluster.disks[broker].fail()
+        for broker in brokers:
+            cluster.disks[broker].remount()
+        yield
+    finally:
+        cluster.space.run("delete", "pod", *map(cluster.pod, brokers), "--wait=false", "--ignore-not-found")
+        for pid in pids:
+            processes.send(pid, signal.SIGKILL)
+
+
+def cut_power_of_one(cluster, step):
+    return cut_power(cluster, [step.broker])
+
+
+def cut_power_of_two(cluster, step):
+    return cut_power(cluster, [step.broker, (step.broker + 1) % 3])
+
+
+def cut_power_of_all(cluster, _step):
+    return cut_power(cluster, cluster.brokers)
+
+
+@contextlib.contextmanager
+def roll_back_replica(cluster, step):
+    """Snapshots a volume. On exit, the broker crashes and finds the snapshot in its place."""
+    disk = cluster.disks[step.broker]
+    snapshot = disk.path.with_name("snapshot")
+    with processes.stopped(cluster.process(step.broker)):
+        disks.run("cp", "-a", disk.path, snapshot)
+    yield
+    with contextlib.suppress(NoTarget, ProcessLookupError), processes.stopped(pid := cluster.process(step.broker)):
+        cluster.record("hazard", broker=step.broker, loses="synced")
+        disks.run("find", disk.path, "-mindepth", "1", "-delete")
+        for entry in snapshot.iterdir():
+            entry.rename(disk.path / entry.name)
+        processes.send(pid, signal.SIGKILL)
+    shutil.rmtree(snapshot)
+
+
+@contextlib.contextmanager
+def damage_replica(cluster, step):
+    """Damages a closed segment. A release whose CRD drops the scrubber's config would not repair it."""
+    if (
+        not manifests.FEATURE_CONFIG["scrub"].keys()
+        <= cluster.space.get("kafkacluster", "demo")["spec"]["config"].keys()
+    ):
+        raise NoTarget
+    with processes.stopped(cluster.process(step.broker)):
+        logs = sorted(log for topic in cluster.topics for log in cluster.disks[step.broker].path.glob(f"{topic}-?"))
+        closed = [segment for log in logs for segment in sorted(log.glob("*.log"))[:-1] if segment.stat().st_size]
+        if not closed:
+            raise NoTarget
+        segment, damage = step.choose(closed), step.choose(["flip", "zero", "truncate", "delete"])
+        cluster.record("hazard", broker=step.broker, loses="synced", segment=str(segment), damage=damage)
+        intact = segment.read_bytes()
+        position = step.choose(range(len(intact)))
+        damaged = bytearray(intact)
+        if damage == "flip":
+            damaged[position] ^= 1
+        elif damage == "zero":
+            damaged[position : position + 512] = bytes(min(512, len(intact) - position))
+        else:
+            del damaged[position:]
+        if damage == "delete":
+            segment.unlink()
+        elif damaged != intact:
+            segment.write_bytes(damaged)
+            cluster.damaged[segment] = damaged
+    yield
+
+
+# The API server
+
+
+def from_pods(*prefixes):
+    return lambda request: request.pod.startswith(prefixes)
+
+
+def api_fault(fault, *arguments):
+    """Affects one broker, the operator, or all of Milena."""
+
+    def inject(cluster, step):
+        pods = step.choose([[cluster.pod(step.broker)], ["milena-"], ["milena-", "demo-"]])
+        return cluster.environment.api.injecting(fault(from_pods(*pods), *arguments))
+
+    return inject
+
+
+api_lose_responses = api_fault(proxy_faults.LoseResponses)
+api_delay_writes = api_fault(proxy_faults.DelayWrites)
+api_freeze_watches = api_fault(proxy_faults.FreezeWatches)
+api_expire_watches = api_fault(proxy_faults.ExpireWatches)
+api_throttle = api_fault(proxy_faults.Reject, 429, json.dumps(proxy_faults.status(429, "TooManyRequests")))
+
+
+def api_outage(cluster, _step):
+    return cluster.environment.api.injecting(proxy_faults.Outage(from_pods("milena-", "demo-", "source-")))
+
+
+def kill_operator_after_write(cluster, step):
+    def selects(request):
+        is_renewal = "/leases/milena" in request.path
+        return request.pod.startswith("milena-") and not is_renewal
+
+    fault = proxy_faults.KillAfterWrite(selects, step.choose(range(1, 6)), lambda pod: kill_operator_pods(cluster, pod))
+    return cluster.environment.api.injecting(fault)
+
+
+# The bucket
+
+
+def bucket_fault(fault, *arguments, selects=lambda _: True):
+    return lambda cluster, _step: cluster.environment.bucket.injecting(fault(selects, *arguments))
+
+
+bucket_slow = bucket_fault(proxy_faults.Slow)
+bucket_lose_responses = bucket_fault(proxy_faults.LoseResponses)
+bucket_fail = bucket_fault(proxy_faults.Reject, 500, "<Error><Code>InternalError</Code></Error>")
+bucket_read_only = bucket_fault(
+    proxy_faults.Reject, 403, "<Error><Code>AccessDenied</Code></Error>", selects=lambda request: request.is_write
+)
+
+
+@contextlib.contextmanager
+def bucket_delete_objects(cluster, step):
+    """Deletes objects whose records are still on the disks, and then lets the local retention pass."""
+    topic = cluster.create_topic("archive", {"local.retention.ms": -2, "segment.ms": 1000})
+    folder = cluster.objects_of(topic)
+
+    def uploaded():
+        # MinIO stores a small object inside its metadata.
+        return any(b".segment" in manifest.read_bytes() for manifest in folder.glob("0/manifest.json/xl.meta"))
+
+    until(f"{topic} has a segment in the bucket", uploaded)
+    cluster.expected_reasons.add("ObjectsMissing")
+    for path in list(folder.glob(step.choose(["0", "0/*.segment"]))):
+        shutil.rmtree(path, ignore_errors=True)
+    cluster.space.patch("kafkatopic", topic, {"spec": {"config": {"local.retention.ms": 1}}})
+    yield

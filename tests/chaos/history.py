@@ -1,0 +1,53 @@
+"""The history of a seed: a file of JSON events to which all clients and the campaign append.
+
+Every event has a `type`, and a `time` on the machine's clock, which no fault changes. An operation is recorded before
+it starts and again when it succeeds, so its outcome is unknown if the second event is missing.
+
+send         id, session, topic, partition, key, checksum (None for a tombstone), transaction, source
+ack          id, client, offset (None if the library does not know it)
+transaction  id, state: committing or committed
+read         client, topic, partition, records: each is [offset, id, checksum]
+commit       client, topic, partition, offset: a consumer group's next offset
+accept       client, ids: records whose acknowledgment a share group has confirmed
+schema       client, id, text
+access       broker, began, allowed: whether the guest user could see a topic
+audit        cluster, began, as_of, restored, logs, offsets, schemas: see clients/audit.py
+step         name, broker, state: started, ended or skipped
+retention    topic, ms: the user's intent, as are the next two
+deletion     topic
+grant        allowed
+hazard       broker, loses: what a fault took from the broker, which is "process", "unsynced" or "synced"
+clock        seconds: a clock jump
+loss_report  topic, reason: an Event about lost records
+settled      the cluster has recovered, has applied the user's intent, and its disks are synced
+health       green, writable: see observations.probe_health
+usage        pod, memory, descriptors
+stuck, panic, leak, note, client_error and harness_error have a message.
+"""
+
+import json
+import time
+
+
+class History:
+    def __init__(self, path):
+        self.path, self._events, self._position = path, [], 0
+
+    def record(self, kind, **fields):
+        # A single append is atomic, even across processes.
+        with open(self.path, "ab", buffering=0) as file:
+            file.write(json.dumps({"type": kind, "time": time.time(), **fields}).encode() + b"\n")
+
+    def read(self):
+        """Returns all events so far."""
+        with open(self.path, "rb") as file:
+            file.seek(self._position)
+            for line in file:
+                if not line.endswith(b"\n"):
+                    break
+                self._position += len(line)
+                self._events.append(json.loads(line))
+        return self._events
+
+    def since(self, start, *kinds):
+        return [event for event in self.read() if event["time"] > start and event["type"] in kinds]

@@ -1,0 +1,119 @@
+"""Records what clients cannot see: the cluster's reports, its resource usage and its logs."""
+
+import contextlib
+import glob
+import os
+import shutil
+import threading
+import time
+from datetime import datetime
+
+from harness import disks, machine, processes
+from harness.wait import Refused, until
+
+LOSS_REASONS = ("PossibleLoss", "UncleanElection", "RestoredWithout")
+# Seconds without an acknowledgment after which the health is probed.
+STALL = 5
+# Seconds for which writes may fail unreported: twice the time in which a leader drops a lagging follower.
+DETECTION = 60
+
+
+def record_loss_reports(cluster):
+    topics = {one["metadata"]["name"]: one["spec"] for one in cluster.space.list("kafkatopics")}
+    for event in cluster.space.list("events", fields="type=Warning"):
+        name = event["involvedObject"]["name"]
+        if event["reason"] not in LOSS_REASONS or topics.get(name, {}).get("cluster") != "demo":
+            continue
+        when = datetime.fromisoformat(event.get("series", {}).get("lastObservedTime") or event["eventTime"]).timestamp()
+        if (name, when) not in cluster.seen_events:
+            cluster.seen_events.add((name, when))
+            cluster.record("loss_report", time=when, topic=topics[name].get("topicName", name), reason=event["reason"])
+
+
+def probe_health(cluster):
+    """If writes have stalled, records whether the health stays green while new producers keep failing."""
+    recent = cluster.history.since(time.time() - STALL, "ack")
+    if "upgrade" in cluster.features or any(ack["client"].startswith("events") for ack in recent):
+        return
+    deadline, writable = time.monotonic() + DETECTION, False
+    while (green := cluster.milena("health").returncode == 0) and not writable and time.monotonic() < deadline:
+        writable = cluster.run_client("write", topic="events")
+    cluster.record("health", green=green, writable=writable)
+
+
+def record_usage(cluster):
+    for pod in [*cluster.space.list("pods"), *cluster.operators()]:
+        if pid := processes.of_pod(pod):
+            with contextlib.suppress(*processes.GONE):
+                files = list(processes.open_files(pid))
+                # One descriptor for each existing file is no leak.
+                stored = {file for file in files if file.startswith("/var/lib/milena") and "(deleted)" not in file}
+                usage = {"memory": processes.anonymous_memory(pid), "descriptors": len(files) - len(stored)}
+                cluster.record("usage", pod=pod["metadata"]["name"], **usage)
+
+
+def check_bucket_is_cleaned(cluster):
+    """Deletes a topic and the restore points, and expects its objects and all transport objects to disappear."""
+    folders = [cluster.objects_of("events"), cluster.objects / "transport"]
+    cluster.spec["config"] |= {"milena.backup.retention.ms": 0, "milena.backup.interval.ms": 2000}
+    cluster.apply("demo")
+
+    def is_clean():
+        if cluster.space.get("kafkatopic", "events"):
+            raise Refused(cluster.milena("topics", "delete", "events", "--yes").stderr)
+        if left := [path for folder in folders for path, _, files in os.walk(folder) if "xl.meta" in files]:
+            raise Refused(f"{len(left)} objects remain, such as {left[0]}")
+        return True
+
+    try:
+        until("the bucket is cleaned up", is_clean, every=1)
+    except AssertionError as timeout:
+        cluster.record("leak", message=str(timeout))
+
+
+@contextlib.contextmanager
+def collected_logs(cluster, folder):
+    """Copies the logs of all containers while the block runs, because the kubelet deletes them, and records panics."""
+    sources, done = {}, threading.Event()
+
+    def open_new_logs(start):
+        for namespace in (cluster.space.name, cluster.operator.name):
+            for path in glob.glob(f"{machine.STATE}/node-*/pod-logs/{namespace}_*/*/*.log"):
+                with contextlib.suppress(FileNotFoundError):
+                    if (inode := os.stat(path).st_ino) not in sources:
+                        sources[inode] = open(path, errors="replace")  # noqa: SIM115
+                        sources[inode].seek(0, start)
+
+    def watch():
+        while not done.wait(2):
+            open_new_logs(os.SEEK_SET)
+
+    open_new_logs(os.SEEK_END)
+    thread = threading.Thread(target=watch, daemon=True)
+    thread.start()
+    try:
+        yield
+    finally:
+        done.set()
+        thread.join()
+        for source in sources.values():
+            pod = source.name.split("/")[-3].split("_")[1]
+            with source, (folder / f"{pod}.log").open("a") as log:
+                for line in source:
+                    log.write(line)
+                    if "panicked" in line:
+                        cluster.record("panic", message=f"{pod}: {line.strip()}")
+
+
+def keep_evidence(cluster, folder):
+    """Saves the resources, the disk images and the bucket."""
+    with contextlib.suppress(Refused):
+        kinds = "kafkaclusters,kafkatopics,kafkapartitions,kafkausers,kafkamirrors,leases,pods,events"
+        (folder / "resources.yaml").write_text(cluster.space.run("get", kinds, "-o", "yaml"))
+    for broker, disk in cluster.disks.items():
+        if disk.path.exists():
+            with contextlib.suppress(OSError), disk.frozen():
+                disks.run("cp", "--sparse=always", disk.image, folder / f"disk-{broker}.ext4")
+    # Objects may disappear during the copy.
+    with contextlib.suppress(OSError):
+        shutil.copytree(cluster.objects.parent, folder / "bucket")

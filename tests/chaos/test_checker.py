@@ -1,0 +1,279 @@
+"""Small histories with one anomaly each, next to the closest history that has none."""
+
+import pytest
+
+import checker
+
+
+class Builder:
+    """Builds a history with one event per second."""
+
+    def __init__(self):
+        self.events, self.checksums, self.now = [], {}, 0
+
+    def add(self, kind, **fields):
+        self.now += 1
+        self.events.append({"type": kind, "time": self.now, **fields})
+
+    def send(self, name, offset=None, topic="events", checksum=1, session="producer", **fields):
+        """Without an offset, the outcome is unknown."""
+        self.checksums[name] = checksum
+        self.add("send", id=name, topic=topic, partition=0, checksum=checksum, session=session, **fields)
+        if offset is not None:
+            self.add("ack", id=name, offset=offset)
+
+    def log(self, topic, names):
+        """`names` has a letter for the record at each offset, or a dot for a gap."""
+        records = [[offset, name, self.checksums.get(name)] for offset, name in enumerate(names) if name != "."]
+        return {"topic": topic, "partition": 0, "records": records}
+
+    def read(self, names, client="group"):
+        self.add("read", client=client, **self.log("events", names))
+
+    def commit(self, offset):
+        self.add("commit", client="group", topic="events", partition=0, offset=offset)
+
+    def audit(self, names, derived="", **fields):
+        logs = [self.log("events", names), self.log("derived", derived)]
+        self.add("audit", **{"cluster": "demo", "began": self.now + 1, "as_of": self.now + 1, "logs": logs} | fields)
+
+    def anomalies(self):
+        return " ".join(sorted({anomaly.kind for anomaly in checker.check(self.events)}))
+
+
+@pytest.fixture
+def history():
+    return Builder()
+
+
+@pytest.mark.parametrize(
+    ("log", "expected"),
+    [
+        ("a", ""),
+        ("ab", ""),
+        ("ac", ""),
+        ("abc", ""),
+        (".bc", "lost"),
+        ("aa", "duplicate"),
+        ("abb", "duplicate"),
+        ("acb", "reordered"),
+        ("b", "inconsistent-offset lost"),
+        ("ax", "corrupt-record"),
+    ],
+)
+def test_acknowledged_and_unknown_sends(history, log, expected):
+    history.send("a", 0)
+    history.send("b")
+    history.send("c")
+    history.audit(log)
+    assert history.anomalies() == expected
+
+
+def test_record_that_a_consumer_saw_must_stay(history):
+    history.send("a")
+    history.read("a")
+    history.audit("")
+    assert history.anomalies() == "lost"
+
+
+def test_audit_may_miss_a_concurrent_send(history):
+    history.send("a", 0)
+    history.audit("", as_of=1)
+    assert not history.anomalies()
+
+
+def test_changed_value(history):
+    history.send("a", 0)
+    history.checksums["a"] = 2
+    history.read("a")
+    assert history.anomalies() == "corrupt-record"
+
+
+def test_unreadable_log_is_not_an_empty_log(history):
+    history.send("a", 0)
+    history.audit("", logs=[history.log("events", "") | {"error": "timeout"}])
+    assert history.anomalies() == "unreadable"
+
+
+@pytest.mark.parametrize(
+    ("states", "log", "expected"),
+    [
+        ("", "", ""),
+        ("", "ab", "aborted-read"),
+        ("committing", "", ""),
+        ("committing", "ab", ""),
+        ("committing", "a", "torn-transaction"),
+        ("committing committed", "", "lost"),
+    ],
+)
+def test_transactions(history, states, log, expected):
+    history.send("a", 0, transaction="t")
+    history.send("b", 1, transaction="t")
+    for state in states.split():
+        history.add("transaction", id="t", state=state)
+    history.audit(log)
+    assert history.anomalies() == expected
+
+
+def test_read_before_the_commit(history):
+    history.send("a", 0, transaction="t")
+    history.read("a")
+    history.add("transaction", id="t", state="committing")
+    assert history.anomalies() == "aborted-read"
+
+
+@pytest.mark.parametrize(("sources", "expected"), [("ab", ""), ("aa", "not-exactly-once"), ("ac", "not-exactly-once")])
+def test_pipeline(history, sources, expected):
+    for name in "abc":
+        history.send(name)
+    for name, source in zip("xy", sources, strict=True):
+        history.send(name, topic="derived", source=source)
+    history.audit("abc", derived="xy")
+    assert history.anomalies() == expected
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "stored", "expected"),
+    [
+        ("abc", "..c", 2, ""),
+        ("abc", ".bc", 2, "offset-went-backward"),
+        ("abc", "..c", 1, "offset-went-backward"),
+        (".bc", "..c", 2, "skipped"),
+    ],
+)
+def test_consumer_groups(history, first, second, stored, expected):
+    for name in "abc":
+        history.send(name)
+    history.read(first)
+    history.commit(2)
+    history.read(second)
+    history.audit("abc", offsets={"group": {"events-0": stored}})
+    assert history.anomalies() == expected
+
+
+def test_share_group_delivers_each_record_until_it_is_accepted(history):
+    for offset, name in enumerate("abc"):
+        history.send(name, offset)
+    history.read(".b", "share")
+    history.read(".b", "share")
+    assert checker.undelivered(history.events, "share", history.now) == ["c"]
+    history.add("accept", client="share", ids=["b"])
+    assert not history.anomalies()
+    history.read(".b", "share")
+    assert history.anomalies() == "offset-went-backward"
+
+
+@pytest.mark.parametrize(
+    ("checksum", "offset", "log", "expected"),
+    [
+        (1, 1, ".b", ""),
+        (1, 1, "a", "lost"),
+        (1, 1, "", "lost"),
+        (None, 1, "", ""),
+        (None, 1, "ab", ""),
+        (None, 1, "a", "resurrected"),
+        (None, None, "a", ""),
+        (None, None, "", ""),
+    ],
+)
+def test_compaction(history, checksum, offset, log, expected):
+    history.send("a", 0, key="k")
+    history.send("b", offset, key="k", checksum=checksum)
+    history.audit(log)
+    assert history.anomalies() == expected
+
+
+@pytest.mark.parametrize(
+    ("age", "jump", "expected"), [(10, 0, "lost"), (100, 0, ""), (10, 100, ""), (10, checker.TRUSTED_JUMP + 1, "lost")]
+)
+def test_only_the_retention_in_effect_explains_a_missing_record(history, age, jump, expected):
+    history.add("retention", topic="events", ms=60_000)
+    history.send("a", 0)
+    history.add("clock", seconds=jump)
+    history.add("retention", topic="events", ms=10**9)
+    history.now += age
+    history.add("settled")
+    history.now += 1000
+    history.audit("")
+    assert history.anomalies() == expected
+
+
+@pytest.mark.parametrize(
+    ("log", "age", "expected"), [("a", 1, ""), ("", 1, "lost"), ("", 100, ""), ("ab", 1, "future-record")]
+)
+def test_restored_records_age_from_the_restore(history, log, age, expected):
+    history.add("retention", topic="events", ms=60_000)
+    history.send("a", 0)
+    history.now = 1000
+    history.send("b", 1)
+    history.audit(log, as_of=10, restored={"point": 20, "began": history.now - age})
+    assert history.anomalies() == expected
+
+
+@pytest.mark.parametrize(("log", "expected"), [(".b", ""), ("", "lost"), ("ab", "resurrected")])
+def test_recreated_topic(history, log, expected):
+    history.send("a", 0)
+    history.add("deletion", topic="events")
+    history.add("settled")
+    history.send("b", 1)
+    history.audit(log)
+    assert history.anomalies() == expected
+
+
+@pytest.mark.parametrize(
+    ("hazards", "reported", "log", "expected"),
+    [
+        ("unsynced unsynced", "events", "a", ""),
+        ("unsynced unsynced", "other", "a", "lost"),
+        ("unsynced unsynced", "events", "", "lost"),
+        ("unsynced process", "events", "a", "lost"),
+        ("process process", "events", "ab", ""),
+        ("synced", "events", "ab", "false-loss-report"),
+    ],
+)
+def test_loss_needs_a_documented_limit_and_a_report(history, hazards, reported, log, expected):
+    history.send("a", 0)
+    history.add("hazard", broker=2, loses="synced")
+    history.add("settled")
+    history.send("b", 1)
+    for broker, loses in enumerate(hazards.split()):
+        history.add("hazard", broker=broker, loses=loses)
+    history.add("loss_report", topic=reported, reason="PossibleLoss")
+    history.add("settled")
+    history.audit(log)
+    assert history.anomalies() == expected
+
+
+def test_revoked_access_stays_revoked(history):
+    history.add("grant", allowed=False)
+    history.add("access", broker=0, began=history.now + 1, allowed=True)
+    history.add("settled")
+    assert not history.anomalies()
+    history.add("access", broker=0, began=history.now + 1, allowed=True)
+    assert history.anomalies() == "access-not-revoked"
+
+
+@pytest.mark.parametrize(
+    ("schemas", "expected"), [({"1": "x"}, ""), ({"1": "y"}, "schema-changed"), ({}, "schema-changed")]
+)
+def test_schema_ids(history, schemas, expected):
+    history.add("schema", id=1, text="x")
+    history.audit("", schemas=schemas)
+    assert history.anomalies() == expected
+
+
+@pytest.mark.parametrize(
+    ("kind", "fields", "expected"),
+    [
+        ("health", {"green": True, "writable": False}, "green-while-failing"),
+        ("health", {"green": False, "writable": False}, ""),
+        ("usage", {"pod": "demo-0", "memory": 1 << 20, "descriptors": 50}, ""),
+        ("usage", {"pod": "demo-0", "memory": 1 << 30, "descriptors": 50}, "leak"),
+        ("usage", {"pod": "demo-0", "memory": 1 << 20, "descriptors": 5000}, "leak"),
+        ("client_error", {"message": "timeout"}, ""),
+        *((kind, {"message": ""}, kind) for kind in ("stuck", "panic", "leak", "harness_error")),
+    ],
+)
+def test_observations(history, kind, fields, expected):
+    history.add(kind, **fields)
+    assert history.anomalies() == expected

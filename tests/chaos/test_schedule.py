@@ -1,0 +1,23 @@
+"""Schedules are repeatable, reach every step, and stay within the documented guarantees."""
+
+import itertools
+
+import schedule
+
+PLANS = [schedule.plan(seed, 6) for seed in range(200)]
+
+
+def test_seed_repeats_its_plan():
+    assert all(schedule.plan(plan.seed, 6) == plan for plan in PLANS)
+
+
+def test_seeds_reach_every_step():
+    assert {step.name for plan in PLANS for steps, _ in plan.rounds for step in steps} == set(schedule.KINDS)
+
+
+def test_rounds_obey_the_constraints_of_their_steps():
+    for plan in PLANS:
+        for steps, _ in plan.rounds:
+            assert all(schedule.is_possible(step.name, plan.features) for step in steps)
+            assert all(one.claims.isdisjoint(other.claims) for one, other in itertools.combinations(steps, 2))
+            assert not any(schedule.KINDS[step.name].first for step in steps[1:])

@@ -34,8 +34,7 @@ const MARK_LIFETIME: Duration = Duration::from_secs(15);
 /// Maximum number of partitions whose records are uploaded concurrently for a restore point.
 const CONCURRENCY: usize = 16;
 /// Maximum number of bytes that a partition may have overdue for upload to the bucket. Above this limit, no
-/// restore point is taken, because these bytes would be uploaded twice: once for the restore point, and once
-/// by tiered storage.
+/// restore point is taken, because it would have to upload these bytes before any of them can leave the disk.
 const MAX_BACKLOG_BYTES: u64 = 2 << 30;
 
 /// This broker's state in the latest attempt to take a restore point.

@@ -4,10 +4,11 @@ import contextlib
 import json
 import os
 import re
+from types import SimpleNamespace
 
 import pytest
 
-from harness import control_plane, wait
+from harness import buckets, control_plane, wait
 from harness.backups import TIERED, list_restore_points, milena, next_restore_point
 from harness.broker import BINARY, REPOSITORY
 
@@ -52,7 +53,7 @@ def stop_broker(plane, name):
         assert process.wait(wait.PATIENCE) == 0
 
 
-def restart_broker(plane, name, port, **variables):
+def restart_broker(plane, name, port, environment=None, **variables):
     stop_broker(plane, name)
     variables |= {
         "CLUSTER": name,
@@ -64,12 +65,13 @@ def restart_broker(plane, name, port, **variables):
         "HTTP_LISTEN": "127.0.0.1:0",
         "DATA_DIR": plane.root / name,
     }
-    plane.spawn(name, BINARY, KUBECONFIG=plane.admin, **{f"MILENA_{key}": value for key, value in variables.items()})
+    variables = {f"MILENA_{key}": value for key, value in variables.items()}
+    plane.spawn(name, BINARY, **{"KUBECONFIG": plane.admin, **variables, **(environment or {})})
 
 
 def wait_for_reason(plane, name, reason, kind="ObjectStorage"):
     def has_reason():
-        found = plane.kubectl("get", name, f'-ojsonpath={{.status.conditions[?(@.type=="{kind}")]}}')
+        found = plane.kubectl("get", *name.split(), f'-ojsonpath={{.status.conditions[?(@.type=="{kind}")]}}')
         assert f'"reason":"{reason}"' in found, found
         return found
 
@@ -91,6 +93,7 @@ def wait_for_users(plane, name, expected):
 def test_following_the_conditions_restores_a_cluster_and_its_users(plane, start_broker, tmp_path):
     old, new, port = f"file://{tmp_path}/old", f"file://{tmp_path}/new", wait.free_ports(2)
     users = [resource("KafkaUser", name, cluster="demo", authorization=may_read("orders", "pay")) for name in "ab"]
+    users += [resource("KafkaUser", name, cluster="demo", authorization=may_read(name)) for name in ("pay", "orders")]
     (tmp_path / "old.yaml").write_text("\n---\n".join([cluster("demo", authorization=AUTHORIZATION), *users]))
     lost = start_broker(config=TIERED, arguments=[f"--object-storage={old}", f"--apply={tmp_path}/old.yaml"])
     next_restore_point(old)
@@ -104,6 +107,18 @@ def test_following_the_conditions_restores_a_cluster_and_its_users(plane, start_
     assert "Set spec.authorization" in wait_for_reason(plane, "kc/demo", "CannotBegin")
     plane.apply(cluster("demo", authorization=AUTHORIZATION, **spec))
     wait_for_reason(plane, "kc/demo", "Ready")
+
+    # A team's user replaces a restored one only if the team could have granted all of its ACLs.
+    plane.apply(cluster("demo", authorization=AUTHORIZATION, namespaces={"selector": {}}, **spec))
+    plane.kubectl("create", "namespace", "team")
+    team = [resource("KafkaUser", name, cluster="default/demo", userName=name) for name in ("pay", "orders")]
+    team.append(resource("KafkaTopic", "pay", cluster="default/demo", topicName="pay"))
+    plane.run("kubectl", "-nteam", "create", "--validate=false", "-f-", text="\n".join(team))
+    wait.until(lambda: "restored-pay" not in plane.kubectl("get", "ku"), "the takeover", every=0.5)
+    advice = wait_for_reason(plane, "-nteam ku/orders", "NameTaken", "Ready")
+    plane.kubectl("delete", "ku", re.search(r"default/(\S+): .* delete it", advice)[1])
+    wait_for_reason(plane, "-nteam ku/orders", "Ready", "Ready")
+    plane.kubectl("-nteam", "delete", "ku", "--all")
     wait_for_users(plane, "demo", {"restored-a": ["orders", "pay"], "restored-b": ["orders", "pay"]})
 
     plane.apply(resource("KafkaUser", "a", cluster="demo", authorization=may_read("orders")))
@@ -143,6 +158,63 @@ def test_deleting_a_cluster_leaves_no_empty_restore_point(plane, tmp_path):
     plane.kubectl("delete", "--ignore-not-found", "kc/gone", "kafkapartitions/gone-0", "kt/orders")
     stop_broker(plane, "gone")
     assert list_restore_points(url)[-1]["topics"] == 1
+
+
+def test_a_new_cluster_waits_until_it_can_look_for_backups(plane, tmp_path):
+    port = wait.free_ports(2)
+    plane.apply(cluster("blind", listeners=[{"name": "apps", "port": port}], objectStorage=RESTORED["objectStorage"]))
+    server = SimpleNamespace(scheme="s3", path="", root=tmp_path, credentials=buckets.Minio.credentials, forward=None)
+    with contextlib.closing(buckets.Proxy(server)) as proxy:
+        proxy.fault = buckets.refusal(403, "InvalidAccessKeyId")
+        restart_broker(plane, "blind", port, proxy.env(), OBJECT_STORAGE=proxy.url("blind"))
+        assert "this cluster is new" in wait_for_reason(plane, "kc/blind", "Denied")
+        plane.apply(resource("KafkaTopic", "blind", cluster="blind"))
+        wait_for_reason(plane, "kt/blind", "WaitingForBrokers", "Ready")
+        restart_broker(plane, "blind", port, OBJECT_STORAGE=f"file://{tmp_path}/bucket")
+    wait_for_reason(plane, "kt/blind", "Ready", "Ready")
+    stop_broker(plane, "blind")
+
+
+@pytest.mark.long
+def test_a_broker_never_starts_without_its_deny_rules(plane):
+    port, log, cache = wait.free_ports(2), plane.root / "deny.log", plane.root / "deny/last-known-users"
+
+    def assert_denied():
+        topics = wait.until(lambda: milena("-b", f"127.0.0.1:{port}", "topics"), "the broker", every=0.5)
+        assert "public" in topics and "secret" not in topics
+
+    def assert_waits(kubeconfig):
+        stop_broker(plane, "deny")
+        cache.write_text("{")
+        log.unlink()
+        restart_broker(plane, "deny", port, {"KUBECONFIG": kubeconfig})
+        wait.until(lambda: "cached ACLs" in log.read_text(), "the broker to wait")
+        assert "loaded cluster metadata" not in log.read_text()
+
+    config = {"allow.everyone.if.no.acl.found": True}
+    plane.apply(cluster("deny", listeners=[{"name": "apps", "port": port}], authorization={}, config=config))
+    rule = {"resource": {"type": "topic", "name": "secret"}, "operations": ["All"], "type": "deny"}
+    plane.apply(resource("KafkaUser", "deny", cluster="deny", userName="ANONYMOUS", authorization={"acls": [rule]}))
+    restart_broker(plane, "deny", port)
+    for topic in ("public", "secret"):
+        plane.apply(resource("KafkaTopic", topic, cluster="deny"))
+        wait_for_reason(plane, f"kt/{topic}", "Ready", "Ready")
+    wait.until(lambda: "secret" in cache.read_text(), "the cache")
+
+    plane.kubectl("create", "serviceaccount", "limited")
+    plane.kubectl("create", "role", "limited", "--verb=*", "--resource=kc,kt,kafkapartitions,leases,secrets")
+    plane.kubectl("create", "rolebinding", "limited", "--role=limited", "--serviceaccount=default:limited")
+    unreachable = plane.root / "unreachable.kubeconfig"
+    unreachable.write_text(plane.admin.read_text().replace(str(plane.port), str(wait.free_ports())))
+    kubeconfigs = (unreachable, plane.kubeconfig_of("default", "limited"))
+    for kubeconfig in kubeconfigs:
+        restart_broker(plane, "deny", port, {"KUBECONFIG": kubeconfig})
+        assert_denied()
+    for kubeconfig in kubeconfigs:
+        assert_waits(kubeconfig)
+    plane.kubectl("create", "rolebinding", "full", "--role=deny-broker", "--serviceaccount=default:limited")
+    assert_denied()
+    stop_broker(plane, "deny")
 
 
 @pytest.mark.long

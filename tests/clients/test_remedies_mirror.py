@@ -1,11 +1,16 @@
 """Follows the advice in the conditions of KafkaMirrors. The source is a standalone broker."""
 
+import json
 import shutil
+from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 
 import pytest
 
-from harness import operated, wait
+from harness import operated, shares, wait
 from harness.cli import milena
+from harness.mirror import Mirroring, batches, offset
+from harness.transactions import Transaction
 
 pytestmark = [*operated.MARKS, pytest.mark.xdist_group("mirror-remedies")]
 
@@ -21,6 +26,7 @@ class Mirror:
 
     def __init__(self, cluster, source, name):
         self.cluster, self.source, self.name, self.resource = cluster, source, name, f"kafkamirror/{name}"
+        self.here = SimpleNamespace(bootstrap=",".join(f"{host}:{cluster.port}" for host in operated.HOSTS))
         self.create_at_source("first")
 
     def at_source(self, *words, **options):
@@ -197,3 +203,140 @@ def test_delete_source_topic_to_write_it_again(cluster, mirror, name):
     mirror.at_source("topics", "delete", name, "--yes")
     mirror.wait_for("Following", "local")
     assert "local" in mirror.at_source("consume", name, "--from", "beginning").stdout
+
+
+def test_move_ca_file_to_secret(cluster, mirror, name):
+    authority = cluster.plane.root / "proxies.crt"
+    config = {"security.protocol": "PLAINTEXT"}
+    mirror.apply(source={"config": {**config, "ssl.truststore.location": str(authority)}})
+    key = mirror.advice(r"Put certificates in a Secret as (\S+),")[1]
+    cluster.kubectl("create", "secret", "generic", name, f"--from-file={key}={authority}")
+    mirror.start(source={"config": config, "secrets": [name]})
+
+
+@pytest.mark.parametrize("adds", [True, False])
+def test_match_partition_counts(cluster, mirror, name, adds):
+    mirror.start()
+    cluster.change(f"kt/{name}", partitions=2)
+    mirror.advice("Add partitions at the source, or delete the KafkaTopic")
+    if adds:
+        mirror.at_source("topics", "alter", name, "--partitions", 2)
+    else:
+        mirror.delete_topic()
+    cluster.wait_for_reason(mirror.resource, "PartitionsDiffer", present=False)
+    mirror.cut_over()
+
+
+def test_add_transactional_id(mirror, name):
+    mirror.start(transactionalIds=[])
+    assert Transaction(mirror.here, name).try_add(name) != 0
+    missing, field = mirror.advice(r"transactional id (\S+) .* add it to spec\.(\w+)").groups()
+    mirror.apply(**{field: [missing]})
+    wait.until(lambda: Transaction(mirror.here, name).write(name, b"added").end(True) == 0, "a commit", every=0.5)
+    mirror.wait_for("Following", "added")
+
+
+@pytest.mark.parametrize("excludes", [True, False])
+def test_let_group_read_local_topic(cluster, mirror, admin_of, name, excludes):
+    def join(member, protocol):
+        driver = admin_of(mirror.here)
+        options = {"session_ms": wait.SESSION_MS, "auto_commit": True}
+        driver.call("join", name=member, group=name, topics=["orders"], protocol=protocol, **options)
+        return driver
+
+    mirror.start()
+    driver = join("first", "consumer")
+    mirror.advice("exclude the group from spec.groups, or use group.protocol=classic")
+    if excludes:
+        mirror.apply(groups=["*", f"!{name}"])
+    else:
+        driver.call("leave", name="first")
+        join("second", "classic")
+    wait.until(lambda: "orders" in str(driver.group(name)["members"]), "an assignment", every=0.5)
+    driver.call("leave", name="first" if excludes else "second")
+
+
+def test_break_mirror_loop(cluster, mirror, name):
+    cluster.milena("topics", "create", name, "--partitions", 1)
+    cluster.milena("produce", name, stdin="first\n")
+    with Mirroring(mirror.here, topics=[name], groups=[], transactionalIds=[]) as other:
+        other.has(mirror.here, name)
+        mirror.source = other
+        mirror.apply()
+        mirror.advice("set serving: Here and keepSourceInStep: false on the source's KafkaMirror")
+        other.apply(keepSourceInStep=False)
+        other.cut()
+        mirror.at_source("produce", name, stdin="other\n")
+        mirror.wait_for("Following", "other")
+
+
+def test_cut_over_to_keep_vanished_topics(cluster, mirror, name):
+    mirror.at_source("topics", "create", f"{name}-2")
+    mirror.start()
+    cluster.wait_for_reason(f"kt/{name}-2", "Ready")
+    shares.call(mirror.source.bootstrap, "DeleteTopics", 4, TopicNames=[name, f"{name}-2"], TimeoutMs=30_000)
+    cluster.run_cli_advice(cluster.wait_for_reason(mirror.resource, "SourceLostTopics"), "--yes")
+    mirror.wait_for("Here", "first")
+
+
+def test_copy_compacted_topic_again(cluster, mirror, name):
+    def has_lost_marker():
+        mirror.at_source("produce", name, "--key", "key", stdin="other\n")
+        return not any(batch[22] & 0x20 for batch in batches(mirror.source, name))
+
+    keys = ("log.cleaner.backoff.ms", "producer.id.expiration.ms", "producer.id.expiration.check.interval.ms")
+    mirror.source.config |= dict.fromkeys(keys, 500)
+    mirror.source.restart()
+    transaction = Transaction(mirror.source, name).write(name, b"aborted")
+    mirror.apply()
+    wait.until(lambda: offset(mirror.here, name) == 2, "the open transaction")
+    mirror.apply(source={"bootstrapServers": f"127.0.0.1:{wait.free_ports()}"})
+    cluster.wait_for_reason(mirror.resource, "SourceUnreachable")
+    assert transaction.end(False) == 0
+    configs = ("cleanup.policy=compact", "segment.ms=1", "min.cleanable.dirty.ratio=0", "delete.retention.ms=1")
+    mirror.at_source("topics", "alter", name, *(f"--set={config}" for config in configs))
+    wait.until(has_lost_marker, "compaction", every=0.5)
+    mirror.apply()
+    assert "Delete the KafkaTopic" in cluster.wait_for_reason(mirror.resource, "TransactionUndecided")
+    mirror.delete_topic()
+    wait.until(lambda: offset(mirror.here, name, committed=True) == offset(mirror.source, name), "a stable log")
+    cluster.change(mirror.resource, serving="Here")
+    mirror.wait_for("Here", "other")
+
+
+def test_grant_acls_at_source(cluster, mirror, name):
+    def deny(kind=None, operation=None):
+        """Leaves the mirror's principal every permission but one."""
+        names = {"topic": "*", "group": "*", "transactionalId": "*", "cluster": None}
+        acls = [{"resource": {"type": one, "name": names[one]}, "operations": ["All"]} for one in names]
+        if kind:
+            acls.append({"resource": {"type": kind, "name": names[kind]}, "operations": [operation], "type": "deny"})
+        specs = {
+            "KafkaCluster": {"storage": {"size": "1Gi"}, "authorization": {}},
+            "KafkaUser": {"cluster": "milena", "userName": "ANONYMOUS", "authorization": {"acls": acls}},
+        }
+        head = {"apiVersion": "milena.dev/v1alpha1", "metadata": {"name": "milena"}}
+        manifest.write_text("\n---\n".join(json.dumps({**head, "kind": one, "spec": specs[one]}) for one in specs))
+        mirror.source.restart()
+
+    manifest = mirror.source.root / "acls.yaml"
+    mirror.source.arguments += ["--apply", str(manifest)]
+    mirror.start()
+    for reason, kind, operation in [
+        ("SourceRefuses", "topic", "Read"),
+        ("TopicHidden", "topic", "Describe"),
+        ("SettingsHidden", "topic", "DescribeConfigs"),
+        ("PreflightIncomplete", "cluster", "DescribeConfigs"),
+    ]:
+        deny(kind, operation)
+        assert operation in cluster.wait_for_reason(mirror.resource, reason)
+        deny()
+        cluster.wait_for_reason(mirror.resource, reason, present=False)
+
+    deny("transactionalId", "Write")
+    with ThreadPoolExecutor() as pool:
+        pool.submit(Transaction, mirror.here, name)
+        mirror.advice("grant it the same ACLs as the application")
+        deny()
+    assert Transaction(mirror.here, name).write(name, b"granted").end(True) == 0
+    mirror.cut_over()

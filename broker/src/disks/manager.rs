@@ -151,9 +151,7 @@ impl Manager {
                     if reconfigured || (ticks.is_multiple_of(RETRY_TICKS) && self.node.view().hosted.failed() > 0) {
                         self.apply_newest_image(true);
                     }
-                    if !coordinators::unreadable(&self.coordinators).is_subset(&self.reported_unserved) {
-                        self.report_unserved();
-                    }
+                    self.report_unserved();
                     if std::mem::take(&mut self.metrics_stale) {
                         self.node.metrics.show_replicas(self.node.id, &self.node.view().hosted);
                     }

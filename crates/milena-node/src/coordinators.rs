@@ -130,7 +130,7 @@ pub struct Shards<M: HostedMachine> {
     peers: Arc<Peers>,
     shards: RwLock<HashMap<i32, Arc<Shard<M>>>>,
     /// Partitions whose local log is unreadable, so that another in-sync replica should lead them. An entry
-    /// expires when the local replica is re-created.
+    /// expires when the local replica is repaired or re-created.
     unreadable: Mutex<BTreeMap<PartitionKey, Weak<Partition>>>,
     /// The broker config that was last applied to these coordinators.
     settings: Mutex<Arc<BrokerConfig>>,
@@ -281,7 +281,7 @@ impl<M: HostedMachine> Shards<M> {
         }
     }
 
-    /// Marks the log of a coordinator partition as readable again after a successful load.
+    /// Marks the log of a coordinator partition as readable again after a successful load or a repair.
     fn mark_readable(&self, shard: &Shard<M>) {
         self.unreadable.lock().remove(&shard.partition.key());
     }

@@ -130,7 +130,7 @@ fn led(view: &View, topic: &str) -> HashMap<i32, Arc<Partition>> {
 async fn serve<M: HostedMachine>(coordinators: Arc<Coordinators>, shard: Arc<Shard<M>>) {
     let partition = shard.partition.name();
     while shard.is_current() {
-        let began = Instant::now();
+        let (began, rewrites) = (Instant::now(), shard.partition.reader().rewrites());
         match load(&shard, Arc::new(M::settings(&coordinators.node.config()))).await {
             Ok(None) => return,
             Ok(Some((machine, effects))) => {
@@ -164,17 +164,24 @@ async fn serve<M: HostedMachine>(coordinators: Arc<Coordinators>, shard: Arc<Sha
                 );
                 M::all(&coordinators).mark_unreadable(&shard);
                 M::all(&coordinators).changed();
-                let delay = if shard.partition.is_damaged() {
-                    MIN_RELOAD_INTERVAL
-                } else {
-                    UNREADABLE_LOG_RETRY_DELAY
-                };
-                sleep(delay).await;
-                while shard.partition.is_damaged() && shard.is_current() && !shard.is_closed() {
+                if shard.partition.is_damaged() || shard.partition.reader().rewrites() != rewrites {
                     sleep(MIN_RELOAD_INTERVAL).await;
+                    wait_for_repair(&shard.partition).await;
+                    // This broker may lead the partition again.
+                    M::all(&coordinators).mark_readable(&shard);
+                    M::all(&coordinators).changed();
+                } else {
+                    sleep(UNREADABLE_LOG_RETRY_DELAY).await;
                 }
             }
         }
+    }
+}
+
+/// Waits until a log is repaired or closed.
+async fn wait_for_repair(partition: &Partition) {
+    while partition.is_damaged() && partition.reader().check_writable().is_ok() {
+        sleep(MIN_RELOAD_INTERVAL).await;
     }
 }
 

@@ -277,6 +277,10 @@ impl Partition {
     /// 7). `belief` returns the presumed health of a broker.
     pub fn propose(&self, max_lag_ms: i64, belief: impl Fn(i32) -> PeerHealth) -> Option<Change> {
         self.isr_queued.store(false, Ordering::Release);
+        if self.state.load().is_reassigning() {
+            let is_damaged = self.is_damaged();
+            self.replica.lock().leader_mut()?.set_damaged(is_damaged);
+        }
         let change = self.replica.lock().leader_mut()?.propose(clock::steady_ms(), max_lag_ms, belief)?;
         debug!(partition = %self.name(), state = %change.new, "proposing in-sync replicas");
         Some(change)

@@ -33,6 +33,8 @@ pub struct Leader {
     state: PartitionState,
     /// The proposed ISR change whose outcome is still unknown.
     pending: Option<Pending>,
+    /// Whether this leader's log has damage that is not repaired yet.
+    is_damaged: bool,
     followers: Vec<(i32, Position)>,
     /// Log end offset when this broker became the leader.
     start: i64,
@@ -97,6 +99,7 @@ impl Leader {
             min_in_sync,
             state: state.clone(),
             pending: None,
+            is_damaged: false,
             followers: Vec::new(),
             start: log_end,
             start_ms: now_ms,

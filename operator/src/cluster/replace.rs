@@ -104,6 +104,13 @@ pub async fn step(
         return Ok(Replacement::default());
     }
     let step = handle.state().controller.replace(broker, known.as_ref(), claims, lost_node);
+    let damaged = handle.state().brokers.damage().into_keys().find(|other| *other != broker);
+    let step = match (step, damaged) {
+        (Step::Remember(_), Some(other)) if lost_node.is_none() => Step::Blocked(format!(
+            "they may have the only good copy of records that are damaged on broker {other}"
+        )),
+        (step, _) => step,
+    };
     match step {
         Step::Blocked(why) => {
             let gone = lost_node.map(|node| format!("the node {node} is lost, and ")).unwrap_or_default();

@@ -133,7 +133,13 @@ impl Leader {
             member.broker == self.me || self.position(**member).is_some_and(|end| self.has_reached(end))
         };
         let count = self.state.isr.iter().filter(here).filter(in_sync).count();
-        (count == target.len()).then(|| self.state.complete(self.epoch()).ok())?
+        (count == target.len() && !self.is_damaged).then(|| self.state.complete(self.epoch()).ok())?
+    }
+
+    /// Records whether this leader's log is damaged. It then removes no replica, because that replica may have the
+    /// only good copy (safety rule 26).
+    pub fn set_damaged(&mut self, is_damaged: bool) {
+        self.is_damaged = is_damaged;
     }
 
     /// Records that a follower cannot append, for example because its disk is full. The follower can then be

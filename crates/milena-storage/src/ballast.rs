@@ -74,11 +74,25 @@ pub fn with_ballast<T, E: Error + 'static>(
     result
 }
 
+/// Runs `roll`, which replaces an expired active segment of `bytes` in the log directory `dir`.
+pub(crate) fn roll_expired(
+    dir: &Path,
+    bytes: u64,
+    mut roll: impl FnMut() -> Result<(), StorageError>,
+) -> Result<(), StorageError> {
+    // Retention retries for every log, so it would otherwise take the space that another write has released.
+    let _lock = RELEASED.lock();
+    match dir.parent().filter(|data_dir| may_roll(data_dir, bytes)) {
+        Some(data_dir) => with_ballast(data_dir, roll),
+        None => roll(),
+    }
+}
+
 /// Returns whether a log in the data directory `dir` may use the ballast to replace a segment of `bytes`.
 ///
 /// A log's first roll leaves a few more files behind than it deletes. Many such rolls would use up the ballast,
 /// so a depleted ballast is used only if bytes are scarce and the segment frees enough of them.
-pub(crate) fn may_roll(dir: &Path, bytes: u64) -> bool {
+fn may_roll(dir: &Path, bytes: u64) -> bool {
     files_left(dir) >= FILES_FOR_A_ROLL || (bytes > MIN_FILE_BYTES && !is_out_of_inodes(dir))
 }
 

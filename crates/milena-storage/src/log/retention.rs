@@ -42,11 +42,7 @@ impl Log {
         if count == self.shared.segments().len() {
             // The log must always have an active segment.
             let (dir, bytes) = (self.shared.dir.clone(), self.active.size());
-            let rolled = match dir.parent().filter(|data_dir| crate::ballast::may_roll(data_dir, bytes)) {
-                Some(data_dir) => crate::with_ballast(data_dir, || self.roll(now_ms)),
-                None => self.roll(now_ms),
-            };
-            match rolled {
+            match crate::ballast::roll_expired(&dir, bytes, || self.roll(now_ms)) {
                 // Deleting the other segments frees the space for the next attempt.
                 Err(StorageError::DiskFull { .. }) if count > 1 => {}
                 rolled => rolled?,

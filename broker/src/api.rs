@@ -207,11 +207,12 @@ pub fn begin_produce(
     mut frame: Bytes,
     outcomes: Outcomes,
 ) -> Result<Appended, CallError> {
+    let length = frame.len();
     let call = Call::begin(node, requester, &mut frame)?;
     if !call.is_served() {
         return Err(call.unsupported());
     }
-    let (begun, length) = (call.has_quotas().then(Instant::now), frame.len());
+    let begun = call.has_quotas().then(Instant::now);
     let mut appended = Appended::from_request(call, frame, outcomes)?;
     if let Some(begun) = begun {
         appended.record_quota_usage(length, begun.elapsed());

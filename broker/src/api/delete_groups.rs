@@ -1,5 +1,7 @@
 //! DeleteGroups: deletes empty groups and their offsets.
 
+use std::collections::HashSet;
+
 use kafka_protocol::messages::{
     DeleteGroupsRequest, DeleteGroupsResponse, delete_groups_response::DeletableGroupResult,
 };
@@ -15,8 +17,10 @@ pub async fn handle(
     call: &Call,
     coordinators: &Coordinators,
     mirrors: &Mirrors,
-    request: DeleteGroupsRequest,
+    mut request: DeleteGroupsRequest,
 ) -> DeleteGroupsResponse {
+    let mut seen = HashSet::new();
+    request.groups_names.retain(|group_id| seen.insert(group_id.clone()));
     let mut results = Vec::with_capacity(request.groups_names.len());
     for group_id in request.groups_names {
         let error = delete(call, coordinators, mirrors, &group_id).await.err();

@@ -1,7 +1,7 @@
 //! ShareAcknowledge, and the parts that ShareFetch also uses. The response waits until the share coordinator
 //! has stored the acknowledgements.
 
-use std::sync::Arc;
+use std::{collections::HashSet, sync::Arc};
 
 use kafka_protocol::ResponseError;
 use milena_auth::acl::{AclOperation, AclResourceType};
@@ -148,8 +148,13 @@ pub async fn apply_acknowledgements(
     call: &Call,
     queues: &Queues,
     (session, settings): (&Session, &Settings),
-    read: Vec<Read>,
+    mut read: Vec<Read>,
 ) -> Vec<Taken> {
+    // As in Kafka, only the last entry for a partition counts.
+    let mut seen = HashSet::new();
+    read.reverse();
+    read.retain(|(id, _)| seen.insert(*id));
+    read.reverse();
     let view = call.node.view();
     if call.permissions.uses_rbac() {
         prefetch_permissions(call, &view, read.iter().map(|((topic_id, _), _)| *topic_id).collect()).await;

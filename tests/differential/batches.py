@@ -1,6 +1,7 @@
 """Converts between record batches and their descriptions in steps and responses."""
 
 import gzip
+import re
 import struct
 import time
 
@@ -12,6 +13,9 @@ ORIGIN_MS = int(time.time() * 1000) - 600_000
 SPAN_MS = 100_000
 GZIP, TRANSACTIONAL, CONTROL = 0x01, 0x10, 0x20
 DEFECTS = ("checksum", "truncated", "count", "offset delta", "base offset", "two batches", "control", "future")
+# A first record with offset delta 1: its length, attributes, timestamp delta and offset delta.
+MISNUMBERED = re.compile(rb"[\x80-\xff]*[\x00-\x7f]\x00\x00\x02")
+PARTIAL = "partial batch"
 HEADER = struct.Struct(">qiibIhiqqqhii")
 
 
@@ -40,7 +44,7 @@ def relative_time(timestamp):
 
 
 def decode(data):
-    """Describes the complete batches. Clients discard a partial batch at the end."""
+    """Describes the batches. `PARTIAL` stands for an incomplete batch at the end, which clients discard."""
     batches, position = [], 0
     while position + HEADER.size <= len(data):
         offset, length, _, _, checksum, attributes, _, _, latest, producer, epoch, sequence, count = HEADER.unpack_from(
@@ -50,6 +54,7 @@ def decode(data):
         if end > len(data):
             break
         records = data[position + HEADER.size : end]
+        records = gzip.decompress(records) if attributes & GZIP else records
         batches.append(
             {
                 "Offset": offset,
@@ -60,8 +65,8 @@ def decode(data):
                 "Epoch": epoch,
                 "Sequence": sequence,
                 "Valid": checksum == crc32c(data[position + 21 : end]),
-                "Content": crc32c(gzip.decompress(records) if attributes & GZIP else records),
+                "Content": "misnumbered" if MISNUMBERED.match(records) else crc32c(records),
             }
         )
         position = end
-    return batches
+    return batches + [PARTIAL] * (position < len(data))

@@ -6,6 +6,8 @@ import tomllib
 from dataclasses import dataclass
 from pathlib import Path
 
+from batches import PARTIAL
+
 # Free text, and facts about the machine or the process.
 IGNORED = re.compile(r"\w*Message|Documentation|StatusDetail|Port|ClusterId|LogDir|TotalBytes|UsableBytes")
 # The fields that identify an element of an array. The order of elements has no meaning, except in `ORDERED`.
@@ -49,8 +51,10 @@ class Difference:
         """Returns whether differences.toml lists this difference."""
         facts = {"boundary": step.boundary, "request": step.fields, "kafka": self.kafka, "milena": self.milena}
         facts["kafka_response"], facts["milena_response"] = responses
+        if isinstance(self.kafka, int) and isinstance(self.milena, int):
+            facts["higher"] = "kafka" if self.kafka > self.milena else "milena"
         return any(
-            all(re.search(pattern, str(facts[name])) for name, pattern in case.items() if name != "is")
+            all(re.search(pattern, str(facts.get(name))) for name, pattern in case.items() if name != "is")
             for entry in INTENDED
             for case in entry.get("cases", [])
             if re.fullmatch(case["is"], self.signature)
@@ -74,13 +78,27 @@ def merge_topics(entries):
     return list(topics.values())
 
 
+def merge_ranges(ranges):
+    """Joins adjacent ranges of acquired records that have the same delivery count."""
+    merged = []
+    for new in sorted(ranges, key=lambda one: one["FirstOffset"]):
+        last = merged[-1] if merged else {}
+        if (last.get("LastOffset"), last.get("DeliveryCount")) == (new["FirstOffset"] - 1, new["DeliveryCount"]):
+            last["LastOffset"] = new["LastOffset"]
+        else:
+            merged.append(dict(new))
+    return merged
+
+
 def normalize(step, name, value):
     if isinstance(value, dict):
         return {key: normalize(step, key, inner) for key, inner in value.items() if not IGNORED.fullmatch(key)}
+    if name == "AcquiredRecords":
+        return merge_ranges(value)
     if isinstance(value, list):
         if all(isinstance(element, dict) and isinstance(element.get("Partitions"), list) for element in value):
             value = merge_topics(value)
-        elements = [normalize(step, name, element) for element in value]
+        elements = [normalize(step, name, element) for element in value if element != PARTIAL]
         if name in ORDERED:
             return elements
         # Clients look results up by key, so an exact copy of a result tells them nothing.

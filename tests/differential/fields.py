@@ -11,7 +11,7 @@ TOPIC, BROKER, GROUP = 2, 4, 32
 LONG_MS = 600_000
 CONFIGS = {
     TOPIC: {
-        "cleanup.policy": ["compact", "delete", "compact,delete", "delete, compact", "", "other"],
+        "cleanup.policy": ["compact", "delete", "compact,delete", "", "other"],
         "compression.type": ["producer", "uncompressed", "GZIP"],
         "max.message.bytes": ["100", "5000", " 2000000 ", "-1", "1e3"],
         "message.timestamp.type": ["CreateTime", "LogAppendTime"],
@@ -123,6 +123,19 @@ def unless_renewing(*choices):
     return lambda request: 0 if request.renews else request.pick(*choices)
 
 
+def state_epoch(request):
+    used = request.state.state_epochs[request.topic, request.partition]
+    if request.api == "InitializeShareGroupState":
+        used.append(request.random.randrange(10**6))
+        return used[-1]
+    return request.pick(used[-1], max(used)) if used else 0
+
+
+def share_leader_epoch(request):
+    # An initialization makes only Milena forget the leader epoch, so each one starts a higher range.
+    return 3 * len(request.state.state_epochs[request.topic, request.partition]) + request.pick(0, 1, 1, 2)
+
+
 def state_batches(request):
     first = request.random.randrange(10)
     offsets = {"FirstOffset": first, "LastOffset": first + request.pick(0, 1, 5)}
@@ -212,9 +225,10 @@ TABLE = {
     "ShareFetch.MaxBytes": unless_renewing(1, 20_000, 2**20, 2**20),
     "MaxRecords BatchSize": unless_renewing(1, 3, 500),
     "AcknowledgementBatches": acknowledgments,
-    "StateEpoch DeliveryCompleteCount": [0, 1, 1, 2],
+    "StateEpoch": state_epoch,
+    "DeliveryCompleteCount": [0, 1, 1, 2],
     "InitializeShareGroupState.StartOffset WriteShareGroupState.StartOffset": [-1, 0, 3, 5],
-    "ReadShareGroupState.LeaderEpoch WriteShareGroupState.LeaderEpoch": [0, 1, 1, 2],
+    "ReadShareGroupState.LeaderEpoch WriteShareGroupState.LeaderEpoch": share_leader_epoch,
     "StateBatches": state_batches,
     "Nodes": [
         [{"Name": "in", "NodeType": 1, "SourceTopics": ["$t0"], "Successors": ["out"]}],

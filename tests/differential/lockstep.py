@@ -25,7 +25,7 @@ READ_ONLY = re.compile(
 # Fields that say nothing about how later requests are handled.
 HINTS = re.compile(
     r"\(failed\)|IntervalMs|AbortedTransactions|Topics\.Configs|AuthorizedOperations|Waited|Status"
-    r"|ActiveTasks\.Partitions|ShareGroupHeartbeat\.Assignment|Share\w+\.Responses$|LogAppendTimeMs|Required"
+    r"|ActiveTasks\.Partitions|ShareGroupHeartbeat\.Assignment|Share\w+\.Responses$|LogAppendTimeMs|Required|Content"
 )
 
 

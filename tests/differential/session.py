@@ -24,7 +24,8 @@ FOREIGN = re.compile(r"run[0-9a-f]{8}-|^__(?!cluster_metadata)")
 CHANGES_METADATA = re.compile(
     r"Metadata|(Create|Delete)(Topics|Partitions|Acls)|\w*Alter(Configs|Client|User|Partition)"
 )
-CONCURRENT_TRANSACTIONS = 51
+OFFSET_METADATA_TOO_LARGE, CONCURRENT_TRANSACTIONS = 12, 51
+BARRIER = "run00000000-barrier"
 WAIT_MS = 1000
 
 
@@ -112,6 +113,10 @@ class Session:
             self._await_metadata()
         elif step.api in ("EndTxn", "InitProducerId"):
             self._await_markers()
+        elif OFFSET_METADATA_TOO_LARGE in values(response, "ErrorCode"):
+            # If this commit has created a group, Kafka shows it only after the coordinator's next write.
+            topics = [{"Name": "__consumer_offsets", "Partitions": [{}]}]
+            self.admin.call("OffsetCommit", 8, GroupId=BARRIER, Topics=topics)
         elif step.api == "ShareGroupHeartbeat" and response.get("MemberEpoch", 0) > 0:
             response = self._await_share_assignment(step, response)
         return self._to_symbols("", response, step.number)
@@ -147,14 +152,13 @@ class Session:
 
     def _await_metadata(self):
         """Waits until the broker has applied all earlier changes, which Kafka does after it has responded."""
-        name = "run00000000-barrier"
         # Kafka shows the first change while it is still applying the batch that contains it.
         for _ in range(2 if self.server.name == "Kafka" else 0):
             self.barriers += 1
-            entity = [{"EntityType": "client-id", "EntityName": name}]
+            entity = [{"EntityType": "client-id", "EntityName": BARRIER}]
             change = {"Entity": entity, "Ops": [{"Key": "producer_byte_rate", "Value": self.barriers}]}
             self.admin.call("AlterClientQuotas", 1, Entries=[change])
-            wait.until(lambda: self.barriers in self._quotas_of(name), "the metadata", every=0.005)
+            wait.until(lambda: self.barriers in self._quotas_of(BARRIER), "the metadata", every=0.005)
         for topic, topic_id in self._topics().items():
             self._bind("id", topic.replace(self.prefix, "$"), topic_id)
 

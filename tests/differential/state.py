@@ -33,6 +33,7 @@ class State:
         self.producers = defaultdict(Producer)
         self.members = defaultdict(Member)
         self.fetch_session = (0, 0)
+        self.state_epochs = defaultdict(list)
 
     def observe(self, number, request, response):
         api, producer, member = request.api, request.producer, request.member

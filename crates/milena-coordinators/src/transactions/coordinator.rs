@@ -185,7 +185,9 @@ impl<R> Coordinator<R> {
     }
 
     /// Installs a state that was loaded or has just been committed.
-    pub(super) fn set(&mut self, id: &Arc<str>, next: Transaction, now_ms: i64) {
+    pub(super) fn set(&mut self, id: &Arc<str>, mut next: Transaction, now_ms: i64) {
+        // A topic without partitions would wait forever for a marker.
+        next.partitions.retain(|_, partitions| !partitions.is_empty());
         if let Some(Slot { times_out_ms: Some(before_ms), .. }) = self.slots.get(id) {
             self.timers.remove(&(*before_ms, id.clone()));
         }

@@ -1,13 +1,17 @@
 //! ListOffsets: looks up offsets by timestamp, and the earliest, latest and other special offsets.
 
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures::future::join_all;
 
 use kafka_protocol::{
     ResponseError,
     messages::{
-        ListOffsetsRequest, ListOffsetsResponse,
+        ListOffsetsRequest, ListOffsetsResponse, TopicName,
         list_offsets_request::ListOffsetsPartition,
         list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse},
     },
@@ -133,10 +137,11 @@ pub async fn handle(
         .with_isolation_level(request.isolation_level)
         .with_timeout_ms(request.timeout_ms);
     let mut for_leaders = ForLeaders::new(template);
+    let (repeated, none) = (repeated(&request), HashSet::new());
     for topic in request.topics {
         let found = view.image.topic(&topic.name);
         let may = call.is_allowed(AclOperation::Describe, AclResourceType::Topic, &topic.name);
-        let (twice, view) = (&repeated(&topic.partitions), &*view);
+        let (twice, view) = (repeated.get(&topic.name).unwrap_or(&none), &*view);
         let caught_up_by = restores_state(call, &topic.name).then_some(mirrors);
         let look = |requested| look_up_offset(params, view, found, requested, may, twice, caught_up_by);
         let mut outcomes = Vec::with_capacity(topic.partitions.len());
@@ -236,9 +241,17 @@ fn refusal(version: i16, error: &PartitionError) -> ListOffsetsPartitionResponse
 }
 
 /// Returns the partitions that a request names more than once.
-fn repeated(requested: &[ListOffsetsPartition]) -> HashSet<i32> {
-    let mut seen = HashSet::with_capacity(requested.len());
-    requested.iter().map(|requested| requested.partition_index).filter(|index| !seen.insert(*index)).collect()
+fn repeated(request: &ListOffsetsRequest) -> HashMap<TopicName, HashSet<i32>> {
+    let (mut seen, mut repeated) = (HashMap::<&str, HashSet<i32>>::new(), HashMap::<_, HashSet<i32>>::new());
+    for topic in &request.topics {
+        let seen = seen.entry(topic.name.as_str()).or_default();
+        let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
+        let twice: Vec<i32> = indexes.filter(|index| !seen.insert(*index)).collect();
+        if !twice.is_empty() {
+            repeated.entry(topic.name.clone()).or_default().extend(twice);
+        }
+    }
+    repeated
 }
 
 fn duplicate_partition_error(index: i32) -> PartitionError {

@@ -47,10 +47,11 @@ class Difference:
         has_few_values = self.path.endswith(("ErrorCode", "Outcome", "State")) or isinstance(self.kafka, bool)
         return f"{self.path} {self.kafka} {self.milena}" if has_few_values else self.path
 
-    def is_intended(self, step, responses):
+    def is_intended(self, step, responses, history):
         """Returns whether differences.toml lists this difference."""
         facts = {"boundary": step.boundary, "request": step.fields, "kafka": self.kafka, "milena": self.milena}
         facts["kafka_response"], facts["milena_response"] = responses
+        facts["after"] = {earlier.api for earlier in history}
         if isinstance(self.kafka, int) and isinstance(self.milena, int):
             facts["higher"] = "kafka" if self.kafka > self.milena else "milena"
         return any(

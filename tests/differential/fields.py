@@ -9,6 +9,7 @@ from session import WAIT_MS
 
 TOPIC, BROKER, GROUP = 2, 4, 32
 LONG_MS = 600_000
+SIZE_LIMITS = [1, 1000, 20_000, 2**20, 2**20, 50 * 2**20]
 CONFIGS = {
     TOPIC: {
         "cleanup.policy": ["compact", "delete", "compact,delete", "", "other"],
@@ -60,6 +61,9 @@ def batch(request):
     }
     if request.random.random() < 0.06:
         result["Defect"] = request.pick(*batches.DEFECTS)
+        # Kafka fails with an internal error if it has to renumber compressed records.
+        if result["Defect"] == "offset delta":
+            result["Attributes"] &= ~batches.GZIP
     return result
 
 
@@ -165,7 +169,9 @@ TABLE = {
     "ReplicaId": [-1],
     "MaxWaitMs": lambda r: r.pick(0, 0, WAIT_MS) if r.timed else 0,
     "MinBytes": [0, 1, 1, 1000, 20_000, 2**20],
-    "MaxBytes PartitionMaxBytes": [1, 1000, 20_000, 2**20, 2**20, 50 * 2**20],
+    "MaxBytes": SIZE_LIMITS,
+    # A session would keep a small limit, and the order of its partitions would then decide all later responses.
+    "PartitionMaxBytes": lambda r: r.pick(*SIZE_LIMITS) if r.fetch_session[1] < 0 else 2**20,
     "IsolationLevel ElectionType ShareAcquireMode KeyType": [0, 1],
     "CurrentLeaderEpoch LeaderEpoch CommittedLeaderEpoch": [-1, 0],
     "SessionId": lambda r: r.fetch_session[0],

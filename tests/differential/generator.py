@@ -156,6 +156,8 @@ class Request:
         # A third member, or a second partition in a share session, would make the result arbitrary.
         if name == "MemberId" and self.fields.get("MemberEpoch") == 0 and self.api != "ConsumerGroupHeartbeat":
             return True
+        if name == "PartitionMaxBytes":
+            return self.fetch_session[1] >= 0
         return name in FIXED or f"{self.api}.{name}" in FIXED or (self.api, name) == ("ShareFetch", "PartitionIndex")
 
     def move_to_boundary(self):

@@ -57,7 +57,7 @@ class Sequences:
                 versions.add(step.version)
                 errors.update(values(responses[0], "ErrorCode"))
                 for difference in found:
-                    if difference.is_intended(step, responses):
+                    if difference.is_intended(step, responses, history.values()):
                         self.counts["intended differences"] += 1
                     elif difference.signature not in self.unexplained:
                         new.setdefault(difference.signature, (difference, list(history.values())))
@@ -74,7 +74,7 @@ class Sequences:
                 one
                 for step, responses, found in execute(servers, candidate, self.timed)
                 for one in found
-                if one.signature == signature and not one.is_intended(step, responses)
+                if one.signature == signature and not one.is_intended(step, responses, candidate)
             ]
             difference = same[0] if same else difference
             return bool(same)

@@ -57,7 +57,7 @@ class Session:
         self.server, self.prefix, self.timed = server, prefix, timed
         self.admin = server.connect()
         self.connections, self.idle = [], defaultdict(list)
-        self.ids = {"id:zero": uuid.UUID(int=0)}
+        self.ids = {"id:zero": uuid.UUID(int=0), "id:unknown": uuid.UUID(int=98)}
         self.symbols = {("id", uuid.UUID(int=0)): "id:zero"}
         self.barriers = 0
 
@@ -170,7 +170,7 @@ class Session:
         ending = ["PrepareCommit", "PrepareAbort", "PrepareEpochFence"]
         wait.until(
             lambda: not self.admin.call("ListTransactions", 0, StateFilters=ending)["TransactionStates"],
-            "transaction markers",
+            f"transaction markers on {self.server.name}",
             every=0.005,
         )
 
@@ -222,7 +222,7 @@ class Session:
         return any(isinstance(name, str) and self.prefix not in name and FOREIGN.search(name) for name in names)
 
     def _to_symbols(self, name, value, number):
-        if name == "Records" and not isinstance(value, dict):
+        if name == "Records" and isinstance(value, bytes | None):
             value = batches.decode(value or b"")
         if name == "ActiveTasks":
             self.ids[f"tasks:{number}"] = value

@@ -56,7 +56,9 @@ class State:
         elif api.endswith("GroupHeartbeat") and error == 0:
             member.id = response["MemberId"] or member.id
             member.epoch = 0 if response["MemberEpoch"] in (-1, -2) else response["MemberEpoch"]
-            if response.get("Assignment"):
+            if member.epoch == 0:
+                member.assignment, member.acquired = [], []
+            elif response.get("Assignment"):
                 member.assignment = response["Assignment"]["TopicPartitions"]
             elif response.get("ActiveTasks") is not None:
                 member.assignment = f"tasks:{number}"

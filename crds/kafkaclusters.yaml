@@ -1091,7 +1091,7 @@ spec:
                     - message: 'allowed: at least 0'
                       rule: int(self) >= 0
                   max.connection.creation.rate:
-                    description: 'Maximum new connections per second per broker. Ignored: only max.connections and max.connections.per.ip are enforced. Default: 2147483647.'
+                    description: 'Maximum new client connections per second per broker. Further connections wait. Default: 2147483647.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -1153,6 +1153,10 @@ spec:
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
                       rule: int(self) >= 0
+                  milena.connection.creation.rate.per.ip:
+                    description: 'IP quotas: new connections per second per broker, as ADDRESS=RATE items. The address * is the default.'
+                    maxLength: 32767
+                    type: string
                   milena.deleted.topics.retention.ms:
                     description: 'How long a topic that was deleted through Kubernetes or by a mirror can be restored; 0 deletes it immediately. Its logs are deleted earlier if a disk needs the space. Deletions by Kafka clients are always immediate. Default: 86400000.'
                     pattern: ^[+-]?[0-9]{1,19}$
@@ -1174,6 +1178,20 @@ spec:
                     x-kubernetes-validations:
                     - message: 'allowed: at least 0'
                       rule: int(self) >= 0
+                  milena.log.scrub.interval.ms:
+                    description: 'Interval at which each closed segment and its indexes are verified. 0 disables the scan, but damage that a read finds is still repaired. Default: 604800000.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 0'
+                      rule: int(self) >= 0
+                  milena.log.scrub.max.bytes.per.second:
+                    description: 'Maximum rate at which a broker reads segments to verify them, also for `milena topics verify`. Default: 16777216.'
+                    pattern: ^[+-]?[0-9]{1,19}$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'allowed: at least 65536'
+                      rule: int(self) >= 65536
                   milena.log.writeback.inflight.bytes:
                     description: 'Maximum bytes per disk that the broker has asked the kernel to write out early, before any fsync. Higher values increase throughput but delay other disk I/O; 0 leaves writeback to the kernel. Default: 1048576.'
                     pattern: ^[+-]?[0-9]{1,19}$
@@ -2224,6 +2242,16 @@ spec:
                     milena.fetch.tail.bytes:
                       maximum: 9.223372036854776e18
                       minimum: 0.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
+                    milena.log.scrub.interval.ms:
+                      maximum: 9.223372036854776e18
+                      minimum: 0.0
+                      pattern: ^[+]?[0-9]{1,19}$
+                      x-kubernetes-int-or-string: true
+                    milena.log.scrub.max.bytes.per.second:
+                      maximum: 9.223372036854776e18
+                      minimum: 65536.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     milena.log.writeback.inflight.bytes:

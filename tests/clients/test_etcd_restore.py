@@ -120,8 +120,9 @@ class Cluster:
 
         return wait.until(once, what, every=0.2)[0]
 
-    def produce(self, name):
-        return self.at_leader(lambda client: client.produce_once(name, 0, wire.batch([b"x"])), f"a write to {name}")
+    def produce(self, name, partition=0):
+        batch = wire.batch([b"x"])
+        return self.at_leader(lambda client: client.produce_once(name, partition, batch), f"a write to {name}")
 
     def offset(self, name, timestamp):
         def ask(client):
@@ -227,6 +228,8 @@ def test_etcd_restore_deletes_no_records(demo, brokers):
     demo.remedies("RestoreAccepted", "revoked passwords and ACLs", "topic raised (retention.ms=-1)", "inherits")
     restore, drop = demo.remedies("TopicsRecovered", "late-a", "late-b", "undeleted", "unwanted")
     demo.assert_kept("raised", "inherits")
+    assert ("volume snapshots" in demo.message("RestoreAccepted")) == (brokers == "remounted")
+    assert "accept-restore=1" in demo.milena("topics", "alter", "raised", "--set=retention.ms=1", check=False).stderr
     demo.stop()
     demo.start()
     health = demo.milena("health", check=False)
@@ -255,6 +258,33 @@ def test_etcd_restore_deletes_no_records(demo, brokers):
     wait.until(lambda: demo.milena("health"), "a healthy cluster", every=1)
     assert not demo.message("TopicsRecovered")
     assert "PossibleLoss" not in demo.kubectl("get", "events")
+
+
+@pytest.mark.parametrize("is_declared", [True, False])
+def test_partitions_added_after_the_backup_come_back(demo, is_declared):
+    names = ("single", "replicated")
+    for replicas, name in enumerate(names, 1):
+        demo.topic(name, FOREVER, replicas)
+    demo.back_up_etcd()
+    for name in names:
+        demo.milena("topics", "alter", name, "--partitions", 4)
+        for partition in range(4):
+            demo.produce(name, partition)
+    demo.stop()
+    demo.restore_etcd()
+    demo.plane.start()
+    if is_declared:
+        demo.plane.run(*from_guide("milena.dev/restored="))
+    demo.start_operator()
+    demo.start()
+    # This topic changes where new partitions would be placed.
+    demo.topic("other", FOREVER, replicas=1)
+    commands = demo.remedies("PartitionsRecovered", *names)
+    assert "--partitions 4" in demo.milena("health", check=False).stdout
+    for command in commands:
+        demo.milena(*command[1 : command.index("--cluster")])
+    assert [demo.produce(name, partition) for name in names for partition in range(4)] == [1] * 8
+    wait.until(lambda: not demo.message("PartitionsRecovered"), "the condition to clear", every=1)
 
 
 def test_outdated_manifests_delete_no_records(demo):

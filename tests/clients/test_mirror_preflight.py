@@ -94,6 +94,9 @@ def test_a_source_that_needs_no_acls_blocks_a_cluster_that_does(start_broker, tm
     with Mirroring(source, config=SMALL, objects=[WITH_ACLS]) as here:
         here.wait_for_condition("PreflightFailed", f"set {ALLOW_EVERYONE}=true")
         is_blocked(here, "PreflightFailed")
+        here.config[ALLOW_EVERYONE] = "true"
+        here.restart()
+        here.serves("Here")
     with Mirroring(source, config=SMALL) as here:
         here.cut()
 

@@ -9,7 +9,7 @@ import fields
 from compare import identity
 from lockstep import BLOCKING
 from servers import USER
-from session import Step, values
+from session import SHARE_SESSION, Step, values
 from state import State
 
 OFFSETS = "OffsetCommit OffsetCommit OffsetFetch OffsetDelete DeleteGroups ListGroups DescribeGroups"
@@ -65,7 +65,6 @@ FIXED = [
 ]
 # Kafka never responds to null records, or to a resource that is repeated in this API.
 KAFKA_HANGS = ("Produce.Records", "AlterConfigs.Resources")
-SHARE_SESSION = ("ShareFetch", "ShareAcknowledge")
 NEEDS_CLUSTER_ACL = ("Acls", "Quotas", "Credentials", "Markers", "State", "Summary", "Features")
 PARTITIONS = 2
 

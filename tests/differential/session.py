@@ -26,6 +26,7 @@ CHANGES_METADATA = re.compile(
 )
 OFFSET_METADATA_TOO_LARGE, CONCURRENT_TRANSACTIONS = 12, 51
 BARRIER = "run00000000-barrier"
+SHARE_SESSION = ("ShareFetch", "ShareAcknowledge")
 WAIT_MS = 1000
 
 
@@ -92,7 +93,9 @@ class Session:
 
     def call(self, step):
         """Sends the request and returns the response. Several calls may wait at once, each on its own connection."""
-        idle = self.idle[step.user, step.client_id]
+        # Kafka tracks only one share session per connection.
+        consumer = (step.fields["GroupId"], step.fields["MemberId"]) if step.api in SHARE_SESSION else None
+        idle = self.idle[step.user, step.client_id, consumer]
         connection = idle.pop() if idle else self._connect(step)
         started = time.monotonic()
         response = self._exchange(connection, step)

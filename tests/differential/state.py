@@ -48,8 +48,9 @@ class State:
             session = response.get("SessionId", 0)
             self.fetch_session = (session, request.fields["SessionEpoch"] % 1000 + 1 if session else 0)
         elif api in ("InitProducerId", "EndTxn") and error == 0 and "ProducerId" in response:
+            if (producer.id, producer.epoch) != (response["ProducerId"], response["ProducerEpoch"]):
+                producer.sequences.clear()
             producer.id, producer.epoch = response["ProducerId"], response["ProducerEpoch"]
-            producer.sequences.clear()
         elif api == "LeaveGroup" and set(values(response, "ErrorCode")) == {0}:
             if request.fields.get("Members", True):
                 member.id, member.epoch, member.next_api = "", 0, "JoinGroup"

@@ -151,7 +151,19 @@ pub(super) fn recover_segment(
         cut_writer.keep_tail(segment, result.good, result.next_offset, placement.is_last)?;
     }
     confirmed.newest = result.confirmed;
-    pass.apply(result, confirmed.stored, epochs)
+    let recovery = pass.apply(result, confirmed.stored, epochs)?;
+    if recovery.cut.is_none() && placement.end <= placement.complete_to {
+        // The scan cannot find the leader epochs that start in a damaged tail of a synced segment.
+        for entry in confirmed.stored.entries().iter().filter(|entry| entry.start_offset < placement.end) {
+            if epochs
+                .latest()
+                .is_none_or(|last| last.epoch < entry.epoch && last.start_offset < entry.start_offset)
+            {
+                epochs.assign(entry.epoch, entry.start_offset);
+            }
+        }
+    }
+    Ok(recovery)
 }
 
 /// Returns an error if the log's newest records use a newer release's format. Call this before modifying

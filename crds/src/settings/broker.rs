@@ -720,7 +720,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "max.incremental.fetch.session.cache.slots",
         int(0),
         "1000",
-        "Maximum number of fetch sessions per broker. Further consumers send full fetch requests. Unused capacity caches the partitions of such requests.",
+        "Maximum number of fetch sessions per broker. Further consumers send full fetch requests.",
     )
     .restart(),
     setting(

@@ -1119,7 +1119,7 @@ spec:
                     - message: 'allowed: 1 to 2147483639'
                       rule: int(self) >= 1 && int(self) <= 2147483639
                   max.incremental.fetch.session.cache.slots:
-                    description: 'Maximum number of fetch sessions per broker. Further consumers send full fetch requests. Unused capacity caches the partitions of such requests. Default: 1000.'
+                    description: 'Maximum number of fetch sessions per broker. Further consumers send full fetch requests. Default: 1000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:

@@ -2,14 +2,15 @@
 
 import json
 import os
+import re
 import shutil
 import tarfile
 
 import pytest
 
-from harness import released, wait
-from harness.backups import TIERED, metric, milena, wait_in_bucket
-from harness.records import contents, numbered
+from harness import released, shares, wait
+from harness.backups import TIERED, metric, milena, next_restore_point, wait_in_bucket
+from harness.records import Record, contents, numbered
 
 pytestmark = pytest.mark.own_broker
 SHARED, ORIGINAL, COPIED = numbered(10, "shared"), numbered(10, "original"), numbered(15, "copied")
@@ -157,10 +158,56 @@ def test_a_takeover_does_not_mix_the_records_of_two_copies(start, original, tmp_
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("choice", ["bucket", "log"])
+@pytest.mark.parametrize("policy", ["compact", "delete"])
+def test_advice_resolves_an_irreconcilable_takeover(start, start_broker, admin_of, tmp_path, policy, choice):
+    shared, theirs, ours = ([Record(b"%d" % key, b"%d" % key) for key in range(n, n + 5)] for n in (0, 10, 20))
+    original, bucket = start("original"), tmp_path / "bucket"
+    original.admin.create("orders", cleanup_policy=policy)
+    upload(original, shared, 5)
+    if policy == "delete":
+        milena("-b", original.bootstrap, "topics", "alter", "orders", "--set=local.retention.ms=-2")
+        original.admin.produce("orders", ours[:2])
+    assert original.stop() == 0
+    copy_directory(original.data_dir, tmp_path / "backup")
+    original.start()
+    original.restart(kill=True)
+    milena("-b", original.bootstrap, "topics", "alter", "orders", "--set=local.retention.ms=1")
+    upload(original, theirs, 10)
+    if policy == "delete":
+        topics = [{"Name": "orders", "Partitions": [{"PartitionIndex": 0, "Offset": 9}]}]
+        shares.call(original.bootstrap, "DeleteRecords", 1, Topics=topics, TimeoutMs=30_000)
+        wait.until(lambda: any('"start":9' in one.read_text() for one in bucket.glob("topics/*/0/manifest.json")))
+    before = next_restore_point(f"file://{bucket}")
+    original.kill()
+    shutil.rmtree(original.data_dir)
+    (tmp_path / "backup").rename(original.data_dir)
+    restored = start("original")
+    if policy == "compact":
+        restored.admin.produce("orders", ours[:2])
+    assert_fenced(restored, "cluster.json")
+    (bucket / "cluster.json").unlink()
+    advice = wait.until(lambda: re.search(r"reconciled with (\S+), .*", health(restored).stdout), every=0.5)
+
+    if choice == "bucket":
+        assert "a restore point before the takeover" in advice[0]
+        urls = (f"--object-storage=file://{tmp_path}/new", f"--restore-from=file://{bucket}")
+        new = start_broker(arguments=[*urls, f"--restore-point={before['moment']}"])
+        assert admin_of(new).read_all("orders")[-1].value == theirs[-1].value
+        return
+    if "move the manifest's folder" in advice[0]:
+        (bucket / advice[1]).parent.rename(tmp_path / "moved")
+    else:
+        configs = re.findall(r"\w+\.[\w.]+=[\w-]+", advice[0])
+        milena("-b", restored.bootstrap, "topics", "alter", "orders", *(f"--set={config}" for config in configs))
+    wait.until(lambda: any('"end":7' in one.read_text() for one in bucket.glob(advice[1])), "the upload")
+    wait.until(lambda: "reconciled" not in health(restored).stdout, "the condition to clear", every=0.5)
+    assert_serves(restored, shared * (policy == "compact") + ours[:2])
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("original_runs", [True, False])
-def test_a_copy_of_a_running_broker_on_another_machine_waits_for_the_original(
-    start, original, tmp_path, original_runs
-):
+def test_a_copy_of_a_running_broker_on_another_machine_waits_for_the_original(start, original, tmp_path, original_runs):
     if not original_runs:
         original.kill()
     copy_directory(original.data_dir, tmp_path / "copy")

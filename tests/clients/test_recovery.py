@@ -1,13 +1,16 @@
 """A recovery deletes no records and grants no access, and the advice in its messages works."""
 
 import json
+import os
 import re
 import shutil
+import subprocess
 
 import pytest
 
 from harness import cli, messages, wait
 from harness.backups import TIERED, milena, next_restore_point, refusal, wait_in_bucket
+from harness.broker import BINARY
 from harness.records import Record
 
 pytestmark = pytest.mark.own_broker
@@ -258,3 +261,34 @@ def test_records_without_any_copy_can_be_given_up(uploaded, tmp_path, removed):
     wait_healthy(broker)
     admin.produce("orders", RECORDS[:1])
     assert [record.offset for record in admin.read_all("orders")] == [5]
+
+
+@pytest.mark.long
+def test_raising_the_upload_limit_ends_a_backlog(start_broker, admin_of, old):
+    limit = "remote.log.manager.copy.max.bytes.per.second"
+    broker = start_broker(config={**ON_DISK, limit: 1}, arguments=[f"--object-storage={old}"])
+    admin = admin_of(broker)
+    admin.create("orders", segment_bytes=1 << 20, retention_ms=-1)
+    admin.produce("orders", [Record(bytes(900_000))] * 5)
+    broker.stop()
+    for segment in broker.data_dir.glob("orders-0/*.log"):
+        os.utime(segment, (segment.stat().st_mtime - 3600,) * 2)
+    broker.start()
+    wait_for_advice(broker, limit)
+    resource = {"ResourceType": 4, "ResourceName": "", "Configs": [{"Name": limit, "Value": str(1 << 30)}]}
+    with messages.Client(broker.bootstrap) as client:
+        assert client.call("IncrementalAlterConfigs", 1, Resources=[resource])["Responses"][0]["ErrorCode"] == 0
+    wait_healthy(broker)
+
+
+@pytest.mark.long
+def test_starting_a_broker_resumes_restore_points(start_broker, admin_of, old):
+    cluster = start_broker(config=ON_DISK, arguments=[f"--object-storage={old}", "--brokers", "3"])
+    admin = admin_of(cluster)
+    admin.call("create_topic", topic="orders", partitions=1, assignment=[[2]], config={})
+    admin.produce("orders", RECORDS)
+    subprocess.run([BINARY, "stop", "2", "--data-dir", cluster.data_dir], check=True)
+    wait_for_advice(cluster, "no consistent restore point")
+    subprocess.run([BINARY, "start", "2", "--data-dir", cluster.data_dir], check=True)
+    wait_healthy(cluster)
+    next_restore_point(old)

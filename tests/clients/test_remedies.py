@@ -170,6 +170,25 @@ def test_revert_scale_down(cluster):
     cluster.wait_for_reason("kc/demo", "ScaleDownBlocked", present=False)
 
 
+def test_add_pool_to_drain_and_keep_its_ids(cluster):
+    cluster.kubectl("annotate", "kc/demo", "milena.dev/empty-brokers=2")
+    advice(cluster, "kc/demo", "EmptyingBlocked", "or add brokers")
+    pool = {"name": "more", "firstId": 3, "brokers": 1}
+    cluster.change("kc/demo", pools=[pool])
+    cluster.run_broker(3, name="demo-more-3")
+    cluster.wait_for_reason("kc/demo", "BrokersEmpty")
+
+    cluster.change("kc/demo", pools=[{**pool, "firstId": 10}])
+    (first,) = advice(cluster, "kc/demo", "InvalidSpec", r"firstId back to (\d+), and add a pool")
+    cluster.change("kc/demo", pools=[{**pool, "firstId": int(first)}, {**pool, "name": "new", "firstId": 10}])
+    wait.until(lambda: cluster.get("sts/demo-new"), "the new pool", every=0.5)
+
+    cluster.kubectl("annotate", "kc/demo", "milena.dev/empty-brokers-")
+    cluster.change("kc/demo", pools=None)
+    wait.until(lambda: "demo-more" not in cluster.kubectl("get", "sts"), "the drained pool", every=0.5)
+    cluster.stop("demo-more-3")
+
+
 def test_unblock_draining(cluster):
     cluster.kubectl("annotate", "kc/demo", "milena.dev/empty-brokers=two", "milena.dev/paused=true")
     (drain,) = advice(cluster, "kc/demo", "UnknownBrokers", r"annotation (\S+) .*list of broker ids")

@@ -62,6 +62,10 @@ def pool(name, first):
     return {"name": name, "firstId": first, "brokers": 1}
 
 
+def plugin(**fields):
+    return {"plugins": [{"name": "files", "artifacts": [{"reference": "files:1", **fields}]}]}
+
+
 # The kind, the advice, the faulty spec and the corrected spec.
 SPEC_CHANGES = [
     ("KafkaCluster", "use a different listener name", listener(name="broker", **LOCAL), listener(**LOCAL)),
@@ -81,6 +85,7 @@ SPEC_CHANGES = [
     ),
     ("KafkaConnect", "bootstrap.servers: remove it", {"config": {"bootstrap.servers": "kafka:9092"}}, {}),
     ("KafkaConnect", "listeners: remove it", {"config": {"listeners": "http://:80"}}, {}),
+    ("KafkaConnect", "set `type: copy` and a path", plugin(type="image"), plugin(type="copy", path="/jars")),
     ("KafkaConnect", "remove spec.user", {"user": "missing"}, {}),
     ("KafkaConnect", "only has these listeners: apps", {"listener": "mistyped"}, {"listener": "apps"}),
     ("KafkaTopic", "set spec.cluster to another NAMESPACE/NAME", {"cluster": "kafka/mistyped"}, {}),
@@ -163,6 +168,54 @@ def test_create_and_delete_secrets_in_another_namespace(team, name):
     wait_until_accepted(team, user)
 
 
+def test_watch_namespace(cluster, team, name):
+    cluster.run_operator(MILENA_WATCH_NAMESPACES=name)
+    topic = apply(team, "KafkaTopic", name)
+    missing = team.wait_for_advice(topic, r"namespace (\S+): add it to watchNamespaces")[1]
+    cluster.run_operator(MILENA_WATCH_NAMESPACES=f"{name},{missing}")
+    wait_until_accepted(team, topic)
+    cluster.run_operator()
+
+
+def create_topic_with_record(cluster, name):
+    wait_until_accepted(cluster, apply(cluster, "KafkaTopic", name))
+    cluster.milena("produce", name, stdin="kept\n")
+
+
+def test_transfer_topic(cluster, team, name):
+    create_topic_with_record(cluster, name)
+    topic = apply(team, "KafkaTopic", name, topicName=name)
+    cluster.kubectl("annotate", topic, team.wait_for_advice(topic, r"annotating that KafkaTopic with (\S+)")[1])
+    wait_until_accepted(team, topic)
+    assert "kept" in cluster.milena("consume", name, "--from", "beginning").stdout
+
+
+@pytest.mark.parametrize("adopts", [True, False])
+def test_confirm_or_remove_topic_id(cluster, team, name, adopts):
+    create_topic_with_record(cluster, name)
+    annotations = {"milena.dev/topic-id": cluster.get("kt", name)["metadata"]["uid"]}
+    cluster.stop("operator")
+    cluster.kubectl("delete", "kt", name)
+    cluster.run_operator()
+    wait.until(lambda: annotations["milena.dev/topic-id"] in str(cluster.get("kc/demo")["status"]), every=0.5)
+    topic = apply(team, "KafkaTopic", name, topicName=name, annotations=annotations)
+    found = team.wait_for_advice(topic, r"remove the annotation (\S+) .* that annotation and (\S+)=(\S+)")
+    if adopts:
+        apply(cluster, "KafkaTopic", name, annotations={**annotations, found[2]: found[3]})
+    else:
+        team.kubectl("annotate", topic, f"{found[1]}-")
+    wait_until_accepted(team, topic)
+    assert ("kept" in cluster.milena("consume", name, "--from", "beginning").stdout) == adopts
+
+
+def test_choose_unused_user_name(cluster, team, name):
+    wait_until_accepted(cluster, apply(cluster, "KafkaUser", name, authentication=SCRAM))
+    user = apply(team, "KafkaUser", name, userName=name, authentication=SCRAM)
+    team.wait_for_advice(user, f"KafkaUser kafka/{name}: choose a different name")
+    team.change(user, userName=f"{name}-2")
+    wait_until_accepted(team, user)
+
+
 def test_create_group_in_cluster_namespace(cluster, team, name):
     group = apply(team, "KafkaUser", name, userName="Group:readers")
     team.wait_for_advice(group, "create this KafkaUser in the cluster's namespace")
@@ -223,6 +276,21 @@ def test_delete_foreign_service_of_connect(cluster, name):
     cluster.kubectl("create", "service", "clusterip", f"{name}-connect-api", "--tcp=1")
     connect = apply(cluster, "KafkaConnect", name)
     cluster.kubectl("delete", *cluster.wait_for_advice(connect, r"the (\w+) (\S+) exists.*delete it").groups())
+    wait_until_accepted(cluster, connect)
+
+
+def test_raise_memory_limit_of_connect(cluster, name):
+    connect = apply(cluster, "KafkaConnect", name)
+    wait_until_accepted(cluster, connect)
+    cluster.create_pod(f"{name}-connect", 0)
+    killed = {"terminated": {"exitCode": 137, "reason": "OOMKilled"}}
+    container = {"name": "broker", "image": "", "imageID": "", "ready": False, "restartCount": 1, "lastState": killed}
+    cluster.set_status(f"pod/{name}-connect-0", containerStatuses=[container])
+    field = cluster.wait_for_advice(connect, r"raise the limit in spec\.(\w+)")[1]
+    cluster.change(connect, **{field: {"limits": {"memory": "7Gi"}}})
+    wait.until(lambda: "7Gi" in str(cluster.get(f"sts/{name}-connect")["spec"]), "the new limit", every=0.5)
+    # The StatefulSet controller would replace the pod.
+    cluster.kubectl("delete", f"pod/{name}-connect-0")
     wait_until_accepted(cluster, connect)
 
 

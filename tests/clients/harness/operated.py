@@ -49,15 +49,21 @@ class Cluster:
         self.apply("KafkaTopic", "orders", cluster="demo", partitions=3, replicas=3)
         self.wait_for_health("Healthy: 3 brokers, 3 partitions")
 
-    def run_operator(self):
-        self.plane.spawn("operator", OPERATOR, KUBECONFIG=self.plane.admin, MILENA_HTTP_LISTEN="127.0.0.1:0")
-
-    def run_broker(self, number, **variables):
-        """Starts a broker, or restarts it cleanly."""
-        host, name = HOSTS[number], f"demo-{number}"
+    def stop(self, name):
         if process := self.plane.processes.pop(name, None):
             process.terminate()
             process.wait(wait.PATIENCE)
+
+    def run_operator(self, **variables):
+        """Starts the operator, or restarts it cleanly."""
+        self.stop("operator")
+        variables |= {"KUBECONFIG": self.plane.admin, "MILENA_HTTP_LISTEN": "127.0.0.1:0"}
+        self.plane.spawn("operator", OPERATOR, **variables)
+
+    def run_broker(self, number, name=None, **variables):
+        """Starts a broker, or restarts it cleanly."""
+        host, name = f"127.0.0.{number + 2}", name or f"demo-{number}"
+        self.stop(name)
         self.plane.spawn(
             name,
             BINARY,

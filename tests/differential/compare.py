@@ -51,7 +51,7 @@ class Difference:
         """Returns whether differences.toml lists this difference."""
         facts = {"boundary": step.boundary, "request": step.fields, "kafka": self.kafka, "milena": self.milena}
         facts["kafka_response"], facts["milena_response"] = responses
-        facts["after"] = {f"{earlier.api} {earlier.boundary}" for earlier in history}
+        facts["after"] = "\n".join(f"{one.api} {one.boundary} {one.fields}" for one in history)
         if isinstance(self.kafka, int) and isinstance(self.milena, int):
             facts["higher"] = "kafka" if self.kafka > self.milena else "milena"
         return any(

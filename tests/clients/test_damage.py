@@ -4,6 +4,7 @@ import functools
 import os
 import re
 import shlex
+import shutil
 import subprocess
 import urllib.request
 from pathlib import Path
@@ -222,6 +223,20 @@ def test_recovery_keeps_the_records_after_damage(cluster_of):
     cluster.process.start()
     assert topic.offsets() == list(range(35))
     cluster.wait_for_health("Healthy")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("kind", ["record", "length", "cut", "all-missing", "no-directory"])
+@pytest.mark.parametrize("state", ["stopped", "killed"])
+def test_followers_keep_the_records_at_a_damaged_log_end(cluster_of, state, kind):
+    cluster = cluster_of(3)
+    topic = cluster.topic()
+    cluster.process.kill() if state == "killed" else cluster.process.stop()
+    {**DAMAGE, "no-directory": lambda path: shutil.rmtree(path.parent)}[kind](topic.segment(3))
+    cluster.process.start()
+    cluster.wait_for_health("Healthy")
+    cluster.milena("topics", "verify", "orders")
+    assert topic.offsets() == list(range(35))
 
 
 def test_coordinator_loads_after_its_log_is_repaired(cluster_of):

@@ -301,6 +301,18 @@ fn open_dirs(paths: &[PathBuf], id: i32, cluster_id: Option<String>) -> Result<A
     LogDirs::open(paths, owner).map(Arc::new).map_err(|error| error.to_string())
 }
 
+/// Removes a broker's witness files, and starts new ones if it is about to replicate. After a crash, they keep a
+/// leader whose log has lost its end from truncating its followers (safety rule 3).
+fn reset_witnesses(dirs: &LogDirs, will_replicate: bool) {
+    for dir in dirs.opened() {
+        match dir.remove_witness() {
+            Ok(()) if will_replicate => dir.start_witness(false),
+            Ok(()) => {}
+            Err(error) => warn!(%error, "cannot remove the witness file that records the log end offsets"),
+        }
+    }
+}
+
 /// Name of the subdirectory that holds the cluster metadata in standalone mode. The name was chosen because
 /// Apache Kafka ignores it. A subdirectory with any other name would keep Kafka from starting on the same
 /// data directory.
@@ -390,6 +402,7 @@ async fn start_all(
         let id = dir.node_id();
         let InternalPort { identity, listener: internal, endpoint } = InternalPort::open(alone).await?;
         let info = broker_info(cli, number, lowest, endpoint);
+        reset_witnesses(&dirs, !alone);
         // When a broker restarts, the partitions that it leads normally get new leader epochs. After a clean
         // shutdown, they may keep their epochs in two cases:
         // - It is the only broker, so no other broker has led or followed meanwhile.

@@ -108,19 +108,29 @@ impl LockedDir {
         Ok(LockedDir { path: path.to_path_buf(), meta, clean, checkpoints, disk, lock })
     }
 
-    fn startup_state(&self) -> Result<DirAtStartup, StorageError> {
-        let mount_id = self.disk.mount_id();
-        let stored =
-            GenerationFile::read(&self.path)?.map(|boot| match self.may_have_lost_data(&boot, &mount_id) {
-                true => boot.without_boot_ids(),
-                false => boot,
-            });
+    fn startup_state(&mut self) -> Result<DirAtStartup, StorageError> {
+        let (mount_id, stored) = (self.disk.mount_id(), GenerationFile::read(&self.path)?);
+        let (broker_epoch, by_kafka) =
+            (broker_epoch::read(&self.path)?, kafka::has_written(&self.path, stored.is_some())?);
+        let is_short = match self.clean {
+            true => !by_kafka && self.has_short_log(OpenMode::Clean),
+            // A broker with a Lease has an epoch, and checks the witness together with the Lease.
+            false => {
+                broker_epoch == 0
+                    && Witness::new(&self.path, self.meta.directory_id).check() == WitnessCheck::RolledBack
+            }
+        };
+        self.clean &= !is_short;
+        let stored = stored.map(|boot| match is_short || self.may_have_lost_data(&boot, &mount_id) {
+            true => boot.without_boot_ids(),
+            false => boot,
+        });
         Ok(DirAtStartup {
             directory_id: self.meta.directory_id,
             mount_id,
             clean: self.clean,
-            broker_epoch: broker_epoch::read(&self.path)?,
-            by_kafka: kafka::has_written(&self.path, stored.is_some())?,
+            broker_epoch,
+            by_kafka,
             marker_epoch: clean_shutdown::broker_epoch(&self.path)?,
             stored,
         })
@@ -140,13 +150,19 @@ impl LockedDir {
             tracing::warn!(%directory, "the volume was remounted after an unclean shutdown; unsynced records may be lost");
             return true;
         }
-        if !last.is_same_boot(&fs::boot_id()) || !last.is_recovered() {
-            return false;
-        }
-        let noted = self.checkpoints.checkpointed_ends();
-        let short = short_logs::find(&self.path, &noted);
+        last.is_same_boot(&fs::boot_id()) && last.is_recovered() && self.has_short_log(OpenMode::SameBoot)
+    }
+
+    /// Returns whether a log ends before its checkpointed offset.
+    fn has_short_log(&self, mode: OpenMode) -> bool {
+        let mut noted = self.checkpoints.checkpointed_ends();
+        // After a crash, the checkpoints can list partitions that were just deleted.
+        noted.retain(|(tp, _)| {
+            mode == OpenMode::Clean || self.path.join(tp.to_string()).try_exists().unwrap_or(true)
+        });
+        let short = short_logs::find(&self.path, &noted, mode);
         if let Some((partition, noted)) = short {
-            tracing::error!(%directory, %partition, checkpointed_offset = noted, "DATA LOSS: the log ends before its checkpointed offset (recovery point or high watermark); check the disk");
+            tracing::error!(directory = %self.path.display(), %partition, checkpointed_offset = noted, "DATA LOSS: the log ends before its checkpointed offset (recovery point or high watermark); check the disk");
         }
         short.is_some()
     }
@@ -197,7 +213,7 @@ impl LogDir {
     /// [`StorageError::DirInUse`], [`StorageError::DirNotWritable`], [`StorageError::WrongOwner`], or a file
     /// in the directory cannot be read.
     pub fn open(path: &Path, owner: Owner<'_>) -> Result<LogDir, StorageError> {
-        let claimed = LockedDir::claim(path, owner)?;
+        let mut claimed = LockedDir::claim(path, owner)?;
         let mut started = generation::start(vec![claimed.startup_state()?], &fs::boot_id());
         match started.boots.pop() {
             Some(boot) => claimed.open(boot),

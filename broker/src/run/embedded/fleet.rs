@@ -17,7 +17,7 @@ use milena_storage::LogDirs;
 use parking_lot::Mutex;
 use tracing::{error, info, warn};
 
-use super::{InternalPort, address, broker, broker_info, open_dirs};
+use super::{InternalPort, address, broker, broker_info, open_dirs, reset_witnesses};
 use crate::{
     broker::Broker,
     cli::Cli,
@@ -93,7 +93,7 @@ impl Fleet {
         if let Some(running) = self.running.remove(&id) {
             running.broker().peers.replication.stop();
             self.change(id, Liveness::Dead, false);
-            running.stop().await;
+            stop_broker(running).await;
         }
         self.stopped.push(id);
         self.show();
@@ -144,7 +144,7 @@ impl Fleet {
         // Stop fetching from leaders first, so that no leader waits for this follower while it shuts down.
         running.broker().peers.replication.stop();
         self.change(id, Liveness::Dead, false);
-        running.stop().await;
+        stop_broker(running).await;
         self.stopped.push(id);
         info!(broker = id, "stopped by command");
         Ok(())
@@ -161,6 +161,7 @@ impl Fleet {
             _ => self.cli.data_dir.iter().map(|dir| dir.join(format!("broker.{id}"))).collect(),
         };
         let dirs = self.open(&paths, id).await?;
+        reset_witnesses(&dirs, true);
         let InternalPort { identity, listener: internal, endpoint } = InternalPort::open(false).await?;
         let info = broker_info(&self.cli, number, &listener, endpoint);
         let epoch = self.embedded.register(id, info, generation(&dirs), false);
@@ -206,8 +207,14 @@ impl Fleet {
         join_all(self.running.values().map(|one| forwarding::flush(&one.broker().node))).await;
         let brokers: Vec<_> = self.running.values().map(|one| one.broker().archive_services()).collect();
         join_all(brokers.iter().map(milena_archive_io::write_final_restore_point)).await;
-        join_all(self.running.into_values().map(Running::stop)).await;
+        join_all(self.running.into_values().map(stop_broker)).await;
     }
+}
+
+async fn stop_broker(running: Running) {
+    let dirs = running.broker().node.dirs.clone();
+    running.stop().await;
+    reset_witnesses(&dirs, false);
 }
 
 /// The running brokers of this process, shared with the HTTP server (for probes and metrics) and the mirror

@@ -51,7 +51,7 @@ impl LogDirs {
         let mut cluster_id = cluster_id;
         for path in paths {
             let owner = Owner { cluster_id: cluster_id.as_deref(), ..owner };
-            let claim = LockedDir::claim(path, owner).and_then(|one| Ok((one.startup_state()?, one)));
+            let claim = LockedDir::claim(path, owner).and_then(|mut one| Ok((one.startup_state()?, one)));
             match claim {
                 Ok((seen, one)) => {
                     cluster_id.get_or_insert_with(|| one.meta.cluster_id.clone());

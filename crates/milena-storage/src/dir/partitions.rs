@@ -87,6 +87,15 @@ pub(super) fn has_partition_dirs(dir: &Path) -> Result<bool, StorageError> {
     Ok(!subdirectories(dir, TopicPartition::parse)?.is_empty())
 }
 
+/// Returns whether the only directories of `tp` in `dir` are future logs or renamed for deletion.
+pub(super) fn is_moving_or_deleted(dir: &Path, tp: &TopicPartition) -> bool {
+    let own = tp.to_string();
+    let suffix = |name: &str| {
+        [FUTURE_SUFFIX, DELETE_SUFFIX].into_iter().find(|suffix| original_name(name, suffix) == Some(&own))
+    };
+    !dir.join(&own).exists() && subdirectories(dir, suffix).is_ok_and(|found| !found.is_empty())
+}
+
 impl LogDir {
     /// Returns the path of a partition's directory, whether or not it exists.
     pub fn partition_path(&self, tp: &TopicPartition) -> PathBuf {
@@ -151,7 +160,11 @@ impl LogDir {
     fn attach_log(&self, tp: &TopicPartition, log: Log) -> Log {
         // This cannot fail, because a newly opened log is not attached to any directory.
         let _ = log.shared.disk.set(self.disk.clone());
-        log.shared.set_parent_dir(self.parent_dir(tp));
+        let parent = self.parent_dir(tp);
+        if log.log_end_offset() > 0 {
+            parent.witness_end(log.log_end_offset());
+        }
+        log.shared.set_parent_dir(parent);
         log
     }
 

@@ -80,6 +80,27 @@ fn log_shorter_than_its_checkpoint_changes_the_generation() {
 }
 
 #[test]
+fn log_that_shrinks_after_a_clean_shutdown_changes_the_generation() {
+    let segment = |log: &Path| log.join("00000000000000000000.log");
+    type Harm<'a> = &'a dyn Fn(&Path);
+    let cases: [Harm<'_>; 3] = [
+        &|log| fs::write(segment(log), fs::read(segment(log)).unwrap().split_last().unwrap().1).unwrap(),
+        &|log| fs::remove_file(segment(log)).unwrap(),
+        &|log| fs::remove_dir_all(log).unwrap(),
+    ];
+    for harm in cases {
+        let folder = tempfile::tempdir().unwrap();
+        killed(folder.path());
+        let dir = open(folder.path());
+        dir.write_recovery_points([(&partition(), 10)].into_iter()).unwrap();
+        dir.mark_clean_shutdown(1).unwrap();
+        drop(dir);
+        harm(&folder.path().join(partition().to_string()));
+        assert_eq!(restarted(folder.path()), (1, OpenMode::Recover));
+    }
+}
+
+#[test]
 fn one_short_log_is_found_among_many() {
     let folder = tempfile::tempdir().unwrap();
     let dir = open(folder.path());

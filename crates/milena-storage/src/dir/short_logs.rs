@@ -2,20 +2,28 @@
 
 use std::{path::Path, thread};
 
-use super::TopicPartition;
-use crate::log::reaches;
+use super::{TopicPartition, partitions};
+use crate::log::{OpenMode, reaches};
 
 /// Maximum number of threads that check logs.
 const THREADS: usize = 8;
 /// Minimum number of logs that each thread checks, so that a few logs do not start many threads.
 const MIN_LOGS_PER_THREAD: usize = 100;
 
-/// Returns an entry of `noted` (partitions with their checkpointed offsets) whose log ends before that
-/// offset, if there is any. A missing log does not count, because it is assumed to have been deleted or
-/// moved.
-pub(super) fn find<'a>(dir: &Path, noted: &'a [(TopicPartition, i64)]) -> Option<&'a (TopicPartition, i64)> {
-    let is_short = |(tp, offset): &&(TopicPartition, i64)| match reaches(&dir.join(tp.to_string()), *offset) {
+/// Returns an entry of `noted` (partitions with their checkpointed offsets) whose log is missing or ends
+/// before that offset, if there is any.
+pub(super) fn find<'a>(
+    dir: &Path,
+    noted: &'a [(TopicPartition, i64)],
+    mode: OpenMode,
+) -> Option<&'a (TopicPartition, i64)> {
+    let is_short = |(tp, offset): &&(TopicPartition, i64)| match reaches(
+        &dir.join(tp.to_string()),
+        *offset,
+        mode,
+    ) {
         Ok(reaches) => !reaches,
+        Err(_) if partitions::is_moving_or_deleted(dir, tp) => false,
         Err(error) => {
             tracing::warn!(partition = %tp, %error, "cannot determine the log end offset; assuming that records were lost");
             true

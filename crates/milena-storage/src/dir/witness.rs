@@ -26,7 +26,7 @@ use parking_lot::RwLock;
 use uuid::Uuid;
 
 use super::{LogDir, LogDirs, TopicPartition, short_logs};
-use crate::num::to_u64;
+use crate::{log::OpenMode, num::to_u64};
 
 /// Directory of the witness files. It is writable in every pod, even with a read-only root file system, and
 /// survives a container restart.
@@ -133,14 +133,14 @@ impl Witness {
         Some(u64::from_le_bytes(*read(&self.dir.join(SEQUENCE_FILE))?.first_chunk()?))
     }
 
-    fn check(&self) -> WitnessCheck {
+    pub(super) fn check(&self) -> WitnessCheck {
         let (stored, bytes) = (self.stored_sequence(), read(&self.path).unwrap_or_default());
         let Some((sequence, slots)) = bytes.split_first_chunk::<SEQUENCE_BYTES>() else {
             return if stored.is_some() { WitnessCheck::Missing } else { WitnessCheck::NeverUsed };
         };
         let matches = stored.is_some_and(|stored| stored.wrapping_sub(u64::from_le_bytes(*sequence)) <= 1);
         let ends: Vec<_> = slots.chunks(SLOT_BYTES).filter_map(decode_slot).collect();
-        if matches && short_logs::find(&self.dir, &ends).is_none() {
+        if matches && short_logs::find(&self.dir, &ends, OpenMode::SameBoot).is_none() {
             WitnessCheck::Complete
         } else {
             WitnessCheck::RolledBack

@@ -1,6 +1,6 @@
 //! Checks how far a log extends without opening it.
 
-use std::{io, ops::ControlFlow, path::Path, sync::Arc};
+use std::{ops::ControlFlow, path::Path, sync::Arc};
 
 use super::{OpenMode, open::Listing, recover::last_indexed};
 use crate::{
@@ -9,16 +9,12 @@ use crate::{
     segment::{Segment, Span, Step, Walk},
 };
 
-/// Returns whether the log in `dir` has an intact batch that reaches `offset`. Returns `true` if the
-/// directory does not exist.
+/// Returns whether the log in `dir` would reach `offset` if it were opened in `mode`.
 ///
 /// # Errors
 /// A file cannot be read.
-pub(crate) fn reaches(dir: &Path, offset: i64) -> Result<bool, StorageError> {
-    let listing = match Listing::read(dir) {
-        Err(StorageError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => return Ok(true),
-        other => other?,
-    };
+pub(crate) fn reaches(dir: &Path, offset: i64, mode: OpenMode) -> Result<bool, StorageError> {
+    let listing = Listing::read(dir)?;
     let Some((&base_offset, &size)) = listing.logs.last_key_value() else { return Ok(false) };
     if base_offset >= offset {
         return Ok(true);
@@ -27,8 +23,10 @@ pub(crate) fn reaches(dir: &Path, offset: i64) -> Result<bool, StorageError> {
     listing.note_index_files(&last, OpenMode::SameBoot);
     let mut scan = last.scan(last_indexed(&last)?.0, size)?;
     while let Some(batch) = scan.next_header()? {
+        // After a clean shutdown, a batch with a wrong checksum stays in the log for a repair.
+        let is_kept = mode == OpenMode::Clean && batch.end() == size;
         if batch.header.next_offset() >= offset
-            && last.scan(batch.position, batch.end())?.next_verified()?.is_some()
+            && (is_kept || last.scan(batch.position, batch.end())?.next_verified()?.is_some())
         {
             return Ok(true);
         }

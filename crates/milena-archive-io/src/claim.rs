@@ -207,10 +207,11 @@ fn check_owner(storage: &Storage, claim: &Claim, own: &Claim) -> Result<(), Buck
     if claim.has_same_names(own) {
         return storage.claimant.as_ref().map_or(Ok(()), |claimant| claimant.check_resource_uids(claim, url));
     }
+    // This cluster may have the only copy of its records, so the advice must not delete it.
     Err(BucketError::Denied(format!(
         "{url} belongs to the cluster {} {}: use another prefix for this cluster. If this cluster has that cluster's volumes \
          and that cluster no longer runs, delete {url}/cluster.json instead. To restore that cluster's records, {}",
-        claim.name, claim.cluster_id, storage.replacement_steps(&url.to_string())
+        claim.name, claim.cluster_id, storage.restore_steps(&url.to_string())
     ).replace("  ", " ")))
 }
 

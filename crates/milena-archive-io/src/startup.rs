@@ -99,13 +99,23 @@ impl Storage {
         }
     }
 
+    /// Returns the steps that restore `url` into a new cluster, and keep this one.
+    pub(super) fn restore_steps(&self, url: &str) -> String {
+        let [own, origin] = self.url_options();
+        let start = match self.claimant {
+            Some(_) => "create another KafkaCluster with",
+            None => "start with an empty --data-dir,",
+        };
+        format!("{start} {own} set to an unused prefix and {origin} to {url}")
+    }
+
     /// Returns the steps that replace this cluster with a new cluster that is restored from `url`.
     pub(super) fn replacement_steps(&self, url: &str) -> String {
         let [own, origin] = self.url_options();
         let options = format!("{own} set to an unused prefix and {origin} to {url}");
         let Some((namespace, name)) = self.claimant.as_ref().map(|claimant| claimant.namespace_and_name())
         else {
-            return format!("start with an empty --data-dir, {options}");
+            return self.restore_steps(url);
         };
         let delete = format!("kubectl -n {namespace} delete");
         format!(

@@ -4,7 +4,7 @@ use std::{fmt, time::Duration};
 
 use bytes::Bytes;
 use futures::future::join_all;
-use kafka_protocol::messages::DescribeClusterRequest;
+use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
@@ -62,10 +62,17 @@ impl Cluster {
             .collect()
     }
 
+    /// Returns the conditions of the broker behind the bootstrap address.
+    pub(crate) async fn bootstrap_conditions(&self) -> Vec<BrokerCondition> {
+        match timeout(TIMEOUT, self.ask_any(&conditions_request(), i16::MAX)).await {
+            Ok(Ok(response)) => decode_conditions(&response),
+            _ => Vec::new(),
+        }
+    }
+
     /// Returns a broker's conditions, or the reason why it does not respond.
     pub(crate) async fn probe(&self, broker: i32) -> Result<Vec<BrokerCondition>, String> {
-        let request =
-            DescribeClusterRequest::default().with_unknown_tagged_field(CONDITIONS_TAG, Bytes::new());
+        let request = conditions_request();
         let mut result = timeout(TIMEOUT, self.ask(broker, &request, i16::MAX)).await;
         if matches!(result, Err(_) | Ok(Err(Error::Lost { .. }))) {
             // The shared connection may be stale, or busy with a slow request.
@@ -73,13 +80,19 @@ impl Cluster {
             result = timeout(TIMEOUT, retry).await;
         }
         match result {
-            Ok(Ok(response)) => {
-                let json = response.unknown_tagged_fields.get(&CONDITIONS_TAG);
-                Ok(json.and_then(|json| serde_json::from_slice(json).ok()).unwrap_or_default())
-            }
+            Ok(Ok(response)) => Ok(decode_conditions(&response)),
             Ok(Err(Error::Unsupported { .. })) => Ok(Vec::new()),
             Ok(Err(error)) => Err(error.to_string()),
             Err(_) => Err("the request timed out".to_owned()),
         }
     }
+}
+
+fn conditions_request() -> DescribeClusterRequest {
+    DescribeClusterRequest::default().with_unknown_tagged_field(CONDITIONS_TAG, Bytes::new())
+}
+
+fn decode_conditions(response: &DescribeClusterResponse) -> Vec<BrokerCondition> {
+    let json = response.unknown_tagged_fields.get(&CONDITIONS_TAG);
+    json.and_then(|json| serde_json::from_slice(json).ok()).unwrap_or_default()
 }

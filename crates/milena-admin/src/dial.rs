@@ -1,12 +1,19 @@
 //! Broker addresses, and the transport that connects to them.
 
-use std::{fmt, io};
+use std::{fmt, io, time::Duration};
 
-use futures::future::BoxFuture;
+use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpStream,
+    time::timeout,
 };
+
+/// Number of connection attempts to a bootstrap address. It may be a load balancer that still routes to a dead
+/// broker, as a Kubernetes Service does while the API server is down.
+const BOOTSTRAP_ATTEMPTS: usize = 8;
+/// Time after which the next attempt starts beside a pending one.
+const ATTEMPT_DELAY: Duration = Duration::from_millis(500);
 
 /// The address of a broker.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -53,9 +60,46 @@ pub struct Tcp;
 impl Dial for Tcp {
     fn dial<'a>(&'a self, endpoint: &'a Endpoint) -> BoxFuture<'a, io::Result<Box<dyn Stream>>> {
         Box::pin(async move {
-            let stream = TcpStream::connect((endpoint.host.as_str(), endpoint.port)).await?;
+            let attempts = if endpoint.broker.is_none() { BOOTSTRAP_ATTEMPTS } else { 1 };
+            let stream =
+                first_success(attempts, || TcpStream::connect((endpoint.host.as_str(), endpoint.port)))
+                    .await?;
             stream.set_nodelay(true)?;
             Ok(Box::new(stream) as Box<dyn Stream>)
         })
+    }
+}
+
+/// Starts up to `attempts` overlapping attempts. Returns the first success, or else the last error.
+async fn first_success<T, F: Future<Output = io::Result<T>>>(
+    attempts: usize,
+    mut start: impl FnMut() -> F,
+) -> io::Result<T> {
+    let (mut pending, mut left) = (FuturesUnordered::new(), attempts);
+    loop {
+        if left > 0 {
+            left -= 1;
+            pending.push(start());
+        }
+        if let Ok(Some(result)) = timeout(ATTEMPT_DELAY, pending.next()).await
+            && (result.is_ok() || left == 0 && pending.is_empty())
+        {
+            return result;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::{FutureExt as _, future};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn refused_and_hanging_attempts_are_repeated() {
+        let refused = || future::err(io::ErrorKind::ConnectionRefused.into()).boxed();
+        let mut backends = [refused(), future::pending().boxed(), future::ok(2).boxed()].into_iter();
+        assert_eq!(first_success(3, || backends.next().unwrap()).await.unwrap(), 2);
+        assert_eq!(first_success(3, refused).await.unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
     }
 }

@@ -50,7 +50,9 @@ impl Diagnosis {
             (BrokerCondition::WRITES, "writes blocked"),
         ];
         let is_reported = |kind| self.conditions.iter().any(|condition| condition.kind == kind);
-        all.into_iter().filter(|(kind, _)| is_reported(*kind)).map(|(_, headline)| headline).collect()
+        let reported = all.into_iter().filter(|(kind, _)| is_reported(*kind)).map(|(_, headline)| headline);
+        let is_cut_off = self.health.brokers.is_empty() && !self.unresponsive.is_empty();
+        reported.chain(is_cut_off.then_some("only the bootstrap address responds (check DNS)")).collect()
     }
 }
 
@@ -115,6 +117,10 @@ impl Cluster {
                     conditions.push(unresponsive_condition(broker, &cause));
                 }
             }
+        }
+        if running.is_empty() {
+            // DNS often fails together with the API server, which only a broker can report.
+            conditions.splice(..0, self.bootstrap_conditions().await);
         }
         for partition in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
             mark_unresponsive(partition, &unresponsive, &conditions);

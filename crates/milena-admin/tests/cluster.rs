@@ -1,7 +1,13 @@
 //! Tests the client against real brokers.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
-use milena_admin::{Cluster, Config, NewRecord, NewTopic, Options, Query, Reader, Record, Start, Writer};
+use std::{io, sync::Arc};
+
+use futures::future::{self, BoxFuture};
+use milena_admin::{
+    Cluster, Config, Dial, Endpoint, NewRecord, NewTopic, Options, Query, Reader, Record, Start, Stream, Tcp,
+    Writer,
+};
 use milena_test_support::standalone::Broker;
 
 async fn connect(broker: &Broker) -> Cluster {
@@ -76,4 +82,28 @@ async fn records_are_written_and_read_from_every_start_position() {
         outcome.unwrap();
     }
     assert!(cluster.topics().await.unwrap().is_empty());
+}
+
+/// Connects the bootstrap address to a broker, and resolves no other name.
+struct WithoutDns(Endpoint);
+
+impl Dial for WithoutDns {
+    fn dial<'a>(&'a self, endpoint: &'a Endpoint) -> BoxFuture<'a, io::Result<Box<dyn Stream>>> {
+        match endpoint.broker {
+            None => Tcp.dial(&self.0),
+            Some(_) => Box::pin(future::err(io::ErrorKind::NotFound.into())),
+        }
+    }
+}
+
+#[tokio::test]
+async fn diagnosis_reports_that_only_the_bootstrap_address_responds() {
+    let broker = Broker::start(1, &[]);
+    create(&connect(&broker).await, "orders", 1).await;
+    let dial = Arc::new(WithoutDns(Config::new(&broker.address()).bootstrap.remove(0)));
+    let cluster = Cluster::connect(Config { dial, ..Config::new("bootstrap.invalid:9092") }).await.unwrap();
+    assert_eq!(
+        cluster.diagnose().await.unwrap().headlines(),
+        ["only the bootstrap address responds (check DNS)"]
+    );
 }

@@ -42,7 +42,7 @@ pub fn check_tier_settings(
         if whole >= 0 && !(0..=whole).contains(&local) {
             return Err(format!(
                 "Invalid value {local} for configuration local.retention.{unit}: it must not be unlimited (-1) or more \
-                 than retention.{unit}, which is {whole}."
+                 than retention.{unit}, which is {whole}. Lower it too, or set it to -2 to use the same value."
             ));
         }
         if tier.copy_disabled && local.max(-1) != whole.max(-1) {

@@ -10,10 +10,15 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::{
+    io::{self, AsyncRead, AsyncWrite},
+    time::timeout,
+};
 
 /// The smallest buffer that hyper accepts, in bytes.
 const MIN_HEAD_BYTES: usize = 8192;
+/// Time for which input is discarded after the last response.
+const LINGER: Duration = Duration::from_secs(2);
 
 /// Limits of an HTTP server's connections.
 #[derive(Clone, Copy, Debug)]
@@ -60,7 +65,7 @@ impl ServerConfig {
     /// The connection failed, or the client exceeded a limit.
     pub async fn serve_streaming<B, F>(
         self,
-        stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
+        mut stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
         handle: impl Fn(Request<Incoming>) -> F,
     ) -> hyper::Result<()>
     where
@@ -71,6 +76,30 @@ impl ServerConfig {
             let response = handle(request);
             async move { Ok::<_, Infallible>(response.await) }
         });
-        self.builder().serve_connection(TokioIo::new(stream), service).await
+        self.builder().serve_connection(TokioIo::new(&mut stream), service).await?;
+        // A client that is still sending a rejected request would get a reset instead of the response.
+        let _ = timeout(LINGER, io::copy(&mut stream, &mut io::sink())).await;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn client_can_finish_sending_a_rejected_request() {
+        let (mut client, server) = io::duplex(1024);
+        let send = async move {
+            client.write_all(b"POST / HTTP/1.1\r\ncontent-length: 100000\r\n\r\n").await?;
+            client.read_to_end(&mut Vec::new()).await?;
+            client.write_all(&vec![0; 100_000]).await
+        };
+        let (served, sent) =
+            tokio::join!(ServerConfig::DEFAULT.serve(server, |_| async { Response::default() }), send);
+        served.unwrap();
+        sent.unwrap();
     }
 }

@@ -59,10 +59,10 @@ impl CrdTracker {
     }
 
     /// Remembers the CRD's UID, so that a later re-creation of the CRD can be detected. Call this after the
-    /// watch has listed the resources.
-    pub async fn record(&mut self) {
+    /// watch has listed the resources. If it found any and the CRD is already gone, they are being deleted with it.
+    pub async fn record(&mut self, has_resources: bool) {
         if self.uid.is_none() {
-            self.uid = self.read_uid().await;
+            self.uid = self.read_uid().await.or_else(|| has_resources.then(|| DELETED_UID.to_owned()));
         }
     }
 
@@ -72,9 +72,9 @@ impl CrdTracker {
     ///
     /// `is_relist` means that the resources were deleted while the watch was disconnected.
     pub async fn still_exists(&self, is_relist: bool) -> bool {
-        let Some(known) = &self.uid else { return true };
         let Some(now) = self.read_uid().await else { return false };
-        if known != UNKNOWN_UID && now != UNKNOWN_UID {
+        let Some(known) = &self.uid else { return true };
+        if known == DELETED_UID || known != UNKNOWN_UID && now != UNKNOWN_UID {
             return *known == now;
         }
         // The operator is not allowed to read the CRD's UID, so it cannot tell whether the CRD was re-created

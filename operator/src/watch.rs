@@ -99,17 +99,19 @@ where
                     metrics.record_watch_event(&watch.resource);
                     refused_since.take_if(|_| matches!(event, Event::InitDone));
                     if let Some(definition) = &mut definition {
-                        if !is_intentional && index.removes_known(&event) {
+                        // A new list must not mix the objects of a re-created CRD with the cached ones.
+                        let relists = matches!(event, Event::Init) && !index.known.is_empty();
+                        if relists || !is_intentional && index.removes_known(&event) {
                             // Check that the CRD still exists. Otherwise the object was deleted along with
                             // it, and not by a user. One check is enough for the whole batch of events.
-                            is_intentional = definition.still_exists(matches!(event, Event::InitDone)).await;
-                            if !is_intentional {
+                            is_intentional = !relists;
+                            if !definition.still_exists(matches!(event, Event::InitDone)).await {
                                 definition.signal_deletion();
                                 return std::future::pending().await;
                             }
                         }
                         if matches!(event, Event::InitDone) {
-                            definition.record().await;
+                            definition.record(!index.known.is_empty()).await;
                         }
                     }
                     index.take(event, watch.cluster_of, &mut sink);

@@ -240,7 +240,7 @@ pub const CASES: &[Case] = &[
     ),
     case("this_epoch", Broken::ThisEpoch, Profile { odds: Odds { false_death: 0, ..PROMPT.odds }, ..PROMPT })
         .staged(scenarios::position_of_an_earlier_epoch),
-    machine("tells_from_start", Rule::ReportsFromStart, BASE),
+    machine("reports_from_start", Rule::ReportsFromStart, BASE),
     machine("joins_at_watermark", Rule::JoinsAtWatermark, CHANGES),
     machine("joins_at_start", Rule::JoinsAtStart, Profile { in_sync: 2, ..PROMPT })
         .staged(scenarios::commit_unknown_to_new_leader),

@@ -33,9 +33,13 @@ def has_diverged(step, responses, found):
     """Returns whether the servers' states may differ now, which would make further differences meaningless."""
     if NO_RESPONSE in responses:
         return True
+    # Metadata may create topics.
+    if step.api == "Metadata" and step.boundary:
+        return bool(found)
     if READ_ONLY.match(step.api) or (step.api == "Fetch" and step.fields.get("SessionEpoch", -1) < 0):
         return False
-    return not all(HINTS.search(one.path) or (one.path.endswith("Code") and one.kafka and one.milena) for one in found)
+    # Different errors count too, because a request that fails later may already have had an effect.
+    return not all(HINTS.search(one.path) for one in found)
 
 
 def has_response(calls, seconds):

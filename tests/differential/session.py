@@ -28,6 +28,8 @@ OFFSET_METADATA_TOO_LARGE, CONCURRENT_TRANSACTIONS = 12, 51
 BARRIER = "run00000000-barrier"
 SHARE_SESSION = ("ShareFetch", "ShareAcknowledge")
 WAIT_MS = 1000
+# Kafka releases the records of a closed share session after it has responded.
+RELEASE_SECONDS = 0.3
 
 
 @dataclass
@@ -112,10 +114,14 @@ class Session:
         if step.api == "InitProducerId" and response.get("ErrorCode") == CONCURRENT_TRANSACTIONS:
             self._await_markers()
             response = self.call(step)
+            if response.get("ErrorCode"):
+                response["Outcome"] = "aborted and failed"
         if CHANGES_METADATA.match(step.api):
             self._await_metadata()
         elif step.api in ("EndTxn", "InitProducerId"):
             self._await_markers()
+        elif step.fields.get("ShareSessionEpoch") == -1 and self.server.name == "Kafka":
+            time.sleep(RELEASE_SECONDS)
         elif OFFSET_METADATA_TOO_LARGE in values(response, "ErrorCode"):
             # If this commit has created a group, Kafka shows it only after the coordinator's next write.
             topics = [{"Name": "__consumer_offsets", "Partitions": [{}]}]

@@ -47,7 +47,7 @@ pub async fn handle(
             let message = "A user credential cannot be altered twice in the same request";
             Err(Refusal::new(ResponseError::DuplicateResource, message))
         };
-        let change = if requested.remove(&name).is_some() { twice() } else { change };
+        let change = requested.remove(&name).map_or(change, |earlier| earlier.and_then(|_| twice()));
         requested.insert(name, change);
     }
     let mut results = Vec::with_capacity(requested.len());

@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 use milena_net::Peer;
 use milena_node::{
-    auth::{Requester, topic_permissions::Permissions},
+    auth::{Requester, authorization::Permissions},
     memory::{MemoryError, Reservation},
     node::Node,
 };

@@ -19,7 +19,7 @@ use milena_control_kubernetes::{BrokerIdentity, Kubernetes, StartError};
 use milena_crds::names;
 use milena_kubeclient::Access;
 use milena_net::{Listener, with_both_families};
-use milena_node::{advertised::Advertised, auth::topic_permissions, node::Node, peers::Identity};
+use milena_node::{advertised::Advertised, auth::authorization, node::Node, peers::Identity};
 use milena_storage::{LogDirs, Owner};
 use tokio::{
     task::{JoinSet, block_in_place},
@@ -95,7 +95,7 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
     let broker = Arc::new(broker);
     announce_schemas(&broker, &cli);
     let (client, namespace) = kubernetes.api_server();
-    let granted = topic_permissions::RbacAuthorizer::new(client.into(), namespace, dir.path());
+    let granted = authorization::RbacAuthorizer::new(client.into(), namespace, dir.path());
     broker.node.authorizer.ask_kubernetes(granted.clone());
     let for_tokens =
         Access { connect: TOKEN_CLIENT_TIMEOUT, answer: Some(TOKEN_CLIENT_TIMEOUT), ..api_server };

@@ -13,7 +13,7 @@ use milena_auth::{
     Principal,
     acl::{AclOperation, AclPatternType, AclPermission, AclResourceType, Binding, Verdict},
 };
-use milena_broker::auth::{Requester, topic_permissions, topic_permissions::Authorizer};
+use milena_broker::auth::{Requester, authorization, authorization::Authorizer};
 use milena_control::{
     ControlPlane as _,
     cluster::{ClusterImage, Users},
@@ -134,7 +134,7 @@ impl Scene {
             let authorizer = Authorizer::default();
             authorizer.follow(&users, false);
             let folder = tempfile::tempdir().unwrap();
-            let kubernetes = topic_permissions::RbacAuthorizer::new(
+            let kubernetes = authorization::RbacAuthorizer::new(
                 self.plane.client.clone().into(),
                 "default",
                 folder.path(),

@@ -118,7 +118,7 @@ pub mod topics {
     use milena_crds::mirror::{MirrorIssue, MirrorPlan};
 
     #[doc(hidden)]
-    pub use crate::topics::{acls as topic_permissions, configs as settings, describe_acls_v0 as first_acls};
+    pub use crate::topics::{acls as rights, configs as settings, describe_acls_v0 as first_acls};
     use crate::topics::{blocking_trouble, limit_per_reason, selects_topic, warning_trouble};
 
     /// Deprecated name of [`selects_topic`].

@@ -10,4 +10,4 @@ pub use api_client::ApiClient;
 pub use requester::Requester;
 
 #[doc(hidden)]
-pub use authorization as topic_permissions;
+pub use authorization as rights;

@@ -30,7 +30,7 @@ use crate::{
     fs::{self, failed},
     metadata,
     producer::ProducerState,
-    segment::{Segment, SegmentFile, file_name, parse_file_name},
+    segment::{SUMMARIES_FILE, Segment, SegmentFile, file_name, parse_file_name},
 };
 
 /// How the previous broker process ended. This determines how much of a log is verified when it is opened.
@@ -187,6 +187,10 @@ impl Log {
         let dir: Arc<Path> = Arc::from(dir);
         let topic_id = metadata::read(&dir)?;
         let mut listing = Listing::read(&dir)?;
+        if !listing.swaps.is_empty() {
+            // The segments that a swap replaces must not look missing.
+            fs::remove(&dir.join(SUMMARIES_FILE))?;
+        }
         adopt_swaps(&dir, &listing.swaps, &mut listing.logs)?;
         let summaries = match listing.has_summaries {
             true => StoredSummaries::load(&dir, &mut listing.logs, start)?,

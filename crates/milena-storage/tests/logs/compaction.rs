@@ -207,6 +207,19 @@ proptest! {
     }
 }
 
+#[test]
+fn segments_that_an_interrupted_swap_merges_are_not_missing() {
+    let dir = scratch();
+    let log = Log::create(dir.path(), None, config(), NOW).unwrap();
+    let mut model = Model { dir: dir.path().to_path_buf(), log, written: Vec::new(), sequence: 0 };
+    for _ in 0..3 {
+        model.append(&[(0, false)], Compression::None, false);
+        model.apply(&Op::Roll);
+    }
+    model.kill_installing(0);
+    model.check();
+}
+
 fn one(key: &[u8], value: Option<&[u8]>, timestamp: i64) -> bytes::Bytes {
     let mut builder = BatchBuilder::new(0);
     builder.append(timestamp, Some(key), value, &[]).unwrap();

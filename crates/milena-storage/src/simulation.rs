@@ -19,7 +19,7 @@ use world::World;
 const FIXED_SEEDS: u64 = 100;
 const RANDOM_SEEDS: u64 = 100;
 /// Regression seeds, with the bugs that they found.
-const REGRESSION_SEEDS: [u64; 10] = [
+const REGRESSION_SEEDS: [u64; 11] = [
     // An append failed because the disk was full, but its batch reappeared in the log after a power loss.
     9_692_046_896_646,
     // A full disk left partly written entries in an index file, and truncating the log did not remove them.
@@ -41,6 +41,8 @@ const REGRESSION_SEEDS: [u64; 10] = [
     2_627_418_445_272,
     // Recovery dropped the leader epochs that started in a damaged segment.
     1_427_135_253_511,
+    // A crash while the log was being emptied raised the generation.
+    5_088_178_768_557,
 ];
 /// Number of operations per seed.
 const STEPS: usize = 80;

@@ -47,7 +47,7 @@ impl Log {
             _ => Err(error),
         });
         let cut = self.shared.guard(cut)?;
-        self.shared.lower_recovery_point(cut.1)?;
+        self.shared.lower_recovery_point(if cut.1 < self.log_start_offset() { 0 } else { cut.1 })?;
         let shared = self.shared.clone();
         shared.poison_on_any_error(self.truncate_segments(offset, cut, above, now_ms))
     }
@@ -108,7 +108,8 @@ impl Log {
     /// Files cannot be removed or created. The log then rejects further writes.
     pub fn truncate_fully_and_start_at(&mut self, offset: i64, now_ms: i64) -> Result<(), StorageError> {
         self.shared.check_writable()?;
-        self.shared.lower_recovery_point(self.log_start_offset().min(offset))?;
+        // A crash may leave no segment, which would look like a loss to any higher checkpoint.
+        self.shared.lower_recovery_point(0)?;
         let shared = self.shared.clone();
         shared.poison_on_any_error(self.restart_at(offset, now_ms))
     }

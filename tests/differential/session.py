@@ -113,7 +113,7 @@ class Session:
         # Clients retry this error, and whether they see it depends on how fast the markers are written.
         if step.api == "InitProducerId" and response.get("ErrorCode") == CONCURRENT_TRANSACTIONS:
             self._await_markers()
-            response = self.call(step)
+            response = {**self.call(step), "RetryMessage": "after an abort"}
             if response.get("ErrorCode"):
                 response["Outcome"] = "aborted and failed"
         if CHANGES_METADATA.match(step.api):

@@ -55,8 +55,8 @@ def test_every_query_matches_series(demo, operator):
     rules = [rule["expr"] for group in objects["PrometheusRule"]["spec"]["groups"] for rule in group["rules"]]
     # An alert matches nothing on a healthy cluster, so check that the metrics it uses exist.
     figures = sorted({name for rule in rules for name in re.findall(r"milena_\w+", rule)})
-    # Bucket metrics need object storage. tests/clients/test_buckets.py covers them.
-    figures = [name for name in figures if not name.startswith("milena_bucket_")]
+    # These need a bucket or damage. test_buckets.py and test_damage.py in tests/clients cover them.
+    figures = [name for name in figures if not name.startswith(("milena_bucket_", "milena_unrepairable_"))]
 
     def all_find_something():
         found = prometheus.ask(prometheus.scrape(demo, operator, "demo"), shown + rules + figures)

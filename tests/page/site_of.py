@@ -3,10 +3,11 @@
 import json
 import subprocess
 from collections.abc import Iterable
+from contextlib import closing
 from dataclasses import dataclass
 from functools import cached_property
 
-from confluent_kafka import ConsumerGroupTopicPartitions, KafkaException, Producer, TopicPartition
+from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from harness import wait
 from harness.broker import BINARY, Broker
@@ -55,17 +56,19 @@ class Site:
 
     def commit(self, group: str, topic: str, offset: int) -> None:
         """Commits an offset for a group without members. Retries while the coordinator is not ready."""
-        place = ConsumerGroupTopicPartitions(group, [TopicPartition(topic, 0, offset)])
+        # librdkafka's admin client can abort the process while it waits for a slow coordinator.
+        consumer = Consumer({"bootstrap.servers": self.broker.bootstrap, "group.id": group})
 
         def attempt() -> bool:
             try:
-                committed = self.admin.alter_consumer_group_offsets([place], request_timeout=5)[group].result(10)
-            except (KafkaException, TimeoutError):
+                committed = consumer.commit(offsets=[TopicPartition(topic, 0, offset)], asynchronous=False)
+            except KafkaException:
                 return False
             # A broker that does not yet know that it is the coordinator fails each partition, not the request.
-            return not any(partition.error for partition in committed.topic_partitions)
+            return not any(partition.error for partition in committed)
 
-        wait.until(attempt, f"the offset of {group}")
+        with closing(consumer):
+            wait.until(attempt, f"the offset of {group}")
 
     def milena(self, *words: str, stdin: str = "") -> str:
         """Returns the CLI's stdout and stderr. The broker binary acts as the CLI when named `milena`."""

@@ -33,6 +33,9 @@ def has_diverged(step, responses, found):
     """Returns whether the servers' states may differ now, which would make further differences meaningless."""
     if NO_RESPONSE in responses:
         return True
+    # Kafka stores these values, which breaks the group's later requests.
+    if step.boundary == "BatchSize=-1" or (step.api == "AlterShareGroupOffsets" and "PartitionIndex=" in step.boundary):
+        return True
     # Metadata may create topics.
     if step.api == "Metadata" and step.boundary:
         return bool(found)

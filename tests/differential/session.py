@@ -160,9 +160,9 @@ class Session:
         return {topic["Name"]: topic["TopicId"] for topic in topics if not topic["IsInternal"]}
 
     def _await_metadata(self):
-        """Waits until the broker has applied all earlier changes, which Kafka does after it has responded."""
+        """Waits until the broker has applied all earlier changes, which it may do after it has responded."""
         # Kafka shows the first change while it is still applying the batch that contains it.
-        for _ in range(2 if self.server.name == "Kafka" else 0):
+        for _ in range(2 if self.server.name == "Kafka" else 1):
             self.barriers += 1
             entity = [{"EntityType": "client-id", "EntityName": BARRIER}]
             change = {"Entity": entity, "Ops": [{"Key": "producer_byte_rate", "Value": self.barriers}]}

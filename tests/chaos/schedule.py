@@ -136,7 +136,7 @@ def complete(features):
         features.discard("scrub")
     if features & {"tiering", "transport"}:
         features.add("bucket")
-    # As in Kafka, losing unsynced records can leave a transaction open for good.
+    # As in Kafka, losing unsynced records can leave a transaction open permanently.
     if "flush" in features or "transactions" not in features:
         features.add("outages")
     return frozenset(features)

@@ -101,7 +101,7 @@ mod update_features;
 mod write_txn_markers;
 
 pub use produce::{Appended, Outcomes};
-pub(crate) use produce::{IngressLink, IngressRequest};
+pub(crate) use produce::{IngressLink, IngressRequest, SequenceGaps};
 pub use table::{TABLE, names};
 
 use table::Row;

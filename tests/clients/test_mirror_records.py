@@ -5,21 +5,23 @@ import shutil
 import signal
 import socketserver
 import struct
+import subprocess
 import threading
 import time
 
 import pytest
 
 from conftest import Admin
-from harness import clients, issuer, mirror, secured, segment, wait, wire
+from harness import clients, issuer, mirror, secured, segment, tools, wait, wire
 from harness.broker import Broker
 from harness.mirror import EARLIEST, Mirroring, batches, offset
 from harness.records import Record, contents, numbered
+from harness.source_proxy import SourceProxy
 from test_elections import order
 
 pytestmark = pytest.mark.own_broker
 
-DELETE_RECORDS, NOT_ENOUGH_REPLICAS = 21, 19
+DELETE_RECORDS, REQUEST_TIMED_OUT, NOT_ENOUGH_REPLICAS = 21, 7, 19
 SMALL = {"offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3}
 TIERED_SOON = {"remote.log.manager.task.interval.ms": 200, "milena.remote.segment.ms": 300, "log.segment.delete.delay.ms": 0}
 SOURCES = ["Milena", *(pytest.param(release, marks=pytest.mark.long) for release in mirror.RELEASES)]
@@ -222,6 +224,37 @@ def test_retry_is_deduplicated_before_and_after_the_cutover(source, name):
 
 
 @pytest.mark.long
+class FailingSource(SourceProxy):
+    """Stores `record-1` but not `record-2`, and reports the given errors, like a source that restarts."""
+
+    def __init__(self, broker, *errors):
+        super().__init__(broker, Produce=self.fail)
+        self.pending = list(zip([b"record-1", b"record-2"], errors))
+        self.connection = threading.local()
+
+    def rewrite_request(self, request):
+        self.connection.fails = bool(self.pending) and self.pending[0][0] in request
+        # The wrong checksum makes the source reject the batch.
+        return request.replace(b"record-2", b"damaged!") if self.connection.fails else request
+
+    def fail(self, response):
+        if self.connection.fails:
+            response["Responses"][0]["PartitionResponses"][0]["ErrorCode"] = self.pending.pop(0)[1]
+
+
+@pytest.mark.parametrize("error", [REQUEST_TIMED_OUT, NOT_ENOUGH_REPLICAS])
+def test_batches_behind_a_failed_batch_cause_no_duplicates(own_broker, name, error):
+    Admin(own_broker.bootstrap).create(name)
+    values = [f"record-{number}".encode() for number in range(5)]
+    with FailingSource(own_broker, REQUEST_TIMED_OUT, error) as source, Mirroring(source, config=SMALL) as here:
+        here.has(own_broker, name)
+        configs = ["-Xenable.idempotence=true", "-Xbatch.num.messages=1"]
+        command = [tools.kcat(), "-P", "-b", here.bootstrap, "-t", name, *configs]
+        subprocess.run(command, input=b"\n".join(values), check=True, timeout=wait.PATIENCE)
+        assert not source.pending
+        assert [record.value for record in Admin(here.bootstrap).read_all(name, [0])] == values
+
+
 def test_markers_of_the_source_do_not_fence_the_coordinator_here(start_broker, name):
     source = start_broker(arguments=["--brokers", "3"], config=SMALL)
     there = Admin(source.bootstrap)

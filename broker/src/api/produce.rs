@@ -16,6 +16,7 @@ mod forwarded;
 mod ingress;
 mod outcome;
 mod response;
+mod sequence_gaps;
 mod transactions;
 
 use std::{sync::Arc, time::Duration};
@@ -46,6 +47,7 @@ use outcome::{Batch, Destination, Outcome};
 
 pub(crate) use forwarded::{IngressLink, IngressRequest};
 pub use outcome::Outcomes;
+pub(crate) use sequence_gaps::SequenceGaps;
 
 /// First version that identifies topics by ID (KIP-516).
 const BY_TOPIC_ID: i16 = 13;

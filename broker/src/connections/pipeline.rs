@@ -8,7 +8,7 @@ use milena_node::{memory, metrics::RequestTimer};
 use milena_replicas::Waiter;
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::api::{Appended, CallError, Outcomes};
+use crate::api::{Appended, CallError, Outcomes, SequenceGaps};
 
 /// Maximum number of pending requests that were appended locally. At this limit, the connection is not read.
 const MAX_WAITING_PRODUCES: usize = 16;
@@ -28,6 +28,7 @@ pub struct Pipeline {
     waiter: Arc<Waiter>,
     /// Enforces the oldest request's timeout.
     timeout: LazyTimer,
+    gaps: SequenceGaps,
     outcomes: Outcomes,
     frame: Vec<u8>,
 }
@@ -111,7 +112,7 @@ impl Pipeline {
             Some(bytes) => self.forwarded_bytes -= bytes,
             None => self.local -= 1,
         }
-        self.outcomes = first.request.answer(&mut self.frame)?;
+        self.outcomes = first.request.answer_with(&mut self.frame, &mut self.gaps)?;
         Ok(Some((&self.frame, first.timer)))
     }
 }

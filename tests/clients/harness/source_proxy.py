@@ -40,6 +40,9 @@ class SourceProxy(socketserver.ThreadingTCPServer):
         for broker in response["Brokers"]:
             broker.update(Host="127.0.0.1", Port=self.port)
 
+    def rewrite_request(self, request):
+        return request
+
     def rewrite(self, request, response):
         key, version = struct.unpack_from(">hh", request)
         if key not in self.edits:
@@ -57,7 +60,7 @@ class Forwarder(socketserver.StreamRequestHandler):
         address = ("127.0.0.1", self.server.broker.port)
         with contextlib.suppress(OSError), socket.create_connection(address) as broker, broker.makefile("rb") as stream:
             while True:
-                request = read_frame(self.rfile)
+                request = self.server.rewrite_request(read_frame(self.rfile))
                 broker.sendall(struct.pack(">i", len(request)) + request)
                 response = self.server.rewrite(request, read_frame(stream))
                 self.wfile.write(struct.pack(">i", len(response)) + response)

@@ -6,7 +6,7 @@ use milena_protocol::{EncodeError, ProducePartitionResult, ProduceResponseWriter
 use milena_replicas::PartitionError;
 use tracing::info;
 
-use super::{Appended, CallError, Destination, Outcome, Outcomes};
+use super::{Appended, CallError, Destination, Outcome, Outcomes, SequenceGaps};
 use crate::api::endpoint;
 
 /// First version whose response includes the current leader (KIP-951).
@@ -18,17 +18,26 @@ impl Appended {
     /// # Errors
     /// Fails if part of an `acks=0` request was rejected. Closing the connection is the only way to tell the
     /// client.
-    pub fn answer(mut self, frame: &mut Vec<u8>) -> Result<Outcomes, CallError> {
+    pub fn answer(self, frame: &mut Vec<u8>) -> Result<Outcomes, CallError> {
+        self.answer_with(frame, &mut SequenceGaps::default())
+    }
+
+    /// Like [`Appended::answer`], for a connection that can have several requests in flight.
+    pub(crate) fn answer_with(
+        mut self,
+        frame: &mut Vec<u8>,
+        gaps: &mut SequenceGaps,
+    ) -> Result<Outcomes, CallError> {
         frame.clear();
         if self.request.acks == 0 {
             self.check_none_rejected()?
         } else {
-            self.encode(frame)?
+            self.encode(frame, gaps)?
         }
         Ok(self.outcomes.again())
     }
 
-    fn encode(&mut self, frame: &mut Vec<u8>) -> Result<(), EncodeError> {
+    fn encode(&mut self, frame: &mut Vec<u8>, gaps: &mut SequenceGaps) -> Result<(), EncodeError> {
         let (head, mut leaders) = (&self.call.head, Vec::new());
         let mut response = ProduceResponseWriter::begin(
             frame,
@@ -45,7 +54,8 @@ impl Appended {
                     _ => None,
                 };
                 leaders.extend(leader.map(|(id, _)| id));
-                let (index, result) = (outcome.partition(), outcome.into_result());
+                let (index, mut result) = (outcome.partition(), outcome.into_result());
+                gaps.apply(&topic, index, &mut result);
                 response.partition(&ProducePartitionResult {
                     index,
                     error_code: result.error_code,

@@ -9,6 +9,18 @@ permissions:
   contents: read
 
 jobs:
+  new-seeds:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    container: rust:1.95-bookworm
+    env:
+      PROPTEST_RNG_SEED: ${{ github.run_id }}
+      MILENA_FAULT_CASES: "2000"
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+      - run: cargo test --workspace --locked --no-fail-fast
+      - run: cargo test --workspace --locked --lib fresh_runs -- --ignored
+
   differential:
     runs-on: ubuntu-24.04
     timeout-minutes: 180

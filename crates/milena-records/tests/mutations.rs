@@ -64,7 +64,7 @@ fn batches() {
         [Compression::None, Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
     let samples: Vec<Vec<u8>> =
         codecs.into_iter().flat_map(|codec| [batch(codec, false), batch(codec, true)]).collect();
-    cases(4000, 4000, |random: &mut Random| {
+    cases(8_000, |random: &mut Random| {
         let sample = &samples[random.below(samples.len())];
         let bytes = mutate(random, sample);
         parse_all(&bytes);
@@ -94,7 +94,7 @@ fn message_sets() {
                 .map(|format| down_convert(&batch(codec, false), format, 0, LIMIT).unwrap().to_vec())
         })
         .collect();
-    cases(8000, 8000, |random: &mut Random| {
+    cases(16_000, |random: &mut Random| {
         let sample = &samples[random.below(samples.len())];
         for bytes in [mutate(random, sample), with_message_crc(mutate(random, sample))] {
             if let Ok(up) = up_convert(&bytes, LIMIT) {

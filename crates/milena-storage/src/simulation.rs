@@ -15,9 +15,8 @@ mod world;
 
 use world::World;
 
-/// Number of fixed seeds and of random seeds per run.
-const FIXED_SEEDS: u64 = 100;
-const RANDOM_SEEDS: u64 = 100;
+/// Number of seeds per run.
+const FIXED_SEEDS: u64 = 200;
 /// Regression seeds, with the bugs that they found.
 const REGRESSION_SEEDS: [u64; 11] = [
     // An append failed because the disk was full, but its batch reappeared in the log after a power loss.
@@ -71,12 +70,9 @@ fn with_seeds(case: impl Fn(u64)) {
     if let Some(seed) = number("MILENA_FAULT_SEED") {
         return run(seed);
     }
-    let cases = number("MILENA_FAULT_CASES");
-    if cases.is_none() {
-        (0..FIXED_SEEDS).chain(REGRESSION_SEEDS).for_each(run);
-    }
-    for _ in 0..cases.unwrap_or(RANDOM_SEEDS) {
-        run(rand::random::<u64>() >> 20);
+    match number("MILENA_FAULT_CASES") {
+        Some(cases) => (0..cases).for_each(|_| run(rand::random::<u64>() >> 20)),
+        None => (0..FIXED_SEEDS).chain(REGRESSION_SEEDS).for_each(run),
     }
 }
 

@@ -14,7 +14,7 @@ fn targets_survive_seeds_and_mutations() {
             assert_eq!(target.limit(seed).len(), seed.len(), "a seed of {} is too long", target.name);
             target.once(seed);
         }
-        mutate::cases(64, 512, |random| {
+        mutate::cases(576, |random| {
             let seed = &seeds[random.below(seeds.len())];
             target.once(target.limit(&mutate::mutate(random, seed)));
         });

@@ -17,8 +17,8 @@ impl Drop for SeedReporter {
     }
 }
 
-/// Runs `case` once per seed: `fixed` times with constant seeds, and `fresh` times with new seeds.
-pub fn cases(fixed: u64, fresh: u64, case: impl Fn(&mut Random)) {
+/// Runs `case` with each seed below `count`, unless the environment asks for other seeds.
+pub fn cases(count: u64, case: impl Fn(&mut Random)) {
     let run_seed = |seed| {
         let _reporter = SeedReporter(seed);
         case(&mut Random(seed));
@@ -27,13 +27,10 @@ pub fn cases(fixed: u64, fresh: u64, case: impl Fn(&mut Random)) {
     if let Some(seed) = number("MILENA_FAULT_SEED") {
         return run_seed(seed);
     }
-    let cases = number("MILENA_FAULT_CASES");
-    if cases.is_none() {
-        (0..fixed).for_each(run_seed);
-    }
+    let Some(fresh) = number("MILENA_FAULT_CASES") else { return (0..count).for_each(run_seed) };
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
     let mut seeds = Random(now.as_nanos() as u64);
-    (0..cases.unwrap_or(fresh)).for_each(|_| run_seed(seeds.next_u64() >> 16));
+    (0..fresh).for_each(|_| run_seed(seeds.next_u64() >> 16));
 }
 
 const INTERESTING: [i64; 12] =

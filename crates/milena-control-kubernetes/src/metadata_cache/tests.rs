@@ -355,7 +355,7 @@ fn a_mutated_file_is_read_as_far_as_it_is_valid() {
     let seen = image(&[topic(1, "a", &[Some(state(1, 1)), None]), topic(2, "b", &[Some(state(3, 4))])]);
     memory.remember(&seen);
     let whole = fs::read(&path).unwrap();
-    mutate::cases(300, 300, |random| {
+    mutate::cases(600, |random| {
         let mut bytes = mutate::mutate(random, &whole);
         if random.below(2) == 0 {
             // Recompute the checksums.

@@ -295,7 +295,7 @@ async fn corrupt_objects_are_loaded_or_rejected_by_file_name() {
     let mut files = Vec::new();
     yaml_files(dir.path(), &mut files);
     assert!(files.len() > 3);
-    mutate::cases(150, 150, |random| {
+    mutate::cases(300, |random| {
         let damaged = random.below(files.len());
         for (at, (path, content)) in files.iter().enumerate() {
             let content = if at == damaged { mutate::mutate(random, content) } else { content.clone() };

@@ -46,7 +46,7 @@ fn samples() -> Vec<(Vec<u8>, Vec<u8>)> {
 #[test]
 fn mutated_records_round_trip_or_fail() {
     let samples = samples();
-    cases(40_000, 40_000, |random: &mut Random| {
+    cases(80_000, |random: &mut Random| {
         let (key, value) = &samples[random.below(samples.len())];
         let key = if random.below(4) == 0 { mutate(random, key) } else { key.clone() };
         let mut value = mutate(random, value);

@@ -393,7 +393,7 @@ fn compact(world: &mut World<()>) {
 #[test]
 fn no_task_runs_twice_and_all_run_in_the_end() {
     const IDS: [&str; 5] = ["a-1", "a-2", "b-1", "b-2", "c-1"];
-    cases(20, 5, |random: &mut Random| {
+    cases(25, |random: &mut Random| {
         let standbys = random.below(3);
         let mut app = App::with_committed_offsets(5, 1_000_000, |config| config.standby_replicas = standbys);
         for _ in 0..60 {
@@ -462,7 +462,7 @@ fn mutated_records_round_trip_or_fail() {
     app.join("b-1");
     let samples: Vec<_> = app.world.log.iter().filter(|(record, _)| record.key[1] >= 17).collect();
     assert_eq!(samples.iter().map(|(record, _)| record.key[1]).collect::<BTreeSet<_>>().len(), 6);
-    cases(4_000, 4_000, |random: &mut Random| {
+    cases(8_000, |random: &mut Random| {
         let (record, _) = samples[random.below(samples.len())];
         let value = mutate(random, record.value.as_deref().unwrap_or_default());
         if let Ok(read) = Record::decode(&record.key, Some(&value)) {

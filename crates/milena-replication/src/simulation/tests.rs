@@ -8,9 +8,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use super::rules::{CASES, Case};
 use super::{RunResult, run};
 
-/// Number of simulation runs with fixed seeds. `FRESH` is the number with time-based seeds.
-const FIXED: u64 = 600;
-const FRESH: u64 = 600;
+/// Number of simulation runs with fixed seeds.
+const FIXED: u64 = 1200;
 
 fn number(variable: &str) -> Option<u64> {
     env::var(variable).ok().map(|text| text.parse().expect(variable))
@@ -92,10 +91,11 @@ fn nothing_is_lost_in_the_fixed_runs() {
 }
 
 #[test]
+#[ignore = "uses new seeds on every run"]
 fn nothing_is_lost_in_fresh_runs() {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     let first = u64::try_from(now.as_millis()).unwrap();
-    for seed in first..first + number("MILENA_SIM_SEEDS").unwrap_or(FRESH) {
+    for seed in first..first + number("MILENA_SIM_SEEDS").unwrap_or(FIXED) {
         must_hold(seed);
     }
 }

@@ -89,9 +89,7 @@ fn a_compacted_log_rolls_after_its_compaction_lag() {
 
 #[test]
 fn size_retention_keeps_at_least_retention_bytes() {
-    let seed: u64 = rand::random();
-    println!("seed {seed}");
-    let mut random = Random::new(seed);
+    let mut random = Random::new(1);
     for _ in 0..30 {
         let limit = random.within(0, 12_285);
         let dir = scratch();

@@ -99,7 +99,7 @@ fn open_and_exercise(root: &Path) -> Result<(), StorageError> {
 fn mutated_files_are_handled_safely() {
     let files = sample();
     let scratch = scratch();
-    cases(1000, 1000, |random: &mut Random| {
+    cases(2_000, |random: &mut Random| {
         let root = scratch.path().join("data");
         let _ = fs::remove_dir_all(&root);
         fs::create_dir_all(root.join(tp().to_string())).unwrap();
@@ -128,7 +128,7 @@ fn mutated_snapshots_with_valid_checksums_are_handled_safely() {
     let mut snapshots =
         sample().into_iter().filter(|(path, _)| path.extension().is_some_and(|is| is == "snapshot"));
     let (_, snapshot) = snapshots.next_back().unwrap();
-    cases(20_000, 20_000, |random| {
+    cases(40_000, |random| {
         let mut bytes = mutate(random, &snapshot);
         if bytes.len() > 6 {
             let crc = milena_records::crc32c(&bytes[6..]);

@@ -104,9 +104,7 @@ fn producer_without_header_timestamps_does_not_expire_early() {
 
 #[test]
 fn timestamp_lookups_work_with_mixed_headers() {
-    let seed: u64 = rand::random();
-    println!("seed {seed}");
-    let mut random = Random::new(seed);
+    let mut random = Random::new(1);
     let mut draw = |count| random.below(count);
     for mode in MODES {
         let dir = scratch();

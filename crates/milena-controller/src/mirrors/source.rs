@@ -73,8 +73,9 @@ pub fn refuse_files(client: ClientProperties) -> Result<ClientProperties, String
     };
     match client.0.iter().find(names_file).map(|(name, _)| name) {
         Some(name) => Err(format!(
-            "{name} refers to a file, but brokers do not read files for a mirror. Put certificates in a Secret as ca.crt, \
-             tls.crt and tls.key. To use a token, set sasl.oauthbearer.token in the Secret's {PROPERTIES}"
+            "{name} refers to a file, but brokers do not read files for a mirror. Remove it. Put certificates \
+             in a Secret as ca.crt, tls.crt and tls.key. To use a token, set \
+             sasl.oauthbearer.token in the Secret's {PROPERTIES}"
         )),
         None => Ok(client),
     }

@@ -197,7 +197,7 @@ impl CoordinatorLink {
         }
         let altered = self.relay.node.control.alter_group(id, changes).await;
         altered.map_err(|refusal| {
-            cannot_copy(id, &format!("its configs cannot be set here ({refusal}). Set them yourself"))
+            cannot_copy(id, &format!("its configs cannot be set here ({refusal}). Fix that error"))
         })
     }
 
@@ -271,10 +271,13 @@ impl CoordinatorLink {
         match altered.await {
             Ok(Response::ShareOffsets(Ok(failures))) if failures.is_empty() => Ok(()),
             Ok(Response::ShareOffsets(Err(refusal))) if refusal.error == Error::GroupIdNotFound => {
-                Err(cannot_copy(
-                    id,
-                    "this cluster has a group of another type with the same id. Delete that group",
-                ))
+                let reason = format!(
+                    "cannot copy the offsets of share group {id}: this cluster has a group of another type \
+                     with the same id. Add \"!{id}\" to spec.groups. To mirror the share group, wait until \
+                     this condition clears, then delete the group here and remove that entry. An earlier \
+                     deletion would also delete the source's share group"
+                );
+                Err(Unfinished { reason, needs_user_action: true })
             }
             _ => Err(Unfinished::because(format!("the offsets of share group {id} are being written"))),
         }

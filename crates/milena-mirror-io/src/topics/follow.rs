@@ -353,7 +353,7 @@ impl Follower {
             Ok(lacking) => {
                 let message = format!(
                     "these source configs of topic {name} are not mirrored: {}. Set \
-                     equivalents here if you need them",
+                     equivalents in its KafkaTopic if you need them",
                     first_few(lacking)
                 );
                 warning_trouble("SettingsLeftOut", message)
@@ -466,7 +466,7 @@ impl ComparisonContext<'_> {
         if requests::mirrors_this_cluster(self.source, name, &view.image.cluster_id).await? {
             let message = format!(
                 "the source syncs topic {name} with this cluster, so mirroring it would create a loop: set serving: Here and \
-                 keepSourceInStep: false on the source's KafkaMirror, or delete that KafkaMirror"
+                 keepSourceInStep: false on the source's KafkaMirror, or delete that KafkaMirror after its cutover"
             );
             return Ok(Err(blocking_trouble("MirrorsInCircle", message)));
         }

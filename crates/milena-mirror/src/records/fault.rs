@@ -149,7 +149,7 @@ impl Fault {
                 "RecordsMissed",
                 format!(
                     "the source deleted offsets {from} to {} before they were mirrored, so the local log continues at offset {to}. \
-                     Increase the retention at the source, or spec.bytesPerSecond",
+                     Increase the retention at the source, or spec.bytesPerSecond. This condition remains for up to an hour",
                     to.saturating_sub(1)
                 ),
             ),
@@ -181,7 +181,8 @@ impl Fault {
                 "SourceStillWritten",
                 format!(
                     "the source has records from offset {offset} onward that were written after the cutover and are missing in \
-                     this cluster. Point their producer at this cluster, and produce them again"
+                     this cluster. Point their producer at this cluster, and produce them again. This condition \
+                     remains afterward"
                 ),
             ),
         }

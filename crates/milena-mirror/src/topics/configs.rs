@@ -102,7 +102,8 @@ impl SourceConfigs {
                 // This cluster cannot apply the config, so report it as not mirrored. Make an exception for
                 // an unsupported key that the source's topic does not override, because there are many such
                 // keys and no user set them.
-                if (*is_own || known.is_some()) && !name.ends_with(".throttled.replicas") {
+                let is_set_here = ours.get(name).is_some_and(|here| here.as_str() == value.as_str());
+                if (*is_own || known.is_some()) && !is_set_here && !name.ends_with(".throttled.replicas") {
                     lacking.push(format!("{name}={value}"));
                 }
                 continue;

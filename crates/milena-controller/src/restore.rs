@@ -384,10 +384,8 @@ impl Controller {
             true => String::new(),
             false => format!(
                 "; partition {partition} is waiting for broker {}. Start it, or accept the loss of the records that only it has by \
-                 setting the annotation {}: \"true without={}\" on the KafkaCluster {}",
+                 running the command in the Restored condition of the KafkaCluster {}",
                 missing.join(", "),
-                milena_crds::names::RESTORED,
-                missing.join(","),
                 self.name
             ),
         };

@@ -6,6 +6,7 @@ use kube::api::{Api, Patch, PatchParams};
 use kube::runtime::events::EventType;
 use kube::{Resource as _, ResourceExt as _};
 use milena_crds::cluster::{KafkaClusterStatus, ListenerStatus};
+use milena_crds::restore::DeclaredRestore;
 use milena_crds::topic::requests::HasCompletedRequests as _;
 use milena_crds::{KafkaCluster, names};
 use milena_internal::introduction::members;
@@ -374,14 +375,29 @@ fn restored_condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condi
             let message = format!(
                 "{held} partitions have no leader until every replica has reported its last known state; \
                  waiting for broker {ids}. Start the broker, or continue without it and lose any state that \
-                 only it has: {} annotate --overwrite kafkacluster {name} {}=\"true without={ids}\"",
+                 only it has: {} annotate --overwrite kafkacluster {name} {}=\"{} without={ids}\"",
                 kubectl(cluster),
-                names::RESTORED
+                names::RESTORED,
+                suggest_restore_id(cluster)
             );
             ("WaitingForBrokers", message)
         }
     };
     Some(condition(cluster, RESTORED, "False", reason, message))
+}
+
+/// Returns the restore id to put in a command: the declared id if it is safe in a shell, or else an unused id.
+/// The operator would ignore the id of a completed restore.
+fn suggest_restore_id(cluster: &KafkaCluster) -> String {
+    let completed = cluster.carried_out().and_then(|all| all.get(names::RESTORED));
+    DeclaredRestore::of(Some(cluster.annotations()))
+        .map(|declared| declared.id)
+        .filter(|id| !id.contains(['"', '$', '`', '\\', '!']))
+        .into_iter()
+        .chain(iter::once("true".to_owned()))
+        .chain((2..u32::MAX).map(|number| format!("true#{number}")))
+        .find(|id| completed.is_none_or(|completed| !completed.contains(id)))
+        .unwrap_or_default()
 }
 
 /// Returns the `Members` condition. It tells brokers to read each other's public keys and addresses from the

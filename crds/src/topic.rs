@@ -217,12 +217,18 @@ impl KafkaTopic {
         let mut all = Vec::new();
         if spec.cluster != cluster {
             let message = format!("spec.cluster is {}, but the topic belongs to {cluster}", spec.cluster);
-            all.push(("ClusterStays", format!("{message}: create a new KafkaTopic to use another cluster")));
+            all.push((
+                "ClusterStays",
+                format!("{message}: revert it, and create a new KafkaTopic to use another cluster"),
+            ));
         }
         if self.requested_name() != name {
             let message =
                 format!("spec.topicName is {}, but the topic is named {name}", self.requested_name());
-            all.push(("NameStays", format!("{message}: create a new KafkaTopic to use another name")));
+            all.push((
+                "NameStays",
+                format!("{message}: revert it, and create a new KafkaTopic to use another name"),
+            ));
         }
         let requested = spec.partitions;
         if requested < partitions {

@@ -390,7 +390,8 @@ impl KafkaUser {
         if requested != name {
             all.push(format!("spec.userName is {requested}, but the user is named {name}"));
         }
-        (!all.is_empty()).then(|| format!("{}: create a new KafkaUser instead", all.join("; ")))
+        (!all.is_empty())
+            .then(|| format!("{}: revert that, and create a new KafkaUser instead", all.join("; ")))
     }
 }
 

@@ -94,7 +94,10 @@ fn parse<'a>(text: &'a str, namespace: &str) -> Result<(Reference, &'a str), Str
     let (path, key) = inner.split_once(':').ok_or_else(form)?;
     let secret = match path.split_once('/') {
         Some((other, _)) if other != namespace => {
-            return Err(format!("the Secret {path} is in another namespace: copy it to {namespace}"));
+            return Err(format!(
+                "the Secret {path} is in another namespace: copy it to {namespace}, and remove {other}/ from the \
+                 reference"
+            ));
         }
         Some((_, secret)) => secret,
         None => path,

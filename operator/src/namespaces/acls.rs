@@ -69,8 +69,8 @@ pub fn restrict(
         spec.quotas_by_client.clear();
         messages.push("the user's quotas are ignored, because the KafkaCluster sets spec.quotas".to_owned());
     }
-    let remedy = "to allow more, create a KafkaUser with the same userName in the cluster's namespace, or set \
-         spec.namespaces.rights: Any on the KafkaCluster";
+    let remedy = "to allow more, create a KafkaUser with the same userName and without authentication in the \
+         cluster's namespace, or set spec.namespaces.rights: Any on the KafkaCluster";
     (!messages.is_empty()).then(|| format!("{}; {remedy}", messages.join("; ")))
 }
 

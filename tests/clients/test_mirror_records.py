@@ -223,7 +223,6 @@ def test_retry_is_deduplicated_before_and_after_the_cutover(source, name):
         assert [write(here, name, b"one", sequence=sequence, **producer) for sequence in (0, 1)] == [0, 1]
 
 
-@pytest.mark.long
 class FailingSource(SourceProxy):
     """Stores `record-1` but not `record-2`, and reports the given errors, like a source that restarts."""
 
@@ -255,6 +254,7 @@ def test_batches_behind_a_failed_batch_cause_no_duplicates(own_broker, name, err
         assert [record.value for record in Admin(here.bootstrap).read_all(name, [0])] == values
 
 
+@pytest.mark.long
 def test_markers_of_the_source_do_not_fence_the_coordinator_here(start_broker, name):
     source = start_broker(arguments=["--brokers", "3"], config=SMALL)
     there = Admin(source.bootstrap)

@@ -87,7 +87,8 @@ pub fn check_remote_deletion(
 pub fn compacted_deletion_refusal(topic: &str) -> String {
     format!(
         "remote.log.delete.on.disable does not apply to the compacted topic {topic}, because the bucket may hold the only copy \
-         of its keys. To stop uploads and keep the keys, set remote.storage.enable=true,remote.log.copy.disable=true. To delete \
-         the keys, also set cleanup.policy=delete,retention.ms=-1, and restore both afterward"
+         of its keys. To stop uploads and keep the keys, set remote.storage.enable=true,remote.log.copy.disable=true,\
+         local.retention.ms=-2,local.retention.bytes=-2. To delete the keys instead, add \
+         cleanup.policy=delete,retention.ms=-1 to the refused configs, and restore both afterward"
     )
 }

@@ -94,8 +94,7 @@ async fn check_previous_prefix(bucket: &Bucket, node: &Node) -> Result<(), Bucke
             let Some(topic) = image.topics.values().find(may_have_records) else { return Ok(()) };
             Err(BucketError::Denied(format!(
                 "the URL changed to {url}, and topic {} may have tiered records in {previous_url}, which cannot be read \
-                 ({error}). Check the URL. If that prefix is permanently gone, set remote.storage.enable=false on the topic \
-                 until the new prefix is accepted",
+                 ({error}). Check the URL. If that prefix is permanently gone, {DISCARD_STEPS} until the new prefix is accepted",
                 topic.name
             )))
         }

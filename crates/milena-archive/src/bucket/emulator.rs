@@ -84,7 +84,8 @@ impl Emulator {
                 Err(BucketError::Denied(format!("{NOT_IMPLEMENTED} ({})", detail())))
             }
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Err(BucketError::Denied(format!(
-                "no credentials are sent to an emulator: to reach Google Cloud Storage at another address, set GOOGLE_BASE_URL ({})",
+                "no credentials are sent to an emulator: to reach Google Cloud Storage at another address, set GOOGLE_BASE_URL \
+                 instead of the endpoint or STORAGE_EMULATOR_HOST ({})",
                 detail()
             ))),
             _ => Err(BucketError::Unavailable(detail())),

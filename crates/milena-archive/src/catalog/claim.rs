@@ -107,7 +107,8 @@ impl Claim {
         };
         let claim = serde_json::from_slice(&bytes).map_err(|error| {
             BucketError::Denied(format!(
-                "{}/{NAME} is damaged or was not written by Milena ({error}): use another prefix",
+                "{}/{NAME} is damaged or was not written by Milena ({error}). If only this cluster uses the \
+                 prefix, delete the object. Otherwise, use another prefix",
                 bucket.location()
             ))
         })?;

@@ -54,6 +54,9 @@ pub(super) struct Status {
     /// Set if the source has lost records that the local log has. It is separate from `fault`, so that a
     /// later fault cannot hide the loss.
     pub loss: Option<Fault>,
+    /// The first storage fault at a local log end offset, that offset, and the time of the fault. It is
+    /// separate from `fault`, because each retry clears `fault` before the append fails again.
+    pub storage_fault: Option<(Fault, i64, i64)>,
     /// The fault that describes records which the source deleted before the mirror could fetch them, and the
     /// time at which it was detected.
     pub missed: Option<(Fault, i64)>,
@@ -93,6 +96,7 @@ impl Slot {
             unverified_since: Some(now),
             fault: None,
             loss: None,
+            storage_fault: None,
             missed: None,
             has_missed_tombstones: false,
             resumed_from: None,
@@ -151,6 +155,12 @@ impl Slot {
         status.retry_at = now + pause;
         if fault.is_loss() {
             status.loss = Some(fault.clone());
+        }
+        if matches!(fault, Fault::Storage(_)) {
+            let end = self.replica.reader().log_end_offset();
+            if status.storage_fault.as_ref().is_none_or(|(_, offset, _)| *offset != end) {
+                status.storage_fault = Some((fault.clone(), end, now));
+            }
         }
         status.fault = Some(fault);
     }

@@ -188,7 +188,7 @@ impl Supervisor {
         for slot in &slots {
             let (replica, mut status) = (&slot.replica, slot.status.lock());
             note_undecided(replica, &mut status, now);
-            let mut fault = fault_of(slot, &status, now);
+            let mut fault = fault_of(slot, &status, now).or_else(|| storage_fault(replica, &status, now));
             if status.loss.is_some() || fault.as_ref().is_some_and(Fault::is_loss) {
                 report.topics.diverged.insert(replica.topic_id, replica.index);
             } else if status.verified_route().is_some()
@@ -279,6 +279,14 @@ fn fault_of(slot: &Slot, status: &Status, now: i64) -> Option<Fault> {
     }
     let undecided = status.undecided.filter(|(_, since)| now - since > GRACE_MS);
     silent.or(undecided.map(|(offset, _)| Fault::Undecided { offset }))
+}
+
+/// Returns the storage fault that has kept a lagging partition from growing for [`GRACE_MS`], if any.
+fn storage_fault(replica: &Partition, status: &Status, now: i64) -> Option<Fault> {
+    let (fault, offset, since) = status.storage_fault.as_ref()?;
+    let end = replica.reader().log_end_offset();
+    let is_stuck = *offset == end && status.lag.source_end().is_some_and(|there| there > end);
+    (is_stuck && now - *since > GRACE_MS).then(|| fault.clone())
 }
 
 /// Records in `status` whether the partition is missing a transaction's outcome. That is the case if the

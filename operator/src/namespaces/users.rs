@@ -143,7 +143,9 @@ impl Planner<'_> {
         };
         let own = inputs.delegate_name(&**original);
         let is_unmarked = |user: &Arc<KafkaUser>| {
-            user.metadata.name.as_ref() == Some(&own) && original_of(&**user).is_none()
+            user.metadata.name.as_ref() == Some(&own)
+                && original_of(&**user).is_none()
+                && user.kafka_name() == original.kafka_name()
         };
         if delegate.is_none() && self.known.all.iter().any(is_unmarked) {
             return vec![plan::adopt(own, &name)];

@@ -32,6 +32,8 @@ class Cluster:
     def __init__(self, plane):
         self.plane, self.namespace = plane, NAMESPACE
         self.port, self.internal_port, self.http_port = (wait.free_ports() for _ in range(3))
+        # Comma-separated log directories that replace `data-N`, by broker.
+        self.data_dirs = {}
 
     def start(self):
         self.plane.start()
@@ -57,7 +59,7 @@ class Cluster:
     def run_operator(self, **variables):
         """Starts the operator, or restarts it cleanly."""
         self.stop("operator")
-        variables |= {"KUBECONFIG": self.plane.admin, "MILENA_HTTP_LISTEN": "127.0.0.1:0"}
+        variables = {"KUBECONFIG": self.plane.admin, "MILENA_HTTP_LISTEN": "127.0.0.1:0", **variables}
         self.plane.spawn("operator", OPERATOR, **variables)
 
     def run_broker(self, number, name=None, **variables):
@@ -76,7 +78,7 @@ class Cluster:
             MILENA_LISTEN=f"{host}:{self.port}",
             MILENA_INTERNAL_LISTEN=f"{host}:{self.internal_port}",
             MILENA_HTTP_LISTEN=f"{host}:{self.http_port}",
-            MILENA_DATA_DIR=self.plane.root / f"data-{number}",
+            MILENA_DATA_DIR=self.data_dirs.get(number, self.plane.root / f"data-{number}"),
             **variables,
         )
         wait.until(lambda: wait.answers(f"{host}:{self.port}"), f"broker {number}")
@@ -100,17 +102,22 @@ class Cluster:
             json.dumps({"apiVersion": "milena.dev/v1alpha1", "kind": kind, "metadata": metadata, "spec": spec})
         )
 
+    def apply_object(self, version, kind, name, labels=None, **fields):
+        """Applies an object of one of Kubernetes' own kinds."""
+        metadata = {"name": name, "namespace": self.namespace, "labels": labels or {}}
+        self.plane.apply(json.dumps({"apiVersion": version, "kind": kind, "metadata": metadata, **fields}))
+
     def change(self, resource, **spec):
         self.kubectl("patch", resource, "--type=merge", "-p", json.dumps({"spec": spec}))
 
     def set_status(self, resource, **status):
         self.kubectl("patch", resource, "--subresource=status", "--type=merge", "-p", json.dumps({"status": status}))
 
-    def create_pod(self, name, number):
+    def create_pod(self, name, number, **spec):
         """Creates a pod of a StatefulSet in place of its controller."""
         labels = self.get(f"sts/{name}")["spec"]["template"]["metadata"]["labels"]
         metadata = {"name": f"{name}-{number}", "namespace": self.namespace, "labels": labels}
-        spec = {"containers": [{"name": "broker", "image": "broker"}]}
+        spec |= {"containers": [{"name": "broker", "image": "broker"}]}
         self.plane.apply(json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}))
 
     def report_pods(self, name, count, ready):

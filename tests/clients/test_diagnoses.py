@@ -2,7 +2,9 @@
 
 import contextlib
 import json
+import re
 import signal
+import socket
 from types import SimpleNamespace
 
 import pytest
@@ -82,7 +84,9 @@ def test_lost_broker_without_api_server(cluster, lose):
             headlines = ["Kubernetes API server unreachable", "writes blocked"]
             wait.until(lambda: json.loads(cluster.http_get("api/overview"))["headlines"] == headlines, "the console")
             error = health_through_kubernetes(cluster, "demo")
-            assert "API server is unavailable" in error and "--bootstrap-server" in error
+            assert "API server is unavailable" in error
+            command = re.search("`milena (.+) HOST:PORT`", error)[1].split()
+            assert "writes blocked" in milena(*command, f"{operated.HOSTS[0]}:{cluster.port}", check=False).stdout
         cluster.wait_for_health("Unhealthy: 3 of 3 partitions", "under-replicated")
         wait.until(lambda: cluster.metric("blocked_partitions") == 0, "the end of the alert", every=0.5)
         cluster.milena("produce", "orders", stdin="the API server is enough\n")
@@ -95,6 +99,72 @@ def test_returning_broker_unblocks_writes_without_api_server(cluster):
         cluster.wait_for_health("Unhealthy: Kubernetes API server unreachable; 3 brokers running")
         for partition in range(3):
             cluster.milena("produce", "orders", "-p", partition, stdin="the broker is enough\n")
+
+
+def deny_updates(cluster, resource, allowed="false"):
+    """Installs the admission policy `freeze`, and waits until it applies."""
+    rule = {"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["UPDATE"], "resources": [resource]}
+    denial = {"expression": allowed, "reason": "Forbidden"}
+    for kind, spec in {
+        "ValidatingAdmissionPolicy": {"matchConstraints": {"resourceRules": [rule]}, "validations": [denial]},
+        "ValidatingAdmissionPolicyBinding": {"policyName": "freeze", "validationActions": ["Deny"]},
+    }.items():
+        head = {"apiVersion": "admissionregistration.k8s.io/v1", "kind": kind, "metadata": {"name": "freeze"}}
+        cluster.plane.apply(json.dumps({**head, "spec": spec}))
+
+    def is_enforced():
+        try:
+            cluster.kubectl("annotate", resource, "--all", "--dry-run=server", "probe=1")
+        except AssertionError as error:
+            return "freeze" in str(error)
+        return False
+
+    wait.until(is_enforced, "the policy", every=0.5)
+
+
+def test_bucket_owner_that_cannot_write_its_lease(tmp_path):
+    with operated.running(tmp_path) as cluster:
+        bucket = {"MILENA_OBJECT_STORAGE": f"file://{tmp_path}/bucket"}
+        for number in range(3):
+            cluster.run_broker(number, **bucket)
+        wait.until((tmp_path / "bucket/owner.json").exists, "the ownership token")
+        cluster.wait_for_health("Healthy: 3 brokers")
+        # Without the operator, broker 0 remains responsible for the ownership token.
+        with killed(cluster, "operator"):
+            deny_updates(cluster, "leases", allowed="object.metadata.name != 'demo-0'")
+            cluster.plane.kill("demo-1")
+            cluster.run_broker(1, **bucket)
+            cluster.wait_for_health("Restore that broker's access to the API server")
+            cluster.kubectl("delete", "validatingadmissionpolicybinding", "freeze")
+        cluster.wait_for_health("Healthy: 3 brokers")
+
+
+def test_rejected_isr_change_is_in_the_log_of_the_named_broker(cluster):
+    deny_updates(cluster, "kafkapartitions")
+    with killed(cluster, "demo-2"):
+        leader = re.search(r"broker (\d): .* rejected ISR changes", cluster.wait_for_health("rejected ISR changes"))[1]
+        log = cluster.plane.root / f"demo-{leader}.log"
+        binding = wait.until(lambda: re.search(r"ISR change.* binding '(\w+)'", log.read_text()), "the cause")[1]
+        cluster.kubectl("delete", "validatingadmissionpolicybinding", binding)
+        cluster.wait_for_health("Unhealthy: 3 of 3 partitions", "under-replicated")
+        cluster.milena("produce", "orders", stdin="the ISR has shrunk\n")
+
+
+def test_advertised_addresses_that_lead_nowhere(cluster):
+    def advertise(listeners):
+        cluster.change("kc/demo", listeners=listeners)
+        for number in range(3):
+            cluster.run_broker(number)
+
+    [listener] = cluster.get("kc/demo")["spec"]["listeners"]
+    # The socket refuses connections, like the target of an outdated DNS record.
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", cluster.port))
+        brokers = [{"broker": number, "advertisedHost": "127.0.0.1"} for number in range(3)]
+        advertise([{**listener, "configuration": {"brokers": brokers}}])
+        cluster.wait_for_health("check DNS")
+        advertise([listener])
+    cluster.wait_for_health("Healthy: 3 brokers")
 
 
 def test_partitions_that_wait_for_a_restore_are_offline(cluster):
@@ -139,6 +209,17 @@ def test_pods_that_do_not_run(shared):
         error = health_through_kubernetes(shared, "stuck")
         assert cause in error and "TLS" not in error and "{" not in error, error
     shared.wait_for_event("stuck", "PodNotRunning")
+
+    shared.set_status("pod/stuck-0", **container(oom))
+    field = re.search(r"memory limit in the KafkaCluster's spec\.(\w+)", health_through_kubernetes(shared, "stuck"))[1]
+    shared.change("kc/stuck", **{field: {"limits": {"memory": "7Gi"}}})
+    limit = "-ojsonpath={.spec.template.spec.containers[0].resources.limits.memory}"
+    wait.until(lambda: shared.kubectl("get", "sts/stuck", limit) == "7Gi", "the new limit", every=0.5)
+
+
+def test_cluster_in_another_namespace(shared):
+    error = milena("--kubeconfig", shared.plane.admin, "-n", "default", "health", check=False).stderr
+    assert re.search(rf"{operated.NAMESPACE} +demo", shared.run_advice(error))
 
 
 def test_forbidden_requests_print_no_debug_dump(shared):

@@ -9,7 +9,7 @@ import tarfile
 import pytest
 
 from harness import released, shares, wait
-from harness.backups import TIERED, metric, milena, next_restore_point, wait_in_bucket
+from harness.backups import TIERED, health, metric, milena, next_restore_point, wait_for_advice, wait_healthy, wait_in_bucket
 from harness.records import Record, contents, numbered
 
 pytestmark = pytest.mark.own_broker
@@ -46,10 +46,6 @@ def upload(broker, records, end):
 
 def assert_serves(broker, records):
     assert contents(broker.admin.read_all("orders"), "value") == contents(records, "value")
-
-
-def health(broker):
-    return milena("-b", broker.bootstrap, "health", check=False)
 
 
 def assert_fenced(broker, cause):
@@ -101,6 +97,26 @@ def test_a_copy_is_fenced_although_it_starts_first(start, original, tmp_path, st
     copy.wait_for_output("deleted partition=orders-0")
     assert copy.stop() == 0
     assert objects(tmp_path) == before
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("remedy", ["rename", "delete", "--copy-of", "--restore-from"])
+def test_advice_to_a_fenced_copy(start, start_broker, admin_of, original, tmp_path, remedy):
+    next_restore_point(f"file://{tmp_path}/bucket")
+    assert original.stop() == 0
+    copy_directory(original.data_dir, tmp_path / "copy")
+    broker = start("copy")
+    directory, url = re.search(r"copy of (\S+), which owns (\S+)\.", wait_for_advice(broker, remedy)).groups()
+    if remedy == "rename":
+        os.rename(directory, tmp_path / "renamed")
+    elif remedy == "delete":
+        shutil.rmtree(directory)
+    else:
+        broker = start_broker(config=TIERED, arguments=[f"--object-storage={url}-new", remedy, url])
+        broker.admin = admin_of(broker)
+    upload(broker, COPIED, 25)
+    wait_healthy(broker)
+    assert_serves(broker, SHARED + COPIED)
 
 
 def test_the_first_of_two_indistinguishable_directories_wins(start, original, tmp_path):

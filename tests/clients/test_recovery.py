@@ -9,7 +9,16 @@ import subprocess
 import pytest
 
 from harness import cli, messages, wait
-from harness.backups import TIERED, milena, next_restore_point, refusal, wait_in_bucket
+from harness.backups import (
+    TIERED,
+    advised_configs,
+    milena,
+    next_restore_point,
+    refusal,
+    wait_for_advice,
+    wait_healthy,
+    wait_in_bucket,
+)
 from harness.broker import BINARY
 from harness.records import Record
 
@@ -68,31 +77,6 @@ def back_up(start_broker, admin_of, old):
         return broker
 
     return run
-
-
-def health(broker):
-    return milena("-b", broker.bootstrap, "health", check=False)
-
-
-def wait_for_advice(broker, text):
-    def advice():
-        report = health(broker)
-        return report.returncode != 0 and next((line for line in report.stdout.splitlines() if text in line), None)
-
-    return wait.until(advice, f"milena health to report {text}", every=0.3)
-
-
-def wait_healthy(broker):
-    def is_healthy():
-        report = health(broker)
-        assert report.returncode == 0, report.stdout
-        return True
-
-    wait.until(is_healthy, "a healthy cluster", every=0.3)
-
-
-def advised_configs(advice):
-    return dict(re.findall(r"(\w+\.[\w.]+)=([\w-]+)", advice))
 
 
 def tier_one_more(broker, admin, end):

@@ -4,11 +4,12 @@ import contextlib
 import json
 import os
 import re
+import uuid
 from types import SimpleNamespace
 
 import pytest
 
-from harness import buckets, control_plane, wait
+from harness import buckets, cli, control_plane, wait
 from harness.backups import TIERED, list_restore_points, milena, next_restore_point
 from harness.broker import BINARY, REPOSITORY
 
@@ -173,6 +174,41 @@ def test_a_new_cluster_waits_until_it_can_look_for_backups(plane, tmp_path):
         restart_broker(plane, "blind", port, OBJECT_STORAGE=f"file://{tmp_path}/bucket")
     wait_for_reason(plane, "kt/blind", "Ready", "Ready")
     stop_broker(plane, "blind")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("file", "field", "advice", "origin"),
+    [
+        ("owner.json", "nonce", "original cluster still runs, create a cluster with copyOf", "COPY_OF"),
+        ("cluster.json", "uids", "other cluster still runs, create a cluster with copyOf", "COPY_OF"),
+        ("cluster.json", "name", "create another KafkaCluster with", "RESTORE_FROM"),
+    ],
+    ids=["token", "uids", "name"],
+)
+def test_another_cluster_gets_the_records_of_a_refused_prefix(plane, tmp_path, name, file, field, advice, origin):
+    url, port, path = f"file://{tmp_path}/old", wait.free_ports(2), tmp_path / "old" / file
+    spec = {"listeners": [{"name": "apps", "port": port}], "objectStorage": RESTORED["objectStorage"], "config": TIERED}
+    spec["listeners"][0]["configuration"] = {"brokers": [{"broker": 0, "advertisedHost": "127.0.0.1"}]}
+    plane.apply(cluster(name, **spec))
+    plane.apply(resource("KafkaTopic", name, cluster=name))
+    restart_broker(plane, name, port, OBJECT_STORAGE=url)
+    wait_for_reason(plane, f"kt/{name}", "Ready", "Ready")
+    cli.milena("-b", f"127.0.0.1:{port}", "produce", name, stdin="kept\n")
+    next_restore_point(url)
+    stop_broker(plane, name)
+    owner, other = json.loads(path.read_text()), str(uuid.uuid4())
+    owner.get("token", owner)[field] = [other] if field == "uids" else other
+    path.write_text(json.dumps(owner))
+    restart_broker(plane, name, port, OBJECT_STORAGE=url)
+    assert advice in wait_for_reason(plane, f"kc/{name}", "PrefixRefused")
+    stop_broker(plane, name)
+
+    plane.apply(cluster(f"{name}-new", **spec))
+    restart_broker(plane, f"{name}-new", port, OBJECT_STORAGE=f"{url}-new", **{origin: url})
+    wait_for_reason(plane, f"kc/{name}-new", "Ready")
+    assert milena("-b", f"127.0.0.1:{port}", "consume", name, "--template", "{value}").strip() == "kept"
+    stop_broker(plane, f"{name}-new")
 
 
 @pytest.mark.long

@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 
 from harness import released, tools, wait, wire
-from harness.backups import milena
+from harness.backups import advised_configs, milena, wait_for_advice, wait_healthy
 from harness.broker import BINARY, Broker
 from harness.clients import BY_NAME
 from harness.driver import ClientError
@@ -423,6 +423,24 @@ def test_a_kafka_topic_cannot_delete_the_tiered_keys_of_a_compacted_topic(cluste
     assert one.values() == written
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("keeps", [True, False])
+def test_advice_after_a_refused_deletion(cluster, name, tmp_path, keeps):
+    file, config = tmp_path / "topic.yaml", {"cleanup.policy": "compact", **TIERED}
+    write_kafka_topic(file, name, config)
+    one = cluster(arguments=["--apply", str(file)])
+    written = one.tier([Record(b"value", b"key")])
+    write_kafka_topic(file, name, config | {"remote.storage.enable": "false", "remote.log.delete.on.disable": "true"})
+    one.brokers.restart()
+    keep, delete = wait_for_advice(one.brokers, "DeletionRefused").split("To delete")
+    one.alter(advised_configs(keep if keeps else delete))
+    if not keeps:
+        wait.until(lambda: not one.objects(), "the objects to be deleted")
+        one.alter({"cleanup.policy": "compact"})
+    wait_healthy(one.brokers)
+    assert one.values() == (written if keeps else [])
+
+
 @pytest.mark.parametrize("mistake", ["no URL", "unmounted"])
 def test_records_in_a_bucket_that_is_gone_can_be_given_up(cluster, mistake):
     one = cluster()
@@ -548,6 +566,25 @@ def test_a_broker_without_tiered_replicas_does_not_claim_a_wrong_prefix_after_an
     undo()
     wait.until(lambda: not two.unavailable(), "the partition to recover")
     assert two.values() == [b"%d" % number for number in range(5)]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_gone", [True, False])
+def test_advice_about_an_unreadable_previous_prefix(released_cluster, is_gone):
+    two = released_cluster("broker-without-replicas", brokers=2)
+    moved = two.bucket.rename(two.bucket.with_name("moved"))
+    two.restart_with("wrong prefix")
+    advice = wait_for_advice(two.brokers, "the URL changed")
+    if is_gone:
+        two.alter(advised_configs(advice))
+        wait_healthy(two.brokers)
+        two.alter(TIERED)
+    else:
+        two.brokers.arguments[-1] = f"file://{moved}"
+        two.brokers.restart()
+    two.tier([Record(b"5")])
+    wait_healthy(two.brokers)
+    assert two.values() == [b"%d" % number for number in range(5 if is_gone else 0, 6)]
 
 
 @pytest.mark.long

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import urllib.request
 
@@ -75,3 +76,29 @@ def metric(port, name):
     with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics", timeout=wait.PATIENCE) as answer:
         lines = answer.read().decode().splitlines()
     return sum(float(line.split()[-1]) for line in lines if line.startswith((f"{name} ", f"{name}{{")))
+
+
+def health(broker):
+    return milena("-b", broker.bootstrap, "health", check=False)
+
+
+def wait_for_advice(broker, text):
+    def advice():
+        report = health(broker)
+        assert report.returncode != 0 and text in report.stdout, report
+        return next(line for line in report.stdout.splitlines() if text in line)
+
+    return wait.until(advice, f"milena health to report {text}", every=0.3)
+
+
+def wait_healthy(broker):
+    def is_healthy():
+        report = health(broker)
+        assert report.returncode == 0, report.stdout
+        return True
+
+    wait.until(is_healthy, "a healthy cluster", every=0.3)
+
+
+def advised_configs(advice):
+    return dict(re.findall(r"(\w+\.[\w.]+)=([\w-]+)", advice))

@@ -1,15 +1,18 @@
 """Follows the advice in the conditions of KafkaMirrors. The source is a standalone broker."""
 
+import contextlib
 import json
+import re
 import shutil
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 import pytest
 
-from harness import operated, shares, wait
+from harness import operated, secured, shares, wait
 from harness.cli import milena
-from harness.mirror import Mirroring, batches, offset
+from harness.mirror import Mirroring, batches, deny, offset
+from harness.records import Record
 from harness.transactions import Transaction
 
 pytestmark = [*operated.MARKS, pytest.mark.xdist_group("mirror-remedies")]
@@ -256,16 +259,21 @@ def test_let_group_read_local_topic(cluster, mirror, admin_of, name, excludes):
     driver.call("leave", name="first" if excludes else "second")
 
 
-def test_break_mirror_loop(cluster, mirror, name):
+@pytest.mark.parametrize("deletes", [False, True])
+def test_break_mirror_loop(cluster, mirror, name, deletes):
     cluster.milena("topics", "create", name, "--partitions", 1)
     cluster.milena("produce", name, stdin="first\n")
-    with Mirroring(mirror.here, topics=[name], groups=[], transactionalIds=[]) as other:
+    with Mirroring(mirror.here, topics=[name], groups=[], transactionalIds=[], keepSourceInStep=True) as other:
         other.has(mirror.here, name)
         mirror.source = other
         mirror.apply()
         mirror.advice("set serving: Here and keepSourceInStep: false on the source's KafkaMirror")
-        other.apply(keepSourceInStep=False)
+        other.apply(keepSourceInStep=deletes)
         other.cut()
+        if deletes:
+            mirror.advice("delete that KafkaMirror after its cutover")
+            other.manifest.write_text("")
+            wait.until(lambda: not other.status(), "the mirror to be deleted")
         mirror.at_source("produce", name, stdin="other\n")
         mirror.wait_for("Following", "other")
 
@@ -305,22 +313,6 @@ def test_copy_compacted_topic_again(cluster, mirror, name):
 
 
 def test_grant_acls_at_source(cluster, mirror, name):
-    def deny(kind=None, operation=None):
-        """Leaves the mirror's principal every permission but one."""
-        names = {"topic": "*", "group": "*", "transactionalId": "*", "cluster": None}
-        acls = [{"resource": {"type": one, "name": names[one]}, "operations": ["All"]} for one in names]
-        if kind:
-            acls.append({"resource": {"type": kind, "name": names[kind]}, "operations": [operation], "type": "deny"})
-        specs = {
-            "KafkaCluster": {"storage": {"size": "1Gi"}, "authorization": {}},
-            "KafkaUser": {"cluster": "milena", "userName": "ANONYMOUS", "authorization": {"acls": acls}},
-        }
-        head = {"apiVersion": "milena.dev/v1alpha1", "metadata": {"name": "milena"}}
-        manifest.write_text("\n---\n".join(json.dumps({**head, "kind": one, "spec": specs[one]}) for one in specs))
-        mirror.source.restart()
-
-    manifest = mirror.source.root / "acls.yaml"
-    mirror.source.arguments += ["--apply", str(manifest)]
     mirror.start()
     for reason, kind, operation in [
         ("SourceRefuses", "topic", "Read"),
@@ -328,15 +320,152 @@ def test_grant_acls_at_source(cluster, mirror, name):
         ("SettingsHidden", "topic", "DescribeConfigs"),
         ("PreflightIncomplete", "cluster", "DescribeConfigs"),
     ]:
-        deny(kind, operation)
+        deny(mirror.source, kind, operation)
         assert operation in cluster.wait_for_reason(mirror.resource, reason)
-        deny()
+        deny(mirror.source)
         cluster.wait_for_reason(mirror.resource, reason, present=False)
 
-    deny("transactionalId", "Write")
+    deny(mirror.source, "transactionalId", "Write")
     with ThreadPoolExecutor() as pool:
         pool.submit(Transaction, mirror.here, name)
         mirror.advice("grant it the same ACLs as the application")
-        deny()
+        deny(mirror.source)
     assert Transaction(mirror.here, name).write(name, b"granted").end(True) == 0
     mirror.cut_over()
+
+
+def test_create_or_correct_cluster(cluster, mirror, name):
+    mirror.apply(cluster="missing")
+    cluster.change(mirror.resource, **{mirror.advice(r"or correct spec\.(\w+)")[1]: "demo"})
+    mirror.wait_for("Following", "first")
+
+    empty = mirror.cluster = cluster.create_namespace(name)
+    mirror.apply()
+    empty.apply("KafkaCluster", mirror.advice(r"KafkaCluster (\S+) .* create it")[1], storage={"size": "1Gi"})
+    empty.wait_for_reason(mirror.resource, "WaitingForBrokers")
+
+
+@pytest.mark.parametrize("way", ["tls", "oauth", "plain"])
+def test_correct_credentials(cluster, mirror, name, tmp_path, way):
+    def store(changes):
+        content.update(changes)
+        secret = secured.secret(name, **content)
+        secret["metadata"]["namespace"] = cluster.namespace
+        # Server-side, because the annotation of a client-side apply cannot hold a large CA bundle.
+        (file := tmp_path / "secret.json").write_text(json.dumps(secret))
+        cluster.kubectl("apply", "--server-side", "-f", str(file))
+
+    with contextlib.closing(secured.Secured(tmp_path)) as server:
+        mirror.source, ca, content = server.broker, server.ca[0].read_text(), {}
+        mirror.create_at_source("first")
+        store({"ca.pem": ca})
+        mirror.apply(source={"bootstrapServers": " ", "secrets": [name]})
+        key = mirror.advice(r"none of the supported keys: (\S+),")[1]
+        store({key: ca * (500_000 // len(ca))})
+        field = mirror.advice(r"spec\.source\.(\w+) is empty; set it to HOST:PORT")[1]
+        cluster.change(mirror.resource, source={field: server.address(way)})
+        mirror.advice("include only the source cluster's CA certificate")
+        if way == "tls":
+            store({key: ca, "tls.crt": server.alice[0].read_text()})
+            store({mirror.advice(r"set together: tls.crt and (\S+),")[1]: server.alice[1].read_text()})
+        elif way == "oauth":
+            config = {"sasl.mechanism": "OAUTHBEARER", "sasl.oauthbearer.token.endpoint.url": server.token.as_uri()}
+            cluster.change(mirror.resource, source={"config": config})
+            store({key: ca})
+            found = mirror.advice(r"(\S+) refers to a file.* Remove it.* set (\S+) in the Secret's (\S+)")
+            store({found[3]: f"{found[2]}={server.tokens.token()}"})
+            cluster.change(mirror.resource, source={"config": {found[1]: None}})
+        else:
+            store({key: ca, "username": "alice", "password": "wrong"})
+            mirror.advice("authentication failed.* credentials in spec.source")
+            store({"password": secured.PASSWORD})
+        mirror.wait_for("Following", "first")
+
+
+def test_delete_topics_of_deleted_mirror(cluster, mirror, name):
+    mirror.start()
+    cluster.kubectl("delete", mirror.resource)
+    cluster.wait_for_advice(f"kt/{name}", "Alternatively, delete the mirrored topics")
+    cluster.milena("topics", "delete", name, "--yes")
+    wait.until(lambda: not cluster.kubectl("get", "kt", name, "--ignore-not-found"), "the deletion", every=0.5)
+    assert offset(mirror.source, name) == 1
+
+
+def test_delete_topics_that_the_source_deleted_or_recreated(cluster, mirror, name):
+    mirror.at_source("topics", "create", f"{name}-2")
+    mirror.start()
+    cluster.wait_for_reason(f"kt/{name}-2", "Ready")
+    shares.call(mirror.source.bootstrap, "DeleteTopics", 4, TopicNames=[name, f"{name}-2"], TimeoutMs=30_000)
+    cluster.wait_for_reason(mirror.resource, "SourceLostTopics")
+    mirror.create_at_source("other")
+    mirror.advice(f"{name}-0: .* re-created at the source.* delete its KafkaTopic")
+    mirror.advice(f"{name}-2-0: .* deleted permanently, delete the KafkaTopic")
+    cluster.kubectl("delete", "kt", name, f"{name}-2", "--wait=false")
+    mirror.wait_for("Following", "other")
+
+
+def test_exclude_and_delete_hidden_topic(cluster, mirror, name):
+    mirror.start()
+    deny(mirror.source, "topic", "Describe")
+    mirror.apply(topics=[f"{name}*", mirror.advice(r'add "(\S+)" to spec.topics and delete the KafkaTopic')[1]])
+    mirror.delete_topic()
+    cluster.wait_for_reason(mirror.resource, "Following")
+    deny(mirror.source)
+    wait.until(lambda: offset(mirror.source, name) == 1, "the source's record")
+
+
+def test_exclude_or_reclaim_topic_of_another_mirror(cluster, mirror, name):
+    def apply(*topics, annotations=None):
+        spec = {"cluster": "demo", "source": {"bootstrapServers": mirror.source.bootstrap}, "topics": [name, *topics]}
+        cluster.apply("KafkaMirror", "second", annotations, **spec)
+
+    second = "kafkamirror/second"
+    mirror.start(keepSourceInStep=True)
+    mirror.cut_over()
+    apply()
+    apply(cluster.wait_for_advice(second, r'belongs to KafkaMirror .* add "(\S+)" to spec.topics')[1])
+    cluster.wait_for_reason(second, "Following")
+    cluster.change(mirror.resource, keepSourceInStep=False)
+    apply()
+    found = cluster.wait_for_advice(second, r"stay local: (\S+)\. Exclude them .* the annotation (\S+)")
+    apply(f"!{found[1]}")
+    cluster.wait_for_reason(second, "TopicsCutOver", present=False)
+    apply(annotations={found[2]: found[1]})
+    mirror.at_source("produce", name, stdin="other\n")
+    mirror.resource = second
+    mirror.wait_for("Following", "other")
+
+
+def test_set_unmirrored_config(cluster, mirror, name):
+    mirror.at_source("topics", "alter", name, "--set=local.retention.ms=3600000")
+    mirror.start()
+    key, value = mirror.advice(r"not mirrored: (\S+)=(\d+)\. Set equivalents in its KafkaTopic").groups()
+    cluster.change(f"kt/{name}", config={key: value})
+    cluster.wait_for_reason(mirror.resource, "SettingsLeftOut", present=False)
+    mirror.cut_over()
+    assert str(cluster.get(f"kt/{name}")["spec"]["config"][key]) == value
+
+
+def test_copy_topic_with_missed_tombstones_again(cluster, mirror, admin_of, name):
+    def is_compacted():
+        mirror.at_source("produce", name, "--key", "kept", stdin="other\n")
+        return b"deleted" not in b"".join(batches(mirror.source, name))
+
+    mirror.source.config["log.cleaner.backoff.ms"] = 100
+    mirror.source.restart()
+    configs = ("cleanup.policy=compact", "segment.ms=1", "min.cleanable.dirty.ratio=0", "delete.retention.ms=1")
+    mirror.at_source("topics", "alter", name, *(f"--set={config}" for config in configs))
+    mirror.at_source("produce", name, "--key", "deleted", stdin="stale\n")
+    mirror.apply()
+    mirror.wait_for("Following", "stale")
+    mirror.apply(source={"bootstrapServers": f"127.0.0.1:{wait.free_ports()}"})
+    stopped = re.compile(rf'milena_mirror_stopped_partitions.*"{name}".* 1')
+    wait.until(lambda: any(stopped.search(cluster.http_get("metrics", one)) for one in range(3)), "no fetch", every=0.5)
+    admin_of(mirror.source).produce(name, [Record(None, key=b"deleted")])
+    wait.until(is_compacted, "compaction", every=0.5)
+    mirror.apply()
+    mirror.advice("delete the KafkaTopic here to copy the topic again")
+    mirror.delete_topic()
+    cluster.change(mirror.resource, serving="Here")
+    mirror.wait_for("Here", "other")
+    assert b"deleted" not in b"".join(batches(mirror.here, name))

@@ -116,6 +116,23 @@ class Mirroring(Broker):
 
         return self._wait(find, f"a condition with {texts}")
 
+    def advice(self, pattern):
+        """Waits until a condition's message matches, and returns the match."""
+
+        def find(status):
+            return re.search(pattern, "\n".join(one["message"] for one in status.get("conditions", [])))
+
+        return self._wait(find, f"a condition with {pattern!r}")
+
+    def wait_until_cleared(self, reason):
+        """Waits until the mirror is ready and no condition has this reason."""
+
+        def is_cleared(status):
+            reasons = {one["reason"] for one in status.get("conditions", [])}
+            return reason not in reasons and reasons & {"Following", "Here"}
+
+        self._wait(is_cleared, f"{reason} to clear")
+
     def is_ready(self):
         """Waits until the condition Ready is true."""
         wanted = {"type": "Ready", "status": "True"}.items()
@@ -145,6 +162,23 @@ class Mirroring(Broker):
             lines = [line for line in answer.read().decode().splitlines() if re.match(rf"{name}[{{ ]", line)]
         found = [line for line in lines if all(f'{key}="{value}"' in line for key, value in labels.items())]
         return sum(float(line.split()[-1]) for line in found) if found else None
+
+
+def deny(source, kind=None, operation=None):
+    """Restarts a standalone source with ACLs that leave anonymous clients every permission but one."""
+    names = {"topic": "*", "group": "*", "transactionalId": "*", "cluster": None}
+    acls = [{"resource": {"type": one, "name": names[one]}, "operations": ["All"]} for one in names]
+    if kind:
+        acls.append({"resource": {"type": kind, "name": names[kind]}, "operations": [operation], "type": "deny"})
+    specs = {
+        "KafkaCluster": {"storage": {"size": "1Gi"}, "authorization": {}},
+        "KafkaUser": {"cluster": "milena", "userName": "ANONYMOUS", "authorization": {"acls": acls}},
+    }
+    head, manifest = {"apiVersion": "milena.dev/v1alpha1", "metadata": {"name": "milena"}}, source.root / "acls.yaml"
+    manifest.write_text("\n---\n".join(json.dumps({**head, "kind": one, "spec": specs[one]}) for one in specs))
+    if "--apply" not in source.arguments:
+        source.arguments += ["--apply", str(manifest)]
+    source.restart()
 
 
 def ask_leader(server, api, version, head, topic, body):

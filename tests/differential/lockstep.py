@@ -36,6 +36,9 @@ def has_diverged(step, responses, found):
     # Kafka stores these values, which breaks the group's later requests.
     if step.boundary == "BatchSize=-1" or (step.api == "AlterShareGroupOffsets" and "PartitionIndex=" in step.boundary):
         return True
+    # Only Kafka creates the group.
+    if step.api == "AlterShareGroupOffsets" and step.boundary in ("Topics=[]", "Partitions=[]"):
+        return True
     # Metadata may create topics.
     if step.api == "Metadata" and step.boundary:
         return bool(found)

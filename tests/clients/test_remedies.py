@@ -50,6 +50,48 @@ def test_remove_annotation_from_topic(cluster, name, reason, annotation, value):
     cluster.wait_for_reason(f"kt/{name}", "Ready")
 
 
+@pytest.mark.parametrize("annotation", ["assign", "pinned"])
+def test_correct_annotation_of_topic(cluster, name, annotation):
+    create_topic(cluster, name, {f"milena.dev/{annotation}": "x"}, replicas=1)
+    key, example = cluster.wait_for_advice(f"kt/{name}", r"annotation (\S+) .*such as ([^,]+).*correct").groups()
+    cluster.kubectl("annotate", "--overwrite", f"kt/{name}", f"{key}={example}")
+    cluster.wait_for_advice(f"kt/{name}", r"\A1 partition has a leader\Z")
+
+
+def test_assign_together_with_partitions(cluster, name):
+    create_topic_with_record(cluster, name)
+    cluster.kubectl("annotate", f"kt/{name}", "milena.dev/assign=1=2,1,0")
+    assert "together with spec.partitions" in cluster.wait_for_event(name, "InvalidAssignment")
+    wait.until(lambda: "milena.dev/assign" not in cluster.get("kt", name)["metadata"]["annotations"], every=0.5)
+    create_topic(cluster, name, {"milena.dev/assign": "1=2,1,0"}, partitions=2)
+    wait.until(lambda: cluster.get("kt", name)["metadata"]["annotations"].get("milena.dev/pinned") == "1", every=0.5)
+
+
+@pytest.mark.parametrize(
+    "topic, faulty, remedy",
+    [
+        ("shrunk", {"partitions": 1}, "cannot be reduced, so revert it"),
+        ("__transaction_state", {"partitions": 3}, "other coordinators, so revert it"),
+        ("widened", {"replicas": 5}, "use fewer replicas"),
+    ],
+)
+def test_revert_change_of_topic(cluster, name, topic, faulty, remedy):
+    spec = {"topicName": topic, "partitions": 2, "replicas": 2}
+    create_topic(cluster, name, **spec)
+    cluster.wait_for_reason(f"kt/{name}", "Ready")
+    cluster.change(f"kt/{name}", **faulty)
+    cluster.wait_for_advice(f"kt/{name}", remedy)
+    cluster.change(f"kt/{name}", **spec)
+    cluster.wait_for_advice(f"kt/{name}", r"\Aall 2 partitions have a leader\Z")
+
+
+def test_correct_cluster_of_topic(cluster, name):
+    cluster.apply("KafkaTopic", name, cluster="mistyped")
+    (field,) = advice(cluster, f"kt/{name}", "ClusterNotFound", r"correct spec\.(\w+)")
+    cluster.change(f"kt/{name}", **{field: "demo"})
+    cluster.wait_for_reason(f"kt/{name}", "Ready")
+
+
 def test_use_fewer_replicas(cluster, name):
     create_topic(cluster, name, replicas=5)
     (replicas,) = advice(cluster, f"kt/{name}", "TooFewBrokers", r"use at most (\d+) replicas")

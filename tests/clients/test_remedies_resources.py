@@ -1,11 +1,14 @@
 """Follows the advice about listeners, pools, volumes, other namespaces, Kafka Connect, schemas and restarts."""
 
 import json
+import signal
+import socket
 import subprocess
 
 import pytest
 
-from harness import operated, wait
+from harness import clients, operated, tools, wait
+from harness.broker import REPOSITORY
 
 pytestmark = [*operated.MARKS, pytest.mark.xdist_group("resource-remedies")]
 
@@ -23,13 +26,17 @@ LOCAL = {"type": "loadbalancer", "configuration": {"externalTrafficPolicy": "Loc
 ROUTED = {"parentRefs": [{"name": "gateway"}], "bootstrap": {"host": "kafka.test"}, "hostTemplate": "b{nodeId}.test"}
 
 
+def run_brokers_with_registry(cluster):
+    port = wait.free_ports()
+    for number, host in enumerate(operated.HOSTS):
+        cluster.run_broker(number, MILENA_SCHEMAS_LISTEN=f"{host}:{port}")
+
+
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
     with operated.running(tmp_path_factory.mktemp("remedies")) as cluster:
         cluster.change("kc/demo", namespaces={"selector": {}}, schemaRegistry={})
-        port = wait.free_ports()
-        for number, host in enumerate(operated.HOSTS):
-            cluster.run_broker(number, MILENA_SCHEMAS_LISTEN=f"{host}:{port}")
+        run_brokers_with_registry(cluster)
         yield cluster
 
 
@@ -66,6 +73,10 @@ def plugin(**fields):
     return {"plugins": [{"name": "files", "artifacts": [{"reference": "files:1", **fields}]}]}
 
 
+def variable(name):
+    return {"pod": {"env": [{"name": name, "value": "1"}]}}
+
+
 # The kind, the advice, the faulty spec and the corrected spec.
 SPEC_CHANGES = [
     ("KafkaCluster", "use a different listener name", listener(name="broker", **LOCAL), listener(**LOCAL)),
@@ -82,6 +93,21 @@ SPEC_CHANGES = [
         "use advertisedHost in configuration.brokers",
         listener(type="nodeport"),
         listener(type="nodeport", configuration={"brokers": [{"broker": 0, "advertisedHost": "b0.test"}]}),
+    ),
+    ("KafkaCluster", "check hostTemplate", route(hostTemplate="b_{nodeId}.test"), route()),
+    ("KafkaCluster", "check bootstrap.host", route(bootstrap={"host": "kafka.test:443"}), route()),
+    ("KafkaCluster", "operator; use a different name", variable("MILENA_CLUSTER"), variable("MY_CLUSTER")),
+    (
+        "KafkaCluster",
+        "use a name such as Europe/Berlin",
+        {"upgrade": {"timeZone": "Berlin"}},
+        {"upgrade": {"timeZone": "Europe/Berlin"}},
+    ),
+    (
+        "KafkaCluster",
+        "set spec.zookeeper.allowAnonymous: true",
+        {**listener(authentication=SCRAM), "zookeeper": {}},
+        {**listener(authentication=SCRAM), "zookeeper": {"allowAnonymous": True}},
     ),
     ("KafkaConnect", "bootstrap.servers: remove it", {"config": {"bootstrap.servers": "kafka:9092"}}, {}),
     ("KafkaConnect", "listeners: remove it", {"config": {"listeners": "http://:80"}}, {}),
@@ -303,6 +329,298 @@ def test_choose_listener_of_connect(cluster, name):
     wait_until_accepted(cluster, connect)
 
 
+@pytest.mark.parametrize("kind, service", [("KafkaCluster", "bootstrap"), ("KafkaConnect", "connect-api")])
+def test_create_under_another_name(cluster, name, kind, service):
+    cluster.kubectl("create", "service", "clusterip", f"{name}-{service}", "--tcp=1")
+    cluster.wait_for_advice(apply(cluster, kind, name), f"create the {kind} under another name")
+    cluster.kubectl("delete", kind, name)
+    wait_until_accepted(cluster, apply(cluster, kind, f"other-{name}"))
+
+
+@pytest.mark.parametrize(
+    "kind, field",
+    [("KafkaTopic", "cluster"), ("KafkaTopic", "topicName"), ("KafkaUser", "cluster"), ("KafkaUser", "userName")],
+)
+def test_revert_and_create_new_resource(cluster, name, kind, field):
+    resource, other = apply(cluster, kind, name), f"other-{name}"
+    wait_until_accepted(cluster, resource)
+    apply(cluster, kind, name, **{field: other})
+    cluster.wait_for_advice(resource, f"revert .*, and create a new {kind}")
+    apply(cluster, kind, name)
+    cluster.wait_for_advice(resource, "create a new", present=False)
+    created = apply(cluster, kind, other, **{field: other})
+    if field == "cluster":
+        apply(cluster, "KafkaCluster", cluster.wait_for_advice(created, r"KafkaCluster (\S+) .*create it")[1])
+    cluster.wait_for_reason(created, "WaitingForBrokers" if (kind, field) == ("KafkaTopic", "cluster") else "Ready")
+
+
+@pytest.mark.parametrize(
+    "advice, faulty, authentication",
+    [("with a shorter name", "a" * 254, SCRAM), ("with a different spec.userName", "a+b", {"type": "tls"})],
+    ids=["password", "certificate"],
+)
+def test_create_user_with_valid_name(cluster, name, advice, faulty, authentication):
+    user = apply(cluster, "KafkaUser", name, userName=faulty, authentication=authentication)
+    cluster.wait_for_advice(user, advice)
+    cluster.kubectl("delete", user)
+    wait_until_accepted(cluster, apply(cluster, "KafkaUser", name, userName=name, authentication=authentication))
+
+
+def test_add_and_renew_ca(cluster, name):
+    cluster.kubectl("create", "secret", "generic", f"{name}-ca")
+    apply(cluster, "KafkaCluster", name)
+    user, root = apply(cluster, "KafkaUser", name, cluster=name, authentication={"type": "tls"}), cluster.plane.root
+    secret, *keys = cluster.wait_for_advice(user, r"Secret (\S+): it must contain (\S+) and (\S+),").groups()
+    cluster.plane.certify("own")
+    for advice, days in (("Add them", 0), ("expired on .*: renew it", 365)):
+        cluster.wait_for_advice(user, advice)
+        command = f"openssl x509 -in own.crt -signkey own.key -days {days}"
+        values = subprocess.check_output(command.split(), cwd=root, text=True), (root / "own.key").read_text()
+        cluster.apply_object("v1", "Secret", secret, stringData=dict(zip(keys, values, strict=True)))
+    wait_until_accepted(cluster, user)
+
+
+def test_delete_unused_users(cluster, name):
+    apply(cluster, "KafkaCluster", name)
+    unused = apply(cluster, "KafkaUser", f"{name}-unused", cluster=name, authentication=SCRAM)
+    wait_until_accepted(cluster, unused)
+    (entry,) = cluster.get(f"secret/{name}-credentials")["data"].values()
+    cluster.apply_object("v1", "Secret", f"{name}-credentials", stringData={"others": "x" * (2**20 - len(entry))})
+    user = apply(cluster, "KafkaUser", name, cluster=name, authentication=SCRAM)
+    cluster.wait_for_advice(user, "delete unused users")
+    cluster.kubectl("delete", unused)
+    wait_until_accepted(cluster, user)
+
+
+def test_rename_user_with_foreign_secret(team, name):
+    team.kubectl("create", "secret", "generic", name)
+    user = apply(team, "KafkaUser", name, authentication=SCRAM)
+    team.wait_for_advice(user, "or rename the KafkaUser")
+    team.kubectl("delete", user)
+    wait_until_accepted(team, apply(team, "KafkaUser", f"other-{name}", authentication=SCRAM))
+
+
+def test_rename_object_whose_delegate_name_is_in_use(cluster, team, name):
+    user = apply(team, "KafkaUser", name)
+    wait_until_accepted(team, user)
+    (delegate,) = (one for one in cluster.kubectl("get", "ku", "-oname").split() if f"/{name}" in one)
+    team.kubectl("delete", user)
+    wait.until(lambda: delegate not in cluster.kubectl("get", "ku", "-oname"), "the deletion", every=0.5)
+    apply(cluster, "KafkaUser", delegate.split("/")[1])
+    team.wait_for_advice(apply(team, "KafkaUser", name), "rename this object")
+    team.kubectl("delete", user)
+    wait_until_accepted(team, apply(team, "KafkaUser", "renamed", userName=name))
+
+
+def test_choose_name_that_no_other_team_uses(cluster, team, name):
+    wait_until_accepted(team, apply(team, "KafkaTopic", name))
+    other = cluster.create_namespace(f"other-{name}")
+    topic = apply(other, "KafkaTopic", name)
+    other.wait_for_advice(topic, f"KafkaTopic {name}/{name}: choose a different name")
+    other.change(topic, topicName=other.namespace)
+    wait_until_accepted(other, topic)
+
+
+def test_choose_name_without_password_or_of_own_service_account(cluster, team, name):
+    password = ["--entity-type", "users", "--entity-name", name, "--add-config", "SCRAM-SHA-512=[password=for-tests]"]
+    tools.must("configs", "--bootstrap-server", f"{operated.HOSTS[0]}:{cluster.port}", "--alter", *password)
+    user = apply(team, "KafkaUser", name)
+    team.wait_for_advice(user, "Kafka's tools: choose a different name")
+    team.change(user, userName="system:serviceaccount:other:app")
+    team.change(user, userName=team.wait_for_advice(user, r"can only use (\S+)NAME")[1] + "app")
+    wait_until_accepted(team, user)
+
+
+def test_grant_withheld_acls_in_cluster_namespace(cluster, team, name):
+    acls = {"acls": [{"resource": {"type": "topic", "name": "orders"}, "operations": ["Read"]}]}
+    user = apply(team, "KafkaUser", name, authentication=SCRAM, authorization=acls)
+    team.wait_for_advice(user, "same userName and without authentication in the cluster's namespace")
+    wait_until_accepted(cluster, apply(cluster, "KafkaUser", name, userName=name, authorization=acls))
+    team.change(user, authorization=None)
+    team.wait_for_reason(user, "RightsWithheld", present=False)
+    wait_until_accepted(team, user)
+
+
+def test_take_over_topics_of_restored_user(cluster, team, name):
+    create_topic_with_record(cluster, name)
+    acls = {"acls": [{"resource": {"type": "topic", "name": name}, "operations": ["Read"]}]}
+    # The KafkaUser that a restore from a bucket creates for the user `payer`.
+    by_broker = {"milena.dev/created-by-client-of": "demo-0"}
+    apply(cluster, "KafkaUser", "restored-payer--79fc11c1", annotations=by_broker, userName="payer", authorization=acls)
+    user = apply(team, "KafkaUser", "payer")
+    team.wait_for_advice(user, "Take over its topics")
+    topic = apply(team, "KafkaTopic", name)
+    cluster.kubectl("annotate", topic, team.wait_for_advice(topic, r"annotating that KafkaTopic with (\S+)")[1])
+    wait_until_accepted(team, user)
+
+
+def test_register_reference_and_change_schema_at_its_owner(cluster, name):
+    references = [{"name": "part.json", "subject": f"{name}-part"}]
+    schema = apply(cluster, "KafkaSchema", name, subject=name, type="JSON", schema="{}", references=references)
+    subject = cluster.wait_for_advice(schema, r"a KafkaSchema with the subject (\S+)")[1]
+    apply(cluster, "KafkaSchema", subject, subject=subject, type="JSON", schema="{}")
+    wait_until_accepted(cluster, schema)
+    duplicate = apply(cluster, "KafkaSchema", f"{name}-2", subject=name)
+    owner = cluster.wait_for_advice(duplicate, r"KafkaSchema kafka/(\S+) .*change the schema there")[1]
+    cluster.change(f"KafkaSchema/{owner}", schema='{"title": "changed"}')
+    cluster.wait_for_advice(schema, "registered as version 2")
+
+
+def test_upgrade_brokers(cluster, name):
+    """Frozen brokers whose Leases have no protocol version stand in for brokers of the first release."""
+    for number in range(3):
+        cluster.plane.processes[f"demo-{number}"].send_signal(signal.SIGSTOP)
+        cluster.change(f"lease/demo-{number}", leaseDurationSeconds=3600)
+    cluster.kubectl("annotate", "leases", "-lmilena.dev/cluster=demo", "milena.dev/internal-version-")
+    schema = apply(cluster, "KafkaSchema", name, subject=name)
+    cluster.wait_for_advice(schema, "upgrade them")
+    cluster.wait_for_advice("kc/demo", "upgrade it")
+    for number in range(3):
+        cluster.plane.kill(f"demo-{number}")
+    run_brokers_with_registry(cluster)
+    wait_until_accepted(cluster, schema)
+    cluster.wait_for_reason("kc/demo", "OlderBrokers", present=False)
+
+
+def test_resume_connect_and_copy_secret(cluster, name):
+    config = {"token": "${secrets:other/copied:token}"}
+    connect = apply(cluster, "KafkaConnect", name, annotations={"milena.dev/paused": "true"}, config=config)
+    cluster.kubectl("annotate", connect, cluster.wait_for_advice(connect, r"remove the annotation (\S+)")[1] + "-")
+    secret, prefix = cluster.wait_for_advice(connect, r"other/(\S+) .*copy it to kafka, and remove (\S+)").groups()
+    cluster.kubectl("create", "secret", "generic", secret, "--from-literal=token=only-for-tests")
+    cluster.change(connect, config={"token": config["token"].replace(prefix, "")})
+    wait_until_accepted(cluster, connect)
+
+
+def run_connect_worker(cluster, name, host):
+    config = {
+        "bootstrap.servers": f"{operated.HOSTS[0]}:{cluster.port}",
+        "group.id": name,
+        "listeners": f"http://{host}:8083",
+        "plugin.discovery": "service_load",
+        **{f"{part}.converter": "org.apache.kafka.connect.storage.StringConverter" for part in ("key", "value")},
+        **{f"{kind}.storage.topic": f"{name}-{kind}" for kind in ("config", "offset", "status")},
+        **{f"{kind}.storage.partitions": 1 for kind in ("offset", "status")},
+    }
+    properties = cluster.plane.root / "worker.properties"
+    properties.write_text("".join(f"{key}={value}\n" for key, value in config.items()))
+    cluster.plane.spawn("worker", *clients.java()[:-1], "org.apache.kafka.connect.cli.ConnectDistributed", properties)
+
+
+def test_repair_worker_and_connector(cluster, name, tmp_path):
+    connect = apply(cluster, "KafkaConnect", name, replicas=1)
+    cluster.report_pods(f"{name}-connect", 1, ready=1)
+    cluster.set_status(f"sts/{name}-connect", updateRevision="new")
+    cluster.create_pod(f"{name}-connect", 0)
+    cluster.kubectl("label", f"pod/{name}-connect-0", "controller-revision-hash=new")
+    # The REST port is fixed, so the worker gets a loopback address of its own.
+    host = "127.1.{}.{}".format(*divmod(cluster.port, 256))
+    with socket.socket() as unresponsive:
+        unresponsive.bind((host, 8083))
+        cluster.set_status(f"pod/{name}-connect-0", podIP=host, conditions=[{"type": "Ready", "status": "True"}])
+        cluster.wait_for_advice(connect, "do not respond to the operator on port 8083")
+    run_connect_worker(cluster, name, host)
+    cluster.wait_for_reason(connect, "Ready")
+
+    connector, obstacle = f"KafkaConnector/{name}", tmp_path / "directory"
+    obstacle.touch()
+    spec = {"class": "Mistyped", "config": {"topic": "orders", "file": f"{obstacle}/lines"}}
+    cluster.apply("KafkaConnector", name, connect="mistyped", autoRestart={"enabled": False}, **spec)
+    cluster.change(connector, **{cluster.wait_for_advice(connector, r"or change spec\.(\w+)")[1]: name})
+    field = cluster.wait_for_advice(connector, r"see status\.(\w+) of the KafkaConnect")[1]
+    (installed,) = (one["class"] for one in cluster.get(connect)["status"][field] if "FileStreamSource" in one["class"])
+    cluster.change(connector, **{"class": installed})
+    cluster.wait_for_advice(connector, "Fix the cause, then restart the connector")
+    obstacle.unlink()
+    cluster.kubectl("annotate", connector, "milena.dev/restart=true")
+    cluster.wait_for_reason(connector, "Running")
+
+    for key, faulty, advice, remedy in [
+        ("restart", "true", "append #2", "=true#2"),
+        ("restart", "true", "change its value", "=again"),
+        ("restart-task", "first", "must be a task id. Correct", "=0"),
+        ("restart-task", "7", "until the annotation is removed", "-"),
+        ("alter-offsets", "none", "or remove the annotation", "-"),
+    ]:
+        cluster.kubectl("annotate", connector, f"milena.dev/{key}={faulty}")
+        cluster.wait_for_advice(connector, advice)
+        cluster.kubectl("annotate", "--overwrite", connector, f"milena.dev/{key}{remedy}")
+        cluster.wait_for_advice(connector, r"\Athe connector and its tasks are running\Z")
+    assert cluster.get(connector)["status"]["carriedOut"]["milena.dev/restart"] == ["true", "true#2", "again"]
+    cluster.kubectl("delete", connector, connect)
+    cluster.plane.kill("worker")
+
+
+def test_repair_admission_webhook(cluster, name):
+    webhook = {
+        "name": "broken.milena.test",
+        "admissionReviewVersions": ["v1"],
+        "sideEffects": "None",
+        "clientConfig": {"service": {"namespace": cluster.namespace, "name": "missing"}},
+        "objectSelector": {"matchLabels": {"milena.dev/cluster": name}},
+        "rules": [{"apiGroups": ["apps"], "apiVersions": ["v1"], "operations": ["*"], "resources": ["statefulsets"]}],
+    }
+    cluster.apply_object("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration", name, webhooks=[webhook])
+    resource = apply(cluster, "KafkaCluster", name)
+    cluster.wait_for_advice(resource, "broken.milena.test.*check the API server and admission webhooks")
+    cluster.kubectl("delete", "ValidatingWebhookConfiguration", name)
+    wait_until_accepted(cluster, resource)
+
+
+def test_correct_parent_refs(cluster, name):
+    """A minimal CRD stands in for the Gateway API, and the test accepts routes in place of a Gateway's controller."""
+    resource = apply(cluster, "KafkaCluster", name, **route(parentRefs=[{"name": "mistyped"}]))
+    group = cluster.wait_for_advice(resource, r"it needs the API ([\w.]+)")[1]
+    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    definition = {
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "metadata": {"name": f"tlsroutes.{group}", "annotations": {"api-approved.kubernetes.io": "unapproved"}},
+        "spec": {
+            "group": group,
+            "scope": "Namespaced",
+            "names": {"kind": "TLSRoute", "plural": "tlsroutes"},
+            "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
+        },
+    }
+    cluster.plane.apply(json.dumps(definition))
+    cluster.wait_for_advice(resource, "check parentRefs")
+    cluster.change(resource, **route())
+    accepted = {"status": {"parents": [{"conditions": [{"type": "Accepted", "status": "True"}]}]}}
+    for one in (f"tlsroutes/{name}-apps-bootstrap", f"tlsroutes/{name}-apps-0"):
+        wait.until(lambda one=one: cluster.get(one)["spec"]["parentRefs"][0]["name"] == "gateway", one, every=0.5)
+        cluster.kubectl("patch", one, "--type=merge", "-p", json.dumps(accepted))
+    cluster.wait_for_reason(resource, "RouteNotAccepted", present=False)
+
+
+def test_reinstall_roles(cluster, name):
+    templates = [f"--show-only=templates/{one}.yaml" for one in ("serviceaccount", "rbac", "namespaces")]
+    chart = ["milena", REPOSITORY / "charts/milena", "--namespace=default", "--kube-version=1.34.0"]
+    roles = cluster.plane.run("helm", "template", *chart, *templates)
+    cluster.plane.apply(roles)
+    cluster.kubectl("delete", "clusterrole", "default-milena-secrets")
+    cluster.run_operator(KUBECONFIG=cluster.plane.kubeconfig_of("default", "milena"))
+    resource = apply(cluster, "KafkaCluster", name, **listener(tls=True))
+    cluster.wait_for_advice(resource, "reinstall its RBAC roles")
+    cluster.plane.apply(roles)
+    wait_until_accepted(cluster, resource)
+    cluster.run_operator()
+
+
+def test_separate_watched_namespaces(cluster, team, name):
+    team.apply("KafkaCluster", name, **DEFAULTS["KafkaCluster"])
+    team.wait_for_reason(f"kc/{name}", "Scaling")
+    variables = {"MILENA_LEASE_NAME": "second", "MILENA_WATCH_NAMESPACES": name, "MILENA_HTTP_LISTEN": "127.0.0.1:0"}
+    cluster.plane.spawn("second", operated.OPERATOR, KUBECONFIG=cluster.plane.admin, **variables)
+    assert "watchNamespaces that do not overlap" in team.wait_for_event(name, "OtherOperator")
+    cluster.run_operator(MILENA_WATCH_NAMESPACES=cluster.namespace)
+    team.change(f"kc/{name}", brokers=2)
+    team.wait_for_advice(f"kc/{name}", "0 of 2 brokers")
+    wait_until_accepted(cluster, apply(cluster, "KafkaTopic", name))
+    cluster.stop("second")
+    cluster.run_operator()
+
+
 def test_restart_broker_anyway(cluster, name):
     wait_until_accepted(cluster, apply(cluster, "KafkaTopic", name, replicas=3, config={"min.insync.replicas": 2}))
     cluster.plane.kill("demo-2")
@@ -322,7 +640,10 @@ def test_restart_broker_anyway(cluster, name):
 def test_continue_restore_without_broker(cluster):
     cluster.wait_for_health("Healthy")
     cluster.plane.kill("demo-2")
-    cluster.kubectl("annotate", "kc/demo", "milena.dev/restored=2026-03-01")
-    cluster.run_advice(cluster.wait_for_advice("kc/demo", r'kubectl .* without=2"')[0])
-    cluster.wait_for_advice("kc/demo", "have no leader|recovering", present=False)
-    cluster.milena("produce", "orders", stdin="accepted\n")
+    # The operator ignores the ID of a completed restore, so the second command must differ from the first.
+    for restore in ("true", "2026-03-01"):
+        cluster.kubectl("annotate", "kc/demo", f"milena.dev/restored={restore}")
+        cluster.wait_for_advice("kt/orders", "the command in the Restored condition of the KafkaCluster demo")
+        cluster.run_advice(cluster.wait_for_advice("kc/demo", r'kubectl .* without=2"')[0])
+        cluster.wait_for_advice("kc/demo", "have no leader|recovering", present=False)
+        cluster.milena("produce", "orders", stdin="accepted\n")

@@ -94,6 +94,24 @@ def test_fix_disk_and_restart_broker(cluster, name):
     cluster.wait_for_reason("kc/demo", "PartitionsNotServed", present=False)
 
 
+def test_restore_directory_that_was_lost_without_an_election(cluster, name):
+    create_topic_with_record(cluster, name, [2])
+    cluster.stop("operator")
+    cluster.plane.kill("demo-2")
+    (disk,) = (log.parent for log in cluster.plane.root.glob(f"data-2/*/{name}-0"))
+    detached = disk.rename(cluster.plane.root / "detached")
+    disk.touch()
+    cluster.run_broker(2)
+    log = cluster.plane.root / "demo-2.log"
+    wait.until(lambda: re.search(f"restore the directory.*{name}-0", log.read_text()), "the advice")
+    cluster.run_operator()
+    assert not list(cluster.plane.root.glob(f"data-2/*/{name}-0")), "an empty log replaced the records"
+    disk.unlink()
+    detached.rename(disk)
+    cluster.run_broker(2)
+    assert has_record(cluster, name)
+
+
 def test_start_all_replicas_after_power_failure(cluster, name):
     topic = create_topic_with_record(cluster, name, [1, 2])
     cluster.stop("operator")

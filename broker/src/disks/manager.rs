@@ -35,7 +35,7 @@ use super::{
     housekeeping::Housekeeping,
     open::{Opener, Opening},
     orphans,
-    placement::Placement,
+    placement::{Placement, is_expected_to_have_log},
     removals,
     soft_deleted::{close_soft_deleted, end_open_transactions},
 };
@@ -453,12 +453,16 @@ impl Manager {
             return;
         }
         let mut placement = Placement::new(&self.dirs, hosted);
+        let is_starting = self.closed_topics.is_none();
         for opening in openings {
             let Some(state) = opening.topic.partition(opening.index) else { continue };
             let tp = TopicPartition::new(opening.topic.name.clone(), opening.index);
             let key = PartitionKey { topic_id: opening.topic.id, partition: opening.index };
             let preferred = self.moves.take_wish(key);
-            match placement.place(&tp, self.me.broker, state, preferred.as_ref()) {
+            let is_retry =
+                hosted.topic(key.topic_id).is_some_and(|topic| topic.failed.contains(&key.partition));
+            let has_log = is_expected_to_have_log(self.me.broker, state, !is_starting && !is_retry);
+            match placement.place(&tp, has_log, preferred.as_ref()) {
                 Ok(dir) => opening.dir = Some(dir),
                 Err(reason) => error!(partition = %tp, "partition is not served: {reason}"),
             }

@@ -42,22 +42,23 @@ impl<'a> Placement<'a> {
     }
 
     /// Returns the log directory that holds the partition's log. For a new log, returns the directory that a
-    /// client requested, or else the emptiest directory.
+    /// client requested, or else the emptiest directory. `has_log` is the result of
+    /// [`is_expected_to_have_log`].
     ///
     /// # Errors
     /// The log is in several directories, or in an unavailable one.
     pub fn place(
         &mut self,
         tp: &TopicPartition,
-        me: i32,
-        state: &PartitionState,
+        has_log: bool,
         preferred: Option<&Arc<LogDir>>,
     ) -> Result<Arc<LogDir>, String> {
-        if let ([only], false) = (self.choices.as_slice(), self.dirs.has_unavailable_dirs()) {
+        let is_degraded = || self.dirs.has_missing_dirs() || self.dirs.out_of_service().next().is_some();
+        if let ([only], false) = (self.choices.as_slice(), is_degraded()) {
             return Ok(only.dir.clone());
         }
         match self.dirs.holding(tp).as_slice() {
-            [] if self.dirs.has_unavailable_dirs() && is_expected_to_have_log(me, state) => Err(
+            [] if has_log && is_degraded() => Err(
                 "the partition's log directory is unavailable: restore the directory, or delete the topic"
                     .to_owned(),
             ),
@@ -122,8 +123,11 @@ fn finish_move(holding: &[&Arc<LogDir>], tp: &TopicPartition) -> Option<Arc<LogD
 /// The empty log would count as in sync. An ISR entry is invalidated when the broker's log generation
 /// changes, but all directories share one generation, and losing one directory does not change it. Once the
 /// broker has left the ISR and ELR, it re-creates the log as a follower.
-fn is_expected_to_have_log(me: i32, state: &PartitionState) -> bool {
-    state.partition_epoch > 0 && (state.in_isr(me).is_some() || state.in_elr(me).is_some())
+///
+/// A partition can have records in epoch 0, so it is only new if it `just_appeared` while the broker ran.
+pub fn is_expected_to_have_log(me: i32, state: &PartitionState, just_appeared: bool) -> bool {
+    let is_new = just_appeared && state.partition_epoch == 0;
+    !is_new && (state.in_isr(me).is_some() || state.in_elr(me).is_some())
 }
 
 #[cfg(test)]
@@ -155,10 +159,9 @@ mod tests {
         let known = TopicPartition::new("known", 0);
         log(&dirs.opened()[1], &known);
         let mut placement = Placement::new(&dirs, &Hosted::default());
-        let new = state("replicas=1 leader=1 leaderEpoch=0 partitionEpoch=0 isr=1.00000001-0 elr=");
         for index in 0..6 {
-            assert_eq!(placement.place(&known, 1, &new, None).unwrap().path(), dirs.opened()[1].path());
-            placement.place(&TopicPartition::new("new", index), 1, &new, None).unwrap();
+            assert_eq!(placement.place(&known, false, None).unwrap().path(), dirs.opened()[1].path());
+            placement.place(&TopicPartition::new("new", index), false, None).unwrap();
         }
         assert!(placement.choices.iter().all(|choice| choice.partitions == 2));
     }
@@ -169,8 +172,7 @@ mod tests {
         let dirs = LogDirs::open(&paths(&folder), OWNER).unwrap();
         let tp = TopicPartition::new("twice", 0);
         dirs.opened()[..2].iter().for_each(|dir| log(dir, &tp));
-        let new = state("replicas=1 leader=1 leaderEpoch=0 partitionEpoch=0 isr=1.00000001-0 elr=");
-        let refused = Placement::new(&dirs, &Hosted::default()).place(&tp, 1, &new, None).unwrap_err();
+        let refused = Placement::new(&dirs, &Hosted::default()).place(&tp, false, None).unwrap_err();
         assert!(refused.contains("a/twice-0") && refused.contains("b/twice-0"), "{refused}");
     }
 
@@ -183,13 +185,35 @@ mod tests {
         assert!(dirs.has_unavailable_dirs(), "an empty directory replaced the lost one");
         let tp = TopicPartition::new("sample", 0);
         let mut placement = Placement::new(&dirs, &Hosted::default());
-        for (text, is_refused) in [
-            ("replicas=1 leader=1 leaderEpoch=0 partitionEpoch=0 isr=1.00000001-0 elr=", false),
+        assert!(placement.place(&tp, true, None).is_err());
+        assert!(placement.place(&tp, false, None).is_ok());
+    }
+
+    #[test]
+    fn log_in_directory_that_failed_after_startup_is_not_recreated() {
+        let folder = tempfile::tempdir().unwrap();
+        let dirs = LogDirs::open(&paths(&folder), OWNER).unwrap();
+        let tp = TopicPartition::new("sample", 0);
+        log(&dirs.opened()[0], &tp);
+        for dir in &dirs.opened()[..2] {
+            dir.file_failed("read", dir.path(), rustix::io::Errno::IO.into());
+            let mut placement = Placement::new(&dirs, &Hosted::default());
+            assert!(placement.place(&tp, true, None).is_err());
+            assert!(placement.place(&tp, false, None).is_ok());
+        }
+    }
+
+    #[test]
+    fn only_new_and_out_of_sync_replicas_may_lack_a_log() {
+        let unchanged = "replicas=1 leader=1 leaderEpoch=0 partitionEpoch=0 isr=1.00000001-0 elr=";
+        assert!(is_expected_to_have_log(1, &state(unchanged), false));
+        for (text, expected) in [
+            (unchanged, false),
             ("replicas=1 leader=1 leaderEpoch=1 partitionEpoch=1 isr=1.00000001-0 elr=", true),
             ("replicas=1,2 leader=2 leaderEpoch=1 partitionEpoch=1 isr=2.00000002-0 elr=1.00000001-0", true),
             ("replicas=1,2 leader=2 leaderEpoch=1 partitionEpoch=1 isr=2.00000002-0 elr=", false),
         ] {
-            assert_eq!(placement.place(&tp, 1, &state(text), None).is_err(), is_refused, "{text}");
+            assert_eq!(is_expected_to_have_log(1, &state(text), true), expected, "{text}");
         }
     }
 }

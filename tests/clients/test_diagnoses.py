@@ -101,10 +101,10 @@ def test_returning_broker_unblocks_writes_without_api_server(cluster):
             cluster.milena("produce", "orders", "-p", partition, stdin="the broker is enough\n")
 
 
-def deny_updates(cluster, resource, allowed="false"):
+def deny_updates(cluster, resource, allowed="false", reason="Forbidden"):
     """Installs the admission policy `freeze`, and waits until it applies."""
     rule = {"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["UPDATE"], "resources": [resource]}
-    denial = {"expression": allowed, "reason": "Forbidden"}
+    denial = {"expression": allowed, "reason": reason}
     for kind, spec in {
         "ValidatingAdmissionPolicy": {"matchConstraints": {"resourceRules": [rule]}, "validations": [denial]},
         "ValidatingAdmissionPolicyBinding": {"policyName": "freeze", "validationActions": ["Deny"]},
@@ -140,7 +140,7 @@ def test_bucket_owner_that_cannot_write_its_lease(tmp_path):
 
 
 def test_rejected_isr_change_is_in_the_log_of_the_named_broker(cluster):
-    deny_updates(cluster, "kafkapartitions")
+    deny_updates(cluster, "kafkapartitions", reason="Invalid")
     with killed(cluster, "demo-2"):
         leader = re.search(r"broker (\d): .* rejected ISR changes", cluster.wait_for_health("rejected ISR changes"))[1]
         log = cluster.plane.root / f"demo-{leader}.log"

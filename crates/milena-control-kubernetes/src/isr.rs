@@ -200,11 +200,12 @@ impl Isr {
         match response {
             Ok(()) => Outcome::Succeeded,
             Err(Failure::Refused(status)) => {
-                if matches!(status.code, 401 | 403) {
+                // An admission policy can deny with status 422, which is also the status of a failed `test`.
+                if matches!(status.code, 400 | 401 | 403) || status.message.contains(" denied ") {
                     warn!(
                         object,
                         message = status.message,
-                        "the API server denied an ISR change; check the brokers' Role"
+                        "the API server denied an ISR change; check the brokers' Role and admission policies"
                     );
                 }
                 debug!(

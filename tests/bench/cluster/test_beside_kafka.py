@@ -7,6 +7,7 @@ processes: once with three dedicated controllers, which no fault hits, and once 
 A killed process is restarted immediately in all cases.
 """
 import os
+import re
 import statistics
 import time
 
@@ -19,6 +20,7 @@ from harness.wait import until
 from harness import replicas
 
 ROUNDS = int(os.environ.get("MILENA_BENCH_ROUNDS", "0"))
+FAULTS = os.environ.get("MILENA_BENCH_FAULTS", "")
 # Seconds that a lost broker stays down or a paused broker stays paused.
 AWAY = 20
 
@@ -44,6 +46,7 @@ def rounds(load, faults, is_in_sync, leaders):
 
     Leader faults hit the broker that leads the most partitions, and follower faults the one that leads the fewest.
     """
+    faults = {name: fault for name, fault in faults.items() if re.search(FAULTS, name)}
     notes = {name: {} for name in faults}
     # Inject the first fault once and discard the result, to warm up clients and servers.
     measure(load, lambda: next(iter(faults.values()))(0), is_in_sync, {})

@@ -98,13 +98,10 @@ fn size_retention_keeps_at_least_retention_bytes() {
         let before = log.size_in_bytes();
         log.retention(NOW, log.log_end_offset()).unwrap().remove().unwrap();
         let (left, limit) = (log.size_in_bytes(), u64::try_from(limit).unwrap());
-        assert!(
-            left >= limit.min(before),
-            "seed {seed}: {left} of {before} are left, but the limit is {limit}"
-        );
+        assert!(left >= limit.min(before), "{left} of {before} are left, but the limit is {limit}");
         let next =
             std::fs::metadata(dir.path().join(format!("{:020}.log", log.log_start_offset()))).unwrap().len();
-        assert!(left < limit + next.max(1), "seed {seed}: {left} are left, of which {next} could be deleted");
+        assert!(left < limit + next.max(1), "{left} are left, of which {next} could be deleted");
         assert_eq!(bases(dir.path())[0], log.log_start_offset());
     }
 }

@@ -120,7 +120,7 @@ fn timestamp_lookups_work_with_mixed_headers() {
         let reader = open(dir.path(), &config, start(mode, 0, 0)).0.reader();
         for (batch, time) in (0..100).zip((NOW..).step_by(10)) {
             let found = reader.offset_for_timestamp(time).unwrap().map(|found| found.offset);
-            assert_eq!(found, Some(batch * 2 + 1), "seed {seed}, {mode:?}, {}", time - NOW);
+            assert_eq!(found, Some(batch * 2 + 1), "{mode:?}, {}", time - NOW);
         }
     }
 }

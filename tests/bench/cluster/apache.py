@@ -96,10 +96,11 @@ class Apache:
         shutil.rmtree(self.home, ignore_errors=True)
 
 
-def client(*arguments):
-    """Starts a load driver on the host."""
+def start_on_host(*command, security=None):
+    """Like `machine.start_inside`, but in the host's network, where Kafka listens."""
     return subprocess.Popen(
-        machine.python("load.py", *arguments),
+        list(map(str, command)),
+        env=machine.environment(security),
         text=True,
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,

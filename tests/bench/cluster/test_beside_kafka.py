@@ -14,10 +14,10 @@ import time
 import apache
 import pytest
 from harness.faults import deleted, killed, paused, powered_off
-from harness.load import Load
+from harness.load import KINDS, Load
 from harness.wait import until
 
-from harness import replicas
+from harness import machine, replicas
 
 ROUNDS = int(os.environ.get("MILENA_BENCH_ROUNDS", "0"))
 FAULTS = os.environ.get("MILENA_BENCH_FAULTS", "")
@@ -87,13 +87,14 @@ def test_milena(scene, load, figure):
 
 
 @pytest.mark.parametrize("mode", ["dedicated", "combined"])
-def test_apache_kafka(figure, mode):
+def test_apache_kafka(figure, mode, monkeypatch):
+    monkeypatch.setattr(machine, "start_inside", apache.start_on_host)
     kafka = apache.Apache(controllers=3 if mode == "dedicated" else 0)
     load = None
     try:
         kafka.start()
         kafka.create("matrix", 6)
-        load = Load(apache.client, kafka.bootstrap, "matrix", 6)
+        load = Load(kafka.bootstrap, "matrix", 6, [*KINDS, "java"])
         load.flows()
         show(figure, f"Apache Kafka with {mode} controllers", rounds(load, {
             "the leader killed": kafka.kill,

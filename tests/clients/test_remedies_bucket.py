@@ -118,6 +118,19 @@ def test_repair_server(start, proxy_of, name, advice):
     assert_recovers(broker)
 
 
+def test_correct_endpoint_of_another_server(start, proxy_of, name):
+    proxy, wrong = proxy_of(Minio), proxy_of(Minio)
+    wrong.fault = refusal(404, "NotFound")
+    broker = start(proxy.url(name), proxy.env())
+    wait_in_bucket(broker, "orders", 1)
+    broker.env = wrong.env()
+    broker.restart()
+    wait_for_advice(broker, "the endpoint")
+    broker.env = proxy.env()
+    broker.restart()
+    assert_recovers(broker)
+
+
 def test_leave_immutable_container(start, proxy_of, name):
     proxy = proxy_of(Azurite)
     proxy.fault = refusal(409, "BlobImmutableDueToPolicy", lambda one: "if-match" in one.headers and "held" in one.path)

@@ -360,6 +360,22 @@ def test_secrets_failures_and_deletions_leave_others_alone(space, work):
     assert workers(space) == before
 
 
+def test_add_the_plugin_of_a_missing_class(space):
+    spec = {"cluster": "demo", "config": CONFIG, "pod": FILES}
+    space.apply(
+        connect.connect("bare", plugins=[], **spec),
+        connect.connector("bare", "bare", "FileStreamSource", {"topic": "bare", "file": "/files/in"}),
+    )
+    assert "add plugins with spec.plugins" in space.wait_reason("kafkaconnector", "bare", "ConfigRefused")["message"]
+    space.apply(connect.connect("bare", **spec))
+    space.wait_ready("kafkaconnector", "bare")
+    until(
+        "the class is listed",
+        lambda: "FileStreamSource" in str(space.get("kafkaconnect", "bare")["status"].get("connectorPlugins")),
+    )
+    space.delete("kafkaconnect", "bare")
+
+
 @pytest.mark.parametrize("listener", ["certs", "pods"])
 def test_workers_authenticate_on_each_listener(space, listener):
     space.apply(

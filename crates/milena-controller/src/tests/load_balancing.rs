@@ -99,6 +99,17 @@ fn nothing_moves_if_no_move_helps() {
 }
 
 #[test]
+fn a_larger_disk_lets_balancing_continue() {
+    let mut fixture = Fixture::new(&[100; 2], &times(16, &[0], 6 * GIB, MIB));
+    fixture.disks.insert(1, (100 * GIB, 80 * GIB));
+    fixture.pass(3 * LONG);
+    assert!(fixture.message().contains("larger disks may help"), "{}", fixture.message());
+    fixture.disks.insert(1, (200 * GIB, 80 * GIB));
+    fixture.pass(3 * LONG);
+    assert!(!fixture.moves().is_empty());
+}
+
+#[test]
 fn bursts_are_ignored_and_short_lulls_do_not_prevent_moves() {
     let run = |is_busy: fn(usize) -> bool| {
         let mut fixture = one_leads();

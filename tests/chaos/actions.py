@@ -268,7 +268,7 @@ def restore_to_point(cluster, step):
         "objectStorage": bucket | {"url": f"{bucket['url']}-{name}"},
         "restoreFrom": {"url": bucket["url"], "moment": moment, "topics": topics or ["none"]},
     }
-    cluster.space.apply(manifests.resource("KafkaCluster", name, **spec))
+    cluster.space.apply(manifests.resource("KafkaCluster", name, **spec), options=["--validate=false"])
     started = until(f"{name} has started", lambda: container_state(cluster, f"{name}-0")["running"]["startedAt"])
     restored = {"point": written, "began": datetime.fromisoformat(started).timestamp()}
     clusters.await_reason(cluster.space, name, "ObjectStorage", "Ready")

@@ -105,7 +105,7 @@ def transform(session):
                     output.send(
                         [session.new_record("derived", partition, transaction=name, source=one[1]) for one in records]
                     )
-                output.producer.send_offsets_to_transaction(offsets, consumer.consumer_group_metadata(), TIMEOUT)
+                output.send_offsets(offsets, consumer.consumer_group_metadata())
             for offset in offsets:
                 session.record("commit", topic="ledger", partition=offset.partition, offset=offset.offset)
 

@@ -5,6 +5,7 @@ import contextlib
 import functools
 import json
 import struct
+from concurrent.futures import ThreadPoolExecutor
 
 import confluent_kafka
 
@@ -43,6 +44,11 @@ class Transactional(Librdkafka):
     def __init__(self, session):
         super().__init__(session, transactional_id=session.client, transaction_timeout_ms=2 * TIMEOUT * 1000)
         self.producer.init_transactions(TIMEOUT)
+
+    def send_offsets(self, offsets, group):
+        """Enforces the timeout, which librdkafka ignores while it waits for a cached coordinator that has left."""
+        call = ThreadPoolExecutor(1).submit(self.producer.send_offsets_to_transaction, offsets, group, TIMEOUT)
+        call.result(2 * TIMEOUT)
 
     @contextlib.contextmanager
     def transaction(self, commit=True):

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Namespace;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
-use kube::api::{Patch, PatchParams};
+use kube::api::{GetParams, Patch, PatchParams, Request};
 use kube::{Api, Client, ResourceExt as _};
 use milena_crds::rules;
 use milena_kubeclient::{Access, Secret, Token, Trust};
@@ -119,8 +119,12 @@ impl ControlPlane {
 }
 
 async fn wait_until_ready(client: &Client) {
-    // The API server responds before it has created the namespace that the tests use.
-    while Api::<Namespace>::all(client.clone()).get("default").await.is_err() {
+    // The API server responds before it has created its default RBAC rules and the namespace that the tests use.
+    let has_roles =
+        || Request::new("/readyz/poststarthook/rbac").get("bootstrap-roles", &GetParams::default()).unwrap();
+    while client.request_text(has_roles()).await.is_err()
+        || Api::<Namespace>::all(client.clone()).get("default").await.is_err()
+    {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }

@@ -197,7 +197,7 @@ async fn reconcile_all(
     Ok(next.unwrap_or(POLL_INTERVAL).min(POLL_INTERVAL))
 }
 
-/// Returns each KafkaUser with its next reconcile step, except users whose next password poll is not due yet.
+/// Returns each KafkaUser with its next reconcile step, except unchanged users whose password poll is not due.
 fn due_steps(
     users: &[&Arc<KafkaUser>],
     observed: &Observed,
@@ -211,7 +211,9 @@ fn due_steps(
         let name = user.name_any();
         let entry = saved.entries.as_ref().and_then(|entries| entries.secret_of(&user.user_name()));
         let step = decide::decide(user, observed.secrets.get(&name), entry, signer.as_deref(), unix_time());
-        let is_waiting = step == Step::PollPassword && saved.next_checks.contains_key(&name);
+        let is_observed =
+            user.status.as_ref().is_some_and(|status| status.observed_generation == user.metadata.generation);
+        let is_waiting = step == Step::PollPassword && is_observed && saved.next_checks.contains_key(&name);
         (!is_waiting).then(|| (Arc::clone(user), step))
     };
     users.iter().filter_map(step).collect()

@@ -90,6 +90,12 @@ pub async fn passwords_and_certificates(plane: &ControlPlane) {
     assert!(message.contains("no Secret given: create it"), "{message}");
     fixture.put("given", json!({ "word": "open sesame\n" })).await;
     fixture.wait_for_password("Bob B.", "open sesame").await;
+    // A changed spec does not wait for the next poll of that Secret.
+    fixture.put("rotated", json!({ "word": "new" })).await;
+    let password = json!({ "valueFrom": { "secretKeyRef": { "name": "rotated" } } });
+    let rotated = json!({ "spec": { "authentication": { "password": password } } });
+    fixture.users.patch("bob", &PatchParams::default(), &Patch::Merge(rotated)).await.unwrap();
+    fixture.wait_for_password("Bob B.", "new").await;
 
     // A user's certificate is signed by the CA whose certificate is in the same Secret.
     apply(client, "KafkaUser", "carol", json!({ "cluster": "demo", "authentication": { "type": "tls" } }))

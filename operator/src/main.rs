@@ -62,7 +62,7 @@ use metrics::Metrics;
 #[tokio::main(worker_threads = 2)]
 async fn main() -> ExitCode {
     let args = Args::parse();
-    let until_it_ends = match logging::start(&args.log, args.log_format) {
+    let log_guard = match logging::start(&args.log, args.log_format) {
         Ok(logging) => logging,
         Err(error) => {
             eprintln!("milena-operator: --log {}: {error}", args.log);
@@ -72,18 +72,13 @@ async fn main() -> ExitCode {
     if args.check {
         return installation::check(&args).await;
     }
-    match run(args).await {
-        Ok(ExitReason::Signal) => ExitCode::SUCCESS,
-        Ok(ExitReason::Restart) => {
-            drop(until_it_ends);
-            eprintln!("milena-operator: failed to restart after a CRD was deleted: {}", restart_process());
-            ExitCode::FAILURE
-        }
-        Err(error) => {
-            tracing::error!("{error}");
-            ExitCode::FAILURE
-        }
+    let result = run(args).await.inspect_err(|error| tracing::error!("{error}"));
+    drop(log_guard);
+    if let Ok(ExitReason::Restart) = result {
+        eprintln!("milena-operator: failed to restart after a CRD was deleted: {}", restart_process());
     }
+    // Returning would shut down the runtime, and kube's controllers panic if that cancels a reconcile.
+    std::process::exit(if let Ok(ExitReason::Signal) = result { 0 } else { 1 })
 }
 
 /// Why the operator exits.
@@ -105,6 +100,7 @@ fn restart_process() -> std::io::Error {
 
 /// Runs until SIGTERM or SIGINT.
 async fn run(args: Args) -> Result<ExitReason, Box<dyn std::error::Error>> {
+    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     let metrics = Metrics::default();
     let client = api::connect(metrics.clone())?;
     let (synced, synced_seen) = channel::channel(false);
@@ -154,7 +150,6 @@ async fn run(args: Args) -> Result<ExitReason, Box<dyn std::error::Error>> {
     let candidate = leader::Candidate::new(&context, args.identity, holder);
     let mut candidate = tokio::spawn(candidate.run(stopped));
 
-    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     tokio::select! {
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}

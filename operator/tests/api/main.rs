@@ -17,6 +17,7 @@ mod paused;
 mod restore;
 mod scale;
 mod schemas;
+mod shutdown;
 mod users;
 mod zones;
 
@@ -58,6 +59,7 @@ async fn listeners_and_users() {
     paused::pause_blocks_reassignments_but_not_elections(&plane.client).await;
     zones::node_ranges_are_published(&plane.client).await;
     schemas::rejections_are_reported(&plane.client).await;
+    shutdown::operator_stops_cleanly_during_reconciles(&plane).await;
 }
 
 /// Returns the Unix time in seconds.

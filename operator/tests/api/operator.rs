@@ -23,7 +23,7 @@ const POLL_DELAYS: ExponentialBuilder = ExponentialBuilder::new()
 
 /// An operator process, which is killed on drop.
 pub struct Operator {
-    process: Child,
+    pub process: Child,
     _directory: TempDir,
 }
 
@@ -34,6 +34,10 @@ impl Operator {
 
     /// Starts an operator with additional environment variables.
     pub fn start_with(kubeconfig: &str, identity: &str, variables: &[(&str, &str)]) -> Self {
+        Self::spawn(kubeconfig, identity, variables, Stdio::inherit())
+    }
+
+    pub fn spawn(kubeconfig: &str, identity: &str, variables: &[(&str, &str)], log: Stdio) -> Self {
         let directory = TempDir::new().unwrap();
         let path = directory.path().join("kubeconfig");
         std::fs::write(&path, kubeconfig).unwrap();
@@ -43,6 +47,7 @@ impl Operator {
             .envs(variables.iter().copied())
             .env_remove("KUBERNETES_SERVICE_HOST")
             .stdin(Stdio::null())
+            .stderr(log)
             .spawn()
             .unwrap();
         Self { process, _directory: directory }

@@ -115,8 +115,7 @@ impl Keeper {
             return Ok(false);
         }
         // Read what should exist before the listing, because a restore point may upload more meanwhile.
-        let saved = log.pins.saved.lock().as_ref().map(|saved| (saved.tails.clone(), saved.has_history));
-        let (tails, has_history) = saved.unwrap_or_default();
+        let (tails, has_history) = log.saved_objects(self.leader_epoch).unwrap_or_default();
         let listed = {
             let _turn = log.archive.manifests.acquire().await;
             log.archive.bucket.list(&log.folder.to_string()).await?

@@ -88,12 +88,20 @@ pub(super) struct Saved {
     /// that a restored partition has no open transaction.
     emptied: BTreeSet<(i64, i64)>,
     /// The objects with the records that the manifest lacked, in offset order.
-    pub(super) tails: Vec<Segment>,
+    tails: Vec<Segment>,
     /// Whether `restore-points.json` has an entry for the restore point.
-    pub(super) has_history: bool,
+    has_history: bool,
 }
 
 impl ArchivedLog {
+    /// Returns the objects that the last restore point has beyond its manifest, and whether `restore-points.json`
+    /// lists it. Ignores a save in an earlier epoch, because another leader may have pruned it since.
+    pub(super) fn saved_objects(&self, leader_epoch: i32) -> Option<(Vec<Segment>, bool)> {
+        let saved = self.pins.saved.lock();
+        let saved = saved.as_ref().filter(|saved| saved.position.leader_epoch == leader_epoch)?;
+        Some((saved.tails.clone(), saved.has_history))
+    }
+
     /// Returns the segment objects that the last restore point has beyond its manifest, if they still match
     /// the log. After a change of the remote state they may not, because compaction can have dropped the
     /// tombstones of their keys (safety rule 18).

@@ -167,6 +167,26 @@ async fn only_adopted_objects_outlive_their_restore_points() {
 }
 
 #[tokio::test]
+async fn object_that_another_leader_pruned_is_not_reported_missing() {
+    let mut first = Leader::new(1).await;
+    first.take_restore_point().await;
+    let tail = first.objects().await.remove(0);
+    let second = Node::new(&first.bucket, &policy().log);
+    second.follow(&first.node);
+    let mut keeper = second.lead(1);
+    second.commit();
+    settle(&mut keeper, &policy()).await;
+    mark(&second).save(2, 0).await.unwrap();
+    second.archived.archive.set_retained(&[2]);
+    settle(&mut keeper, &policy()).await;
+    assert!(!first.objects().await.contains(&tail));
+
+    first.node.archived.request_audit();
+    settle(&mut first.node.lead(2), &policy()).await;
+    assert_eq!(first.node.archived.archive.recently_missing_object(std::time::Duration::MAX), None);
+}
+
+#[tokio::test]
 async fn object_that_vanishes_before_its_adoption_is_uploaded_again() {
     let mut leader = Leader::new(LARGE).await;
     leader.take_restore_point().await;

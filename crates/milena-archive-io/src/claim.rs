@@ -321,7 +321,9 @@ async fn renew_until_denied(
             if now >= settle_at
                 || storage.claimant.as_ref().is_some_and(|claimant| claimant.has_unlisted_uids())
             {
-                acquire_claim(storage, node).await?;
+                let claim = acquire_claim(storage, node).await?;
+                // In its own task, because a hanging request must not delay the renewal.
+                tokio::spawn(claim.probe_failures(storage.bucket.clone()));
                 settle_at = now + CHECK_INTERVAL;
             }
             if renews { storage.ownership.renew().await } else { storage.ownership.verify().await }

@@ -237,6 +237,21 @@ impl Bucket {
         self.requests.health.trouble()
     }
 
+    /// Sends a request without effect for each kind of request that is failing, using an existing object
+    /// with these bytes.
+    pub(crate) async fn probe_failures(&self, name: &str, bytes: Bytes) {
+        const UNUSED_NAME: &str = "probe";
+        for (kind, _) in Request::ALL {
+            match kind {
+                _ if !self.requests.health.is_failing(kind) => {}
+                Request::Get => drop(self.get(name).await),
+                Request::Put => drop(self.check_conditions(name, bytes.clone()).await),
+                Request::List => drop(self.list(UNUSED_NAME).await),
+                Request::Delete => drop(self.delete(UNUSED_NAME).await),
+            }
+        }
+    }
+
     /// Reads a whole object and its version.
     ///
     /// # Errors

@@ -116,6 +116,10 @@ impl Health {
         *trouble = failure.map(|error| BucketFailure { since, error: error.clone() });
     }
 
+    pub(super) fn is_failing(&self, kind: Request) -> bool {
+        self.0.lock().get(kind as usize).is_some_and(Option::is_some)
+    }
+
     pub(super) fn trouble(&self) -> Option<BucketFailure> {
         self.0.lock().iter().flatten().min_by_key(|trouble| trouble.since).cloned()
     }

@@ -109,6 +109,22 @@ async fn an_upload_is_atomic() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn probes_clear_a_failure_once_it_has_ended_and_change_nothing() {
+    let (bucket, faults) = Bucket::faulty(1, 0);
+    bucket.put("m", "content".into()).await.unwrap();
+    let stored = bucket.get("m").await;
+    for (kind, _) in Request::ALL {
+        bucket.requests.health.note(kind, Some(&BucketError::Denied("403".to_owned())));
+        for is_down in [true, false] {
+            faults.set_down(is_down);
+            bucket.probe_failures("m", "content".into()).await;
+            assert_eq!(bucket.trouble().is_some(), is_down, "{kind:?}");
+        }
+    }
+    assert_eq!((names(&bucket, "").await, bucket.get("m").await), (vec!["m".to_owned()], stored));
+}
+
+#[tokio::test(start_paused = true)]
 async fn requests_time_out_and_retries_are_rate_limited() {
     let (bucket, faults) = Bucket::faulty(1, 0);
     faults.set_hanging(true);

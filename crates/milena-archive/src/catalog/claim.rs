@@ -133,6 +133,14 @@ impl Claim {
         bucket.check_conditions(NAME, self.encode()?).await
     }
 
+    /// Tests whether the failures that [`Bucket::trouble`] reports have ended. Otherwise each is reported
+    /// until the next request of its kind, which may be a day away. `self` must be the stored claim.
+    pub async fn probe_failures(self, bucket: Bucket) {
+        if let Ok(bytes) = self.encode() {
+            bucket.probe_failures(NAME, bytes).await;
+        }
+    }
+
     fn encode(&self) -> Result<Bytes, BucketError> {
         serde_json::to_vec(self).map(Bytes::from).map_err(|error| BucketError::Denied(error.to_string()))
     }

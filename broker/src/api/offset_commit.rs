@@ -146,7 +146,7 @@ pub fn split(
     refused: Option<ResponseError>,
 ) -> (Option<CommitTopic>, OffsetCommitResponseTopic) {
     let known = view.image.topic(&topic.name).filter(|_| refused.is_none());
-    let exists = |index| known.is_some_and(|known| known.partition(index).is_some());
+    let exists = |index| known.is_some_and(|known| known.has_partition(index));
     let missing = refused.unwrap_or(ResponseError::UnknownTopicOrPartition).code();
     let response = |partition: &OffsetCommitRequestPartition| {
         let index = partition.partition_index;

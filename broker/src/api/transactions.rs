@@ -96,8 +96,7 @@ async fn refused(
     if transaction.topics.iter().all(|topic| may(&topic.name)) {
         return None;
     }
-    let exists =
-        |topic: &str, index| image.topic(topic).is_some_and(|topic| topic.partition(index).is_some());
+    let exists = |topic: &str, index| image.topic(topic).is_some_and(|topic| topic.has_partition(index));
     Some(build_response(&transaction.topics, |topic, index| match may(topic) {
         false => ResponseError::TopicAuthorizationFailed.code(),
         true if exists(topic, index) => ResponseError::OperationNotAttempted.code(),
@@ -142,8 +141,7 @@ async fn add_to_one(
         return build_response(&transaction.topics, |_, _| Error::CoordinatorLoadInProgress.code());
     }
     let image = call.node.view().image.clone();
-    let exists =
-        |topic: &str, index| image.topic(topic).is_some_and(|topic| topic.partition(index).is_some());
+    let exists = |topic: &str, index| image.topic(topic).is_some_and(|topic| topic.has_partition(index));
     let mut partitions = Topics::new();
     let mut all_exist = true;
     for topic in &transaction.topics {

@@ -37,7 +37,7 @@ use super::{
     orphans,
     placement::{Placement, is_expected_to_have_log},
     removals,
-    soft_deleted::{close_soft_deleted, end_open_transactions},
+    soft_deleted::{Reopened, close_soft_deleted},
 };
 
 /// Maximum number of threads that apply leadership changes.
@@ -73,10 +73,7 @@ pub struct Manager {
     orphans_scanned: bool,
     /// Topics that may have closed logs on disk; `None` before the first scan.
     closed_topics: Option<HashSet<Uuid>>,
-    /// Replicas of topics that were restored after a soft deletion. Each stays in this list until its
-    /// partition has a leader, because the leader must abort the transactions that were open when the topic
-    /// was deleted.
-    returned: Vec<Arc<Partition>>,
+    reopened: Reopened,
     /// Whether the replica metrics are out of date.
     metrics_stale: bool,
     /// Partial log copies, each with its log directory. They were left by replica moves that the last
@@ -115,7 +112,7 @@ impl Manager {
             reported_unserved: BTreeSet::new(),
             orphans_scanned: false,
             closed_topics: None,
-            returned: Vec::new(),
+            reopened: Reopened::default(),
             metrics_stale: false,
             interrupted,
         }
@@ -334,8 +331,7 @@ impl Manager {
         };
         let returned = opener.open(&mut hosted, openings);
         lead(&hosted, &changed, image.from_memory);
-        self.returned.extend(returned);
-        self.end_transactions();
+        self.reopened.end_transactions(&self.node, &self.coordinators, image, returned);
         for topic in changed.iter().filter_map(|topic| hosted.topic(topic.id)) {
             topic.open.values().for_each(|replica| self.peers.assign(replica));
         }
@@ -378,19 +374,6 @@ impl Manager {
                 closed_topics.insert(id);
             }
         }
-    }
-
-    /// Aborts the transactions that were open when a topic was soft-deleted, once the topic is restored and
-    /// this broker leads the partition.
-    fn end_transactions(&mut self) {
-        self.returned.retain(|replica| {
-            if replica.is_leader() {
-                let replica = replica.clone();
-                tokio::task::spawn_blocking(move || end_open_transactions(&replica));
-                return false;
-            }
-            replica.state().leader.is_none()
-        });
     }
 
     fn delete(&mut self, replica: &Partition) {

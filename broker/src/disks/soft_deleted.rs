@@ -6,8 +6,10 @@ use std::{
     sync::Arc,
 };
 
+use milena_control::cluster::{ClusterImage, Topic};
 use milena_coordinators::transactions::{Marker, Producer};
 use milena_crds::deleted::DeletedTopic;
+use milena_node::coordinators::{Coordinators, Orphans};
 use milena_node::node::Node;
 use milena_node::retention;
 use milena_records::deletion;
@@ -79,10 +81,49 @@ pub fn relocate_by_topic_id(
     Ok(found)
 }
 
+/// Replicas whose logs were reopened after their topic had been soft-deleted or missing.
+#[derive(Default)]
+pub struct Reopened {
+    /// Topics that this process has seen as soft-deleted, and that are not served again yet.
+    deleted: HashSet<Uuid>,
+    /// Replicas that wait for a leader.
+    replicas: Vec<Arc<Partition>>,
+}
+
+impl Reopened {
+    /// Adds replicas, and ends the open transactions of those that this broker now leads. If a topic was only
+    /// missing, its coordinators decide, because they may still commit these transactions.
+    pub fn end_transactions(
+        &mut self,
+        node: &Node,
+        coordinators: &Arc<Coordinators>,
+        image: &ClusterImage,
+        new: Vec<Arc<Partition>>,
+    ) {
+        let rollback = node.control.rollback_report();
+        self.deleted.extend(image.away.keys().filter(|id| !rollback.missing.contains_key(id)));
+        self.replicas.extend(new);
+        let led = self.replicas.extract_if(.., |replica| replica.is_leader());
+        let (deleted, missing): (Vec<_>, Vec<_>) =
+            led.partition(|replica| self.deleted.contains(&replica.topic_id));
+        for replica in deleted {
+            tokio::task::spawn_blocking(move || end_open_transactions(&replica));
+        }
+        if !missing.is_empty() {
+            tokio::spawn(Orphans::resolve(coordinators.clone(), missing));
+        }
+        self.replicas.retain(|replica| replica.state().leader.is_none());
+        let is_served = |topic: &Arc<Topic>| {
+            topic.partitions.iter().all(|state| state.as_ref().is_some_and(|state| state.leader.is_some()))
+        };
+        self.deleted.retain(|id| image.known.contains(id) && !image.topic_by_id(*id).is_some_and(is_served));
+    }
+}
+
 /// Aborts the open transactions in a partition of a topic that was soft-deleted and then restored. Their
 /// coordinators have forgotten these transactions and would never end them. The abort marker bumps the
 /// producer epoch, which fences a producer that still uses its transaction.
-pub fn end_open_transactions(replica: &Partition) {
+fn end_open_transactions(replica: &Partition) {
     let Ok(producers) = replica.active_producers() else { return };
     for open in producers.iter().filter(|producer| producer.current_txn_first_offset.is_some()) {
         let producer = Producer { id: open.producer_id, epoch: open.producer_epoch.saturating_add(1) };

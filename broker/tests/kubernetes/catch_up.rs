@@ -45,6 +45,8 @@ use uuid::Uuid;
 
 use crate::scene::{Scene, wait_for};
 
+mod lost_states;
+
 /// Resource types of configs.
 const TOPIC: i8 = 2;
 const GROUP: i8 = 32;

@@ -114,6 +114,12 @@ impl Index {
         Some((name.clone(), self.objects.get(name)?.clone()))
     }
 
+    /// Returns the topic ID of each KafkaTopic according to which this partition exists.
+    pub fn ids_with_partition(&self, topic: &str, index: i32) -> Vec<Uuid> {
+        let entries = self.claimants(topic).into_iter().filter_map(|name| self.objects.get(&name));
+        entries.filter(|entry| index < entry.partitions).map(|entry| entry.id).collect()
+    }
+
     /// Returns the `metadata.name` of each KafkaTopic that describes the Kafka topic `topic`.
     pub fn claimants(&self, topic: &str) -> Vec<String> {
         let from = (Arc::from(topic), String::new());

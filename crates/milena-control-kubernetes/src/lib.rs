@@ -536,6 +536,14 @@ impl ControlPlane for Kubernetes {
         self.remembered.load().was_soft_deleted(topic)
     }
 
+    fn expects_partition(&self, topic: &str, index: i32) -> bool {
+        let (image, report) = (self.images.borrow().clone(), self.rollback.load());
+        let declared = self.topics.index.read().ids_with_partition(topic, index);
+        declared.iter().any(|id| !image.deleted.contains(id) && !image.away.contains_key(id))
+            || report.missing.values().any(|name| name == topic)
+            || report.shrunk.values().any(|(name, count)| name == topic && index < *count)
+    }
+
     fn rollback_report(&self) -> Arc<RollbackReport> {
         self.rollback.load_full()
     }

@@ -37,7 +37,7 @@ pub struct Topics {
     cluster: String,
     /// This broker's pod name, for the `CREATED_BY` annotation.
     created_by: String,
-    index: Arc<RwLock<Index>>,
+    pub(crate) index: Arc<RwLock<Index>>,
     owner: Owner,
 }
 

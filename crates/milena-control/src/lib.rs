@@ -195,6 +195,11 @@ pub trait ControlPlane: Send + Sync {
         self.image().borrow().topic_by_id(key.topic_id)?.partition(key.partition).cloned()
     }
 
+    /// Returns whether a partition that the metadata image lacks may come back, because only its state was lost.
+    fn expects_partition(&self, _topic: &str, _index: i32) -> bool {
+        false
+    }
+
     /// Returns the last known state of topics that disappeared without a recorded deletion.
     fn missing_topics(&self) -> Vec<Arc<Topic>> {
         Vec::new()

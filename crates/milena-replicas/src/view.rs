@@ -33,13 +33,13 @@ impl View {
         if let Some(reason) = hosted.and_then(|hosted| hosted.offline.get(&index)) {
             return Err(PartitionError::new(index, ResponseError::KafkaStorageError, reason.to_string()));
         }
-        let Some(state) = topic.partition(index) else {
+        if !topic.has_partition(index) {
             let message = format!("topic '{}' has {} partition(s)", topic.name, topic.partition_count());
             return Err(PartitionError::new(index, ResponseError::UnknownTopicOrPartition, message));
-        };
+        }
         let message = "this broker has no replica of the partition";
         let mut error = PartitionError::new(index, ResponseError::NotLeaderOrFollower, message);
-        error.leader = state.leader.map(|leader| (leader, state.leader_epoch));
+        error.leader = topic.partition(index).and_then(|state| Some((state.leader?, state.leader_epoch)));
         Err(error)
     }
 }

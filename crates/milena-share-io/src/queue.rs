@@ -132,7 +132,7 @@ pub fn led_replica<'a>(
         Some(topic) if !may_read(&topic.name) => {
             refuse(ResponseError::TopicAuthorizationFailed, "Topic authorization failed.")
         }
-        Some(topic) if topic.partition(index).is_none() => Err(unknown_partition()),
+        Some(topic) if !topic.has_partition(index) => Err(unknown_partition()),
         Some(_) => {
             let replica = view.hosted.partition(topic_id, index);
             replica.filter(|replica| replica.is_leader()).ok_or_else(not_leader)

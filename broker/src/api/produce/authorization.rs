@@ -121,7 +121,7 @@ fn find_replica(
     index: i32,
 ) -> Result<Arc<Partition>, PartitionError> {
     let refuse = |code, message: Cow<'static, str>| Err(PartitionError::new(index, code, message));
-    if !(-1..=1).contains(&acks) && topic.is_ok_and(|topic| topic.partition(index).is_some()) {
+    if !(-1..=1).contains(&acks) && topic.is_ok_and(|topic| topic.has_partition(index)) {
         let message = format!("acks is {acks}; it must be 0, 1 or -1 (all)");
         return refuse(ResponseError::InvalidRequiredAcks, message.into());
     }

@@ -208,6 +208,11 @@ impl Topic {
         self.partitions.iter().flatten().any(|state| state.leader == Some(broker))
     }
 
+    /// Returns whether a partition exists, even if its state is not known, as during an etcd restore.
+    pub fn has_partition(&self, index: i32) -> bool {
+        (0..self.partition_count()).contains(&index)
+    }
+
     /// Returns the state of a partition.
     #[inline]
     pub fn partition(&self, index: i32) -> Option<&PartitionState> {

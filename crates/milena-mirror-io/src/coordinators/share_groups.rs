@@ -220,7 +220,7 @@ impl CoordinatorLink {
             let Some(local) = self.topic(&image, &topic.topic_name) else { continue };
             for partition in topic.partitions {
                 check(partition.error_code, &what)?;
-                if partition.start_offset >= 0 && local.partition(partition.partition_index).is_some() {
+                if partition.start_offset >= 0 && local.has_partition(partition.partition_index) {
                     offsets.insert((local.name.clone(), partition.partition_index), partition.start_offset);
                 }
             }

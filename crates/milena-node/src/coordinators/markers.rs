@@ -106,7 +106,13 @@ fn due(
     let mut all = Vec::new();
     shard.look(|coordinator| all.extend(coordinator.markers()));
     let view = coordinators.node.view();
-    let due = MarkerRoutes::of(all, owed, |topic, index| leader(&view.image, topic, index));
+    let due = MarkerRoutes::of(all, owed, |topic, index| match leader(&view.image, topic, index) {
+        // Without its marker, the transaction would end as the producer's next transaction does.
+        Leader::NoSuchPartition if coordinators.node.control.expects_partition(topic, index) => {
+            Leader::Unknown
+        }
+        known => known,
+    });
     mark_markers_written(shard, &due.gone);
     mark_markers_lost(shard, &due.overtaken);
     due.by_leader

@@ -58,6 +58,9 @@ def generate(seed):
         config = dict(chance.sample(writing, 2) + chance.sample(reading, 2))
         common = {"producer.transactional.id": "$x0", "consumer.group.protocol": "consumer"}
         config |= {key: value for key, value in common.items() if chance.random() < 0.3}
+    # With acks=0, each oversized batch closes the connection, and timing decides what is lost with it.
+    if config.get("producer.acks") == 0:
+        config.pop("topic.max.message.bytes", None)
     # A second group member needs partitions of its own.
     affects_group = any("group." in key or "assignment" in key for key in config)
     return client, config, 4 if affects_group else partitions

@@ -44,6 +44,9 @@ def has_diverged(step, responses, found):
         return bool(found)
     if READ_ONLY.match(step.api) or (step.api == "Fetch" and step.fields.get("SessionEpoch", -1) < 0):
         return False
+    # Only one server has acquired records.
+    if any(one.path == "ShareFetch.Responses" and "FirstOffset" in str(one) for one in found):
+        return True
     # Different errors count too, because a request that fails later may already have had an effect.
     return not all(HINTS.search(one.path) for one in found)
 

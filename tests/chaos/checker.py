@@ -11,6 +11,8 @@ TOMBSTONE_SECONDS = 30
 TRUSTED_JUMP = 15 * 60
 # Several times what a process needs for the campaign's load.
 MAX_MEMORY, MAX_DESCRIPTORS = 128 << 20, 250
+# These steps delete the resources of a topic that groups read.
+DELETING_STEPS = ("delete_owned_resource", "recreate_cluster", "recreate_crds", "restore_like_velero")
 
 
 class Anomaly(NamedTuple):
@@ -294,6 +296,10 @@ def check_reports(index):
     for report in index.of["loss_report"]:
         if len({hazard["broker"] for hazard in index.hazards(report)}) < MIN_ISR:
             yield Anomaly("false-loss-report", report["time"], f"{report['reason']} for {report['topic']}")
+    deletions = {index.round_of(step) for step in index.of["step"] if step["name"] in DELETING_STEPS}
+    for error in index.of["client_error"]:
+        if "Commit failed: Broker: Unknown topic" in error["message"] and index.round_of(error) not in deletions:
+            yield Anomaly("falsely-unknown", error["time"], error["message"])
     for probe in index.of["health"]:
         if probe["green"] and not probe["writable"]:
             yield Anomaly("green-while-failing", probe["time"], "milena health succeeded while writes kept failing")

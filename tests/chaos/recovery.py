@@ -9,9 +9,12 @@ from harness import clusters, kube, replicas
 from harness.wait import Refused, until
 
 import observations
+import report
 from clients import workload
 
 ANNOTATION = re.compile(r"milena\.dev/(?:accept-restore|takes-over)=[\w:/-]+")
+# Seconds after which the campaign prints what it waits for. A slow recovery is no anomaly, but it often points to a bug.
+SLOW_RECOVERY = 60
 
 
 def require(holds, problem):
@@ -77,14 +80,21 @@ def require_health(cluster):
 
 def settle(cluster):
     """Waits until the cluster is healthy, matches the user's intent, and serves every client."""
-    since = time.time()
+    since = reported = time.time()
 
     def has_recovered():
-        follow_advice(cluster)
-        require_resources(cluster)
-        require_progress(cluster, since)
-        require_repairs(cluster)
-        require_health(cluster)
+        nonlocal reported
+        try:
+            follow_advice(cluster)
+            require_resources(cluster)
+            require_progress(cluster, since)
+            require_repairs(cluster)
+            require_health(cluster)
+        except Refused as problem:
+            if time.time() - reported > SLOW_RECOVERY:
+                reported = time.time()
+                print(report.line(reported, f"still recovering: {problem}"))
+            raise
         return True
 
     try:

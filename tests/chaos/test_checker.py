@@ -271,6 +271,7 @@ def test_schema_ids(history, schemas, expected):
         ("usage", {"pod": "demo-0", "memory": 1 << 30, "descriptors": 50}, "leak"),
         ("usage", {"pod": "demo-0", "memory": 1 << 20, "descriptors": 5000}, "leak"),
         ("client_error", {"message": "timeout"}, ""),
+        ("client_error", {"message": "Commit failed: Broker: Unknown topic or partition"}, "falsely-unknown"),
         *((kind, {"message": ""}, kind) for kind in ("stuck", "panic", "leak", "harness_error")),
     ],
 )

@@ -3,13 +3,16 @@
 import asyncio
 import contextlib
 import functools
+import itertools
 import json
+import random
 import struct
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import confluent_kafka
 
-from clients.common import REQUEST_TIMEOUT, TIMEOUT, partitions, ticks
+from clients.common import PAUSE, REQUEST_TIMEOUT, TIMEOUT, partitions, ticks
 
 
 class Librdkafka:
@@ -141,10 +144,10 @@ def produce_typed(session):
 
 
 def produce_transactions(session):
-    """Aborts every fourth transaction. Each stays open for a tick, so that faults meet open transactions."""
+    """Aborts every other transaction. It pauses after each write, so that faults also strike before a commit."""
     with contextlib.closing(Transactional(session)) as producer:
-        for tick in ticks():
-            with producer.transaction(commit=tick % 4 != 3) as name:
-                producer.send([session.new_record("ledger", 0, transaction=name)])
-                for _ in ticks(1):
-                    producer.send([session.new_record("ledger", one, transaction=name) for one in partitions("ledger")])
+        for commit in itertools.cycle([True, False]):
+            with producer.transaction(commit) as name:
+                for targets in ([0], partitions("ledger")):
+                    producer.send([session.new_record("ledger", one, transaction=name) for one in targets])
+                    time.sleep(random.uniform(0, 2 * PAUSE))

@@ -10,6 +10,8 @@ from confluent_kafka import KafkaException
 from clients import consumers, producers
 from clients.common import Session, partitions, ticks
 
+# These transactional IDs cover both coordinator partitions twice, so that a fault is likely to strike a commit.
+LEDGER_WRITERS = [f"ledger-{number}" for number in range(4)]
 ALWAYS = {
     "events-librdkafka": partial(producers.produce, topic="events"),
     "events-kafka-python": partial(producers.produce, topic="events", library=producers.KafkaPython),
@@ -19,7 +21,7 @@ ALWAYS = {
     "consumer": consumers.consume,
 }
 BY_FEATURE = {
-    "transactions": {"ledger": producers.produce_transactions, "pipeline": consumers.transform},
+    "transactions": dict.fromkeys(LEDGER_WRITERS, producers.produce_transactions) | {"pipeline": consumers.transform},
     "share": {"share": consumers.consume_shared},
     "compaction": {"keys": producers.produce_keys},
     "retention": {"expiring": partial(producers.produce, topic="expiring")},

@@ -64,6 +64,10 @@ def is_ready():
         return False
 
 
+def completed_starts(kubelet):
+    return (machine.STATE / "log" / f"{kubelet}.log").read_bytes().count(b"Starting Kubelet Plugin Manager")
+
+
 def restore(copy):
     """Replaces etcd's data with a backup and restarts the control plane."""
     # Nodes that are stopped have no kubelet.
@@ -76,5 +80,14 @@ def restore(copy):
     until("etcd is healthy", lambda: machine.inside(*health, check=False))
     start("kube-apiserver", server)
     until("the API server is back", is_ready, every=0.5)
+    kubelets = {name: completed_starts(name) for name in watchers if name.startswith("kubelet")}
     for name, command in watchers.items():
         start(name, command)
+
+    def has_started(name):
+        # All kubelets bind the same socket for device plugins, and the loser of that race exits.
+        if not runs(pid(name)):
+            start(name, watchers[name])
+        return completed_starts(name) > kubelets[name]
+
+    until("the kubelets have started", lambda: all(map(has_started, kubelets)))

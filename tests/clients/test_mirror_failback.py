@@ -11,6 +11,13 @@ from harness.records import contents, numbered
 
 pytestmark = pytest.mark.own_broker
 
+ONLY_IN_BUCKET = {
+    "log.remote.storage.enable": "true",
+    "log.local.retention.bytes": 0,
+    "remote.log.manager.task.interval.ms": 200,
+    "milena.remote.segment.ms": 1000,
+}
+
 
 def committed(admin, topic, partitions=(0,)):
     seen = admin.read_all(topic, partitions)
@@ -93,6 +100,31 @@ def test_failback_is_refused_after_a_direct_write_to_the_source(own_broker, admi
         there.call("delete_topic", topic="orders")
         here.serves("Source")
         assert committed(there, "orders") == committed(admin_of(here), "orders")
+
+
+@pytest.mark.parametrize("has_diverged", [False, True])
+def test_failback_reads_records_that_are_only_in_the_bucket(own_broker, admin_of, tmp_path, has_diverged):
+    source, there = own_broker, admin_of(own_broker)
+    there.produce(there.create("orders", partitions=2), numbered(3))
+    here = Mirroring(source, config=ONLY_IN_BUCKET)
+    here.arguments += ["--object-storage", f"file://{tmp_path}"]
+    with here:
+        here.has(source, "orders", (0, 1))
+        here.cut()
+        ours = admin_of(here)
+        for count, commit in ((2, True), (3, False), (1, True), (1, False)):
+            transact(ours, "a", "orders", count, commit)
+        ours.produce("orders", numbered(2, "last"))
+        wait.until(lambda: int(here.segments("orders")[0].stem) >= 16, "the records to leave the disk")
+        if has_diverged:
+            there.produce("orders", numbered(1, "stranger"))
+        here.apply(keepSourceInStep=True, serving="Source")
+        if has_diverged:
+            here.wait_for_condition("SourceNotInStep", "did not come from this cluster")
+            there.call("delete_topic", topic="orders")
+        here.serves("Source")
+        assert len(committed(there, "orders")) == 8
+        assert committed(there, "orders", (0, 1)) == committed(ours, "orders", (0, 1))
 
 
 def test_first_cluster_mirrors_the_cluster_that_took_over(admin_of):

@@ -5,6 +5,7 @@
 pub(super) mod acls;
 mod claims;
 pub(super) mod follow;
+pub(super) mod local_log;
 pub(super) mod logs;
 pub mod proxy;
 pub(super) mod requests;

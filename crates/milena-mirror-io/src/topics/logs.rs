@@ -19,9 +19,11 @@ use milena_protocol::client::{
 };
 use milena_records::Batches;
 use milena_replicas::Partition;
-use tokio::task::block_in_place;
 
-use super::requests::{check, only};
+use super::{
+    local_log,
+    requests::{check, only},
+};
 
 /// Number of offsets before the end offset that are compared.
 const COMPARED_OFFSETS: i64 = 16;
@@ -115,7 +117,7 @@ impl<'a> Log<'a> {
 
     async fn offset(self, which: i64) -> Result<i64> {
         let place = match self {
-            Log::Local(own) if which == EARLIEST => return Ok(own.reader().log_start_offset()),
+            Log::Local(own) if which == EARLIEST => return Ok(local_log::start(own)),
             Log::Local(own) => return Ok(own.reader().log_end_offset()),
             Log::Source(_, place) | Log::Peer(_, place) => place,
         };
@@ -128,10 +130,7 @@ impl<'a> Log<'a> {
         let place = match self {
             Log::Local(own) => {
                 let most = usize::try_from(READ_BYTES).unwrap_or_default();
-                let read = block_in_place(|| own.reader().read(offsets.start, most, i64::MAX, true));
-                let unreadable =
-                    |reason| Error::Malformed { what: format!("the log of {}", own.name()), reason };
-                return read.map(|read| read.bytes).map_err(|error| unreadable(error.to_string()));
+                return Ok(local_log::read(own, offsets.start..i64::MAX, most).await?.bytes);
             }
             Log::Source(_, place) | Log::Peer(_, place) => place,
         };

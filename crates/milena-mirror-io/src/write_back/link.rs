@@ -91,14 +91,16 @@ impl WriteBackLink {
         }
     }
 
-    /// Returns the source's topics, from the cache if it is younger than `age`.
+    /// Returns the source's topics, from the cache if they were requested at most `age` before this call.
     pub async fn listing(&self, source: &Cluster, age: Duration) -> Result<Arc<Listing>> {
+        let called = Instant::now();
         let mut known = self.listing.lock().await;
-        if let Some((_, listing)) = known.as_ref().filter(|(since, _)| since.elapsed() < age) {
+        if let Some((_, listing)) = known.as_ref().filter(|(since, _)| called - *since <= age) {
             return Ok(listing.clone());
         }
+        let requested = Instant::now();
         let listing = Arc::new(requests::list_topics(source).await?);
-        *known = Some((Instant::now(), listing.clone()));
+        *known = Some((requested, listing.clone()));
         Ok(listing)
     }
 

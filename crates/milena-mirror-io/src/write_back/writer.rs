@@ -31,7 +31,10 @@ use super::{
     link::{METADATA_CACHE_TIME, WriteBackLink},
     transaction::Aborter,
 };
-use crate::topics::logs::{Log, PartitionLeader};
+use crate::topics::{
+    local_log::{self, LocalBatches},
+    logs::{Log, PartitionLeader},
+};
 
 /// Maximum number of bytes read from the local log per step, unless the first batch is larger.
 const STEP_BYTES: usize = 128 << 10;
@@ -172,9 +175,7 @@ impl Writer {
         let (mirror, name) = (&self.link.mirror, &*self.topic.name);
         let source = mirror.source().await?;
         let listing = self.link.listing(&source, METADATA_CACHE_TIME).await?;
-        let listed = listing
-            .origin_of(&self.topic)
-            .ok_or_else(|| Error::Missing(format!("mirrored topic {name} at the source")))?;
+        let listed = listing.origin_of(&self.topic).ok_or_else(|| self.missing_origin())?;
         let Log::Source(_, place) = Log::at_source(&source, name, listed, self.replica.index)? else {
             return Err(Error::Missing(format!("topic {name}")).into());
         };
@@ -208,11 +209,7 @@ impl Writer {
                 Ok(()) = plans.changed() => {}
                 () = sleep(WRITES_BLOCKED_CHECK_INTERVAL), if waits => {}
                 () = sleep(IDLE_CHECK_INTERVAL) => {
-                    // Check that the source's topic is still the mirrored one, and was not deleted or
-                    // re-created.
-                    if self.link.listing(&source, IDLE_CHECK_INTERVAL).await?.origin_of(&self.topic).is_none() {
-                        return Err(Error::Missing(format!("mirrored topic {name} at the source")).into());
-                    }
+                    self.check_origin(&source, IDLE_CHECK_INTERVAL).await?;
                     self.refresh_source_end(&mut session).await?;
                 }
             }
@@ -221,6 +218,16 @@ impl Writer {
             session.known.note_end(session.known.end());
             self.status.lock().in_sync_at = Instant::now();
         }
+    }
+
+    /// Checks that the source's topic was not deleted or re-created, by metadata of at most this age.
+    async fn check_origin(&self, source: &Cluster, age: Duration) -> Result<(), Error> {
+        let listing = self.link.listing(source, age).await?;
+        listing.origin_of(&self.topic).map(drop).ok_or_else(|| self.missing_origin())
+    }
+
+    fn missing_origin(&self) -> Error {
+        Error::Missing(format!("mirrored topic {} at the source", self.topic.name))
     }
 
     /// Ends the transactions that are open in the source cluster's copy of the partition. If they ended
@@ -258,10 +265,16 @@ impl Writer {
         if own_end < from {
             return Err(WriterError::OutOfSync(foreign_records_message(end)));
         }
-        let (mut ours, mut theirs) = (Vec::new(), Vec::new());
-        Log::Local(&self.replica)
-            .read(from..end.min(own_end), &mut |batch| ours.extend_from_slice(batch))
-            .await?;
+        let (mut ours, mut aborted, mut theirs) = (Vec::new(), Vec::new(), Vec::new());
+        let mut next = from.max(local_log::start(&self.replica));
+        while next < end.min(own_end) {
+            let batch = local_log::read(&self.replica, next..i64::MAX, 1).await?;
+            next = local_log::end_of(&batch.bytes).unwrap_or(end);
+            if Batches::new(&batch.bytes).flatten().all(|batch| batch.header.base_offset < end) {
+                ours.extend_from_slice(&batch.bytes);
+                aborted.extend(batch.aborted);
+            }
+        }
         source.read(from..end, &mut |batch| theirs.extend_from_slice(batch)).await?;
         let open = self.replica.active_producers().map_err(|error| WriterError::Waits(error.to_string()))?;
         let is_open =
@@ -276,10 +289,6 @@ impl Writer {
         {
             return Err(WriterError::OutOfSync(foreign_records_message(end)));
         }
-        let aborted = block_in_place(|| reader.aborted(from, end))
-            .map_err(|error| WriterError::OutOfSync(error.to_string()))?;
-        let aborted: Vec<_> =
-            aborted.iter().map(|it| (it.producer_id, it.first_offset..it.last_offset)).collect();
         if let Some(offset) =
             first_conflicting_marker(LogSlice { batches: &ours, aborted: &aborted, end }, &theirs)
         {
@@ -321,24 +330,21 @@ impl Writer {
         if from >= end || !self.replica.is_leader() {
             return Ok(false);
         }
-        if from < reader.log_start_offset() {
+        if from < local_log::start(&self.replica) {
             return Err(WriterError::OutOfSync(format!(
                 "offset {from} was deleted in this cluster before it was written back"
             )));
         }
+        // A re-created topic must stay empty until the mirror has adopted it, and cached metadata would still
+        // show its predecessor.
+        if from == 0 {
+            self.check_origin(session.source, Duration::ZERO).await?;
+        }
         let _permit = self.link.steps.acquire().await;
-        let next = block_in_place(|| {
-            let batches = reader.read(from, STEP_BYTES, end, true).map_err(|error| error.to_string())?.bytes;
-            let aborted =
-                reader.aborted_in_read(from, batches.len(), end).map_err(|error| error.to_string())?;
-            let aborted: Vec<_> =
-                aborted.iter().map(|it| (it.producer_id, it.first_offset..it.last_offset)).collect();
-            session
-                .known
-                .next_step(LogSlice { batches: &batches, aborted: &aborted, end })
-                .map_err(|error| error.to_string())
-        });
-        match next.map_err(WriterError::OutOfSync)? {
+        let LocalBatches { bytes, aborted } = local_log::read(&self.replica, from..end, STEP_BYTES).await?;
+        let next =
+            block_in_place(|| session.known.next_step(LogSlice { batches: &bytes, aborted: &aborted, end }));
+        match next.map_err(|error| WriterError::OutOfSync(error.to_string()))? {
             None => return Ok(false),
             Some(Step::LookBack(first)) => {
                 let (theirs, known) = (Log::Source(session.source, session.place), &mut session.known);

@@ -84,14 +84,24 @@ class Workload(contextlib.ExitStack):
 
     def _send(self, producer, values):
         errors = []
+
+        def on_delivery(error, _record):
+            errors.append(error)
+
         if self.transactional:
             producer.begin_transaction()
         for index, value in enumerate(values):
-            partition = index % self.partitions
-            producer.produce(self.topic, value, partition=partition, on_delivery=lambda error, _: errors.append(error))
+            try:
+                producer.produce(self.topic, value, partition=index % self.partitions, on_delivery=on_delivery)
+            except KafkaException as error:
+                # A rejected batch has already failed the transaction. Its delivery report has the cause.
+                if error.args[0].code() != KafkaError._STATE:
+                    raise
+                break
         if producer.flush(TIMEOUT_SECONDS):
             raise TimeoutError
-        if error := next(filter(None, errors), None):
+        # Local errors have negative codes, and may only be the consequence of a broker's error.
+        if error := min(filter(None, errors), key=lambda error: error.code() < 0, default=None):
             raise KafkaException(error)
 
     def _poll(self, consumer):

@@ -13,7 +13,7 @@ import report
 from clients import workload
 
 ANNOTATION = re.compile(r"milena\.dev/(?:accept-restore|takes-over)=[\w:/-]+")
-# Seconds after which the campaign prints what it waits for. A slow recovery is no anomaly, but it often points to a bug.
+# Seconds after which the campaign prints what it waits for. A slow recovery is no anomaly, but may point to a bug.
 SLOW_RECOVERY = 60
 
 

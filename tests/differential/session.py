@@ -62,7 +62,7 @@ class Session:
         self.connections, self.idle = [], defaultdict(list)
         self.ids = {"id:zero": uuid.UUID(int=0), "id:unknown": uuid.UUID(int=98)}
         self.symbols = {("id", uuid.UUID(int=0)): "id:zero"}
-        self.barriers = 0
+        self.barriers, self.assignments = 0, {}
 
     def __enter__(self):
         rule = {"Principal": f"User:{USER}", "Host": "*", "Operation": 2, "PermissionType": 3}
@@ -128,7 +128,14 @@ class Session:
             self.admin.call("OffsetCommit", 8, GroupId=BARRIER, Topics=topics)
         elif step.api == "ShareGroupHeartbeat" and response.get("MemberEpoch", 0) > 0:
             response = self._await_share_assignment(step, response)
+        elif step.api == "ConsumerGroupHeartbeat" and response.get("Assignment"):
+            self._mark_repeated((step.fields["GroupId"], response["MemberId"]), response["Assignment"])
         return self._to_symbols("", response, step.number)
+
+    def _mark_repeated(self, member, assignment):
+        assigned = {(topic["TopicId"], one) for topic in assignment["TopicPartitions"] for one in topic["Partitions"]}
+        assignment["Repeated"] = self.assignments.get(member) == assigned
+        self.assignments[member] = assigned
 
     def describe_blocked(self, step):
         """Returns the state of the group for which a request waits. This also names a member that it has added."""

@@ -199,11 +199,17 @@ impl StorageError {
         self.is_failed_disk() && !matches!(self, StorageError::Io { source, .. } if gone(source))
     }
 
-    /// Returns whether a file could not be opened because the process or the system has too many open files.
-    pub(crate) fn is_out_of_descriptors(&self) -> bool {
+    /// Returns whether a file could not be opened or written for lack of descriptors or space. A failed sync
+    /// of a log never counts.
+    pub(crate) fn is_out_of_resources(&self) -> bool {
         use rustix::io::Errno;
-        let StorageError::Io { source, .. } = self else { return false };
-        matches!(Errno::from_io_error(source), Some(Errno::MFILE | Errno::NFILE))
+        match self {
+            StorageError::DiskFull { .. } => true,
+            StorageError::Io { source, .. } => {
+                matches!(Errno::from_io_error(source), Some(Errno::MFILE | Errno::NFILE))
+            }
+            _ => false,
+        }
     }
 
     /// Returns whether nothing was written and a retry can succeed, as with a lack of disk space, file

@@ -21,7 +21,7 @@ use costs::{SyncCosts, SyncMethod};
 
 /// Idle time after which the thread exits. The next request starts a new one.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Delay before a flush that lacked a file descriptor is repeated.
+/// Delay before a flush that lacked a file descriptor or space is repeated.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The flush queue of one data directory.
@@ -195,10 +195,10 @@ fn sync(disk: &Disk, logs: &[Arc<Shared>], costs: SyncCosts) {
     logs.iter().rev().for_each(|log| log.flush.notify_round_ended());
 }
 
-/// Schedules another flush of `log` if `result` is a lack of file descriptors. Other errors are ignored here,
-/// because the log records them and reports them to waiters.
-fn retry_if_out_of_descriptors(log: &Arc<Shared>, result: Result<i64, StorageError>) {
-    if let Some(disk) = log.disk.get().filter(|_| result.is_err_and(|error| error.is_out_of_descriptors())) {
+/// Schedules another flush of `log` if `result` is a lack of descriptors or space. Other errors are ignored
+/// here, because the log records them and reports them to waiters.
+fn retry_if_out_of_resources(log: &Arc<Shared>, result: Result<i64, StorageError>) {
+    if let Some(disk) = log.disk.get().filter(|_| result.is_err_and(|error| error.is_out_of_resources())) {
         disk.flush_in(log, RETRY_DELAY);
     }
 }
@@ -206,7 +206,7 @@ fn retry_if_out_of_descriptors(log: &Arc<Shared>, result: Result<i64, StorageErr
 /// Syncs each file separately.
 fn sync_each_file(tasks: impl IntoIterator<Item = FlushTask>) {
     for task in tasks {
-        retry_if_out_of_descriptors(&task.log(), task.run());
+        retry_if_out_of_resources(&task.log(), task.run());
     }
 }
 
@@ -226,7 +226,7 @@ fn sync_file_system(disk: &Disk, tasks: Vec<FlushTask>) {
         Err(error) => return disk.fail(&error.to_string()),
     }
     for (task, prepared) in prepared {
-        retry_if_out_of_descriptors(&task.log(), task.finish(prepared));
+        retry_if_out_of_resources(&task.log(), task.finish(prepared));
     }
 }
 

@@ -82,7 +82,8 @@ impl FlushTask {
     ///
     /// # Errors
     /// A sync failed. The log then rejects further writes, because the kernel may have dropped data. The
-    /// exception is a lack of file descriptors, after which the flush can be repeated.
+    /// exception is a lack of file descriptors, or of space for an index or checkpoint, after which the flush
+    /// can be repeated.
     pub fn run(self) -> Result<i64, StorageError> {
         let synced = self.sync();
         self.finish(synced)
@@ -107,7 +108,7 @@ impl FlushTask {
             // Truncation or topic deletion removed the files, so they no longer need to be durable.
             Ok(()) | Err(StorageError::Deleted { .. }) => {}
             // No sync has failed, so nothing is lost. Make the next flush repeat every step.
-            Err(error) if error.is_out_of_descriptors() => {
+            Err(error) if error.is_out_of_resources() => {
                 self.shared.epochs.write().mark_dirty();
                 self.shared.dir_changed.store(true, Ordering::Release);
                 self.shared.dir_synced.store(false, Ordering::Release);

@@ -94,8 +94,9 @@ impl Segment {
             let kept = table.entries.partition_point(|entry| entry.last_offset < offset);
             if kept < table.entries.len() {
                 Arc::make_mut(&mut table.entries).truncate(kept);
-                transactions::write(self.dir(), self.base_offset, kept, &[])?;
-                table.in_file = kept;
+                // After a full disk, some of the kept entries may not be in the file yet.
+                table.in_file = table.in_file.min(kept);
+                transactions::write(self.dir(), self.base_offset, table.in_file, &[])?;
                 table.unsynced = true;
             }
             Ok(())
@@ -128,6 +129,59 @@ impl Segment {
         let mut slot = self.aborted.lock();
         if slot.as_ref().is_some_and(|table| table.in_file == table.entries.len() && !table.unsynced) {
             *slot = None;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use milena_records::{Batch, BatchBuilder};
+
+    use super::*;
+    use crate::{
+        Log, Origin,
+        fs::faulty::{Plan, mount},
+    };
+
+    fn log_with_two_records(dir: &Path) -> Log {
+        let mut log = Log::create(dir, None, Arc::default(), 0).unwrap();
+        for _ in 0..2 {
+            let mut batch = BatchBuilder::new(0);
+            batch.append(0, None, Some(b"value"), &[]).unwrap();
+            log.append(&Batch::parse(&batch.build().unwrap()).unwrap(), Origin::Client, 0, 0).unwrap();
+        }
+        log
+    }
+
+    fn aborted_at(offset: i64) -> AbortedTransaction {
+        AbortedTransaction {
+            producer_id: 7,
+            first_offset: offset,
+            last_offset: offset,
+            last_stable_offset: offset,
+        }
+    }
+
+    #[test]
+    fn entries_that_a_full_disk_refused_are_written_once_there_is_space() {
+        for kept in [2, 1] {
+            let root = tempfile::tempdir().unwrap();
+            let (dir, disk) = (root.path().join("log"), mount(root.path(), 1));
+            let mut log = log_with_two_records(&dir);
+            let segment = log.shared.segments()[0].clone();
+            disk.disk(|disk| disk.plan(Plan { full: true, ..Plan::default() }));
+            for offset in 0..2 {
+                segment.add_aborted(aborted_at(offset)).unwrap_err();
+            }
+            assert!(matches!(log.flush(), Err(StorageError::DiskFull { .. })));
+            assert_eq!(log.recovery_point(), 0);
+
+            disk.disk(|disk| disk.plan(Plan::default()));
+            log.truncate_to(kept, 0).unwrap();
+            assert_eq!(log.flush().unwrap(), kept);
+            assert_eq!(transactions::read(&dir, 0).unwrap(), Vec::from_iter((0..kept).map(aborted_at)));
         }
     }
 }

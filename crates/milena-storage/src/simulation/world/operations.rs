@@ -172,7 +172,7 @@ impl World {
 
     pub(super) fn flush(&mut self) {
         let outcome = self.attempt(|broker| broker.log.flush());
-        if matches!(&outcome, Outcome::Refused(error) if !error.is_out_of_descriptors()) {
+        if matches!(&outcome, Outcome::Refused(error) if !error.is_out_of_resources()) {
             let writable = self.broker.as_ref().unwrap().log.shared.check_writable();
             assert!(writable.is_err(), "the log is still writable after a failed sync");
         }

@@ -16,6 +16,8 @@ LOSS_REASONS = ("PossibleLoss", "UncleanElection", "RestoredWithout")
 STALL = 5
 # Seconds for which writes may fail unreported: twice the time in which a leader drops a lagging follower.
 DETECTION = 60
+# A broker's cache of bucket reads keeps up to this many unlinked files open.
+MAX_CACHED_CHUNKS = 2048
 
 
 def record_loss_reports(cluster):
@@ -48,7 +50,8 @@ def record_usage(cluster):
                 files = list(processes.open_files(pid))
                 # One descriptor for each existing file is no leak.
                 stored = {file for file in files if file.startswith("/var/lib/milena") and "(deleted)" not in file}
-                usage = {"memory": processes.anonymous_memory(pid), "descriptors": len(files) - len(stored)}
+                cached = min(sum("/cache-" in file for file in files), MAX_CACHED_CHUNKS)
+                usage = {"memory": processes.anonymous_memory(pid), "descriptors": len(files) - len(stored) - cached}
                 cluster.record("usage", pod=pod["metadata"]["name"], **usage)
 
 

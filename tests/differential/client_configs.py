@@ -58,7 +58,7 @@ def generate(seed):
         config = dict(chance.sample(writing, 2) + chance.sample(reading, 2))
         common = {"producer.transactional.id": "$x0", "consumer.group.protocol": "consumer"}
         config |= {key: value for key, value in common.items() if chance.random() < 0.3}
-    # With acks=0, each oversized batch closes the connection, and timing decides what is lost with it.
+    # With acks=0, each oversized batch closes the connection, and timing decides which batches are lost.
     if config.get("producer.acks") == 0:
         config.pop("topic.max.message.bytes", None)
     # A second group member needs partitions of its own.

@@ -17,14 +17,17 @@ use rustix::fs::statvfs;
 
 use crate::error::{StorageError, is_full};
 
-/// Number of ballast files in a data directory. Rolling a segment creates up to 5 files.
-const FILES: usize = 8;
-/// Number of ballast files that a roll may start from. Storing the shorter retention can have used 2.
-const FILES_FOR_A_ROLL: usize = FILES - 2;
+/// Number of ballast files in a data directory.
+const FILES: usize = 16;
+/// Number of ballast files that retention and compaction never release. They retry for every log, so they
+/// would otherwise leave none for deleting a topic.
+const FILES_FOR_METADATA: usize = 8;
+/// Number of ballast files that a roll may start from. It creates up to 6 files.
+const FILES_FOR_A_ROLL: usize = FILES_FOR_METADATA + 6;
 /// The size of a ballast file is the size of the file system divided by this, within the bounds below.
-const SIZE_DIVISOR: u64 = 4096;
+const SIZE_DIVISOR: u64 = 8192;
 const MIN_FILE_BYTES: u64 = 16 << 10;
-const MAX_FILE_BYTES: u64 = 1 << 20;
+const MAX_FILE_BYTES: u64 = 512 << 10;
 
 /// Held while a write uses the ballast's space, so that no other thread takes the space back.
 static RELEASED: ReentrantMutex<()> = ReentrantMutex::new(());
@@ -55,7 +58,13 @@ impl Ballast {
 ///
 /// # Errors
 /// The last error of `write`.
-pub fn with_ballast<T, E: Error + 'static>(
+pub fn with_ballast<T, E: Error + 'static>(path: &Path, write: impl FnMut() -> Result<T, E>) -> Result<T, E> {
+    with_ballast_above(0, path, write)
+}
+
+/// Like [`with_ballast`], but keeps the first `kept` ballast files.
+fn with_ballast_above<T, E: Error + 'static>(
+    kept: usize,
     path: &Path,
     mut write: impl FnMut() -> Result<T, E>,
 ) -> Result<T, E> {
@@ -67,8 +76,13 @@ pub fn with_ballast<T, E: Error + 'static>(
     let Some(dir) = path.ancestors().find(|dir| files(dir).any(|file| file.exists())) else {
         return Err(error);
     };
-    files(dir).for_each(|file| drop(fs::remove_file(file)));
-    let result = write();
+    let mut result = Err(error);
+    // Release one file at a time, because other threads can take whatever this write does not need.
+    for file in files(dir).rev().take(FILES.saturating_sub(kept)) {
+        if result.as_ref().is_err_and(|error| is_disk_full(error)) && fs::remove_file(file).is_ok() {
+            result = write();
+        }
+    }
     // Take the space back before appends use it.
     let _ = allocate(dir);
     result
@@ -83,7 +97,7 @@ pub(crate) fn roll_expired(
     // Retention retries for every log, so it would otherwise take the space that another write has released.
     let _lock = RELEASED.lock();
     match dir.parent().filter(|data_dir| may_roll(data_dir, bytes)) {
-        Some(data_dir) => with_ballast(data_dir, roll),
+        Some(data_dir) => with_ballast_above(FILES_FOR_METADATA, data_dir, roll),
         None => roll(),
     }
 }
@@ -97,18 +111,13 @@ fn may_roll(dir: &Path, bytes: u64) -> bool {
 }
 
 /// Writes to the file `path` of a compacted segment of `bytes`. Only a nearly empty segment may use
-/// the ballast, and only while enough is left for deleting a topic.
+/// the ballast.
 pub(crate) fn write_compacted<T>(
     path: &Path,
     bytes: u64,
     mut write: impl FnMut() -> Result<T, StorageError>,
 ) -> Result<T, StorageError> {
-    let may_use_ballast =
-        || bytes <= MIN_FILE_BYTES && path.ancestors().any(|dir| files_left(dir) >= FILES / 2);
-    match write() {
-        Err(StorageError::DiskFull { .. }) if may_use_ballast() => with_ballast(path, write),
-        result => result,
-    }
+    if bytes <= MIN_FILE_BYTES { with_ballast_above(FILES_FOR_METADATA, path, write) } else { write() }
 }
 
 /// Returns whether no file can be created in `dir` because the file system has no free inode.
@@ -131,7 +140,7 @@ fn is_disk_full(error: &(dyn Error + 'static)) -> bool {
     }
 }
 
-fn files(dir: &Path) -> impl Iterator<Item = PathBuf> {
+fn files(dir: &Path) -> impl DoubleEndedIterator<Item = PathBuf> {
     (0..FILES).map(move |number| dir.join(format!(".ballast-{number}")))
 }
 
@@ -155,4 +164,36 @@ fn allocate(dir: &Path) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn disk_full() -> StorageError {
+        StorageError::io("write", "file", rustix::io::Errno::NOSPC.into())
+    }
+
+    #[test]
+    fn a_write_gets_only_the_files_that_it_needs() {
+        let root = tempfile::tempdir().unwrap();
+        allocate(root.path()).unwrap();
+        let write = || Some(FILES - files_left(root.path())).filter(|free| *free >= 3).ok_or_else(disk_full);
+        assert_eq!(with_ballast(root.path(), write).unwrap(), 3);
+        assert_eq!(files_left(root.path()), FILES);
+    }
+
+    #[test]
+    fn retention_and_compaction_leave_files_for_metadata() {
+        let root = tempfile::tempdir().unwrap();
+        allocate(root.path()).unwrap();
+        let (log, mut fewest) = (root.path().join("log"), FILES);
+        let mut write = || {
+            fewest = fewest.min(files_left(root.path()));
+            Err(disk_full())
+        };
+        roll_expired(&log, 1 << 30, &mut write).unwrap_err();
+        write_compacted(&log, 0, &mut write).unwrap_err();
+        assert_eq!(fewest, FILES_FOR_METADATA);
+    }
 }

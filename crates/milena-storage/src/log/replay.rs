@@ -106,7 +106,11 @@ fn replay_span(
         }
         snapshots.written(crate::num::to_u64(batch.header.size_in_bytes()));
         // Add an aborted transaction to the transaction index again, because a crash may have lost the entry.
-        apply_batch(segment, &batch, state)?.map_or(Ok(()), |aborted| segment.add_aborted(aborted))?;
+        match apply_batch(segment, &batch, state)?.map_or(Ok(()), |aborted| segment.add_aborted(aborted)) {
+            // The entry stays in memory, and no producer snapshot is taken until it is written.
+            Err(StorageError::DiskFull { .. }) => {}
+            added => added?,
+        }
         *from = batch.header.next_offset().min(span.offsets.end.saturating_sub(1));
     }
     scan.finish().map(|()| *from = span.offsets.end)

@@ -131,7 +131,8 @@ impl Log {
         };
         // Write the transaction index before the producer snapshot. Startup restores missing index entries
         // only by replaying the batches after the latest snapshot.
-        let written = self.active.write_aborted().and_then(|()| {
+        let indexed = self.shared.segments().iter().try_for_each(|segment| segment.write_aborted());
+        let written = indexed.and_then(|()| {
             let path = path(&dir, offset);
             fs::write(&path, &content).map_err(fs::failed("write", &path))
         });

@@ -147,8 +147,10 @@ impl Log {
         self.producers =
             load_producers(&self.shared.dir, &segments, &mut self.snapshots, range, &self.config, now_ms)?;
         self.publish_producers();
-        if let Some(segment) = segments.last() {
-            segment.sync_aborted()?;
+        match self.active.sync_aborted() {
+            // The next flush writes the entries that do not fit.
+            Err(StorageError::DiskFull { .. }) => {}
+            synced => synced?,
         }
         let content = {
             let mut epochs = self.shared.epochs.write();

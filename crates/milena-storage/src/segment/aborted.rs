@@ -115,12 +115,13 @@ impl Segment {
     pub(crate) fn sync_aborted(&self) -> Result<(), StorageError> {
         let mut slot = self.aborted.lock();
         let Some(table) = slot.as_mut() else { return Ok(()) };
-        table.write(self)?;
+        // A truncation of the file must become durable even if the pending entries do not fit.
+        let written = table.write(self);
         if table.unsynced {
             transactions::sync(self.dir(), self.base_offset)?;
             table.unsynced = false;
         }
-        Ok(())
+        written
     }
 
     /// Drops the cached transaction index to free memory, unless it has entries that are not written and
@@ -145,13 +146,15 @@ mod tests {
         fs::faulty::{Plan, mount},
     };
 
+    /// Appends one record. In a control batch, it is an abort marker.
+    fn append(log: &mut Log, mut batch: BatchBuilder) {
+        batch.append(0, Some(&[0; 4]), Some(&[0; 6]), &[]).unwrap();
+        log.append(&Batch::parse(&batch.build().unwrap()).unwrap(), Origin::Coordinator, 0, 0).unwrap();
+    }
+
     fn log_with_two_records(dir: &Path) -> Log {
         let mut log = Log::create(dir, None, Arc::default(), 0).unwrap();
-        for _ in 0..2 {
-            let mut batch = BatchBuilder::new(0);
-            batch.append(0, None, Some(b"value"), &[]).unwrap();
-            log.append(&Batch::parse(&batch.build().unwrap()).unwrap(), Origin::Client, 0, 0).unwrap();
-        }
+        (0..2).for_each(|_| append(&mut log, BatchBuilder::new(0)));
         log
     }
 
@@ -162,6 +165,41 @@ mod tests {
             last_offset: offset,
             last_stable_offset: offset,
         }
+    }
+
+    #[test]
+    fn no_producer_snapshot_passes_an_unwritten_entry_of_a_sealed_segment() {
+        let root = tempfile::tempdir().unwrap();
+        let (dir, disk) = (root.path().join("log"), mount(root.path(), 1));
+        let mut log = log_with_two_records(&dir);
+        log.roll(0).unwrap();
+        disk.disk(|disk| disk.plan(Plan { full: true, ..Plan::default() }));
+        log.shared.segments()[0].add_aborted(aborted_at(0)).unwrap_err();
+
+        disk.disk(|disk| disk.plan(Plan::default()));
+        append(&mut log, BatchBuilder::new(0));
+        log.roll(0).unwrap();
+        assert_eq!(transactions::read(&dir, 0).unwrap(), [aborted_at(0)]);
+    }
+
+    #[test]
+    fn truncation_on_a_full_disk_keeps_the_log_writable() {
+        let root = tempfile::tempdir().unwrap();
+        let (dir, disk) = (root.path().join("log"), mount(root.path(), 1));
+        let mut log = Log::create(&dir, None, Arc::default(), 0).unwrap();
+        append(&mut log, BatchBuilder::new(0).producer(7, 0, 0).transactional());
+        append(&mut log, BatchBuilder::new(0).producer(7, 0, -1).transactional().control());
+        append(&mut log, BatchBuilder::new(0));
+        let aborted = transactions::read(&dir, 0).unwrap();
+        assert_eq!(aborted.len(), 1);
+        // The truncation finds the entry again when it replays the marker.
+        log.shared.segments()[0].truncate_aborted(0).unwrap();
+        disk.disk(|disk| disk.plan(Plan { full: true, ..Plan::default() }));
+        assert_eq!(log.truncate_to(2, 0).unwrap(), 2);
+
+        disk.disk(|disk| disk.plan(Plan::default()));
+        assert_eq!(log.flush().unwrap(), 2);
+        assert_eq!(transactions::read(&dir, 0).unwrap(), aborted);
     }
 
     #[test]

@@ -7,12 +7,16 @@ use kafka_protocol::messages::{
     ListOffsetsRequest,
     list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
 };
-use kube::{ResourceExt as _, api::DeleteParams};
-use milena_crds::{KafkaTopic, names};
+use kube::{
+    ResourceExt as _,
+    api::{DeleteParams, Patch, PatchParams},
+};
+use milena_crds::{KafkaCluster, KafkaTopic, names};
 use milena_test_support::{
     control_plane,
     wire::{Process, batch, free_ports, name, produce},
 };
+use serde_json::json;
 use tempfile::TempDir;
 use uuid::Uuid;
 
@@ -239,4 +243,30 @@ async fn a_broker_that_released_its_lease_replicates_only_after_taking_it_again(
     restarted.wait_until_serving().await;
     broker.registers(&scene).await;
     assert!(broker.generations.contains(&broker.generation), "a clean stop keeps the generation");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restored_snapshot_without_cached_acls_starts_when_the_api_server_returns() {
+    let Some(assets) = control_plane::assets() else { return };
+    let mut scene = Scene::new(&assets).await;
+    let spec = Patch::Merge(json!({"spec": {"authorization": {"superUsers": ["ANONYMOUS"]}}}));
+    scene.api::<KafkaCluster>().patch("demo", &PatchParams::default(), &spec).await.unwrap();
+    let mut broker = Broker::start(&scene).await;
+    assert!(broker.process.terminate());
+    let stopped = snapshot(&broker.process);
+    broker.process.kill_and_restart();
+    broker.registers(&scene).await;
+    broker.leads(&scene).await;
+    assert!(broker.process.terminate());
+
+    let data = broker.process.data.path();
+    mirror(stopped.path(), data);
+    fs::write(data.join("last-known-users"), "{").unwrap();
+    scene.plane.stop_api_server();
+    let restarted = LoggedBroker::spawn(&scene.plane.kubeconfig(), data);
+    restarted.wait_for_log("cached ACLs").await;
+    scene.plane.start_api_server().await;
+    restarted.wait_until_serving().await;
+    broker.registers(&scene).await;
+    assert!(!broker.generations.contains(&broker.generation), "{} again", broker.generation);
 }

@@ -211,11 +211,15 @@ impl Kubernetes {
         );
         let mut left = lease::read_previous_lease(&client, &place).await;
         let needs_lease = found.has_earlier_epoch() && !found.is_witnessed();
+        let known_users = UserCache::of(main.path());
         let reason_to_wait = match memory.resume().filter(|_| !found.is_copy()) {
             None => Some(
                 "cannot start without it, because its volume was copied or its cached metadata is \
                  missing or cannot be trusted",
             ),
+            Some(image) if left.is_none() && known_users.add_to(&image).is_none() => {
+                Some("cannot read its cached ACLs")
+            }
             Some(image) => (needs_lease && publisher::replicates(&image, place.broker))
                 .then_some("must take its Lease before it replicates again"),
         };
@@ -254,7 +258,6 @@ impl Kubernetes {
         let settings = Settings::new(client.clone(), &place);
         let (images, receiver) = watch::channel(Arc::default());
         let users = Users::new(client.clone(), &place, receiver.clone(), owner.clone());
-        let known_users = dirs.opened().first().map(|dir| UserCache::of(dir.path()));
         let (first, seen) = oneshot::channel();
         let objects = Arc::new(RwLock::default());
         let isr = Isr::new(patient.clone(), &place, Arc::clone(&objects));
@@ -265,9 +268,7 @@ impl Kubernetes {
         let (lineage, reporter) = (builder.lineage(), registration.reporter());
         let mut tasks = JoinSet::new();
         tasks.spawn(reader.run());
-        if let Some(known_users) = known_users.clone() {
-            tasks.spawn(known_users.follow(receiver.clone()));
-        }
+        tasks.spawn(known_users.clone().follow(receiver.clone()));
         let plans = MirrorPlanCache::remembered(main.path());
         let needs_users = Arc::new(AtomicBool::new(false));
         let lost_writes = found.is_rolled_back(previous_lease);

@@ -60,7 +60,7 @@ pub struct ImagePublisher {
     /// This broker's latest report about restored resources.
     pub rollback: Arc<ArcSwap<RollbackReport>>,
     /// The on-disk cache of users.
-    pub known_users: Option<UserCache>,
+    pub known_users: UserCache,
     /// The mirror plans that this broker acts on: the operator's instructions for each KafkaMirror.
     pub plans: MirrorPlanCache,
     /// The channel on which images are published.
@@ -222,7 +222,7 @@ impl ImagePublisher {
                 )
             }
             Some(image) => {
-                let Some(image) = self.known_users.as_ref().and_then(|users| users.add_to(&image)) else {
+                let Some(image) = self.known_users.add_to(&image) else {
                     return warn!("waiting for the API server: this broker cannot read its cached ACLs");
                 };
                 warn!(

@@ -98,9 +98,9 @@ impl TopicConfig {
         }
     }
 
-    /// Returns whether DeleteRecords is allowed, which requires the `delete` cleanup policy.
+    /// Returns whether DeleteRecords is allowed. Only the cleanup policy `compact` alone forbids it.
     pub fn deletes_records(&self) -> bool {
-        self.log.cleanup_delete
+        self.log.cleanup_delete || !self.log.cleanup_compact
     }
 }
 
@@ -291,6 +291,7 @@ mod tests {
     fn cleanup_policies_combine() {
         let both = resolve(&[], &[("cleanup.policy", "compact, delete")]).log;
         assert!(both.cleanup_compact && both.cleanup_delete);
+        assert!(resolve(&[], &[("cleanup.policy", "")]).deletes_records());
         let compact = resolve(&[], &[("cleanup.policy", "compact")]);
         assert!(compact.log.cleanup_compact && !compact.deletes_records());
     }

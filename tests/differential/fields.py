@@ -14,6 +14,9 @@ CONFIGS = {
     TOPIC: {
         "cleanup.policy": ["compact", "delete", "compact,delete", "", "other"],
         "compression.type": ["producer", "uncompressed", "GZIP"],
+        "flush.messages": ["1"],
+        "index.interval.bytes": ["0"],
+        "max.decompressed.message.bytes": ["500", "5000"],
         "max.message.bytes": ["100", "5000", " 2000000 ", "-1", "1e3"],
         "message.timestamp.type": ["CreateTime", "LogAppendTime"],
         "message.timestamp.before.max.ms": ["1000", "86400000"],

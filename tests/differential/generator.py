@@ -200,7 +200,7 @@ def boundaries(field, value):
 class Generator:
     def __init__(self, seed, versions, timed):
         self.random, self.versions, self.timed = random.Random(seed), versions, timed
-        self.state = State()
+        self.seed, self.state = seed, State()
         # Kafka loads a share partition while the first fetch waits, so the response depends on timing.
         areas = [area for area in AREAS if timed or area != "share"]
         self.areas = self.random.sample(areas, self.random.randint(1, 3))
@@ -221,10 +221,7 @@ class Generator:
         """Yields steps. The caller passes each step's response to `observe` before it takes the next."""
         topics = [{"Name": name, "NumPartitions": PARTITIONS, "ReplicationFactor": 1} for name in ("$t0", "$t1")]
         yield Step(0, None, "CreateTopics", 4, {"Topics": topics})
-        earliest = [{"Name": "share.auto.offset.reset", "Value": "earliest"}]
-        group = {"ResourceType": fields.GROUP, "ResourceName": "$share0", "Configs": earliest}
-        if "share" in self.areas:
-            yield Step(1, None, "IncrementalAlterConfigs", 1, {"Resources": [group]})
+        yield Step(1, None, "IncrementalAlterConfigs", 1, {"Resources": self._initial_configs()})
         for number in range(2, count):
             area = self.random.choice(self.areas)
             request = self.requests[number] = Request(self, area)
@@ -241,6 +238,17 @@ class Generator:
     def observe(self, step, response):
         if request := self.requests.get(step.number):
             self.state.observe(step.number, request, response)
+
+    def _initial_configs(self):
+        """Sets one topic config, because few sequences would change a config and then depend on it."""
+        configs = [(key, value) for key, choices in fields.CONFIGS[fields.TOPIC].items() for value in choices]
+        changes = [(fields.TOPIC, "$t0", *configs[self.seed % len(configs)])]
+        if "share" in self.areas:
+            changes.append((fields.GROUP, "$share0", "share.auto.offset.reset", "earliest"))
+        return [
+            {"ResourceType": kind, "ResourceName": name, "Configs": [{"Name": key, "Value": value}]}
+            for kind, name, key, value in changes
+        ]
 
     def _measure_throttling(self, first_number):
         """Sends one request for each kind of quota, from a new client that has this quota."""

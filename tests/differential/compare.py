@@ -91,8 +91,17 @@ def merge_ranges(ranges):
     return merged
 
 
+def drop_later_aborts(partition):
+    """Removes the aborted transactions that start after the fetched batches, because clients ignore them."""
+    last = max((batch["Offset"] for batch in partition["Records"] if batch != PARTIAL), default=-1)
+    relevant = [one for one in partition["AbortedTransactions"] if one["FirstOffset"] <= last]
+    return {**partition, "AbortedTransactions": relevant}
+
+
 def normalize(step, name, value):
     if isinstance(value, dict):
+        if value.get("AbortedTransactions"):
+            value = drop_later_aborts(value)
         return {key: normalize(step, key, inner) for key, inner in value.items() if not IGNORED.fullmatch(key)}
     if name == "AcquiredRecords":
         return merge_ranges(value)

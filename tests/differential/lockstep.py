@@ -39,6 +39,9 @@ def has_diverged(step, responses, found):
     # Only Kafka creates the group.
     if step.api == "AlterShareGroupOffsets" and step.boundary in ("Topics=[]", "Partitions=[]"):
         return True
+    # Only Kafka adds the partitions to the transaction.
+    if step.fields.get("Acks", 0) not in (-1, 0, 1) and step.fields["TransactionalId"]:
+        return True
     # Metadata may create topics.
     if step.api == "Metadata" and step.boundary:
         return bool(found)

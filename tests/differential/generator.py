@@ -240,9 +240,14 @@ class Generator:
             self.state.observe(step.number, request, response)
 
     def _initial_configs(self):
-        """Sets one topic config, because few sequences would change a config and then depend on it."""
-        configs = [(key, value) for key, choices in fields.CONFIGS[fields.TOPIC].items() for value in choices]
-        changes = [(fields.TOPIC, "$t0", *configs[self.seed % len(configs)])]
+        """Sets one topic or broker config, because few sequences would change a config and then depend on it."""
+        configs = [
+            (kind, name, key, value)
+            for kind, name in ((fields.TOPIC, "$t0"), (fields.BROKER, ""))
+            for key, choices in fields.CONFIGS[kind].items()
+            for value in choices
+        ]
+        changes = [configs[self.seed % len(configs)]]
         if "share" in self.areas:
             changes.append((fields.GROUP, "$share0", "share.auto.offset.reset", "earliest"))
         return [

@@ -196,7 +196,7 @@ pub async fn apply_to_brokers(
     call.node.control.alter_brokers(one, changes.clone()).await?;
     call.audit_change(AclOperation::AlterConfigs, broker_object_name(one), Some(shown(&changes)));
     let in_force = call.node.wait_for(APPLY_TIMEOUT, |_| {
-        let layers = call.node.config().layers.clone();
+        let layers = call.node.replica_config().layers.clone();
         let now = if one.is_some() { &layers.own } else { &layers.all };
         are_changes_applied(&changes, now.all()).then_some(())
     });

@@ -122,16 +122,18 @@ impl Manager {
     pub async fn run(mut self, mut stop: watch::Receiver<bool>) {
         let mut ticks: u32 = 0;
         let mut tick = tokio::time::interval(TICK);
-        let mut config = self.node.config();
+        let (mut changes, config) = (self.node.view_changes(), self.node.config());
         self.dirs.opened().iter().for_each(|dir| dir.measure_free_space(config.log_dir_reserved));
         update_offline_dirs_metric(&self.dirs, &self.node);
         self.apply_newest_image(true);
+        self.node.set_replica_config(config);
         for dir in self.dirs.in_service() {
             if let Err(error) = dir.mark_recovered() {
                 error!(%error, "cannot mark the log directory as recovered; the next start will recover all logs again");
             }
         }
         loop {
+            self.apply_newest_config();
             tokio::select! {
                 biased;
                 _ = stop.wait_for(|stop| *stop) => break,
@@ -142,10 +144,7 @@ impl Manager {
                 () = self.failure.notified() => self.take_offline(),
                 _ = tick.tick() => {
                     ticks = ticks.wrapping_add(1);
-                    let newer = self.node.config();
-                    let reconfigured = !Arc::ptr_eq(&newer, &config);
-                    config = newer;
-                    if reconfigured || (ticks.is_multiple_of(RETRY_TICKS) && self.node.view().hosted.failed() > 0) {
+                    if ticks.is_multiple_of(RETRY_TICKS) && self.node.view().hosted.failed() > 0 {
                         self.apply_newest_image(true);
                     }
                     self.report_unserved();
@@ -154,9 +153,19 @@ impl Manager {
                     }
                     block_in_place(|| self.housekeeping.run_due(&self.dirs, &self.node, TICK));
                 }
+                Ok(()) = changes.changed() => {}
             }
         }
         block_in_place(|| self.close());
+    }
+
+    /// Passes changed topic defaults on to the replicas.
+    fn apply_newest_config(&mut self) {
+        let config = self.node.config();
+        if !Arc::ptr_eq(&config, &self.node.replica_config()) {
+            self.apply_newest_image(true);
+            self.node.set_replica_config(config);
+        }
     }
 
     /// Applies the latest metadata image, then publishes it to request handlers. If `all` is true, also

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_test_support::wire::{Client, Process, create};
+use milena_test_support::wire::{Client, Process, batch, create, produce};
 
 use kafka_protocol::{
     ResponseError,
@@ -120,6 +120,17 @@ fn value_length_limit_matches_kafka() {
     assert_eq!(describe(&mut client, TOPIC, "sample")[name].0, many);
     let (code, message) = alter(&mut client, TOPIC, "sample", &[(name, SET, &"0:1,".repeat(MAX_VALUE))]);
     assert_eq!((code, message.contains("32767")), (ResponseError::InvalidConfig.code(), true), "{message}");
+}
+
+#[test]
+fn a_changed_default_applies_to_the_next_request() {
+    let broker = Process::start(&["--config", "message.max.bytes=100"]);
+    let mut client = broker.connect();
+    let topic = create(&mut client, "orders", 1);
+    for limit in (1..=10).map(|step| step * 1000_usize) {
+        done(&mut client, BROKER, "", &[("message.max.bytes", SET, &limit.to_string())]);
+        produce(&mut client, topic, 0, batch(limit - 500));
+    }
 }
 
 #[test]

@@ -80,6 +80,7 @@ pub struct Node {
     /// The first fatal error.
     fatal: watch::Sender<Option<String>>,
     config: ArcSwap<BrokerConfig>,
+    replica_config: ArcSwap<BrokerConfig>,
     /// The cluster-wide config from which `config` was last built. It comes from the metadata image.
     applied_settings: ArcSwapOption<Settings>,
     view: ArcSwap<View>,
@@ -131,6 +132,7 @@ impl Node {
             epoch: AtomicI64::new(0),
             started: watch::Sender::new(false),
             fatal: watch::Sender::new(None),
+            replica_config: ArcSwap::new(config.clone()),
             config: ArcSwap::new(config),
             applied_settings: ArcSwapOption::empty(),
             view: ArcSwap::default(),
@@ -163,6 +165,17 @@ impl Node {
         self.throttles.follow(&config);
         self.authorizer.follow(&self.view.load().image.users, config.allow_everyone);
         self.config.store(fit_to_memory(config));
+        self.announce_change();
+    }
+
+    /// Returns the latest config whose topic defaults have reached all local replicas.
+    pub fn replica_config(&self) -> Arc<BrokerConfig> {
+        self.replica_config.load_full()
+    }
+
+    /// Records that all local replicas use the topic defaults of `config`.
+    pub fn set_replica_config(&self, config: Arc<BrokerConfig>) {
+        self.replica_config.store(config);
         self.announce_change();
     }
 

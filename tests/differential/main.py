@@ -66,8 +66,12 @@ def main():
         for number, seed in enumerate(seeds(arguments)):
             if number and number % SEEDS_PER_START == 0:
                 pair = restart()
-            for suite in suites:
-                suite.run_seed(pair, seed)
+            try:
+                for suite in suites:
+                    suite.run_seed(pair, seed)
+            except Exception as error:
+                error.add_note(f"Seed {seed} did not finish.")
+                raise
     for suite in suites:
         print(suite.summarize())
     unexplained = len(sequences.unexplained) + len(clients.unexplained)

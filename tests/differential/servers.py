@@ -80,6 +80,16 @@ class Server:
 
 
 @contextlib.contextmanager
+def log_on_error(name, process):
+    """Adds the end of a server's log to any error, because the log is deleted with the server."""
+    try:
+        yield
+    except Exception as error:
+        error.add_note(f"\nThe end of {name}'s log:\n{process.output()[-8000:]}")
+        raise
+
+
+@contextlib.contextmanager
 def kafka():
     sasl = f"127.0.0.1:{wait.free_ports()}"
     listeners = f"PLAINTEXT://127.0.0.1:{{port}},SASL_PLAINTEXT://{sasl}"
@@ -99,7 +109,8 @@ def kafka():
         process.start()
         server = Server("Kafka", process.bootstrap, sasl)
         server.load_coordinators()
-        yield server
+        with log_on_error(server.name, process):
+            yield server
     finally:
         process.close()
         shutil.rmtree(process.root)
@@ -116,7 +127,8 @@ def milena():
         process.start()
         server = Server("Milena", plain, sasl)
         server.load_coordinators()
-        yield server
+        with log_on_error(server.name, process):
+            yield server
     finally:
         output = process.output()
         process.close()

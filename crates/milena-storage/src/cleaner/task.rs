@@ -14,7 +14,6 @@ use super::{
 };
 use crate::{
     config::LogConfig,
-    epochs,
     error::StorageError,
     fs::Durability,
     log::{Shared, read_marker},
@@ -150,11 +149,8 @@ impl CleanTask {
     /// the newer record must be durable first. The leader epoch checkpoint is synced too, because an epoch
     /// whose batches are all removed cannot be rebuilt from the log.
     fn sync_sources(&self) -> Result<(), StorageError> {
-        let epochs = self.shared.epochs.write().take_unsynced();
-        if let Some(content) = epochs {
-            let stored = epochs::store(&self.shared.dir, &content, Durability::Machine);
-            stored.inspect_err(|_| self.shared.epochs.write().mark_dirty())?;
-        }
+        let stored = self.shared.write_unsynced_epochs(Durability::Machine);
+        stored.inspect_err(|_| self.shared.epochs.write().mark_dirty())?;
         let point = *self.shared.recovery_point.lock();
         let ends = self.sources.iter().skip(1).map(|next| next.base_offset).chain([self.sources_end]);
         for (segment, _) in self.sources.iter().zip(ends).filter(|(_, end)| *end > point) {

@@ -316,3 +316,53 @@ fn checkpointed_offsets_follow_a_renamed_log() {
     let log = second.open_log(&other, config, 0).unwrap().0;
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (7, 10));
 }
+
+fn unflushed_log(dir: &LogDir) -> Log {
+    let mut log = dir.create_log(&partition(), Uuid::new_v4(), Arc::default(), 0).unwrap();
+    fill(&mut log, 1, 7);
+    log
+}
+
+#[test]
+fn flush_that_outlives_its_log_leaves_the_directory_online() {
+    let ends: [fn(&mut Log); 2] = [|log| drop(log.delete()), |log| assert!(log.close_clean().is_ok())];
+    for end in ends {
+        let root = tempfile::tempdir().unwrap();
+        let dir = open(root.path());
+        let mut log = unflushed_log(&dir);
+        let tasks = [log.flush_task().unwrap(), log.flush_task().unwrap()];
+        end(&mut log);
+        dir.set_aside(&partition()).unwrap();
+        let results = [tasks[0].prepare(), crate::fs::sync_dir(log.dir())];
+        tasks.into_iter().zip(results).for_each(|(task, result)| drop(task.finish(result)));
+        assert_eq!((dir.failure(), log.recovery_point()), (None, 0));
+    }
+}
+
+#[test]
+fn flush_of_a_deleted_log_writes_no_epochs_into_its_successor() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = open(root.path());
+    let mut log = unflushed_log(&dir);
+    let task = log.flush_task().unwrap();
+    drop(log.delete());
+    dir.set_aside(&partition()).unwrap();
+    fs::create_dir(log.dir()).unwrap();
+    task.prepare().unwrap_err();
+    assert_eq!(fs::read_dir(log.dir()).unwrap().count(), 0);
+}
+
+#[test]
+fn flush_and_truncation_take_turns_writing_the_epochs() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = open(root.path());
+    let mut log = unflushed_log(&dir);
+    for epoch in 8..108 {
+        fill(&mut log, 2, epoch);
+        let task = log.flush_task().unwrap();
+        let flush = std::thread::spawn(|| task.run());
+        log.truncate_to(1, 0).unwrap();
+        flush.join().unwrap().unwrap();
+        assert_eq!(fs::read_to_string(log.dir().join("leader-epoch-checkpoint")).unwrap(), "0\n1\n7 0\n");
+    }
+}

@@ -93,10 +93,7 @@ impl FlushTask {
     /// caller then syncs the whole file system.
     pub(crate) fn prepare(&self) -> Result<(), StorageError> {
         self.segments().try_for_each(|segment| segment.write_aborted())?;
-        let epochs = self.shared.epochs.write().take_unsynced();
-        if let Some(content) = epochs {
-            epochs::store(&self.shared.dir, &content, Durability::Process)?;
-        }
+        self.shared.write_unsynced_epochs(Durability::Process)?;
         self.shared.dir_changed.store(false, Ordering::Release);
         self.shared.dir_synced.store(true, Ordering::Release);
         Ok(())
@@ -150,10 +147,7 @@ impl FlushTask {
             self.sync_log(active)?;
             active.sync_aborted()?;
         }
-        let epochs = self.shared.epochs.write().take_unsynced();
-        if let Some(content) = epochs {
-            epochs::store(&self.shared.dir, &content, Durability::Machine)?;
-        }
+        self.shared.write_unsynced_epochs(Durability::Machine)?;
         if self.shared.dir_changed.swap(false, Ordering::AcqRel) {
             fs::sync_dir(&self.shared.dir)?;
         }
@@ -237,6 +231,8 @@ impl Log {
         self.shared.check_writable()?;
         self.complete_index()?;
         self.release_space();
+        let shared = self.shared.clone();
+        let _file = shared.epoch_file.lock();
         let changes = self.shared.epochs.write().take_changes();
         if let Some(changes) = changes {
             epochs::store_changes(&self.shared.dir, &changes, Durability::Process)?;

@@ -41,8 +41,9 @@ impl Log {
         }
         if count == self.shared.segments().len() {
             // The log must always have an active segment.
-            let (dir, bytes) = (self.shared.dir.clone(), self.active.size());
-            match crate::ballast::roll_expired(&dir, bytes, || self.roll(now_ms)) {
+            let (shared, bytes) = (self.shared.clone(), self.active.size());
+            let _file = shared.epoch_file.lock();
+            match crate::ballast::roll_expired(&shared.dir, bytes, || self.roll(now_ms)) {
                 // Deleting the other segments frees the space for the next attempt.
                 Err(StorageError::DiskFull { .. }) if count > 1 => {}
                 rolled => rolled?,

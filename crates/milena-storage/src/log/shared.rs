@@ -9,7 +9,7 @@ use std::{
     },
 };
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, ReentrantMutex, RwLock};
 
 use super::flush_state::FlushState;
 use crate::{
@@ -46,6 +46,9 @@ pub(crate) struct Shared {
     pub(crate) flush: FlushState,
     /// The leader epoch cache.
     pub(crate) epochs: RwLock<LeaderEpochs>,
+    /// Held while the epoch checkpoint is written, because flushes and compaction write it without the log's
+    /// lock. Take it before the ballast's lock.
+    pub(crate) epoch_file: ReentrantMutex<()>,
     undecided: Mutex<Undecided>,
     /// Whether any transaction is open or has a marker that the high watermark has not passed. While this is
     /// false, the last stable offset can be read without locking `undecided`.
@@ -90,6 +93,7 @@ impl Shared {
             disk: OnceLock::new(),
             flush: FlushState::default(),
             epochs: RwLock::new(epochs),
+            epoch_file: ReentrantMutex::default(),
             undecided: Mutex::default(),
             has_undecided: AtomicBool::new(false),
             recovery_point: Mutex::new(offsets.recovery_point),
@@ -183,6 +187,10 @@ impl Shared {
 
     /// Like [`Shared::write_epochs`], but a full disk is an error.
     pub(crate) fn write_epochs_or_fail(&self, durability: Durability) -> Result<(), StorageError> {
+        if !self.epochs.read().is_dirty() {
+            return Ok(());
+        }
+        let _file = self.epoch_file.lock();
         let changes = self.epochs.write().take_changes();
         let Some(changes) = changes else { return Ok(()) };
         self.guard(epochs::store_changes(&self.dir, &changes, durability)).inspect_err(|error| {
@@ -190,6 +198,15 @@ impl Shared {
                 self.epochs.write().mark_dirty();
             }
         })
+    }
+
+    /// Writes the epoch checkpoint if it is out of date or not synced. Needs no lock on the log.
+    pub(crate) fn write_unsynced_epochs(&self, durability: Durability) -> Result<(), StorageError> {
+        let _file = self.epoch_file.lock();
+        // The path may belong to a re-created topic by now.
+        self.check_open()?;
+        let content = self.epochs.write().take_unsynced();
+        content.map_or(Ok(()), |content| epochs::store(&self.dir, &content, durability))
     }
 
     /// Returns the end offset of a leader epoch. If the epoch ended before the log start offset, returns the
@@ -231,6 +248,7 @@ impl Shared {
     }
 
     pub(crate) fn mark_deleted(&self) {
+        let _file = self.epoch_file.lock();
         self.deleted.store(true, Ordering::Release);
     }
 
@@ -301,13 +319,20 @@ impl Shared {
         Ok(())
     }
 
+    /// Returns an error if the log is deleted or closed. Its directory may then have been renamed.
+    fn check_open(&self) -> Result<(), StorageError> {
+        self.check_readable()?;
+        if self.closed.load(Ordering::Acquire) {
+            return Err(StorageError::Closed { path: self.dir.to_path_buf() });
+        }
+        Ok(())
+    }
+
     /// Returns an error if the log is deleted, closed or poisoned, or its directory is offline.
     pub(crate) fn check_writable(&self) -> Result<(), StorageError> {
         self.check_readable()?;
         self.disk.get().map_or(Ok(()), |disk| disk.check())?;
-        if self.closed.load(Ordering::Acquire) {
-            return Err(StorageError::Closed { path: self.dir.to_path_buf() });
-        }
+        self.check_open()?;
         match self.poison.get() {
             Some(reason) => {
                 Err(StorageError::Poisoned { path: self.dir.to_path_buf(), reason: reason.clone() })
@@ -357,6 +382,14 @@ impl Shared {
     /// Call this even if the cause is a full disk, because the kernel may have dropped the data that it could
     /// not write.
     pub(crate) fn sync_failed(&self, error: &StorageError) {
+        let is_gone = match error {
+            StorageError::Io { source, .. } => source.kind() == std::io::ErrorKind::NotFound,
+            other => matches!(other, StorageError::Closed { .. } | StorageError::Deleted { .. }),
+        };
+        // The sync lost a race with the log's removal, which says nothing about the disk.
+        if is_gone && self.check_open().is_err() {
+            return;
+        }
         self.poison(error);
         if let Some(parent_dir) = self.parent_dir.get() {
             parent_dir.note_failed_sync();

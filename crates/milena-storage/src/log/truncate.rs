@@ -152,6 +152,7 @@ impl Log {
             Err(StorageError::DiskFull { .. }) => {}
             synced => synced?,
         }
+        let _file = self.shared.epoch_file.lock();
         let content = {
             let mut epochs = self.shared.epochs.write();
             epochs.take_changes();

@@ -79,6 +79,8 @@ pub struct Log {
 
 impl Drop for Log {
     fn drop(&mut self) {
+        // The owner may now remove the directory, so a queued flush must not expect to find it.
+        self.shared.mark_closed();
         // Remove this log's entry from the witness file, which keeps the logs' end offsets in shared memory
         // to detect a volume that was rolled back. Do it now and not when `shared` is dropped, because
         // readers may keep `shared` alive until after a new log has taken the same name.

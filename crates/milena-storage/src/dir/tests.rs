@@ -325,17 +325,19 @@ fn unflushed_log(dir: &LogDir) -> Log {
 
 #[test]
 fn flush_that_outlives_its_log_leaves_the_directory_online() {
-    let ends: [fn(&mut Log); 2] = [|log| drop(log.delete()), |log| assert!(log.close_clean().is_ok())];
+    let ends: [fn(Log); 3] =
+        [|mut log| drop(log.delete()), |mut log| assert!(log.close_clean().is_ok()), drop];
     for end in ends {
         let root = tempfile::tempdir().unwrap();
         let dir = open(root.path());
-        let mut log = unflushed_log(&dir);
+        let log = unflushed_log(&dir);
+        let shared = log.shared.clone();
         let tasks = [log.flush_task().unwrap(), log.flush_task().unwrap()];
-        end(&mut log);
+        end(log);
         dir.set_aside(&partition()).unwrap();
-        let results = [tasks[0].prepare(), crate::fs::sync_dir(log.dir())];
+        let results = [tasks[0].prepare(), crate::fs::sync_dir(&shared.dir)];
         tasks.into_iter().zip(results).for_each(|(task, result)| drop(task.finish(result)));
-        assert_eq!((dir.failure(), log.recovery_point()), (None, 0));
+        assert_eq!((dir.failure(), *shared.recovery_point.lock()), (None, 0));
     }
 }
 

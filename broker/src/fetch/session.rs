@@ -10,7 +10,7 @@ use std::{
 use kafka_protocol::ResponseError::{TopicAuthorizationFailed, UnknownTopicId, UnknownTopicOrPartition};
 use milena_node::auth::authorization::{Permissions, PermissionsVersion};
 use milena_protocol::Records;
-use milena_replicas::{MOST_IN_MEMORY, Mailbox, Partition, ReadLimits, View};
+use milena_replicas::{MOST_IN_MEMORY, Mailbox, Partition, Reach, ReadLimits, View};
 
 use super::{
     backlog::{Available, Backlog},
@@ -39,6 +39,8 @@ pub struct Session {
     listing: Listing,
     /// Version of the client's permissions on which the entries' cached authorizations are based.
     decided: PermissionsVersion,
+    /// The isolation level of the previous request.
+    reach: Option<Reach>,
 }
 
 #[derive(Debug)]
@@ -172,6 +174,10 @@ impl Session {
     /// Brings the queue up to date. Call this before reading or measuring the queued partitions.
     pub fn refresh(&mut self, view: &Arc<View>, params: &FetchParams) {
         self.reauthorize_if_changed(&params.permissions);
+        // Another isolation level can expose records in partitions that have not changed.
+        if self.reach.replace(params.reach).is_some_and(|before| before != params.reach) {
+            (0..u32::try_from(self.slots.len()).unwrap_or(u32::MAX)).for_each(|number| self.enqueue(number));
+        }
         self.collect();
         self.sweep();
         self.refresh_listed(view, params);

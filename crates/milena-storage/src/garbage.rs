@@ -182,6 +182,17 @@ mod tests {
     }
 
     #[test]
+    fn removed_segment_neither_reads_nor_rebuilds_index_files() {
+        let dir = tempfile::tempdir().unwrap();
+        let segment = segment(dir.path());
+        let _reader = segment.file().unwrap();
+        garbage(dir.path(), &segment).remove().unwrap();
+        assert!(matches!(segment.aborted(), Err(StorageError::Deleted { .. })));
+        assert!(matches!(segment.repair_index(), Err(StorageError::Deleted { .. })));
+        assert_eq!(dir.path().read_dir().unwrap().count(), 0);
+    }
+
+    #[test]
     fn directory_is_removed_with_its_content() {
         let dir = tempfile::tempdir().unwrap();
         let log = dir.path().join("topic-0.delete");

@@ -111,8 +111,22 @@ impl LogReader {
     /// `from`.
     ///
     /// # Errors
-    /// An index cannot be read.
+    /// An index cannot be read, or the records have been deleted since the read.
     pub fn aborted_in_read(
+        &self,
+        from: i64,
+        len: usize,
+        to: i64,
+    ) -> Result<Vec<AbortedTransaction>, StorageError> {
+        if len == 0 {
+            return Ok(Vec::new());
+        }
+        let aborted = self.with_retry(Some(from), || self.try_aborted_in_read(from, len, to))?;
+        // Retention deletes a segment together with its aborted transactions.
+        self.check_range(from).map(|()| aborted)
+    }
+
+    fn try_aborted_in_read(
         &self,
         from: i64,
         len: usize,
@@ -121,10 +135,9 @@ impl LogReader {
         let segments = self.shared.segments();
         let above = segments.partition_point(|segment| segment.base_offset <= from).max(1);
         let later = segments.get(above.saturating_sub(1)..).unwrap_or_default();
-        // Fast path: return early if the read is empty, or if it is in the last segment and that segment has
-        // no aborted transactions.
-        let Some(first) = later.first().filter(|_| len > 0) else { return Ok(Vec::new()) };
-        if later.len() == 1 && first.aborted()?.is_empty() {
+        if let [last] = later
+            && last.aborted()?.is_empty()
+        {
             return Ok(Vec::new());
         }
         let Some(BatchLocation { segment, batch, .. }) = self.find(from)? else { return Ok(Vec::new()) };

@@ -220,10 +220,8 @@ impl Segment {
     pub(crate) fn file(&self) -> Result<Arc<File>, StorageError> {
         self.used.store(true, Ordering::Relaxed);
         self.file.get_or_open(|| {
+            self.check_not_removed()?;
             let path = self.path();
-            if self.removed.load(Ordering::Acquire) {
-                return Err(StorageError::Deleted { path });
-            }
             // A truncation may remove the file between the check and the open.
             fs::open(&path, Access::Write)
                 .map_err(|error| self.deleted_error_if_removed(StorageError::io("open", &path, error)))
@@ -264,7 +262,18 @@ impl Segment {
 
     /// Marks the segment as removed, so that late readers do not mistake the missing file for a failure.
     pub(crate) fn mark_removed(&self) {
+        // Wait for an index rebuild, which would otherwise overwrite the files of a replacement.
+        let _index = self.index.lock();
         self.removed.store(true, Ordering::Release);
+    }
+
+    /// Fails if the segment was removed. Call this after reading one of its files by name, because the file
+    /// may have been missing or may belong to a replacement with the same base offset.
+    fn check_not_removed(&self) -> Result<(), StorageError> {
+        if self.removed.load(Ordering::Acquire) {
+            return Err(StorageError::Deleted { path: self.path() });
+        }
+        Ok(())
     }
 
     /// Runs `work` on the indexes, after loading or rebuilding them if necessary.
@@ -282,16 +291,14 @@ impl Segment {
 
     /// Replaces `error` with [`StorageError::Deleted`] if the segment was removed on purpose.
     fn deleted_error_if_removed(&self, error: StorageError) -> StorageError {
-        if self.removed.load(Ordering::Acquire) {
-            return StorageError::Deleted { path: self.path() };
-        }
-        error
+        self.check_not_removed().err().unwrap_or(error)
     }
 
     fn load_index(&self) -> Result<SegmentIndex, StorageError> {
         if self.size() == 0 {
             return Ok(SegmentIndex::new());
         }
+        self.check_not_removed()?;
         match SegmentIndex::load(&self.dir, self.base_offset, self.size())? {
             Some(index) => Ok(index),
             None => {
@@ -323,6 +330,7 @@ impl Segment {
     /// Rebuilds the indexes from the log after an entry pointed to a position where no batch starts.
     pub(crate) fn repair_index(&self) -> Result<(), StorageError> {
         let mut slot = self.index.lock();
+        self.check_not_removed()?;
         let old = match slot.as_ref() {
             Some(index) => index.offsets.entries(&self.dir, self.base_offset)?,
             None => Vec::new(),
@@ -351,6 +359,7 @@ impl Segment {
         let before = |entry: &OffsetEntry| u64::from(entry.position) < position;
         let entry =
             self.with_index(|index| index.offsets.first_where_not(&self.dir, self.base_offset, before))?;
+        self.check_not_removed()?;
         Ok(entry.map(|entry| self.base_offset.saturating_add(i64::from(entry.relative)).saturating_add(1)))
     }
 
@@ -373,9 +382,11 @@ impl Segment {
     ) -> Result<Option<E>, StorageError> {
         match found {
             Lookup::Found(entry) => Ok(Some(entry)),
-            Lookup::InFile(count) => IndexTable::last_in_file(&self.dir, self.base_offset, count, holds)
-                .map(|found| found.map(|(_, entry)| entry))
-                .map_err(|error| self.deleted_error_if_removed(error)),
+            Lookup::InFile(count) => {
+                let found = IndexTable::last_in_file(&self.dir, self.base_offset, count, holds);
+                self.check_not_removed()?;
+                Ok(found?.map(|(_, entry)| entry))
+            }
         }
     }
 

@@ -77,6 +77,7 @@ impl Log {
         let base = group.base();
         self.shared.cleaned.store(true, Ordering::Release);
         let path = |suffix| dir.join(file_name(base, suffix));
+        let removal = self.shared.removal.lock();
         // Remove the old segments oldest first, so that a crash cannot leave a record behind while the
         // tombstone that deletes it is gone.
         for source in &group.sources {
@@ -99,6 +100,7 @@ impl Log {
         let mut segments = self.shared.segments().to_vec();
         segments.splice(at..at.saturating_add(group.sources.len()), replacement);
         self.shared.set_segments(segments);
+        drop(removal);
         self.shared.dir_changed.store(true, Ordering::Release);
         self.store_summaries()
     }

@@ -300,6 +300,7 @@ impl Log {
         state.is_reported = true;
         drop(state);
         old.sync_aborted()?;
+        let removal = self.shared.removal.lock();
         old.retire();
         let swap = || {
             clear_index_files(&segment)?;
@@ -310,6 +311,7 @@ impl Log {
         self.shared.poison_on_any_error(swap())?;
         let current = |own: &Arc<Segment>| if Arc::ptr_eq(own, &old) { segment.clone() } else { own.clone() };
         self.shared.set_segments(self.shared.segments().iter().map(current).collect());
+        drop(removal);
         self.shared.poison_on_any_error(fs::sync_dir(segment.dir()))?;
         // The verification rebuilds the transaction index if necessary.
         segment.request_verification();

@@ -138,6 +138,7 @@ impl Log {
         // Block new reads from these segments before removing their files.
         self.shared.set_log_start_offset(self.log_start_offset().max(first));
         let mut garbage = Garbage::default();
+        let removal = self.shared.removal.lock();
         gone.iter().for_each(|segment| garbage.track_readers(segment));
         let taken = self.take_below(first, &mut garbage);
         self.shared.dir_changed.store(true, Ordering::Release);
@@ -146,6 +147,7 @@ impl Log {
         // after that gap.
         let left = if taken.is_ok() { Vec::new() } else { self.on_disk_below(first)? };
         self.shared.set_segments(left.into_iter().chain(kept.iter().cloned()).collect());
+        drop(removal);
         taken?;
         self.snapshots.take_where(&self.shared.dir, |offset| offset < first, &mut garbage)?;
         tracing::info!(log = %self.shared.dir.display(), segments = gone.len(), log_start_offset = first, "deleted old segments");

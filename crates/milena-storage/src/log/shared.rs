@@ -31,6 +31,9 @@ pub(crate) struct Shared {
     /// The log's directory.
     pub(crate) dir: Arc<Path>,
     segments: RwLock<Segments>,
+    /// Held while the segment list contains removed segments. A reader takes it only after it has run into
+    /// such a segment, to wait for the new list.
+    pub(crate) removal: Mutex<()>,
     log_start_offset: AtomicI64,
     log_end_offset: AtomicI64,
     /// Truncation counter. If it changes during a read, the bytes that were read may have been replaced.
@@ -83,6 +86,7 @@ impl Shared {
         Shared {
             dir,
             segments: RwLock::new(Arc::new(segments)),
+            removal: Mutex::default(),
             log_start_offset: AtomicI64::new(offsets.log_start),
             log_end_offset: AtomicI64::new(offsets.log_end),
             truncations: Arc::default(),

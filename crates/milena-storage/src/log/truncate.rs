@@ -118,6 +118,7 @@ impl Log {
         let gone = self.shared.segments();
         self.forget_summaries(&gone)?;
         self.shared.count_truncation();
+        let removal = self.shared.removal.lock();
         // Remove the segments oldest first. A crash partway through then leaves only the newest segments, so
         // the log keeps its end offset and deleted records do not reappear.
         gone.iter().for_each(|segment| segment.mark_removed());
@@ -131,6 +132,7 @@ impl Log {
         self.shared.set_log_start_offset(offset);
         self.shared.set_log_end_offset(offset);
         self.shared.count_truncation();
+        drop(removal);
         self.preallocation = Preallocation::default();
         self.active = active;
         self.clock = RollClock::new(now_ms);

@@ -61,6 +61,7 @@ impl LogReader {
                 return result.inspect_err(|error| self.shared.note_failed_read(error));
             }
             offset.map_or(Ok(()), |offset| self.check_range(offset))?;
+            drop(self.shared.removal.lock());
         }
     }
 

@@ -38,6 +38,8 @@ impl Segment {
             Some(table) => table,
             empty => {
                 let entries = transactions::read(self.dir(), self.base_offset)?;
+                // A missing file reads as empty, which would make aborted records look committed.
+                self.check_not_removed()?;
                 self.integrity.lock().is_aborted_checked = false;
                 let in_file = entries.len();
                 empty.insert(AbortedTable { entries: Arc::new(entries), in_file, unsynced: false })

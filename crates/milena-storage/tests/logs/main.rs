@@ -18,6 +18,7 @@ mod cold_end;
 mod compaction;
 mod compaction_retention;
 mod compaction_txn;
+mod concurrent_reads;
 mod cut_files;
 mod damage;
 mod dump_log;

@@ -153,6 +153,20 @@ def test_verify_repairs_three_replicas_with_different_damage(cluster_of):
         assert f"milena_scrub_damage_{name}_total 1\n" in cluster.metrics()
 
 
+def test_segment_counts_as_repaired_only_when_no_damage_is_left(cluster_of):
+    cluster = cluster_of(3)
+    topic = cluster.topic()
+    cluster.control("stop", 2)
+    for broker, batch in [(0, 3), (0, 5), (1, 5)]:
+        flip(500, batch)(topic.segment(1, broker))
+    cluster.milena("topics", "verify", "orders", check=False)
+    wait.until(lambda: VALUES[13] in topic.segment(1).read_bytes(), "the partial repair")
+    assert "milena_scrub_damage_repaired_total 0\n" in cluster.metrics()
+    cluster.control("start", 2)
+    topic.wait_until_repaired()
+    wait.until(lambda: "milena_scrub_damage_repaired_total 1\n" in cluster.metrics(), "the repair to be counted")
+
+
 def test_records_without_a_good_copy_are_kept_until_they_are_skipped(cluster_of):
     cluster = cluster_of(3, interval=1000)
     topic = cluster.topic()

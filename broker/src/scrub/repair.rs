@@ -60,15 +60,18 @@ fn repair(scrubber: &Scrubber, replica: &Partition) -> Result<(), StorageError> 
             break;
         }
         let Some(repair) = reader.prepare_repair(&replica.config().log, &mut copies)? else { break };
+        let is_complete = repair.is_complete();
         let installed = replica.with_log(|log| log.install_repair(repair, clock::now_ms()));
         let Some(garbage) = installed.transpose()?.flatten() else { break };
         remove_later(garbage);
         if copies.has_skipped {
             warn!(partition = %replica.name(), "DATA LOSS: skipped damaged records as requested");
-        } else {
+        } else if is_complete {
             info!(partition = %replica.name(), "repaired a damaged segment");
             scrubber.metrics.repaired.inc();
             replica.count_repair();
+        } else {
+            info!(partition = %replica.name(), "repaired part of a damaged segment");
         }
     }
     Ok(())

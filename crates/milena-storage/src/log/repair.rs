@@ -52,6 +52,13 @@ pub struct Repair {
     rewrites: u64,
 }
 
+impl Repair {
+    /// Returns whether the damaged segment's new file has no holes left.
+    pub fn is_complete(&self) -> bool {
+        self.replacements.last().is_some_and(|new| new.survey.holes.is_empty())
+    }
+}
+
 #[derive(Debug)]
 struct Replacement {
     old: Arc<Segment>,

@@ -8,7 +8,10 @@ import org.apache.kafka.clients.producer.*;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.*;
 
-/** The workload of librdkafka_workload.py. Reads lines of the form PHASE TOPIC PARTITIONS PRODUCER CONSUMER, and prints outcomes. */
+/**
+ * The workload of librdkafka_workload.py. For each line of the form PHASE TOPIC PARTITIONS PRODUCER CONSUMER, it prints the outcome
+ * and the milliseconds to exclude from the phase's duration.
+ */
 public class Workload {
     static final int RECORDS_PER_ROUND = 1500, RECORD_BYTES = 4000, TIMEOUT_SECONDS = 60;
     static final String END = "end";
@@ -18,6 +21,8 @@ public class Workload {
     final Map<String, Object> producerConfig, consumerConfig;
     final boolean transactional;
     final Instant deadline = Instant.now().plusSeconds(TIMEOUT_SECONDS);
+    /** Time that closing consumers may have waited for their last fetch. A race decides whether one is pending. */
+    long excludedMs;
 
     public static void main(String[] unused) {
         for (var input = new Scanner(System.in); input.hasNext(); ) {
@@ -29,6 +34,7 @@ public class Workload {
                 while (error.getCause() != null) error = error.getCause();
                 System.out.println(error.getClass().getSimpleName());
             }
+            System.out.println(workload.excludedMs);
         }
     }
 
@@ -109,7 +115,15 @@ public class Workload {
     Consumer<String, String> consumer(String instanceSuffix) {
         var config = new HashMap<>(consumerConfig);
         config.computeIfPresent("group.instance.id", (key, id) -> id + instanceSuffix);
-        var consumer = new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer());
+        var consumer = new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer()) {
+            @Override
+            public void close() {
+                var started = Instant.now();
+                super.close();
+                long fetchWaitMs = Long.parseLong((String) config.getOrDefault("fetch.max.wait.ms", "500"));
+                excludedMs += Math.min(fetchWaitMs, Duration.between(started, Instant.now()).toMillis());
+            }
+        };
         consumer.subscribe(List.of(topic));
         return consumer;
     }

@@ -30,6 +30,15 @@ PREREQUISITES = {
     "consumer.group.remote.assignor": {"consumer.group.protocol": "consumer"},
     "consumer.isolation.level": {"producer.transactional.id": "$x0"},
 }
+# If configs from both sets are combined, timing decides the order of the records, or with acks=0 which ones are lost.
+OVERSIZED_BATCHES = {("topic.max.message.bytes", 10_000), ("producer.batch.size", 2_000_000)}
+UNORDERED_RETRIES = {
+    ("producer.acks", 0),
+    ("producer.acks", 1),
+    ("producer.enable.idempotence", "false"),
+    ("producer.max.in.flight.requests.per.connection", 100),
+    ("producer.retries", 0),
+}
 PHASES = ("produce", "consume", "tail", "rebalance")
 # A phase is slow if it takes this many times as long as on Kafka, plus the margin.
 SLOW_FACTOR, MARGIN_SECONDS = 3, 1
@@ -58,9 +67,8 @@ def generate(seed):
         config = dict(chance.sample(writing, 2) + chance.sample(reading, 2))
         common = {"producer.transactional.id": "$x0", "consumer.group.protocol": "consumer"}
         config |= {key: value for key, value in common.items() if chance.random() < 0.3}
-    # With acks=0, each oversized batch closes the connection, and timing decides which batches are lost.
-    if config.get("producer.acks") == 0:
-        config.pop("topic.max.message.bytes", None)
+    if config.items() & UNORDERED_RETRIES:
+        config = dict(item for item in config.items() if item not in OVERSIZED_BATCHES)
     # A second group member needs partitions of its own.
     affects_group = any("group." in key or "assignment" in key for key in config)
     return client, config, 4 if affects_group else partitions
@@ -102,6 +110,9 @@ class ClientConfigs:
             # Kafka can stall an idempotent producer whose first batch is split. Such a run is no baseline.
             if expected == "TimeoutException" and phase == "produce":
                 return None
+            # Kafka delays every fetch whose size limit is below fetch.min.bytes, as differences.toml explains.
+            if expected in ("TimeoutException", "timed out") and phase == "consume" and outcome.startswith("ok"):
+                return None
             if outcome != expected:
                 return f"{phase}: {expected!r} on Kafka, {outcome!r} on Milena"
             if self.timed and seconds > SLOW_FACTOR * baseline + margin:
@@ -119,7 +130,6 @@ class ClientConfigs:
         for name, value in (DEFAULTS | config).items():
             scope, _, key = name.partition(".")
             scopes.setdefault(scope, {})[key] = str(value).replace("$", prefix)
-        run_phase = self._run_java if client == "java" else librdkafka_workload.run
         with Session(server, prefix, timed=False) as session:
             configs = [{"Name": key, "Value": value} for key, value in scopes.get("topic", {}).items()]
             topic = {"Name": "$t0", "NumPartitions": partitions, "ReplicationFactor": 1, "Configs": configs}
@@ -130,8 +140,9 @@ class ClientConfigs:
                 session.run(Step(1, None, "AlterClientQuotas", 1, {"Entries": [quota]}))
             for phase in PHASES:
                 started = time.monotonic()
-                outcome = run_phase(phase, f"{prefix}t0", partitions, scopes["producer"], scopes["consumer"])
-                results.append((outcome, time.monotonic() - started))
+                work = phase, f"{prefix}t0", partitions, scopes["producer"], scopes["consumer"]
+                outcome, excluded = self._run_java(*work) if client == "java" else (librdkafka_workload.run(*work), 0)
+                results.append((outcome, time.monotonic() - started - excluded))
                 if not outcome.startswith("ok"):
                     break
         return results
@@ -144,7 +155,7 @@ class ClientConfigs:
         print(phase, topic, partitions, *lists, file=self.java.stdin, flush=True)
         outcome = self.java.stdout.readline().strip()
         assert outcome, "Workload.java has exited"
-        return outcome
+        return outcome, int(self.java.stdout.readline()) / 1000
 
     def close(self):
         if self.java:

@@ -18,7 +18,7 @@ use world::World;
 /// Number of seeds per run.
 const FIXED_SEEDS: u64 = 200;
 /// Regression seeds, with the bugs that they found.
-const REGRESSION_SEEDS: [u64; 11] = [
+const REGRESSION_SEEDS: [u64; 12] = [
     // An append failed because the disk was full, but its batch reappeared in the log after a power loss.
     9_692_046_896_646,
     // A full disk left partly written entries in an index file, and truncating the log did not remove them.
@@ -42,6 +42,8 @@ const REGRESSION_SEEDS: [u64; 11] = [
     1_427_135_253_511,
     // A crash while the log was being emptied raised the generation.
     5_088_178_768_557,
+    // A compressed legacy message took its first offset from a damaged neighbor, which the repair then dropped.
+    674_937_194_419,
 ];
 /// Number of operations per seed.
 const STEPS: usize = 80;

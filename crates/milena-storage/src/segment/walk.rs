@@ -4,7 +4,7 @@
 
 use std::{ops::ControlFlow, path::PathBuf, sync::Arc};
 
-use milena_records::{BatchHeader, Frame, PREFIX_LEN, entry_len};
+use milena_records::{Batch, BatchHeader, Frame, PREFIX_LEN, entry_len};
 
 use super::{Scan, ScanPath, Scanned, SegmentSource, Span};
 use crate::{epochs::LeaderEpochs, error::StorageError, fs::failed, num::to_u64};
@@ -159,7 +159,10 @@ impl Walk<'_> {
                 return Ok(None);
             }
         }
-        Ok(scan.next_verified()?.map(|(batch, bytes)| batch.with_corrected_timestamp(bytes)))
+        Ok(scan.next_verified()?.and_then(|(batch, bytes)| match batch.header.is_wrapper() {
+            true => wrapper_header(bytes).map(|header| Scanned { header, ..batch }),
+            false => Some(batch.with_corrected_timestamp(bytes)),
+        }))
     }
 
     fn may_start_batch(&self, prefix: &[u8]) -> bool {
@@ -172,4 +175,12 @@ impl Walk<'_> {
         self.source.read_range(position, len, &mut bytes).map_err(failed("read", &self.path))?;
         Ok(bytes)
     }
+}
+
+/// Returns the header of a compressed legacy message, or `None` if its offset contradicts its records. A
+/// [`Scan`] derives the first offset from the previous message instead, which may be damaged.
+fn wrapper_header(bytes: &[u8]) -> Option<BatchHeader> {
+    let wrapper = Batch::parse(bytes).ok()?;
+    let last = wrapper.records(LARGE_BATCH).ok().and_then(|all| Some(all.iter().last()?.ok()?.offset));
+    last.is_none_or(|last| last == wrapper.header.last_offset()).then_some(wrapper.header)
 }

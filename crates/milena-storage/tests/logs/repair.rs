@@ -3,12 +3,14 @@
 use std::{fs, ops::Range, path::PathBuf, sync::Arc};
 
 use bytes::Bytes;
-use milena_records::{BatchBuilder, Batches};
+use milena_records::{BatchBuilder, Batches, Compression, MessageFormat};
 use milena_storage::{
     Chunk, CleanerLimits, Findings, Log, LogConfig, LogDir, LogReader, LogStart, OpenMode, Owner,
     RepairSource, StorageError, TopicPartition,
 };
-use milena_test_support::log::{NOW, abort, batch, commit, in_transaction, placed, read_all, scratch};
+use milena_test_support::log::{
+    NOW, abort, batch, commit, in_transaction, messages, placed, read_all, scratch,
+};
 use uuid::Uuid;
 
 const OWNER: Owner<'_> = Owner { cluster_id: None, node_id: 1 };
@@ -129,6 +131,31 @@ fn every_flipped_bit_is_located_and_never_copied() {
         assert_eq!(replica.damage(), [(offset, offset)], "bit {bit}");
         replica.repair_from(&peer);
         assert_eq!(replica.content(), peer.content(), "bit {bit}");
+    }
+}
+
+#[test]
+fn flipped_offset_of_a_compressed_legacy_message_is_repaired() {
+    for format in [MessageFormat::V0, MessageFormat::V1] {
+        let wrappers = [0, 3, 6, 9, 12, 15, 18, 21]
+            .map(|offset| messages(format, Compression::Snappy, offset, NOW, &[b"a", b"b", b"c"]));
+        let [mut replica, peer] = [(); 2].map(|()| {
+            let mut replica = Replica::new(&[], 1, false);
+            replica.log.append_as_follower(&wrappers.concat(), NOW).unwrap();
+            replica.log.roll(NOW).unwrap();
+            replica
+        });
+        let mut position = 0;
+        for (wrapper, first) in wrappers.iter().zip((0..).step_by(3)) {
+            for bit in 0..64 {
+                replica.change(0, "log", |bytes| bytes[position + bit / 8] ^= 1 << (bit % 8));
+                replica.verify();
+                assert_eq!(replica.damage(), [(first, first + 2)], "{format:?}, bit {bit}");
+                replica.repair_from(&peer);
+                assert_eq!(replica.content(), peer.content(), "{format:?}, offset {first}, bit {bit}");
+            }
+            position += wrapper.len();
+        }
     }
 }
 

@@ -42,11 +42,17 @@ def has_diverged(step, responses, found):
     # Only Kafka adds the partitions to the transaction.
     if step.fields.get("Acks", 0) not in (-1, 0, 1) and step.fields["TransactionalId"]:
         return True
+    # Kafka drops a repeated partition's first batch, even if the responses are equal.
+    if step.api == "Produce" and step.boundary in ("Index=repeated", "Name=repeated", "TopicId=repeated"):
+        return True
     # Metadata may create topics.
     if step.api == "Metadata" and step.boundary:
         return bool(found)
     if READ_ONLY.match(step.api) or (step.api == "Fetch" and step.fields.get("SessionEpoch", -1) < 0):
         return False
+    # Kafka may have locked records that it left out of a throttled response.
+    if step.api == "ShareFetch" and responses[0].get("ThrottleTimeMs") and not responses[0]["Responses"]:
+        return True
     # Only one server has acquired records.
     if any(one.path == "ShareFetch.Responses" and "FirstOffset" in str(one) for one in found):
         return True

@@ -91,8 +91,10 @@ class Mirroring(Broker):
     def status(self):
         """Returns the KafkaMirror's status, or an empty dictionary if it has none yet."""
         for path in self.data_dir.glob(f"__cluster_metadata-1/*irror*/{NAME}.yaml"):
-            if (found := read_yaml(path.read_text())).get("kind") == "KafkaMirror":
-                return found.get("status") or {}
+            # The file disappears when the mirror is deleted.
+            with contextlib.suppress(FileNotFoundError):
+                if (found := read_yaml(path.read_text())).get("kind") == "KafkaMirror":
+                    return found.get("status") or {}
         return {}
 
     def set_serving(self, serving, without_source=False):

@@ -60,7 +60,7 @@ jobs:
       - run: apt-get update && apt-get install --yes --no-install-recommends python3-venv
       - run: tests/tools/cluster/cluster build
       - run: .ci/images target/images
-      - run: tests/cluster/released target/released 68a8b5eb
+      - run: tests/cluster/released target/released b974200c
       - run: tests/chaos/run --hours 3 --released target/released
       # The disk images are sparse.
       - run: tar --create --sparse --gzip --file chaos.tar.gz target/chaos

@@ -28,7 +28,7 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use milena_admin::{Cluster, Config, Dial, Endpoint, Error, Properties, Stream, Tcp, Topic};
-use regex_lite::Regex;
+use regex::Regex;
 use tokio::time::sleep;
 
 use crate::{

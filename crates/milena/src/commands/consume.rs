@@ -9,7 +9,7 @@ use milena_admin::{
     schemas::{DecodedRecord, Decoder, Part},
     user_input,
 };
-use regex_lite::Regex;
+use regex::Regex;
 use serde::Serialize;
 
 use crate::{

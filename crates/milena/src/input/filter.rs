@@ -1,7 +1,7 @@
 //! Record filters for `milena consume`.
 
 use milena_admin::Record;
-use regex_lite::Regex;
+use regex::Regex;
 
 /// The conditions that a record must meet.
 #[derive(Clone, Debug, Default)]
@@ -94,5 +94,12 @@ mod tests {
             assert_eq!(headers(text).passes(&record), passes, "{text}");
         }
         assert!(pattern("(").is_err());
+    }
+
+    #[test]
+    fn patterns_support_unicode() {
+        for text in ["(?i)müller", r"^\w+$", r"^\p{Lu}{6}\b"] {
+            assert!(contains(Some(&pattern(text).unwrap()), Some("MÜLLER".as_bytes())), "{text}");
+        }
     }
 }

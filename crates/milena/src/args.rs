@@ -1,6 +1,7 @@
 //! The top-level commands, the global options, and options that several commands share.
 
 mod kubectl_order;
+mod properties;
 
 use std::{ffi::OsString, path::PathBuf};
 
@@ -13,6 +14,7 @@ use crate::commands::{
 };
 
 pub use kubectl_order::normalize_order;
+pub use properties::collect_properties;
 
 const EXAMPLES: &str = "\
 Examples:

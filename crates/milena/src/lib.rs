@@ -104,7 +104,8 @@ pub fn run() -> ExitCode {
     let mut words = args::normalize_order(env::args_os().collect());
     let plugin = words.first_mut().filter(|program| Path::new(program).ends_with("kubectl-milena"));
     let is_kubectl_plugin = plugin.map(|program| *program = "kubectl milena".into()).is_some();
-    let mut args: Args = parse_arguments(words);
+    let mut args: Args = parse_arguments(words.clone());
+    args.connect.properties = args::collect_properties(&words).unwrap_or_else(|error| error.exit());
     args.connect.is_kubectl_plugin = is_kubectl_plugin;
     let mut out = Out::new(args.output, args.color, args.sort.clone());
     // One thread is enough, because commands mostly wait for the cluster.

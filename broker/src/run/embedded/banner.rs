@@ -137,11 +137,12 @@ impl Banner<'_> {
             "and   ",
             format!("kafka-console-consumer.sh {server} --topic sample --from-beginning"),
         );
-        if let [first, _, ..] = self.broker_ids {
+        if let ([first, _, ..], Some(dir)) = (self.broker_ids, dirs.first()) {
+            let dir = shlex::try_quote(dir).unwrap_or_default();
             add(
                 "Try a failover",
                 "Watch a failover with",
-                format!("milena-broker stop {first}, then start {first}"),
+                format!("milena-broker --data-dir {dir} stop {first}, then start {first}"),
             );
         }
         rows
@@ -152,4 +153,21 @@ struct Row {
     label: String,
     piped_label: String,
     value: String,
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser as _;
+
+    use super::*;
+    use crate::cli::Cli;
+
+    #[test]
+    fn stop_command_names_the_data_directory() {
+        let (addresses, data_dirs) = (&Addresses::default(), &[PathBuf::from("/tmp/it's my data")]);
+        let rows = Banner { addresses, first_port: 9092, broker_ids: &[0, 1], data_dirs, topics: 0 }.rows();
+        let (command, _) = rows.last().unwrap().value.split_once(", then").unwrap();
+        let cli = Cli::try_parse_from(shlex::split(command).unwrap()).unwrap();
+        assert_eq!(cli.data_dir, data_dirs);
+    }
 }

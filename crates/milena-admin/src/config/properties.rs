@@ -1,4 +1,4 @@
-//! Client properties, and the Java properties file format that Kafka's tools use.
+//! Client properties, as Kafka's tools read them.
 
 use std::{collections::BTreeMap, fmt, fs, path::Path, time::Duration};
 
@@ -68,52 +68,18 @@ impl Properties {
     /// # Errors
     /// Returns the line number and a description of an invalid escape sequence.
     pub fn lines(text: &str) -> std::result::Result<Vec<Line>, (usize, String)> {
-        let mut settings = Vec::new();
-        let text = text.replace("\r\n", "\n").replace('\r', "\n");
-        let mut lines = text.lines().enumerate();
-        while let Some((number, line)) = lines.next() {
-            let mut line = line.trim_start().to_owned();
-            if line.is_empty() || line.starts_with(['#', '!']) {
-                continue;
-            }
-            // An odd number of trailing backslashes continues the line.
-            while line.chars().rev().take_while(|letter| *letter == '\\').count() % 2 == 1 {
-                line.pop();
-                line.push_str(lines.next().map_or("", |(_, next)| next.trim_start()));
-            }
-            let (name, value) = split(&line);
-            let wrong = || {
-                (
-                    number + 1,
-                    "\\u must be followed by 4 hex digits; write a literal backslash as \\\\".to_owned(),
-                )
-            };
-            let [name, value] = [name, value].map(unescaped);
-            // Kafka trims whitespace around a value, even escaped whitespace.
-            let value = value.ok_or_else(wrong)?.trim_matches(|letter| letter <= ' ').to_owned();
-            settings.push((number + 1, name.ok_or_else(wrong)?, value));
-        }
-        Ok(settings)
+        milena_properties::parse(text)
+            .map(|entry| match entry {
+                Ok(entry) => Ok((entry.line, entry.key, entry.value)),
+                Err(error) => Err((error.line, error.to_string())),
+            })
+            .collect()
     }
 
     /// Decodes a text file from UTF-8, UTF-16 (which Windows shells write), or Latin-1 (which Java reads).
     #[must_use]
     pub fn decode(bytes: &[u8]) -> String {
-        let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-            let units: Vec<u16> = bytes.as_chunks().0.iter().map(|pair| unit(*pair)).collect();
-            String::from_utf16_lossy(&units)
-        };
-        match bytes {
-            [0xff, 0xfe, text @ ..] => utf16(text, u16::from_le_bytes),
-            [0xfe, 0xff, text @ ..] => utf16(text, u16::from_be_bytes),
-            // Without a byte order mark, detect UTF-16 from the first character, which is ASCII.
-            [1..=127, 0, ..] => utf16(bytes, u16::from_le_bytes),
-            [0, 1..=127, ..] => utf16(bytes, u16::from_be_bytes),
-            _ => match str::from_utf8(bytes) {
-                Ok(text) => text.trim_start_matches('\u{feff}').to_owned(),
-                Err(_) => bytes.iter().copied().map(char::from).collect(),
-            },
-        }
+        milena_properties::decode(bytes)
     }
 
     /// Sets a property by its Java or librdkafka name.
@@ -182,46 +148,6 @@ fn inline_pem_property(name: &str) -> &'static str {
         "https.ca.location" => "https.ca.pem",
         _ => "ssl.keystore.key and ssl.keystore.certificate.chain",
     }
-}
-
-/// Splits a line into name and value at `=`, `:` or whitespace.
-fn split(line: &str) -> (&str, &str) {
-    let mut escaped = false;
-    let end = line.find(|letter: char| {
-        let ends = !escaped && (matches!(letter, '=' | ':') || letter.is_whitespace());
-        escaped = letter == '\\' && !escaped;
-        ends
-    });
-    let (name, rest) = end.and_then(|end| line.split_at_checked(end)).unwrap_or((line, ""));
-    let rest = rest.trim_start();
-    (name, rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start())
-}
-
-/// Resolves escape sequences. Returns `None` if one is invalid.
-fn unescaped(text: &str) -> Option<String> {
-    let mut letters = text.chars();
-    // Java's `\u` escapes are UTF-16 code units, and some characters need two.
-    let mut plain: Vec<u16> = Vec::with_capacity(text.len());
-    while let Some(letter) = letters.next() {
-        let letter = match letter {
-            '\\' => match letters.next() {
-                Some('t') => '\t',
-                Some('n') => '\n',
-                Some('r') => '\r',
-                Some('f') => '\u{c}',
-                Some('u') => {
-                    let digits: String = letters.by_ref().take(4).collect();
-                    plain.push(u16::from_str_radix(&digits, 16).ok().filter(|_| digits.len() == 4)?);
-                    continue;
-                }
-                Some(other) => other,
-                None => break,
-            },
-            other => other,
-        };
-        plain.extend_from_slice(letter.encode_utf16(&mut [0; 2]));
-    }
-    String::from_utf16(&plain).ok()
 }
 
 #[cfg(test)]

@@ -99,7 +99,7 @@ fn settings_of(data: &SecretData) -> Result<BTreeMap<String, String>, String> {
             text.transpose()?.map(|text| text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n'])),
         )
     };
-    let mut settings = text(PROPERTIES)?.map(read_properties).unwrap_or_default();
+    let mut settings = read_properties(data.get(PROPERTIES).map_or(&[], Vec::as_slice))?;
     for (key, setting) in SETTINGS {
         settings.extend(
             text(key)?.filter(|text| !text.is_empty()).map(|text| (setting.to_owned(), text.to_owned())),
@@ -126,44 +126,9 @@ fn add_defaults(all: &mut BTreeMap<String, String>) {
     }
 }
 
-/// Parses the Java properties format.
-fn read_properties(text: &str) -> BTreeMap<String, String> {
-    let mut all = BTreeMap::new();
-    let mut lines = text.lines().map(str::trim_start);
-    while let Some(first) = lines.next() {
-        if first.is_empty() || first.starts_with(['#', '!']) {
-            continue;
-        }
-        let mut line = first.to_owned();
-        while line.chars().rev().take_while(|letter| *letter == '\\').count() % 2 == 1 {
-            line.pop();
-            line.push_str(lines.next().unwrap_or_default());
-        }
-        let end = line.find(['=', ':', ' ', '\t']).and_then(|end| line.split_at_checked(end));
-        let (name, rest) = end.map_or((line.as_str(), ""), |(name, rest)| (name, rest.trim_start()));
-        let value = unescape(rest.strip_prefix(['=', ':']).unwrap_or(rest));
-        all.insert(name.to_owned(), value.trim().to_owned());
-    }
-    all
-}
-
-fn unescape(text: &str) -> String {
-    let mut letters = text.chars();
-    let mut units: Vec<u16> = Vec::new();
-    while let Some(letter) = letters.next() {
-        let letter = match (letter == '\\').then(|| letters.next()).flatten() {
-            None => letter,
-            Some('n') => '\n',
-            Some('r') => '\r',
-            Some('t') => '\t',
-            Some('f') => '\u{c}',
-            Some('u') => {
-                units.extend(u16::from_str_radix(&letters.by_ref().take(4).collect::<String>(), 16));
-                continue;
-            }
-            Some(other) => other,
-        };
-        units.extend_from_slice(letter.encode_utf16(&mut [0; 2]));
-    }
-    String::from_utf16_lossy(&units)
+fn read_properties(bytes: &[u8]) -> Result<BTreeMap<String, String>, String> {
+    milena_properties::parse(&milena_properties::decode(bytes))
+        .map(|entry| entry.map(|entry| (entry.key, entry.value)))
+        .collect::<Result<_, _>>()
+        .map_err(|error| format!("has an error in line {} of {PROPERTIES}: {error}", error.line))
 }

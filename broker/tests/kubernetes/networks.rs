@@ -4,7 +4,10 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener, TcpStream};
 
 use kafka_protocol::messages::MetadataRequest;
-use milena_test_support::wire::{Client, Process, free_ports};
+use milena_test_support::{
+    skip::skip_without_loopback_range,
+    wire::{Client, Process, free_ports},
+};
 use socket2::{Domain, Socket, Type};
 
 use crate::scene::{Scene, wait_for};
@@ -50,6 +53,9 @@ impl Scene {
             assert_eq!(advertised, "localhost", "a port-forward from {host}");
         }
 
+        if skip_without_loopback_range() {
+            return;
+        }
         let through_sidecar = |_| {
             let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
             socket.bind(&std::net::SocketAddr::from((ISTIO, 0)).into()).unwrap();

@@ -20,7 +20,10 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use milena_test_support::wire::{Client, Process, TEST_TIMEOUT, batch, create, name, produce, wait_for};
+use milena_test_support::{
+    skip::skip_without_loopback_range,
+    wire::{Client, Process, TEST_TIMEOUT, batch, create, name, produce, wait_for},
+};
 use socket2::{Domain, Socket, Type};
 use uuid::Uuid;
 
@@ -144,6 +147,9 @@ fn metadata(client: &mut Client, topic: &str) -> (i16, usize) {
 
 #[test]
 fn unauthorized_requests_get_the_same_errors_as_in_kafka() {
+    if skip_without_loopback_range() {
+        return;
+    }
     let broker = Guarded::start();
     let mut admin = broker.connect(ADMIN_HOST);
     let (secret, secret_id) = topic(&mut admin, "secret");
@@ -180,6 +186,9 @@ fn every_authorized_api_has_a_test_case() {
 
 #[test]
 fn streams_internal_topics_are_created_with_the_members_acls() {
+    if skip_without_loopback_range() {
+        return;
+    }
     const CREATE: i8 = 5;
     let broker = Guarded::start();
     let mut admin = broker.connect(ADMIN_HOST);
@@ -213,6 +222,9 @@ fn streams_internal_topics_are_created_with_the_members_acls() {
 
 #[test]
 fn regex_subscription_matches_only_authorized_topics() {
+    if skip_without_loopback_range() {
+        return;
+    }
     let broker = Guarded::start();
     let mut admin = broker.connect(ADMIN_HOST);
     let ((_, secret), (seen_name, seen)) = (topic(&mut admin, "secret"), topic(&mut admin, "seen"));
@@ -259,6 +271,9 @@ fn fetch(client: &mut Client, topic: Uuid, session: &mut (i32, i32), offset: i64
 
 #[test]
 fn revoked_acl_applies_to_an_open_session() {
+    if skip_without_loopback_range() {
+        return;
+    }
     let broker = Guarded::start();
     let mut admin = broker.connect(ADMIN_HOST);
     let (shared, id) = topic(&mut admin, "shared");

@@ -10,7 +10,10 @@ use kafka_protocol::{
 };
 use milena_node::peers::transport::wire::Request;
 use milena_records::BatchBuilder;
-use milena_test_support::wire::{TEST_TIMEOUT_MS, batch, name, until};
+use milena_test_support::{
+    skip::skip_without_loopback_range,
+    wire::{TEST_TIMEOUT_MS, batch, name, until},
+};
 
 use crate::{
     transactions::client::{Producer, transactional},
@@ -20,6 +23,9 @@ use cluster::{Zones, expect, fetch, leader, numbered, produce, request, send};
 
 #[test]
 fn metadata_names_the_replica_in_the_clients_zone() {
+    if skip_without_loopback_range() {
+        return;
+    }
     let zones = Zones::start(&[]);
     zones.create("plain", &[[0, 1, 2]], &[("milena.replication.transport", "direct")]);
     let (_, epoch) = leader(zones.local(0), "orders");
@@ -42,6 +48,9 @@ fn metadata_names_the_replica_in_the_clients_zone() {
 
 #[test]
 fn replicas_are_identical_and_no_record_crosses_a_zone() {
+    if skip_without_loopback_range() {
+        return;
+    }
     let rewriting = [
         ("compression.type", "zstd"),
         ("message.timestamp.type", "LogAppendTime"),
@@ -64,6 +73,9 @@ fn replicas_are_identical_and_no_record_crosses_a_zone() {
 
 #[test]
 fn duplicate_and_rejected_batches_leave_no_reference_behind() {
+    if skip_without_loopback_range() {
+        return;
+    }
     let zones = Zones::start(&[]);
     let send = |broker, sequence| {
         let result = produce(
@@ -80,6 +92,9 @@ fn duplicate_and_rejected_batches_leave_no_reference_behind() {
 
 #[test]
 fn transaction_is_verified_and_survives_a_batch_that_overtakes() {
+    if skip_without_loopback_range() {
+        return;
+    }
     let zones = Zones::start(&[]);
     let producer = Producer::begin(&zones.process, "shop");
     let send = |broker, sequence| {
@@ -101,6 +116,9 @@ fn transaction_is_verified_and_survives_a_batch_that_overtakes() {
 
 #[test]
 fn batch_that_overtakes_the_first_of_its_epoch_can_be_retried() {
+    if skip_without_loopback_range() {
+        return;
+    }
     let zones = Zones::start(&[]);
     let mut producer = Producer::begin(&zones.process, "shop").newer();
     producer.write("orders", 0, "earlier").unwrap();
@@ -115,6 +133,9 @@ fn batch_that_overtakes_the_first_of_its_epoch_can_be_retried() {
 
 #[test]
 fn switching_the_transport_keeps_a_connections_order() {
+    if skip_without_loopback_range() {
+        return;
+    }
     for broker in [0, 1] {
         let zones = Zones::start(&[]);
         let (mut client, mut sent) = (zones.local(broker), 0);
@@ -136,6 +157,9 @@ fn switching_the_transport_keeps_a_connections_order() {
 
 #[test]
 fn missing_bucket_causes_a_fallback_without_client_errors() {
+    if skip_without_loopback_range() {
+        return;
+    }
     let (zones, mut sent) = (Zones::start(&[]), 0);
     let mut produce_everywhere = || {
         let before = zones.traffic().0;
@@ -159,6 +183,9 @@ fn missing_bucket_causes_a_fallback_without_client_errors() {
 
 #[test]
 fn brokers_of_a_zone_share_their_reads() {
+    if skip_without_loopback_range() {
+        return;
+    }
     let zones = Zones::start_with(6, "", "");
     zones.create("orders", &[[0, 4, 2], [1, 3, 5], [5, 0, 1]], &[]);
     // Broker 3 writes the objects of zone a, so broker 0 gets them from there.
@@ -178,6 +205,9 @@ fn brokers_of_a_zone_share_their_reads() {
 
 #[test]
 fn ingress_responds_for_the_leader() {
+    if skip_without_loopback_range() {
+        return;
+    }
     let zones = Zones::start(&[]);
     let mut client = zones.local(1);
     send(&mut client, 0..5, -1);
@@ -211,6 +241,9 @@ fn delete_before(offset: i64) -> DeleteRecordsRequest {
 
 #[test]
 fn ingress_enforces_acls_and_quotas() {
+    if skip_without_loopback_range() {
+        return;
+    }
     let user = "{apiVersion: milena.dev/v1alpha1, kind: KafkaUser, metadata: {name: anonymous}, spec: {cluster: demo, \
         userName: ANONYMOUS, quotas: {producerByteRate: 1000}, authorization: {acls: [\
             {resource: {type: topic, name: '*'}, operations: [All], host: 127.0.1.9}, \
@@ -227,6 +260,9 @@ fn ingress_enforces_acls_and_quotas() {
 
 #[test]
 fn ingress_grants_the_quota_of_each_leader() {
+    if skip_without_loopback_range() {
+        return;
+    }
     let user = "{apiVersion: milena.dev/v1alpha1, kind: KafkaUser, metadata: {name: anonymous}, spec: {cluster: demo, \
         userName: ANONYMOUS, quotas: {producerByteRate: 1000}}}";
     let zones = Zones::start_with(3, "", user);
@@ -240,6 +276,9 @@ fn ingress_grants_the_quota_of_each_leader() {
 
 #[test]
 fn ingress_grants_consumers_the_quota_of_each_leader() {
+    if skip_without_loopback_range() {
+        return;
+    }
     let zones = Zones::start_with(3, "", "");
     zones.create("t", &[[0, 1, 2], [1, 2, 0], [2, 0, 1]], &[]);
     (0..3).for_each(|partition| drop(zones.local(1).ask(9, &request("t", partition, batch(10_000)))));
@@ -253,6 +292,9 @@ fn ingress_grants_consumers_the_quota_of_each_leader() {
 
 #[test]
 fn request_with_a_short_timeout_skips_the_bucket() {
+    if skip_without_loopback_range() {
+        return;
+    }
     let zones = Zones::start(&[]);
     let request = request("orders", 0, numbered(BatchBuilder::new(0), 0));
     zones.local(0).ask(9, &request.with_acks(1).with_timeout_ms(0));
@@ -262,6 +304,9 @@ fn request_with_a_short_timeout_skips_the_bucket() {
 
 #[test]
 fn clients_cannot_open_a_link_or_put_invalid_records_in_the_bucket() {
+    if skip_without_loopback_range() {
+        return;
+    }
     let zones = Zones::start(&[("cleanup.policy", "compact")]);
     let result = produce(&mut zones.local(0), batch(10));
     assert_eq!((result.error_code, result.record_errors.len()), (ResponseError::InvalidRecord.code(), 1));

@@ -17,8 +17,11 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use milena_test_support::wire::{
-    Client, Process, TEST_TIMEOUT, TEST_TIMEOUT_MS, batch, create, name, produce, three::PATIENT, until,
+use milena_test_support::{
+    skip::skip_without_loopback_range,
+    wire::{
+        Client, Process, TEST_TIMEOUT, TEST_TIMEOUT_MS, batch, create, name, produce, three::PATIENT, until,
+    },
 };
 use serde_json::{Value, json};
 use socket2::{Domain, Socket, Type};
@@ -91,6 +94,9 @@ fn in_three_zones(zones: &str, args: &[&str]) -> Process {
 
 #[test]
 fn consumer_is_redirected_to_its_zone_if_supported() {
+    if skip_without_loopback_range() {
+        return;
+    }
     let process = in_three_zones("", &[]);
     for (zone, version, rack, sent_to, why) in [
         (2, 11, "", 1, "by its address"),
@@ -129,6 +135,9 @@ fn consumer_is_redirected_to_its_zone_if_supported() {
 
 #[test]
 fn a_follower_that_is_not_in_sync_sends_consumers_back() {
+    if skip_without_loopback_range() {
+        return;
+    }
     let process = in_three_zones("", &["--config", "milena.reassignment.max.bytes.per.second=1"]);
     let move_to = |replicas: &[i32]| {
         let replicas = replicas.iter().copied().map(BrokerId).collect();
@@ -156,6 +165,9 @@ fn a_follower_that_is_not_in_sync_sends_consumers_back() {
 
 #[test]
 fn follower_lists_offsets_only_for_old_librdkafka_in_its_zone() {
+    if skip_without_loopback_range() {
+        return;
+    }
     let process = in_three_zones("", &[]);
     let refused = Err(ResponseError::NotLeaderOrFollower.code());
     for (software, zone, time, expected) in [
@@ -183,6 +195,9 @@ fn follower_lists_offsets_only_for_old_librdkafka_in_its_zone() {
 
 #[test]
 fn explicit_selector_is_kept_and_nearby_reads_can_be_disabled() {
+    if skip_without_loopback_range() {
+        return;
+    }
     let (leader, rack_aware) =
         (format!("{SELECTOR}.LeaderSelector"), format!("{SELECTOR}.RackAwareReplicaSelector"));
     for (zones, args, by_address, by_rack) in [
@@ -198,6 +213,9 @@ fn explicit_selector_is_kept_and_nearby_reads_can_be_disabled() {
 
 #[test]
 fn traffic_report_is_filtered_by_acls() {
+    if skip_without_loopback_range() {
+        return;
+    }
     let user = "{apiVersion: milena.dev/v1alpha1, kind: KafkaUser, metadata: {name: anonymous}, spec: {cluster: demo, \
         userName: ANONYMOUS, authorization: {acls: [\
             {resource: {type: cluster}, operations: [All], host: 127.0.1.9}, \

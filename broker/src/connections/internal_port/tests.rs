@@ -15,6 +15,7 @@ use milena_replicas::{
     testing::{TEST_TIMEOUT, leads, until},
 };
 use milena_replication::{Source, Successor};
+use milena_test_support::skip::skip_without_loopback_range;
 use tempfile::TempDir;
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
@@ -255,6 +256,9 @@ async fn calls_from(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn first_release_broker_is_trusted_by_address_until_upgraded() {
+    if skip_without_loopback_range() {
+        return;
+    }
     let fixture = Fixture::new().await;
     let refused = |ended: io::Result<()>| ended.unwrap_err().kind() == io::ErrorKind::PermissionDenied;
     let (stream, ended) = calls_from(&fixture, LOOPBACK).await;

@@ -4,7 +4,7 @@ use kafka_protocol::messages::{
     alter_share_group_offsets_request::*, produce_request::*, txn_offset_commit_request::*,
 };
 use milena_records::BatchBuilder;
-use milena_test_support::wire::TEST_TIMEOUT_MS;
+use milena_test_support::{skip::skip_without_loopback_range, wire::TEST_TIMEOUT_MS};
 
 use super::*;
 use crate::transactions::client::{Producer, group_id, transactional};
@@ -13,6 +13,9 @@ const TRANSACTIONAL_ID: i8 = 5;
 
 #[test]
 fn denied_requests_open_no_transaction_and_create_no_group() {
+    if skip_without_loopback_range() {
+        return;
+    }
     let guarded = Guarded::start();
     let Some(process) = &guarded._process else { return };
     let (mut admin, mut client) = (guarded.connect(ADMIN_HOST), guarded.connect(RESTRICTED_HOST));

@@ -9,6 +9,7 @@ use kafka_protocol::messages::{
     DeleteAclsRequest, DeleteTopicsRequest, FindCoordinatorRequest, InitProducerIdRequest, TransactionalId,
     delete_acls_request::DeleteAclsFilter,
 };
+use milena_test_support::skip::skip_without_loopback_range;
 
 use super::{
     ADMIN_HOST, Client, DESCRIBE, GROUP, Guarded, LITERAL, PREFIXED, READ, RESTRICTED_HOST, TOPIC, acl,
@@ -78,6 +79,9 @@ fn revoke_acls(admin: &mut Client) {
 
 #[test]
 fn each_acl_allows_the_same_apis_as_in_kafka() {
+    if skip_without_loopback_range() {
+        return;
+    }
     let broker = Guarded::start();
     let host = RESTRICTED_HOST.to_string();
     let mut wrong = Vec::new();

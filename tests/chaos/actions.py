@@ -297,7 +297,5 @@ def switch_release(cluster, _step):
     environment = cluster.environment
     if "released" not in environment.charts:
         raise NoTarget
-    if environment.tag == "released":
-        cluster.released_operators |= {pod["metadata"]["name"] for pod in cluster.operators()}
     environment.install("dev" if environment.tag == "released" else "released")
     yield

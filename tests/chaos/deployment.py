@@ -38,7 +38,7 @@ class Deployment(Scene):
         self.objects = environment.minio.folder / "records" / space.name / "demo"
         topics = [(name, one["spec"]) for name, one in self.manifests.items() if one["kind"] == "KafkaTopic"]
         self.topics = [spec.get("topicName", name) for name, spec in topics]
-        self.guest_allowed, self.seen_events, self.released_operators = True, set(), set()
+        self.guest_allowed, self.seen_events = True, set()
         # The content of each segment file after it was damaged.
         self.damaged = {}
         # Topics that some restore points rightly lack.

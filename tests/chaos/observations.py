@@ -102,12 +102,9 @@ def collected_logs(cluster, folder):
         for source in sources.values():
             pod = source.name.split("/")[-3].split("_")[1]
             with source, (folder / f"{pod}.log").open("a") as log:
-                may_panic = False
                 for line in source:
                     log.write(line)
-                    # The operator of 68a8b5eb has this known bug.
-                    may_panic |= pod in cluster.released_operators and "operator is shutting down" in line
-                    if "panicked" in line and not may_panic:
+                    if "panicked" in line:
                         cluster.record("panic", message=f"{pod}: {line.strip()}")
 
 

@@ -40,9 +40,9 @@ jobs:
     steps:
       - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
       - if: runner.os == 'Linux'
-        run: .ci/static out
+        run: PROFILE=dist .ci/static out
       - if: runner.os == 'macOS'
-        run: cargo build --locked --release && mkdir out && cp target/release/milena-broker out/
+        run: cargo build --locked --profile dist && mkdir out && cp target/dist/milena-broker out/
       - run: ln -s milena-broker out/milena && cp LICENSE out/ && tar -czf "$ARCHIVE" -C out milena-broker milena LICENSE
       - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:
@@ -65,7 +65,7 @@ jobs:
         run: |
           for name in operator broker kafka; do
             docker buildx build --platform linux/amd64,linux/arm64 --target "$name" --provenance mode=max \
-              --output "type=oci,dest=$name.tar" .
+              --build-arg PROFILE=dist --output "type=oci,dest=$name.tar" .
             skopeo copy "oci-archive:$name.tar" "docker-archive:$name.amd64:$REGISTRY/$name:$VERSION"
           done
           .ci/package dist "$REGISTRY"

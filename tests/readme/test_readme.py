@@ -5,6 +5,7 @@ import itertools
 import json
 import os
 import re
+import shutil
 import subprocess
 import textwrap
 from pathlib import Path
@@ -29,6 +30,7 @@ ELSEWHERE = {
     "cargo test --workspace": "test_gate_runs_the_documented_test_command",
     "cargo install --path crates/milena": "crates/milena/tests",
     "cargo install --path broker": "the packages stage of .ci/run",
+    "make kind-": "test_kind_up_picks_up_new_images without Docker and kind, and the gate's workflow with them",
     "pip install kafka-python": "the walks' Python blocks, which use an installed kafka-python",
     "pip install ./pytest-milena": "tests/clients/test_fixture.py",
     "import pytest": "tests/clients/test_fixture.py",
@@ -258,6 +260,24 @@ def walk(cluster, tmp_path):
 def test_kubernetes(walk):
     assert wait.is_free(9092), "the walk needs port 9092"
     walk.run(steps("kubernetes"))
+
+
+def test_kind_up_picks_up_new_images(walk):
+    link(walk.folder, "Makefile", "hack", ".ci")
+    own_kubeconfig = walk.folder / "own-kubeconfig"
+    for image_id in ("1" * 12, "2" * 12):
+        environment = walk.environment | {"IMAGE_ID": image_id, "KUBECONFIG": str(own_kubeconfig)}
+        subprocess.run(["make", "kind-up"], cwd=walk.folder, env=environment, check=True)
+        command = ["kubectl", "get", "pods", "-l", "milena.dev/cluster=demo", "-o", "jsonpath={..spec.containers[0].image}"]
+        assert subprocess.check_output(command, text=True).split() == [f"milena.dev/broker:kind-{image_id}"] * 3
+    assert not own_kubeconfig.exists()
+
+
+def test_kind_up_names_all_missing_programs(tmp_path):
+    for program in ("make", "bash", "dirname"):
+        (tmp_path / program).symlink_to(shutil.which(program))
+    result = subprocess.run(["make", "kind-up"], cwd=REPOSITORY, env={"PATH": tmp_path}, capture_output=True, text=True)
+    assert "Install these programs first: docker kind kubectl helm" in result.stderr
 
 
 def test_operations(walk):

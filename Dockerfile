@@ -25,11 +25,14 @@ RUN --mount=type=cache,id=milena-registry,target=/usr/local/cargo/registry,shari
 RUN ARCH=$TARGETARCH .ci/kafka-root /out/kafka
 
 FROM scratch AS runtime
+LABEL org.opencontainers.image.licenses=Apache-2.0
+COPY LICENSE /licenses/LICENSE
 # Panics print a backtrace. Ordinary errors capture none, because that is slow and clients can trigger them.
 ENV RUST_BACKTRACE=1 RUST_LIB_BACKTRACE=0
 
 # No USER: each vendor's image uses another user for its volume, so the broker runs as the owner of the data it finds.
 FROM runtime AS kafka
+LABEL org.opencontainers.image.title=milena-kafka org.opencontainers.image.description="Milena as a replacement for Kafka's images"
 COPY --from=build /out/kafka/ /
 COPY --from=build /out/milena-broker /out/milena-kafka /usr/bin/
 ENV PATH=/usr/local/bin:/usr/bin:/usr/sbin:/opt/kafka/bin
@@ -39,6 +42,7 @@ EXPOSE 9092
 CMD ["/etc/confluent/docker/run"]
 
 FROM runtime AS operator
+LABEL org.opencontainers.image.title=milena-operator org.opencontainers.image.description="Milena's Kubernetes operator"
 COPY --from=build /out/milena-operator /milena-operator
 # Numeric, so that the kubelet can check runAsNonRoot.
 USER 65532:65532
@@ -46,6 +50,7 @@ EXPOSE 8080
 ENTRYPOINT ["/milena-operator"]
 
 FROM runtime AS broker
+LABEL org.opencontainers.image.title=milena-broker org.opencontainers.image.description="Milena's Kafka broker and command line"
 COPY --from=build /out/milena-broker /milena-broker
 COPY --from=build /out/bin /bin
 # For `kubectl exec demo-0 -- milena topics`.

@@ -65,6 +65,8 @@ jobs:
         run: |
           for name in operator broker kafka; do
             docker buildx build --platform linux/amd64,linux/arm64 --target "$name" --provenance mode=max \
+              --label "org.opencontainers.image.version=$VERSION" --label "org.opencontainers.image.revision=$GITHUB_SHA" \
+              --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" \
               --build-arg PROFILE=dist --output "type=oci,dest=$name.tar" .
             skopeo copy "oci-archive:$name.tar" "docker-archive:$name.amd64:$REGISTRY/$name:$VERSION"
           done

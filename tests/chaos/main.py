@@ -79,6 +79,8 @@ def main():
         return False
     if not (operators.IMAGES / "broker.tar").exists():
         sys.exit(f"no images: run .ci/images {operators.IMAGES}")
+    if not people.BROKER.exists():
+        sys.exit(f"no {people.BROKER}: run .ci/static {people.BROKER.parent}")
 
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     totals, failed = Counter(), []

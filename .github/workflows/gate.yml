@@ -15,50 +15,33 @@ concurrency:
 
 jobs:
   gate:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 120
-    # The tests create network namespaces, mounts and cgroups, and they install Debian packages.
-    container:
-      image: rust:1.95-bookworm
-      options: --privileged --cgroupns=host --init --volume /var/tmp --volume /var/lib/containers
-    steps:
-      # The compatibility checks read the last release from the history.
-      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
-        with:
-          fetch-depth: 0
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/setup-go@d35c59abb061a4a6fb18e82ac0862c26744d6ab5 # v5.5.0
-        with:
-          go-version: stable
-          cache: false
-      - name: Install the toolchains
-        run: |
-          apt-get update
-          apt-get install --yes --no-install-recommends default-jdk-headless maven nodejs npm python3-venv python3-dev
-          rustup component add clippy rustfmt
-      # The oldest supported Python clients need Python 3.6.
-      - uses: mamba-org/setup-micromamba@add3a49764cedee8ee24e82dfde87f5bc2914462 # v2.0.7
-        with:
-          micromamba-binary-path: /usr/local/bin/micromamba
-          environment-name: old-python
-          create-args: python=3.6
-          init-shell: none
-      - run: ln -s "$MAMBA_ROOT_PREFIX/envs/old-python/bin/python3.6" /usr/local/bin/python3.6
-      - run: .ci/run
-      - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
-        if: failure()
-        with:
-          name: logs
-          path: target/ci/*.log
+    uses: ./.github/workflows/container.yml
+    with: { name: gate, command: .ci/run }
 
   dependencies:
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
-      - uses: EmbarkStudios/cargo-deny-action@34899fc7ba81ca6268d5947a7a16b4649013fea1 # v2.0.11
+      # Not pinned, because an older version fails on new formats in the advisory database.
+      - run: cargo install --locked cargo-deny && cargo deny check
+
+  minimum-rust:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+      - run: rustup default "$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)"
+      - run: cargo check --locked --workspace --all-targets
+
+  kind:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+      # The second run reuses the cluster.
+      - run: make kind-up && make kind-up && make kind-down
 
   macos:
     runs-on: macos-15
     steps:
       - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
-      - run: cargo check --locked --workspace --all-targets
+      # Without CI, tests that need Linux or Kubernetes are skipped.
+      - run: env -u CI cargo test --locked --workspace

@@ -11,6 +11,9 @@ jobs:
   gate:
     uses: ./.github/workflows/gate.yml
 
+  nightly:
+    uses: ./.github/workflows/nightly.yml
+
   version:
     runs-on: ubuntu-24.04
     outputs:
@@ -104,7 +107,7 @@ jobs:
           path: dist
 
   publish:
-    needs: [version, gate, binaries, images]
+    needs: [version, gate, nightly, binaries, images]
     runs-on: ubuntu-24.04
     permissions:
       attestations: write

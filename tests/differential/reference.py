@@ -12,11 +12,19 @@ HEADER = """\
 
 In these cases, Milena and Apache Kafka 4.4 respond differently to the same request. For features and defaults, see
 [Differences from Apache Kafka and Strimzi](../concepts/differences.md).
-
-| Difference | Reason |
-|---|---|
 """
+SECTIONS = {
+    "noticeable": "Differences that you may notice",
+    "produce": "Producers and transactions",
+    "fetch": "Fetches",
+    "groups": "Consumer and Streams groups",
+    "share": "Share groups",
+    "other": "Other requests",
+}
 
 
 def render():
-    return HEADER + "".join(f"| {entry['difference']} | {entry['reason']} |\n" for entry in INTENDED)
+    tables = {name: f"\n## {title}\n\n| Difference | Reason |\n|---|---|\n" for name, title in SECTIONS.items()}
+    for entry in INTENDED:
+        tables[entry["section"]] += f"| {entry['difference']} | {entry['reason']} |\n"
+    return HEADER + "".join(tables.values())

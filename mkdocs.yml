@@ -113,6 +113,7 @@ nav:
       - Troubleshooting: production/troubleshooting.md
   - Reference:
       - Custom resources: reference/crds.md
+      - Annotations: reference/annotations.md
       - Conditions and Events: reference/conditions.md
       - Configuration: reference/configuration.md
       - Virtual configs: reference/virtual-configs.md

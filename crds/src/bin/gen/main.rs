@@ -1,6 +1,7 @@
 //! Generates `crds/*.yaml`, the chart's copies of those files, and the reference pages. With `--check`, only
 //! reports outdated files.
 
+mod annotations;
 mod conditions;
 mod reference;
 
@@ -31,6 +32,7 @@ fn generated() -> Result<Vec<(PathBuf, String)>, Box<dyn Error>> {
     }
     files.push((crds.join("../docs/reference/crds.md"), reference::page(&values)));
     files.push((crds.join("../docs/reference/conditions.md"), conditions::page()));
+    files.push((crds.join("../docs/reference/annotations.md"), annotations::page()));
     Ok(files)
 }
 

@@ -10,15 +10,16 @@ use std::time::{Duration, Instant};
 
 use backon::{BackoffBuilder as _, ExponentialBuilder};
 use k8s_openapi::jiff::Timestamp;
-use kube::ResourceExt as _;
+use kube::api::ListParams;
+use kube::{Api, ResourceExt as _};
 use milena_controller::Liveness;
 use milena_controller::mirrors::{MirrorStep, Mirrors, Now, Reports, WantedMirror};
-use milena_crds::KafkaMirror;
 use milena_crds::mirror::{MirrorRecords, Phase};
+use milena_crds::{KafkaCluster, KafkaMirror};
 use tokio::time::{sleep, timeout};
 use tracing::Instrument as _;
 
-use crate::api::owner;
+use crate::api::{owner, with_timeout};
 use crate::broker_client::BrokerClient;
 use crate::clock::Clock;
 use crate::context::Context;
@@ -142,7 +143,8 @@ impl Task<'_> {
         }
         let is_calm =
             records.values().all(|record| matches!(record.plan.phase, Phase::Following | Phase::Here));
-        let wanted = self.sources.resolve(self.context, &cluster.namespace, objects, is_calm).await?;
+        let mut wanted = self.sources.resolve(self.context, &cluster.namespace, objects, is_calm).await?;
+        wanted.extend(self.find_misdirected(objects, &records).await?);
         // Do not collect the brokers' progress reports while a cutover is past the point at which it can be
         // aborted. The cutover no longer needs them, so waiting for them would only delay it.
         if !records.values().any(|record| record.decided && record.plan.phase == Phase::Holding) {
@@ -160,6 +162,36 @@ impl Task<'_> {
         }
         self.context.metrics.record_reconcile("mirrors", true, begun.elapsed());
         Ok(next_check)
+    }
+
+    /// Returns the running mirrors whose `spec.cluster` was changed to a cluster that does not exist. They keep
+    /// their previous spec, instead of counting as deleted.
+    async fn find_misdirected(
+        &self,
+        objects: &[Arc<KafkaMirror>],
+        records: &MirrorRecords,
+    ) -> Result<Vec<WantedMirror>, Error> {
+        let (client, namespace) = (&self.context.client, &self.handle.name.0);
+        let mut found = Vec::new();
+        for (name, record) in records {
+            if record.is_deleted || objects.iter().any(|object| object.name_any() == *name) {
+                continue;
+            }
+            let mirror =
+                with_timeout(Api::<KafkaMirror>::namespaced(client.clone(), namespace).get_opt(name)).await?;
+            let Some(mirror) = mirror.filter(|it| it.uid().as_ref() == Some(&record.plan.uid)) else {
+                continue;
+            };
+            let clusters = Api::<KafkaCluster>::namespaced(client.clone(), namespace);
+            let clusters = with_timeout(clusters.list_metadata(&ListParams::default())).await?;
+            // If the spec names this cluster again, the watch has yet to deliver that.
+            let target = &mirror.spec.cluster;
+            if *target == self.handle.name.1 || clusters.iter().all(|it| it.name_any() != *target) {
+                let client = Err(format!("KafkaCluster {target} does not exist"));
+                found.push(WantedMirror { object: Arc::new(mirror), client });
+            }
+        }
+        Ok(found)
     }
 
     /// Reports in each mirror's status why its spec is not applied.

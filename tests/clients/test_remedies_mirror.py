@@ -102,6 +102,23 @@ def test_correct_source(cluster, mirror):
     mirror.start()
 
 
+@pytest.mark.parametrize(
+    "reason, invalid",
+    [("InvalidSource", {"source": {"secrets": ["missing"]}}), ("ClusterNotFound", {"cluster": "mistyped"})],
+)
+def test_refused_spec_keeps_mirroring_and_starts_no_cutover(cluster, mirror, reason, invalid):
+    mirror.start()
+    mirror.apply(serving="Here", **invalid)
+    cluster.wait_for_reason(mirror.resource, reason)
+    cluster.run_operator()
+    mirror.at_source("topics", "create", f"{mirror.name}-later")
+    wait.until(lambda: f"{mirror.name}-later" in cluster.milena("topics").stdout, "the new topic", every=0.5)
+    mirror.at_source("produce", mirror.name, stdin="second\n")
+    mirror.wait_for(reason, "second")
+    mirror.apply(serving="Here")
+    mirror.wait_for("Here", "second")
+
+
 def test_make_two_mirrors_disjoint(cluster, mirror, name):
     mirror.start(groups=["a"], transactionalIds=["a"])
     cluster.apply("KafkaMirror", "second", cluster="demo", source={"bootstrapServers": mirror.source.bootstrap})

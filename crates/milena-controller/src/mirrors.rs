@@ -191,7 +191,8 @@ impl Mirrors {
             step.notes.extend(ownership::reconcile(record, &object.spec, snapshot));
             blockers::store_topic_blockers(record, snapshot, inherited);
             let progress = self.progress.entry(name.to_owned()).or_default();
-            let outcome = Round { object, snapshot, record, progress, now, notes: &mut step.notes }.advance();
+            let outcome = Round { object, snapshot, record, progress, now, notes: &mut step.notes }
+                .advance(obstacle.is_some());
             step.switches.extend(outcome.switches);
             step.next_look = step.next_look.min(outcome.next_look);
             step.is_hurried |= outcome.is_hurried;

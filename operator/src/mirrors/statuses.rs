@@ -43,7 +43,13 @@ impl Statuses {
             let Some(status) = statuses.get(&name).filter(|status| is_status_due(old, status, age)) else {
                 continue;
             };
-            let written = write(context, object, status).await?;
+            let written = match write(context, object, status).await {
+                Err(Error::Refused(reason)) => {
+                    tracing::warn!(mirror = name, reason, "the status of a KafkaMirror was refused");
+                    continue;
+                }
+                written => written?,
+            };
             let mut state = handle.state();
             // Cache the updated KafkaMirror only if it is still in the cache, because it may have been
             // deleted or re-created during the write.

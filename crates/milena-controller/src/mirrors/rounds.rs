@@ -88,9 +88,13 @@ pub(super) fn is_caught_up(lag: Lag) -> bool {
 
 impl Round<'_> {
     /// Moves the mirror to its next cutover or failback phase if the conditions for that phase are met.
-    pub(super) fn advance(mut self) -> Outcome {
+    /// A spec that `is_refused` starts no round, except a forced cutover: the source's Secret may be gone with
+    /// the source.
+    pub(super) fn advance(mut self, is_refused: bool) -> Outcome {
         self.update_timers();
         let obstacle = match (self.record.plan.phase, self.record.decided, self.object.spec.serving) {
+            (Phase::Following, ..) if is_refused && !self.may_force_cutover() => None,
+            (Phase::Here, ..) if is_refused => None,
             (Phase::Following, _, Serving::Source) => self.unhealthy(),
             (Phase::Following, _, Serving::Here) => self.begin_cutover(),
             (Phase::Holding, true, _) => self.finish_cutover(),

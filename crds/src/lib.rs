@@ -10,6 +10,7 @@
 //! same types, and the API server's validation is generated from the same tables that they validate with. Doc
 //! comments on resource fields become the CRD descriptions.
 
+pub mod accepted;
 pub mod balance;
 pub mod cluster;
 pub mod connect;

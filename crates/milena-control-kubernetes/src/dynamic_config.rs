@@ -11,7 +11,7 @@ use kube::{
     api::{Patch, PatchParams, ValidationDirective},
 };
 use milena_control::{ConfigChanges, Refusal, cluster, cluster::Entity};
-use milena_crds::{KafkaCluster, KafkaClusterSpec};
+use milena_crds::{KafkaCluster, KafkaClusterSpec, accepted::ACCEPTED_CONFIG};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -58,8 +58,12 @@ impl Settings {
                 let message = format!("KafkaCluster {} no longer exists.", self.cluster);
                 Refusal::new(ResponseError::InvalidRequest, message)
             })?;
-            let Some(spec) = merge(&found.spec, entity, changes) else { return Ok(()) };
-            let metadata = json!({ "resourceVersion": found.resource_version() });
+            let (spec, annotations) = (merge(&found.spec, entity, changes), accept(&found, entity, changes));
+            if spec.is_none() && annotations.is_none() {
+                return Ok(());
+            }
+            let [spec, annotations] = [spec, annotations].map(|patch| patch.unwrap_or_else(|| json!({})));
+            let metadata = json!({ "resourceVersion": found.resource_version(), "annotations": annotations });
             let patch = Patch::Merge(json!({ "metadata": metadata, "spec": spec }));
             match with_retries(Retry::Always, || self.api.patch(&self.cluster, &parameters, &patch)).await {
                 Ok(_) => return Ok(()),
@@ -72,6 +76,20 @@ impl Settings {
             }
         }
     }
+}
+
+/// Returns the annotation that makes the same change to the accepted spec, or `None` if that does not change.
+/// The change then takes effect even if the operator is down, or refuses the rest of the spec.
+fn accept(found: &KafkaCluster, entity: Entity<'_>, changes: &ConfigChanges) -> Option<Value> {
+    let accepted = found.accepted(None)?;
+    let mut settings = cluster::Settings::of(&accepted.spec);
+    settings.change(entity, changes);
+    let before = accepted.next_configs();
+    let mut after = before.clone();
+    after.spec.config = settings.all;
+    after.spec.config_by_broker = settings.own.into_iter().map(|(id, own)| (id.to_string(), own)).collect();
+    let text = after.to_annotation().filter(|_| after != before)?;
+    Some(json!({ ACCEPTED_CONFIG: text }))
 }
 
 /// Returns the merge patch for the spec, or `None` if nothing changes.

@@ -1,5 +1,7 @@
 //! Builds the metadata image from watch events. Does no I/O, and takes the time as an argument.
 
+mod refused_topics;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -18,7 +20,8 @@ use milena_controller::{
     lease::{Instant, LeaseSnapshot, Leases, Verdict},
 };
 use milena_crds::{
-    KafkaCluster, KafkaTopic, KafkaUser,
+    KafkaCluster, KafkaClusterSpec, KafkaTopic, KafkaUser,
+    accepted::Accepted,
     credentials::UserCredentials,
     mirror::MIRRORS_KEY,
     names,
@@ -39,10 +42,12 @@ use super::{
     isr::Objects,
     json_error,
     lease::record,
+    metadata_cache::MetadataCache,
     mirror_plans,
     retention_guard::Resources,
     watches::{Change, ObjectChange, operator_detects_failures},
 };
+use refused_topics::RefusedTopics;
 
 /// Combines the objects of a cluster into a metadata image.
 pub struct ImageBuilder {
@@ -61,6 +66,9 @@ pub struct ImageBuilder {
     blind_until: Instant,
     /// Brokers that have a Lease, with their presumed liveness.
     brokers: BTreeMap<i32, BrokerInfo>,
+    /// The KafkaCluster's last accepted spec.
+    accepted: Option<Accepted<KafkaClusterSpec>>,
+    refused_topics: RefusedTopics,
     /// The brokers in the KafkaCluster's spec; `None` until it has been seen.
     wanted: Option<BTreeSet<i32>>,
     topics: Arc<RwLock<Index>>,
@@ -108,6 +116,8 @@ impl ImageBuilder {
             leases: Leases::default(),
             blind_until: Instant::ZERO,
             brokers: BTreeMap::new(),
+            accepted: None,
+            refused_topics: RefusedTopics::default(),
             wanted: None,
             topics,
             objects,
@@ -123,6 +133,11 @@ impl ImageBuilder {
         };
         builder.update_brokers();
         builder
+    }
+
+    /// Loads the topic settings that the previous process applied.
+    pub fn resume(&mut self, cache: &MetadataCache) {
+        self.refused_topics.cached = Some((cache.shared().load_full(), cache.history().revisions.clone()));
     }
 
     /// Returns whether the watch of every resource kind has finished its initial list. Until then, an object
@@ -197,10 +212,13 @@ impl ImageBuilder {
             }
             Change::Topic(ObjectChange::Applied(topic)) => self.apply_topic(&topic),
             Change::Topic(ObjectChange::Gone(name)) => {
+                self.refused_topics.requested.remove(&name);
                 let former = self.topics.write().remove(&name);
                 self.forget_topic(former);
             }
-            Change::Topic(ObjectChange::Listed) => self.listed.topics = true,
+            Change::Topic(ObjectChange::Listed) => {
+                (self.listed.topics, self.refused_topics.cached) = (true, None)
+            }
             Change::Partitions(ObjectChange::Applied(mut object)) => {
                 object.hold_if_copy();
                 self.lineage.send_if_modified(|lineage| {
@@ -306,7 +324,12 @@ impl ImageBuilder {
         self.next_liveness_check
     }
 
-    fn apply_cluster(&mut self, cluster: &KafkaCluster, now: Instant) {
+    fn apply_cluster(&mut self, requested: &KafkaCluster, now: Instant) {
+        self.accepted = requested.accepted(self.accepted.take());
+        let cluster = &mut requested.in_effect(self.accepted.as_ref());
+        if let Some(accepted) = &self.accepted {
+            cluster.metadata.generation = Some(accepted.generation);
+        }
         if std::mem::replace(&mut self.operator_detects_failures, operator_detects_failures(cluster)) {
             // This broker has not watched Lease renewals so far, because the operator was detecting dead
             // brokers. The last seen renewal times are therefore stale, so restart the Lease timers as after
@@ -334,15 +357,22 @@ impl ImageBuilder {
         self.has_authorization = cluster.spec.authorization.is_some();
         self.wanted = Some(cluster.spec.broker_ids());
         self.needs_liveness_check = true;
+        for topic in std::mem::take(&mut self.refused_topics.requested).values() {
+            self.apply_topic(topic);
+        }
     }
 
     fn apply_topic(&mut self, topic: &KafkaTopic) {
+        self.refused_topics.requested.remove(&topic.name_any());
         if topic.cluster_name() != self.place.cluster {
             // The KafkaTopic belongs to another cluster. It may still be in this cluster's index, because a
             // KafkaTopic's cluster can be changed until the topic has partitions.
             let former = self.topics.write().remove(&topic.name_any());
             return self.forget_topic(former);
         }
+        let brokers = self.wanted.as_ref().and_then(|ids| i32::try_from(ids.len()).ok()).unwrap_or(0);
+        let topic = self.refused_topics.in_effect(topic, brokers, &self.topics.read());
+        let topic = topic.as_ref();
         let difference = self.topics.write().apply(topic);
         self.forget_topic(difference.former);
         if difference.changed {

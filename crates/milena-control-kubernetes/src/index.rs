@@ -7,7 +7,7 @@ use std::{
 
 use kube::ResourceExt as _;
 use milena_control::mirrored::{Origin, read_annotations};
-use milena_crds::{KafkaTopic, settings::Config};
+use milena_crds::{KafkaTopic, accepted::TopicSettings};
 use uuid::Uuid;
 
 /// The KafkaTopics of this cluster, as delivered by the watch.
@@ -29,9 +29,9 @@ pub struct Entry {
     /// Kafka topic name.
     pub topic: Arc<str>,
     /// `metadata.generation`, which counts changes of the spec.
-    generation: Option<i64>,
-    /// The topic config. After an etcd restore, a generation can recur with a different config.
-    config: Config,
+    pub generation: Option<i64>,
+    /// The config and replication factor. After an etcd restore, a generation can recur with a different config.
+    pub settings: TopicSettings,
     /// The topic's partition count from [`expected_partitions`]. It depends on the status, so it can change
     /// without a new `metadata.generation`.
     partitions: i32,
@@ -72,7 +72,7 @@ impl Index {
             uid,
             topic,
             generation: object.metadata.generation,
-            config: object.spec.config.clone(),
+            settings: TopicSettings::new(object.spec.replicas, &object.spec.config),
             partitions: expected_partitions(object),
             mirrored: read_annotations(object),
         };

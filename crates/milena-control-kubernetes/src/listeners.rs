@@ -147,7 +147,8 @@ impl Listeners {
 async fn has_custom_listeners(client: &Client, place: &BrokerIdentity) -> bool {
     let clusters: Api<KafkaCluster> = Api::namespaced(client.clone(), &place.namespace);
     let found = clusters.get_opt(&place.cluster).await;
-    found.map_or(true, |cluster| cluster.is_none_or(|cluster| cluster.spec.listeners.is_some()))
+    let Ok(Some(cluster)) = found else { return true };
+    cluster.in_effect(cluster.accepted(None).as_ref()).spec.listeners.is_some()
 }
 
 fn read(file: &Path) -> Result<Option<milena_crds::listeners::ServedListeners>, String> {

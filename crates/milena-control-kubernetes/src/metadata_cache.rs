@@ -79,7 +79,7 @@ struct Missing {
 /// An immutable snapshot of the cache.
 #[derive(Default)]
 pub struct CachedMetadata {
-    image: ClusterImage,
+    pub(crate) image: ClusterImage,
     missing: HashMap<Uuid, Missing>,
 }
 

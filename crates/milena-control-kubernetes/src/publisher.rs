@@ -96,6 +96,7 @@ impl ImagePublisher {
         place: BrokerIdentity,
         mut registered: watch::Receiver<Registered>,
     ) {
+        self.builder.resume(&self.memory);
         let begun = Instant::now();
         let (restored, life) = (registered.clone(), registered.clone());
         let (mut members, mut registrar) = (Members::new(place.clone()), Registrar::new(writer, &place));

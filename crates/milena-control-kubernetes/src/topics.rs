@@ -10,7 +10,7 @@ use kube::{
 use milena_control::{
     ConfigChanges, Mirrored, NewTopic, Refusal, TopicRestore, mirrored::MIRROR_OF, partition_requests,
 };
-use milena_crds::{KafkaTopic, KafkaTopicSpec, managed_fields, moves::Moves, names};
+use milena_crds::{KafkaTopic, KafkaTopicSpec, accepted::ACCEPTED_SPEC, managed_fields, moves::Moves, names};
 use parking_lot::RwLock;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -158,6 +158,14 @@ impl Topics {
     /// `INVALID_CONFIG`, otherwise as for [`Topics::create`].
     pub async fn alter(&self, id: Uuid, changes: &ConfigChanges) -> Result<(), Refusal> {
         self.change(id, |topic| {
+            if topic.annotations().contains_key(ACCEPTED_SPEC) {
+                let message = format!(
+                    "The change would have no effect, because the spec of KafkaTopic {} is refused. Correct it \
+                     first: see its Ready condition.",
+                    topic.name_any()
+                );
+                return Err(Refusal::new(ResponseError::InvalidConfig, message));
+            }
             let same = |(name, value): (&String, &Option<String>)| {
                 topic.spec.config.get(name).map(|value| value.as_str()) == value.as_deref()
             };

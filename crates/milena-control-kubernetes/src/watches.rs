@@ -123,6 +123,7 @@ pub fn changes(
             .inspect(move |change: &ObjectChange<KafkaCluster>| {
                 noting.note_cluster(change);
                 if let ObjectChange::Applied(cluster) = change {
+                    let cluster = cluster.in_effect(cluster.accepted(None).as_ref());
                     let needed = cluster.spec.listeners.is_some() || cluster.spec.authorization.is_some();
                     needs_users.store(needed, Ordering::Relaxed);
                 }

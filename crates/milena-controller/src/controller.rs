@@ -7,6 +7,7 @@ use std::hash::Hash;
 use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use milena_crds::accepted::{Accepted, TopicSettings};
 use milena_crds::elections::ElectionRequest;
 use milena_crds::mirror::MirrorRecords;
 use milena_crds::partition::{Generation, PartitionKey, PartitionState};
@@ -57,6 +58,9 @@ pub struct Controller {
     pub(crate) claims: HashMap<String, BTreeSet<String>>,
     /// KafkaTopic names by topic id.
     pub(crate) ids: HashMap<Uuid, BTreeSet<String>>,
+    /// The settings in effect for each KafkaTopic whose spec is refused. `None` if the refusal has ended, but
+    /// the KafkaTopic still has the annotation that recorded them.
+    pub(crate) kept_settings: BTreeMap<String, Option<Accepted<TopicSettings>>>,
     pub(crate) min_in_sync: MinInSync,
     pub(crate) chunks: Chunks,
     pub(crate) brokers: Brokers,
@@ -143,6 +147,7 @@ impl Controller {
             topics: BTreeMap::new(),
             claims: HashMap::new(),
             ids: HashMap::new(),
+            kept_settings: BTreeMap::new(),
             min_in_sync: MinInSync::default(),
             chunks: Chunks::default(),
             brokers: Brokers::new(),
@@ -197,6 +202,7 @@ impl Controller {
         }
         self.cluster = cluster;
         self.update_default_min_in_sync();
+        self.review_refused_topics();
         if self.cluster.is_none() {
             self.disks = DiskTopics::default();
             // The KafkaCluster is gone. Assume that the missing KafkaPartitions objects were deleted with it,
@@ -298,7 +304,7 @@ impl Controller {
             if same_uid {
                 sent = known.sent.clone().filter(|sent| object.status.as_ref() != Some(sent));
                 election_request_sent = known.election_request_sent.clone();
-                if known.object.spec.config != object.spec.config
+                if self.topic_config(&name) != Some(&object.spec.config)
                     && let Some(id) = object.topic_id()
                 {
                     // Check the topic's partitions for elections again, because its config may now allow an
@@ -310,6 +316,7 @@ impl Controller {
                 self.remove_topic(&name, Removal::Seen);
             }
         }
+        self.review_topic(&name, &object);
         let former = self.forget(&name).map(|former| former.object);
         if let Some(former) = former.filter(|former| object.topic_id() != former.topic_id()) {
             self.leave(&former);
@@ -333,6 +340,7 @@ impl Controller {
 
     /// Handles the removal of a KafkaTopic.
     pub fn remove_topic(&mut self, name: &str, how: Removal) {
+        self.kept_settings.remove(name);
         let Some(entry) = self.forget(name) else { return };
         self.dirty.remove(name);
         self.waiting.remove(name);
@@ -473,13 +481,13 @@ impl Controller {
     /// Returns whether the topic allows unclean leader elections, which can lose acknowledged records.
     pub(crate) fn allows_unclean(&self, topic: Uuid) -> bool {
         let name = self.ids.get(&topic).and_then(BTreeSet::first);
-        let (Some(entry), Some(cluster)) = (name.and_then(|name| self.topics.get(name)), &self.cluster)
+        let (Some(config), Some(cluster)) = (name.and_then(|name| self.topic_config(name)), &self.cluster)
         else {
             return false;
         };
         topic_setting("unclean.leader.election.enable")
-            .is_some_and(|row| effective(row, &entry.object.spec.config, &cluster.config) == "true")
-            && !self.is_unclean_election_withheld(topic, &entry.object.spec.config)
+            .is_some_and(|row| effective(row, config, &cluster.config) == "true")
+            && !self.is_unclean_election_withheld(topic, config)
     }
 
     /// Returns the KafkaTopic that a partition belongs to.

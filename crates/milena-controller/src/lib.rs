@@ -19,6 +19,7 @@
 //!
 //! Rule numbers refer to `docs/internals/safety-rules.md`.
 
+mod admission;
 mod adoption;
 mod assignments;
 mod balance;
@@ -61,6 +62,7 @@ mod writes;
 #[cfg(test)]
 mod tests;
 
+pub use admission::ScaleDownBlockers;
 pub use broker::{Broker, Brokers, Liveness};
 pub use claims::TopicIdUse;
 pub use cluster::Cluster;

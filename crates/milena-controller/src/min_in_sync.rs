@@ -45,7 +45,7 @@ impl Controller {
     /// Updates a topic's `min.insync.replicas` after its KafkaTopic was created, changed or deleted.
     pub(crate) fn update_topic_min_in_sync(&mut self, id: Uuid) {
         let name = self.ids.get(&id).and_then(BTreeSet::first);
-        let config = name.and_then(|name| self.topics.get(name)).map(|entry| &entry.object.spec.config);
+        let config = name.and_then(|name| self.topic_config(name));
         match config.filter(|config| config.contains_key(NAME)) {
             Some(config) => self.min_in_sync.own.insert(id, value(config, &Config::new())),
             None => self.min_in_sync.own.remove(&id),

@@ -27,6 +27,7 @@ pub fn page() -> String {
 const SECTIONS: &[(&str, &[(&str, &str)])] = &[
     ("Condition types", &[
         ("Ready", "Whether the resource is available."),
+        ("Accepted", "That an earlier spec of a KafkaCluster or KafkaConnect [stays in effect](../guides/gitops.md#refused-changes)."),
         ("SpecApplied", "Parts of the spec that are not applied."),
         ("Paused", "That the annotation `milena.dev/paused` is set."),
         ("Listeners", "Problems with listeners and certificates."),
@@ -91,6 +92,11 @@ const SECTIONS: &[(&str, &[(&str, &str)])] = &[
         ("StorageNotResized", "Kubernetes rejected the volume expansion."),
         ("Refused", "The API server rejected one of the cluster's resources."),
         ("ApiServerTrouble", "A request to the API server failed."),
+    ]),
+    ("KafkaCluster and KafkaConnect: Accepted", &[
+        ("SpecRefused", "The spec is refused, and `Ready` says why."),
+        ("Paused", "The spec waits until reconciliation resumes."),
+        ("Unchanged", "The spec equals the accepted spec."),
     ]),
     ("KafkaCluster: Listeners", &[
         ("CertificateRefused", "A Secret or one of its keys is missing, the certificate is expired or not for servers, or the private key does not match."),

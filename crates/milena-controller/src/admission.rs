@@ -1,0 +1,90 @@
+//! The controller's part in refusing a spec: scale-downs that cannot finish, and KafkaTopics that keep their
+//! previous settings.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use milena_crds::KafkaTopic;
+use milena_crds::accepted::{ACCEPTED_SPEC, Accepted, TopicSettings};
+use milena_crds::settings::Config;
+
+use crate::balance;
+use crate::cluster::Cluster;
+use crate::controller::Controller;
+
+/// The KafkaTopics that keep brokers from being removed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ScaleDownBlockers {
+    /// Number of brokers that would hold partitions.
+    pub staying: usize,
+    /// Topics that have more replicas than that.
+    pub too_wide: BTreeSet<String>,
+    /// Paused topics.
+    pub paused: BTreeSet<String>,
+}
+
+impl Controller {
+    /// Returns the topics that could not move off the brokers that `requested` lacks.
+    #[must_use]
+    pub fn scale_down_blockers(&self, requested: &Cluster) -> ScaleDownBlockers {
+        let staying = requested.eligible_brokers().count();
+        let mut blockers = ScaleDownBlockers { staying, ..ScaleDownBlockers::default() };
+        for (key, _, state) in balance::all(&self.chunks) {
+            let target = state.target();
+            if target.iter().all(|id| requested.wants(*id)) {
+                continue;
+            }
+            let topics = self.ids.get(&key.topic_id).into_iter().flatten().cloned();
+            if self.is_topic_paused(key) {
+                blockers.paused.extend(topics);
+            } else if target.len() > staying {
+                blockers.too_wide.extend(topics);
+            }
+        }
+        blockers
+    }
+
+    /// Returns the KafkaTopics whose [`ACCEPTED_SPEC`] annotation must be set or removed, with its new value.
+    pub fn accepted_specs_to_record(&self) -> impl Iterator<Item = (Arc<KafkaTopic>, Option<String>)> {
+        self.kept_settings.iter().filter_map(|(name, kept)| {
+            let (object, wanted) =
+                (&self.topics.get(name)?.object, kept.as_ref().and_then(Accepted::to_annotation));
+            (annotation(object) != wanted.as_ref()).then(|| (Arc::clone(object), wanted))
+        })
+    }
+
+    /// Returns the config in effect for the KafkaTopic `name`.
+    pub(crate) fn topic_config(&self, name: &str) -> Option<&Config> {
+        let requested = &self.topics.get(name)?.object.spec.config;
+        Some(
+            self.kept_settings.get(name).and_then(Option::as_ref).map_or(requested, |kept| &kept.spec.config),
+        )
+    }
+
+    /// Accepts or refuses the spec of a KafkaTopic. Call this before the cached version is replaced.
+    pub(crate) fn review_topic(&mut self, name: &str, object: &KafkaTopic) {
+        let before = self.kept_settings.remove(name).flatten();
+        let previous = || {
+            let known = &self.topics.get(name)?.object;
+            Some(Accepted::new(&known.metadata, TopicSettings::new(known.spec.replicas, &known.spec.config)))
+        };
+        let brokers = self.cluster.as_ref().map_or(0, Cluster::size);
+        let kept = object.kept_settings(brokers, || before.or_else(previous));
+        if kept.is_some() || annotation(object).is_some() {
+            self.kept_settings.insert(name.to_owned(), kept);
+        }
+    }
+
+    /// Reviews the refused KafkaTopics again, because the cluster may now have enough brokers.
+    pub(crate) fn review_refused_topics(&mut self) {
+        let refused = self.kept_settings.keys().filter_map(|name| self.topics.get(name));
+        for object in refused.map(|entry| Arc::clone(&entry.object)).collect::<Vec<_>>() {
+            self.apply_topic(object);
+        }
+    }
+}
+
+fn annotation(topic: &KafkaTopic) -> Option<&String> {
+    topic.metadata.annotations.as_ref()?.get(ACCEPTED_SPEC)
+}

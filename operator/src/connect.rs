@@ -3,6 +3,7 @@
 //! publishes [`Workers`] for the connectors' reconcilers.
 
 mod access;
+mod admission;
 mod apply;
 mod connector;
 mod connector_api;
@@ -32,6 +33,8 @@ use kube::{Resource, ResourceExt as _};
 use milena_crds::{KafkaConnect, KafkaConnector, names};
 
 use crate::cache::Cache;
+use crate::cluster::Invalid;
+use crate::cluster::failures::Failure;
 use crate::context::Context;
 use crate::leader::NamespaceClaims;
 use crate::reconciler;
@@ -62,6 +65,12 @@ struct NotReady {
 impl NotReady {
     fn new(reason: &'static str, message: impl Into<String>) -> Self {
         Self { reason, message: message.into() }
+    }
+}
+
+impl From<NotReady> for Failure {
+    fn from(NotReady { reason, message }: NotReady) -> Self {
+        Self::Spec(Invalid { reason, message })
     }
 }
 

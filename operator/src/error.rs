@@ -38,7 +38,7 @@ impl From<kube::Error> for Error {
             () if terminating(status) => Self::Terminating,
             () if status.is_conflict() || status.is_already_exists() => Self::Conflict,
             () if status.is_not_found() => Self::NotFound,
-            () if status.is_invalid() || status.is_forbidden() || is_malformed_apply(status) => {
+            () if status.is_invalid() || status.is_forbidden() || is_rejection(&status.message) => {
                 Self::Refused(status.message.clone())
             }
             () => Self::Api(error),
@@ -54,9 +54,17 @@ impl Error {
     }
 }
 
+/// Returns whether a message reports a rejection that need not have status 403 or 422. An admission webhook or
+/// policy chooses its own status.
+fn is_rejection(message: &str) -> bool {
+    is_malformed_apply(message)
+        || message.starts_with("admission webhook") && message.contains("denied the request")
+        || message.contains("ValidatingAdmissionPolicy") && message.contains("denied request")
+}
+
 /// Returns whether an apply had an unknown or mistyped field, which the API server reports as status 500.
-fn is_malformed_apply(status: &Status) -> bool {
-    status.message.starts_with("failed to create typed patch object")
+pub fn is_malformed_apply(message: &str) -> bool {
+    message.starts_with("failed to create typed patch object")
 }
 
 /// Returns whether a create failed because the namespace is being deleted, which is a 403 with a specific
@@ -83,6 +91,9 @@ mod tests {
             "details": {"causes": [{"reason": "NamespaceTerminating", "message": "it goes", "field": "x"}]}
         });
         assert!(matches!(error(terminating), Error::Terminating));
+        let denied =
+            serde_json::json!({"code": 400, "message": "admission webhook \"a\" denied the request"});
+        assert!(matches!(error(denied), Error::Refused(_)));
         let forbidden = serde_json::json!({"code": 403, "reason": "Forbidden", "message": "no"});
         assert!(matches!(error(forbidden), Error::Refused(message) if message == "no"));
         assert!(matches!(error(serde_json::json!({"code": 409, "reason": "Conflict"})), Error::Conflict));

@@ -5,6 +5,7 @@
 //! leader election Lease writes, and every write is a compare-and-swap or an apply. A converged cluster
 //! causes no writes other than Lease renewals.
 
+mod accepted;
 mod anti_affinity;
 mod api;
 mod args;

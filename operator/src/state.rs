@@ -17,9 +17,12 @@ use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::core::{DynamicObject, PartialObjectMeta};
 use kube::{Resource, ResourceExt as _};
 use milena_controller::{Controller, Removal};
+use milena_crds::accepted::Accepted;
 use milena_crds::listeners::ListenerType;
 use milena_crds::topic::requests::HasCompletedRequests as _;
-use milena_crds::{KafkaCluster, KafkaMirror, KafkaPartitions, KafkaTopic, KafkaUser, names};
+use milena_crds::{
+    KafkaCluster, KafkaClusterSpec, KafkaMirror, KafkaPartitions, KafkaTopic, KafkaUser, names,
+};
 use milena_internal::introduction::members;
 use tokio::sync::Notify;
 
@@ -41,8 +44,13 @@ pub type OwnedName = (String, String);
 
 /// The cached state of one cluster.
 pub struct State {
-    /// The KafkaCluster. None if only resources that refer to it, or its leftover objects, exist.
+    /// The KafkaCluster with the spec that is in effect. None if only resources that refer to it, or its
+    /// leftover objects, exist.
     pub cluster: Option<Arc<KafkaCluster>>,
+    /// The KafkaCluster as the user wrote it.
+    pub requested: Option<Arc<KafkaCluster>>,
+    /// The last accepted spec.
+    pub accepted: Option<Accepted<KafkaClusterSpec>>,
     /// The live objects that the cluster owns.
     pub owned: BTreeMap<OwnedName, Arc<DynamicObject>>,
     /// The cluster's KafkaUsers by name, without their ACLs and quotas.
@@ -141,6 +149,8 @@ impl Handle {
     fn new(name: ObjectName) -> Self {
         let state = State {
             cluster: None,
+            requested: None,
+            accepted: None,
             owned: BTreeMap::new(),
             users: BTreeMap::new(),
             mirrors: BTreeMap::new(),
@@ -408,7 +418,10 @@ impl Clusters {
                 }
                 None => state.controller.remove_topic(&name, removal),
             }
-            Wake::Partitions
+            match state.controller.accepted_specs_to_record().next() {
+                Some(_) => Wake::Both,
+                None => Wake::Partitions,
+            }
         });
     }
 

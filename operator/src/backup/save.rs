@@ -208,7 +208,7 @@ async fn open_ledger(context: &Context, handle: &Handle, api: &Api<Secret>) -> R
     .await?;
     let listed: Changes = topics.into_iter().chain(users).collect();
     let mut state = handle.state();
-    if let Some(cluster) = state.cluster.clone() {
+    if let Some(cluster) = state.requested.clone() {
         state.back_up_cluster(&cluster);
     }
     state.backup.record_listed(listed, &key("kafkaclusters", &handle.name.1));

@@ -1,10 +1,9 @@
-//! Step 4 of reconciling a KafkaCluster: applies missing or changed objects with server-side apply, and
-//! prunes objects that are no longer needed.
+//! Applies, dry-runs or deletes one of a cluster's objects.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
-use kube::api::{Api, DeleteParams, Patch, PatchParams, Preconditions};
+use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams, Preconditions};
 use kube::core::{ApiResource, DynamicObject};
 use kube::runtime::events::EventType;
 use kube::{Resource as _, ResourceExt as _};
@@ -12,123 +11,159 @@ use milena_crds::names;
 
 use super::build::DesiredObject;
 use super::diff::{self, Applied, Reason};
-use super::stateful_sets::STATEFUL_SETS;
+use super::failures::Failure;
 use super::validate::{Invalid, ResolvedCluster};
 use super::{Observed, roll, volumes};
 use crate::api::{MANAGER, with_timeout};
 use crate::context::Context;
-use crate::error::Error;
+use crate::error::{Error, is_malformed_apply};
 use crate::ownership::{self, Claim};
 use crate::state::{Handle, OwnedName};
 
-/// Why the cluster's objects could not be applied.
-pub enum ApplyError {
-    /// A problem that only the user can fix. Retrying does not help.
-    Spec(Invalid),
-    /// An error that may be transient.
-    Error(Error),
+/// Returns an object's key in the cache.
+pub fn name_of(desired: &DesiredObject) -> OwnedName {
+    (desired.resource.plural.clone(), desired.object.name_any())
 }
 
-impl<E: Into<Error>> From<E> for ApplyError {
-    fn from(error: E) -> Self {
-        Self::Error(error.into())
-    }
+/// Returns an object's kind and name, for messages.
+pub fn title(desired: &DesiredObject) -> String {
+    format!("{} {}", desired.resource.kind, desired.object.name_any())
 }
 
-/// Converts an API server error into a reason and message for the status.
-pub fn to_status_problem(error: &Error) -> Option<Invalid> {
-    match error {
-        Error::Refused(message) => Some(Invalid { reason: "Refused", message: message.clone() }),
-        Error::Api(error) => Some(Invalid {
-            reason: "ApiServerTrouble",
-            message: format!("{error}. The operator retries; check the API server and admission webhooks"),
-        }),
-        _ => None,
-    }
-}
-
-/// Applies, in order, each `desired` object that differs from its live version, then deletes the cluster's
-/// objects that are no longer desired. If `cannot_read_secrets`, `desired` is incomplete, so nothing is
-/// deleted.
+/// Applies an object if it differs from its live version.
 pub async fn apply(
     handle: &Handle,
     context: &Context,
     observed: &Observed,
     cluster: &ResolvedCluster,
-    desired: Vec<DesiredObject>,
-    cannot_read_secrets: bool,
+    desired: &DesiredObject,
     saved: &mut HashMap<OwnedName, Applied>,
-) -> Result<(), ApplyError> {
-    let retiring = cluster.pools.retiring.iter().map(|set| (STATEFUL_SETS.to_owned(), set.clone()));
-    let mut wanted: BTreeSet<OwnedName> = retiring.collect();
-    for desired in desired {
-        let name: OwnedName = (desired.resource.plural.clone(), desired.object.name_any());
-        let live = observed.owned.get(&name).map(Arc::as_ref);
-        if let Some(live) = live.filter(|_| name.0 == STATEFUL_SETS) {
-            volumes::delete_if_templates_differ(context, cluster, &desired.object, live).await?;
+) -> Result<(), Failure> {
+    let (name, sent) = (name_of(desired), diff::hash(&desired.object));
+    let live = observed.owned.get(&name).map(Arc::as_ref);
+    let Some(reason) = diff::decide(&desired.object, sent, live, saved.get(&name).copied()) else {
+        if let Some(live) = live {
+            saved.entry(name).or_insert_with(|| Applied { sent, got: diff::fingerprint(live) });
         }
-        let sent = diff::hash(&desired.object);
-        if let Some(reason) = diff::decide(&desired.object, sent, live, saved.get(&name).copied()) {
-            let got = apply_object(context, cluster, &desired, sent, live).await?;
-            let is_reverted = diff::reverted_drift(reason, saved.contains_key(&name), live, &got);
-            saved.insert(name.clone(), Applied { sent, got: diff::fingerprint(&got) });
-            handle.state().apply_owned_response(name.clone(), got);
-            if is_reverted {
-                publish_drift_event(context, observed, &desired.object, reason).await;
-            }
-        } else if let (None, Some(live)) = (saved.get(&name), live) {
-            saved.insert(name.clone(), Applied { sent, got: diff::fingerprint(live) });
+        return Ok(());
+    };
+    context.may_write()?;
+    let api = api_of(context, cluster, &desired.resource);
+    if let Some(present) = find(&api, observed, desired).await? {
+        check_ownership(context, &present, cluster, &desired.resource).await?;
+        if volumes::have_different_templates(&desired.object, &present) {
+            // A policy may have changed since the spec was accepted.
+            dry_run_replacement(&api, desired).await?;
+            volumes::delete_for_replacement(context, cluster, &desired.object, &present).await?;
         }
-        wanted.insert(name);
+        roll::clear_partition(&api, &present).await?;
     }
-    saved.retain(|name, _| wanted.contains(name));
-    if !cannot_read_secrets {
-        prune(handle, context, observed, &wanted).await?;
+    tracing::info!(
+        namespace = cluster.namespace,
+        kind = desired.resource.kind,
+        name = name.1,
+        "applying an object"
+    );
+    let mut got = send(&api, desired, PatchParams::apply(MANAGER)).await?;
+    got.managed_fields_mut().clear();
+    let is_reverted = diff::reverted_drift(reason, saved.contains_key(&name), live, &got);
+    saved.insert(name.clone(), Applied { sent, got: diff::fingerprint(&got) });
+    handle.state().apply_owned_response(name, got);
+    if is_reverted {
+        publish_drift_event(context, observed, &desired.object, reason).await;
     }
     Ok(())
 }
 
-/// Applies one object.
-async fn apply_object(
+/// Asks the API server whether [`apply`] would succeed.
+pub async fn dry_run(
     context: &Context,
+    observed: &Observed,
     cluster: &ResolvedCluster,
     desired: &DesiredObject,
-    sent: u64,
-    live: Option<&DynamicObject>,
-) -> Result<DynamicObject, ApplyError> {
-    context.may_write()?;
-    let api: Api<DynamicObject> =
-        Api::namespaced_with(context.client.clone(), &cluster.namespace, &desired.resource);
-    let name = desired.object.name_any();
-    // If the cache lacks the object, ask the API server. The cache has only objects with the cluster label,
-    // and an unlabeled object with this name may belong to someone else.
-    let present = match live {
-        Some(live) => Some(live.clone()),
-        None => with_timeout(api.get_opt(&name)).await?,
+) -> Result<(), Failure> {
+    let api = api_of(context, cluster, &desired.resource);
+    let present = find(&api, observed, desired).await?;
+    let is_foreign =
+        |it: &DynamicObject| ownership::classify(&it.metadata, &cluster.owner()) == Claim::Foreign;
+    match &present {
+        Some(present) if is_foreign(present) => Err(name_taken(&desired.resource, present)),
+        Some(present) if volumes::have_different_templates(&desired.object, present) => {
+            Ok(dry_run_replacement(&api, desired).await?)
+        }
+        // The spec reverts a change that was never applied.
+        live if diff::decide(&desired.object, diff::hash(&desired.object), live.as_ref(), None).is_none() => {
+            Ok(())
+        }
+        _ => Ok(send(&api, desired, PatchParams::apply(MANAGER).dry_run()).await.map(drop)?),
+    }
+}
+
+/// Asks the API server whether a StatefulSet can be deleted and created again.
+async fn dry_run_replacement(api: &Api<DynamicObject>, desired: &DesiredObject) -> Result<(), Error> {
+    // An update is expected to fail, but only an apply detects unknown fields.
+    match send(api, desired, PatchParams::apply(MANAGER).dry_run()).await {
+        Err(Error::Refused(why)) if !is_malformed_apply(&why) => {}
+        response => drop(response?),
+    }
+    let parameters = PostParams { dry_run: true, ..PostParams::default() };
+    match with_timeout(api.create(&parameters, &desired.object)).await {
+        // The name conflict is detected after validation and admission.
+        Ok(_) | Err(Error::Conflict) => {}
+        // Quotas are checked last, and the deletion frees this one.
+        Err(Error::Refused(why)) if why.contains("requested: count/statefulsets.apps") => {}
+        Err(error) => return Err(error),
+    }
+    match with_timeout(api.delete(&desired.object.name_any(), &DeleteParams::default().dry_run())).await {
+        Ok(_) | Err(Error::NotFound) => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+fn api_of(context: &Context, cluster: &ResolvedCluster, resource: &ApiResource) -> Api<DynamicObject> {
+    Api::namespaced_with(context.client.clone(), &cluster.namespace, resource)
+}
+
+/// Returns the existing object. The cache has only objects with the cluster label, so the API server is asked
+/// whether someone else uses the name.
+async fn find(
+    api: &Api<DynamicObject>,
+    observed: &Observed,
+    desired: &DesiredObject,
+) -> Result<Option<DynamicObject>, Error> {
+    match observed.owned.get(&name_of(desired)) {
+        Some(live) => Ok(Some(live.as_ref().clone())),
+        None => with_timeout(api.get_opt(&desired.object.name_any())).await,
+    }
+}
+
+/// Sends an object with server-side apply, and then its fallback if it is refused.
+async fn send(
+    api: &Api<DynamicObject>,
+    desired: &DesiredObject,
+    parameters: PatchParams,
+) -> Result<DynamicObject, Error> {
+    let (name, parameters, mut object) =
+        (desired.object.name_any(), parameters.force(), desired.object.clone());
+    object
+        .annotations_mut()
+        .insert(names::APPLIED.to_owned(), diff::format_hash(diff::hash(&desired.object)));
+    let response = with_timeout(api.patch(&name, &parameters, &Patch::Apply(&object))).await;
+    let (Err(Error::Refused(reason)), Some(fallback)) = (&response, &desired.fallback) else {
+        return response;
     };
-    if let Some(present) = present {
-        check_ownership(context, &present, cluster, &desired.resource).await?;
-        roll::clear_partition(&api, &present).await?;
+    // Only missing RBAC permissions justify a reduced Role. After any other refusal, the existing Role is better.
+    if desired.resource.kind == "Role" && !reason.contains("attempting to grant RBAC permissions") {
+        return response;
     }
-    let mut object = desired.object.clone();
-    object.annotations_mut().insert(names::APPLIED.to_owned(), diff::format_hash(sent));
-    tracing::info!(namespace = cluster.namespace, kind = desired.resource.kind, name, "applying an object");
-    let parameters = PatchParams::apply(MANAGER).force();
-    let mut response = with_timeout(api.patch(&name, &parameters, &Patch::Apply(&object))).await;
-    if let (Err(Error::Refused(reason)), Some(fallback)) = (&response, &desired.fallback) {
-        tracing::warn!(
-            namespace = cluster.namespace,
-            kind = desired.resource.kind,
-            name,
-            reason,
-            "no permission to apply the object in full; applying a reduced version. Upgrade the operator's \
-             RBAC roles"
-        );
-        response = with_timeout(api.patch(&name, &parameters, &Patch::Apply(fallback))).await;
-    }
-    let mut got = response?;
-    got.managed_fields_mut().clear();
-    Ok(got)
+    tracing::warn!(
+        kind = desired.resource.kind,
+        name,
+        reason,
+        "no permission to apply the object in full; applying a reduced version. Upgrade the operator's \
+         RBAC roles"
+    );
+    with_timeout(api.patch(&name, &parameters, &Patch::Apply(fallback))).await
 }
 
 /// Checks that an existing object belongs to the cluster, and adopts it if it was restored or orphaned.
@@ -138,50 +173,48 @@ async fn check_ownership(
     present: &DynamicObject,
     cluster: &ResolvedCluster,
     resource: &ApiResource,
-) -> Result<(), ApplyError> {
+) -> Result<(), Failure> {
     if present.metadata.deletion_timestamp.is_some() {
-        return Err(ApplyError::Error(Error::Conflict));
+        return Err(Error::Conflict.into());
     }
-    let (name, kind, owner) = (present.name_any(), &resource.kind, cluster.owner());
+    let (name, owner) = (present.name_any(), cluster.owner());
     let mut claim = ownership::classify(&present.metadata, &owner);
     if claim == Claim::Orphan {
         claim = ownership::classify(&ownership::adopt(context, resource, &name, &owner, None).await?, &owner);
     }
-    if claim == Claim::Own {
-        return Ok(());
-    }
+    if claim == Claim::Own { Ok(()) } else { Err(name_taken(resource, present)) }
+}
+
+fn name_taken(resource: &ApiResource, present: &DynamicObject) -> Failure {
+    let (kind, name) = (&resource.kind, present.name_any());
     let message = format!(
         "the {kind} {name} exists and does not belong to this KafkaCluster; delete it, or create the KafkaCluster \
          under another name"
     );
-    Err(ApplyError::Spec(Invalid { reason: "NameTaken", message }))
+    Invalid { reason: "NameTaken", message }.into()
 }
 
-/// Deletes the cluster's objects that are no longer needed.
-async fn prune(
-    handle: &Handle,
+/// Deletes an object if the cluster owns it.
+pub async fn delete(
     context: &Context,
-    observed: &Observed,
-    wanted: &BTreeSet<OwnedName>,
-) -> Result<(), ApplyError> {
-    let uid = observed.cluster.uid();
-    for (name, live) in &observed.owned {
-        let ours = live.owner_references().iter().any(|owner| Some(&owner.uid) == uid.as_ref());
-        if wanted.contains(name) || !ours || live.metadata.deletion_timestamp.is_some() {
-            continue;
-        }
-        let mut kinds = super::kinds().into_iter().chain(super::external_kinds());
-        let Some(resource) = kinds.find(|kind| kind.plural == name.0) else { continue };
-        context.may_write()?;
-        let api: Api<DynamicObject> = Api::namespaced_with(context.client.clone(), &handle.name.0, &resource);
-        let same = Preconditions { uid: live.uid(), resource_version: None };
-        tracing::info!(namespace = handle.name.0, kind = resource.kind, name = name.1, "deleting an object");
-        match with_timeout(api.delete(&name.1, &DeleteParams::default().preconditions(same))).await {
-            Ok(_) | Err(Error::NotFound) => {}
-            Err(error) => return Err(error.into()),
-        }
+    cluster: &ResolvedCluster,
+    plural: &str,
+    live: &DynamicObject,
+) -> Result<(), Error> {
+    let is_ours = live.owner_references().iter().any(|owner| owner.uid == cluster.uid);
+    if !is_ours || live.metadata.deletion_timestamp.is_some() {
+        return Ok(());
     }
-    Ok(())
+    let mut kinds = super::kinds().into_iter().chain(super::external_kinds());
+    let Some(resource) = kinds.find(|kind| kind.plural == plural) else { return Ok(()) };
+    context.may_write()?;
+    let (api, name) = (api_of(context, cluster, &resource), live.name_any());
+    let same = Preconditions { uid: live.uid(), resource_version: None };
+    tracing::info!(namespace = cluster.namespace, kind = resource.kind, name, "deleting an object");
+    match with_timeout(api.delete(&name, &DeleteParams::default().preconditions(same))).await {
+        Ok(_) | Err(Error::NotFound) => Ok(()),
+        Err(error) => Err(error),
+    }
 }
 
 /// Publishes an Event about an object in which the operator reverted another writer's change.

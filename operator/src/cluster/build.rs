@@ -1,4 +1,4 @@
-//! Step 3 of reconciling a KafkaCluster: builds its desired Kubernetes objects. Does no I/O.
+//! Builds the desired Kubernetes objects of a KafkaCluster. Does no I/O.
 
 mod config;
 mod external_access;
@@ -29,7 +29,7 @@ pub use pod::{IMAGE, NODE, is_log_volume, template};
 pub use pod_extensions::check_additions;
 pub use rbac::{account_name, grants_connectors};
 
-/// Returns the kinds that a KafkaCluster owns, in apply order: dependencies come first.
+/// Returns the kinds that a KafkaCluster owns.
 pub fn kinds() -> [ApiResource; 7] {
     use k8s_openapi::api::{apps::v1 as apps, core::v1 as core, policy::v1 as policy, rbac::v1 as rbac};
     [
@@ -61,7 +61,7 @@ pub struct DesiredObject {
     pub fallback: Option<DynamicObject>,
 }
 
-/// Builds all objects of the cluster, in apply order. `evictable` says which brokers can currently be evicted
+/// Builds all objects of the cluster. `evictable` says which brokers can currently be evicted
 /// without making a partition unavailable.
 ///
 /// # Errors
@@ -126,7 +126,7 @@ where
 
 /// Builds the objects for `spec.listeners`: the ConfigMap with the CA certificate, and the Services and
 /// EndpointSlices for external clients.
-fn listener_objects(
+pub fn listener_objects(
     cluster: &ResolvedCluster,
     served: &ResolvedListeners,
 ) -> Result<Vec<DesiredObject>, serde_json::Error> {

@@ -5,6 +5,7 @@
 //! certificate stays in use, and a condition reports the problem.
 
 mod addresses;
+pub mod dry_run;
 mod plan;
 mod pod_locations;
 mod route_sync;
@@ -20,12 +21,13 @@ use k8s_openapi::{
     api::core::v1::{Secret, Service},
     apimachinery::pkg::apis::meta::v1::Condition,
 };
-use kube::core::DynamicObject;
+use kube::{ResourceExt as _, core::DynamicObject};
 use milena_crds::{
     KafkaCluster,
-    listeners::{LISTENERS_KEY, ListenerType, ServedListeners},
+    listeners::{LISTENERS_KEY, Listener, ListenerType, ServedListeners},
     names,
 };
+use serde_json::json;
 
 use super::{
     Observed, build, status,
@@ -87,6 +89,11 @@ pub struct ResolvedListeners {
 }
 
 impl ResolvedListeners {
+    /// Returns the input for building the Services and EndpointSlices, which need no Secret.
+    pub fn unresolved(locations: &[PodLocation]) -> Self {
+        Self { locations: locations.to_vec(), ..Self::default() }
+    }
+
     /// Returns the first problem that prevents clients from connecting.
     pub fn problem(&self) -> Option<Invalid> {
         let problem = self.plan.problems.iter().find(|problem| problem.is_unserved)?;
@@ -109,11 +116,46 @@ impl ResolvedListeners {
     }
 }
 
+/// Returns the brokers' pods if the cluster has external listeners.
+pub async fn locate_pods(context: &Context, cluster: &ResolvedCluster) -> Result<Vec<PodLocation>, Error> {
+    match cluster.external_listeners().next() {
+        Some(_) => pod_locations::find(context, cluster).await,
+        None => Ok(Vec::new()),
+    }
+}
+
+/// Derives the external listeners from their Services, as far as EndpointSlices depend on them.
+pub fn of_existing_services(observed: &Observed) -> Vec<Listener> {
+    let prefix = names::external_service(&observed.cluster.name_any(), "");
+    let listener = |name: &str, live: &DynamicObject| {
+        let spec = parse(live)?.spec.filter(|spec| spec.selector.is_none())?;
+        let port = spec.ports?.into_iter().find(|it| it.name.as_deref() == Some(build::BOOTSTRAP_PORT))?.port;
+        let configuration = json!({
+            "externalTrafficPolicy": spec.external_traffic_policy,
+            "ipFamilyPolicy": spec.ip_family_policy,
+            "ipFamilies": spec.ip_families?,
+        });
+        let (name, type_) = (name.strip_prefix(&prefix)?, spec.type_?.to_lowercase());
+        serde_json::from_value(
+            json!({ "name": name, "port": port, "type": type_, "configuration": configuration }),
+        )
+        .ok()
+    };
+    let services = observed.owned.iter().filter(|((plural, _), _)| plural == "services");
+    services.filter_map(|((_, name), live)| listener(name, live)).collect()
+}
+
+/// Returns the kind and name of the listeners Secret, for messages.
+pub fn secret_title(cluster: &ResolvedCluster) -> String {
+    format!("Secret {}", names::listeners_secret(&cluster.name))
+}
+
 /// Resolves the listener config. Returns None if `spec.listeners` is unset.
 pub async fn prepare(
     context: &Context,
     observed: &Observed,
     cluster: &ResolvedCluster,
+    locations: Vec<PodLocation>,
     saved: &mut ListenersState,
 ) -> Result<Option<ResolvedListeners>, Error> {
     if !saved.has_requested_access {
@@ -147,10 +189,6 @@ pub async fn prepare(
     let (authority, ca_error) = match ca::ensure(context, &cluster.owner(), now).await? {
         Ok(authority) => (Some(authority), None),
         Err(why) => (None, Some(why)),
-    };
-    let locations = match cluster.external_listeners().next() {
-        Some(_) => pod_locations::find(context, cluster).await?,
-        None => Vec::new(),
     };
     for listener in cluster.external_listeners() {
         let named = |name| observed.owned.get(&("services".to_owned(), name)).and_then(|live| parse(live));

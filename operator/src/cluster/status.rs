@@ -1,4 +1,4 @@
-//! Step 5 of reconciling a KafkaCluster: writes its status and Events.
+//! Writes a KafkaCluster's status and Events.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
@@ -13,20 +13,23 @@ use milena_internal::introduction::members;
 use std::collections::BTreeMap;
 use std::iter;
 use std::sync::Arc;
+use std::time::Duration;
 
+use super::failures::Failures;
 use super::listeners::{self, LISTENERS, ResolvedListeners};
 use super::pod_diagnostics::PodFailure;
 use super::replace::Replacement;
 use super::roll::RollStatus;
 use super::stateful_sets::StatefulSets;
 use super::upgrade::UPGRADED;
-use super::validate::{Invalid, ResolvedCluster};
+use super::validate::ResolvedCluster;
 use super::volumes::{SPEC_APPLIED, VOLUMES_RESIZED};
 use super::{build, drain, events, is_paused, object_storage};
+use crate::accepted;
 use crate::api::{MANAGER, status_patch, with_timeout};
 use crate::context::Context;
 use crate::error::Error;
-use crate::state::{Handle, Summary, summarize};
+use crate::state::{Handle, State, Summary, summarize};
 
 /// Condition type: whether the cluster is available.
 pub(super) const READY: &str = "Ready";
@@ -55,11 +58,13 @@ pub struct FalseCondition {
 /// The results of one reconcile.
 #[derive(Default)]
 pub struct ReconcileResult {
-    /// The validated KafkaCluster from which this reconcile built the cluster's objects. None if the
-    /// reconcile did not get that far. The status fields derived from it then keep their previous values.
+    /// The cluster whose StatefulSets this reconcile brought up to date. If None, the status fields that are
+    /// derived from it keep their previous values.
     pub built: Option<ResolvedCluster>,
-    /// The problem that prevents applying the spec.
-    pub problem: Option<Invalid>,
+    /// The reasons why the spec is refused, followed by the failed steps.
+    pub failures: Failures,
+    /// The condition types whose steps succeeded. The conditions of the other steps stay as they are.
+    pub evaluated: Vec<&'static str>,
     /// Conditions with status `False` that the upgrade and volume steps of the reconcile reported.
     pub notes: Vec<FalseCondition>,
     /// The state of the rolling restart.
@@ -70,6 +75,15 @@ pub struct ReconcileResult {
     pub listeners: Option<ResolvedListeners>,
     /// The reason why a broker is not running.
     pub pod_failure: Option<PodFailure>,
+    /// Delay until the next reconcile if no event arrives.
+    pub next_check: Option<Duration>,
+}
+
+impl ReconcileResult {
+    /// Requests another reconcile after at most `delay`.
+    pub fn check_again_in(&mut self, delay: Option<Duration>) {
+        self.next_check = self.next_check.into_iter().chain(delay).min();
+    }
 }
 
 /// The content of the `Ready` condition.
@@ -94,15 +108,18 @@ pub async fn report(
     findings: &ReconcileResult,
     last_reason: &mut Option<String>,
 ) -> Result<(), Error> {
-    let (cluster, summary, sets, shared) = {
+    let (cluster, summary, sets, shared, accepted) = {
         let state = handle.state();
-        let is_same = |now: &Arc<KafkaCluster>| now.metadata.generation == acted_on.metadata.generation;
+        let is_same = |now: &Arc<KafkaCluster>| {
+            now.metadata.generation == acted_on.metadata.generation && is_paused(now) == is_paused(acted_on)
+        };
         let Some(cluster) = state.cluster.clone().filter(is_same) else { return Ok(()) };
-        (cluster, summarize(&state), StatefulSets::among(&state.owned), state.shared_nodes.clone())
+        let accepted = accepted_condition(&state);
+        (cluster, summarize(&state), StatefulSets::among(&state.owned), state.shared_nodes.clone(), accepted)
     };
     let mut verdict = readiness(&cluster, &summary, &sets, findings);
     if let Some(pod_failure) =
-        findings.pod_failure.as_ref().filter(|_| !verdict.ready && findings.problem.is_none())
+        findings.pod_failure.as_ref().filter(|_| !verdict.ready && findings.failures.problems.is_empty())
     {
         verdict.message = format!("{}. {}", verdict.message, pod_failure.message);
         if pod_failure.is_refusal {
@@ -112,10 +129,8 @@ pub async fn report(
     let apart = shared.map(|message| FalseCondition { type_: BROKERS_APART, reason: "SharedNode", message });
     let notes = findings.notes.iter().cloned().chain(apart);
     let more = notes.map(|note| condition(&cluster, note.type_, "False", note.reason, note.message));
-    let mut wanted = status(&cluster, summary, &sets, &verdict, findings, more);
-    if findings.built.is_none() {
-        keep_previous_fields(&cluster, &mut wanted);
-    }
+    let mut wanted = status(&cluster, summary, &sets, &verdict, findings, more.chain(accepted));
+    keep_previous_fields(&cluster, findings, &mut wanted);
     events::sort_by_importance(&mut wanted.conditions);
     if cluster.status.as_ref() == Some(&wanted) {
         return Ok(());
@@ -147,15 +162,30 @@ pub async fn report(
     Ok(())
 }
 
-/// Copies fields from the previous status into `wanted`, for a reconcile that did not build the cluster's
-/// objects. These fields describe those objects, so their previous values still apply.
-fn keep_previous_fields(cluster: &KafkaCluster, wanted: &mut KafkaClusterStatus) {
+fn accepted_condition(state: &State) -> Option<Condition> {
+    let (cluster, accepted) = state.requested.as_deref().zip(state.accepted.as_ref())?;
+    let (is_true, reason, message) = accepted::condition(
+        accepted,
+        &cluster.spec_to_accept(),
+        cluster.metadata.generation,
+        is_paused(cluster),
+    )?;
+    let value = if is_true { "True" } else { "False" };
+    Some(condition(cluster, milena_crds::accepted::CONDITION, value, reason, message))
+}
+
+/// Copies the results of the steps that failed or did not run from the previous status into `wanted`.
+fn keep_previous_fields(cluster: &KafkaCluster, findings: &ReconcileResult, wanted: &mut KafkaClusterStatus) {
     let before = cluster.status.clone().unwrap_or_default();
-    let stays =
-        |one: &Condition| [UPGRADED, SPEC_APPLIED, VOLUMES_RESIZED, LISTENERS].contains(&one.type_.as_str());
-    wanted.conditions.extend(before.conditions.into_iter().filter(stays));
-    (wanted.listeners, wanted.image) = (before.listeners, before.image);
-    wanted.schema_registry_url = before.schema_registry_url;
+    let mut kept = vec![UPGRADED, SPEC_APPLIED, VOLUMES_RESIZED, LISTENERS];
+    kept.retain(|type_| !findings.evaluated.contains(type_));
+    wanted.conditions.extend(before.conditions.into_iter().filter(|it| kept.contains(&it.type_.as_str())));
+    if kept.contains(&LISTENERS) {
+        wanted.listeners = before.listeners;
+    }
+    if findings.built.is_none() {
+        (wanted.image, wanted.schema_registry_url) = (before.image, before.schema_registry_url);
+    }
     if is_paused(cluster) {
         let message = format!(
             "reconciliation is paused by the annotation {}: spec changes are not applied. Leader elections \
@@ -167,8 +197,7 @@ fn keep_previous_fields(cluster: &KafkaCluster, wanted: &mut KafkaClusterStatus)
     }
 }
 
-/// Computes the `Ready` condition. If the cluster has several problems, the condition reports the first that
-/// is found.
+/// Computes the `Ready` condition. A refused spec and failed steps take precedence over the brokers' state.
 fn readiness(
     cluster: &KafkaCluster,
     summary: &Summary,
@@ -177,8 +206,8 @@ fn readiness(
 ) -> Readiness {
     let no = |reason, message| Readiness { ready: false, is_normal: false, reason, message };
     let soon = |reason, message| Readiness { is_normal: true, ..no(reason, message) };
-    if let Some(problem) = &findings.problem {
-        return no(problem.reason, problem.message.clone());
+    if let Some(problem) = findings.failures.summary() {
+        return no(problem.reason, problem.message);
     }
     if let Some(blocked) = findings.built.as_ref().filter(|built| built.scale_down_blocked()) {
         return match drain::blocked_reason(summary) {
@@ -259,7 +288,7 @@ fn scaling_down(cluster: &ResolvedCluster, summary: &Summary) -> String {
     )
 }
 
-fn scale_down_blocked(cluster: &ResolvedCluster, why: &str) -> String {
+pub(super) fn scale_down_blocked(cluster: &ResolvedCluster, why: &str) -> String {
     let (wanted, runs) = (cluster.spec.broker_count(), cluster.pools.pods.len());
     if cluster.pools.wanted.len() + cluster.pools.retiring.len() > 1 {
         return format!(

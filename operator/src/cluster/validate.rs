@@ -1,4 +1,4 @@
-//! The second step of a KafkaCluster's reconcile: validates the spec and resolves all defaults. Does no I/O.
+//! Validates a KafkaCluster's spec and resolves all defaults. Does no I/O.
 
 use std::collections::BTreeSet;
 
@@ -130,6 +130,28 @@ pub fn validate(
     live: &StatefulSets,
     in_use: &BTreeSet<i32>,
 ) -> Result<ResolvedCluster, Invalid> {
+    let (resolved, spec) = (resolve(cluster, defaults, live, in_use)?, &cluster.spec);
+    check_broker_config(&spec.config)
+        .map_err(|error| Invalid::new("InvalidConfig", format!("spec.config: {error}")))?;
+    for (id, config) in &spec.config_by_broker {
+        let wrong = |error| Invalid::new("InvalidConfig", format!("spec.configByBroker[{id}]: {error}"));
+        check_own_config(config).map_err(wrong)?;
+    }
+    for (id, config) in &spec.config_by_group {
+        let wrong =
+            |error| Invalid::new("InvalidConfig", format!("spec.configByGroup[{}]: {error}", shown(id)));
+        check_group_id(id).and_then(|()| check_group_config(config, &spec.config)).map_err(wrong)?;
+    }
+    Ok(resolved)
+}
+
+/// Like [`validate`], but for an accepted spec: skips the configs, because brokers ignore invalid entries.
+pub fn resolve(
+    cluster: &KafkaCluster,
+    defaults: &Defaults,
+    live: &StatefulSets,
+    in_use: &BTreeSet<i32>,
+) -> Result<ResolvedCluster, Invalid> {
     let metadata = &cluster.metadata;
     let (Some(name), Some(namespace), Some(uid)) = (&metadata.name, &metadata.namespace, &metadata.uid)
     else {
@@ -175,17 +197,6 @@ pub fn validate(
         }
     }
     super::listeners::check_routes(spec, &pools.pods).map_err(Invalid::spec)?;
-    check_broker_config(&spec.config)
-        .map_err(|error| Invalid::new("InvalidConfig", format!("spec.config: {error}")))?;
-    for (id, config) in &spec.config_by_broker {
-        let wrong = |error| Invalid::new("InvalidConfig", format!("spec.configByBroker[{id}]: {error}"));
-        check_own_config(config).map_err(wrong)?;
-    }
-    for (id, config) in &spec.config_by_group {
-        let wrong =
-            |error| Invalid::new("InvalidConfig", format!("spec.configByGroup[{}]: {error}", shown(id)));
-        check_group_id(id).and_then(|()| check_group_config(config, &spec.config)).map_err(wrong)?;
-    }
     let mut resolved = spec.clone();
     let refused = |requested: &ZooKeeper| ZooKeeper::refused(Some(requested), spec.listeners.as_deref()?);
     let without_zookeeper = spec.zookeeper.as_ref().and_then(refused);

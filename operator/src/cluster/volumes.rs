@@ -163,21 +163,25 @@ fn describe_extra_volumes(spec: &milena_crds::KafkaClusterSpec, pool: &Pool) -> 
     })
 }
 
-/// Deletes the `live` StatefulSet if its claim templates differ from `desired`. Its pods are orphaned and
-/// keep running, and the new StatefulSet adopts them.
+/// Returns whether two objects are StatefulSets with different claim templates.
+pub fn have_different_templates(desired: &DynamicObject, live: &DynamicObject) -> bool {
+    first_template(desired).zip(first_template(live)).is_some_and(|(wanted, has)| {
+        (wanted.bytes(), &wanted.class, count(desired)) != (has.bytes(), &has.class, count(live))
+    })
+}
+
+/// Deletes the `live` StatefulSet, so that `desired` can replace it. Its pods are orphaned and keep running,
+/// and the new StatefulSet adopts them.
 ///
 /// # Errors
 /// [`Error::Conflict`] while the deletion is in progress.
-pub async fn delete_if_templates_differ(
+pub async fn delete_for_replacement(
     context: &Context,
     cluster: &ResolvedCluster,
     desired: &DynamicObject,
     live: &DynamicObject,
 ) -> Result<(), Error> {
     let Some((wanted, has)) = first_template(desired).zip(first_template(live)) else { return Ok(()) };
-    if (wanted.bytes(), &wanted.class, count(desired)) == (has.bytes(), &has.class, count(live)) {
-        return Ok(());
-    }
     context.may_write()?;
     let (api, name): (Api<StatefulSet>, _) =
         (Api::namespaced(context.client.clone(), &cluster.namespace), live.name_any());

@@ -30,13 +30,7 @@ impl Applier {
         desired: &DesiredObject,
     ) -> Result<DynamicObject, Error> {
         let (api, name, kind) = (api_of(context, desired), desired.object.name_any(), &desired.resource.kind);
-        let live = with_timeout(api.get_opt(&name)).await?;
-        if live.as_ref().is_some_and(|live| !is_ours(live, desired)) {
-            return Err(Error::Refused(format!(
-                "the {kind} {name} exists and does not belong to this KafkaConnect; delete it, or create the KafkaConnect \
-                 under another name"
-            )));
-        }
+        let live = find(context, desired).await?;
         let sent = diff::hash(&desired.object);
         let is_due = diff::decide(&desired.object, sent, live.as_ref(), self.0.get(kind).copied()).is_some();
         let got = match live {
@@ -54,6 +48,35 @@ impl Applier {
         self.0.insert(kind.clone(), Applied { sent, got: diff::fingerprint(&got) });
         Ok(got)
     }
+}
+
+/// Asks the API server whether [`Applier::apply`] would succeed.
+pub async fn dry_run(context: &Context, desired: &DesiredObject) -> Result<(), Error> {
+    let (object, live) = (&desired.object, find(context, desired).await?);
+    if diff::decide(object, diff::hash(object), live.as_ref(), None).is_some() {
+        let parameters = PatchParams::apply(MANAGER).force().dry_run();
+        with_timeout(api_of(context, desired).patch(&object.name_any(), &parameters, &Patch::Apply(object)))
+            .await?;
+    }
+    Ok(())
+}
+
+/// Returns the existing object, or [`Error::Refused`] if it belongs to someone else.
+pub async fn find(context: &Context, desired: &DesiredObject) -> Result<Option<DynamicObject>, Error> {
+    let live = with_timeout(api_of(context, desired).get_opt(&desired.object.name_any())).await?;
+    if live.as_ref().is_some_and(|live| !is_ours(live, desired)) {
+        return Err(Error::Refused(format!(
+            "the {} exists and does not belong to this KafkaConnect; delete it, or create the KafkaConnect \
+             under another name",
+            title(desired)
+        )));
+    }
+    Ok(live)
+}
+
+/// Returns an object's kind and name, for messages.
+pub fn title(desired: &DesiredObject) -> String {
+    format!("{} {}", desired.resource.kind, desired.object.name_any())
 }
 
 /// Deletes the object with this kind and name if it belongs to this KafkaConnect.

@@ -12,13 +12,16 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use kube::api::{Api, ListParams};
 use kube::core::DynamicObject;
+use milena_crds::accepted::{ACCEPTED_SPEC, Accepted, CONDITION};
 use milena_crds::connect::{ArtifactType, ConnectorPlugin};
-use milena_crds::{KafkaConnect, KafkaConnectStatus, KafkaConnector, KafkaUser};
+use milena_crds::{KafkaConnect, KafkaConnectSpec, KafkaConnectStatus, KafkaConnector, KafkaUser};
 use serde_json::{Value, json};
 
 use super::access::{self, Access};
+use super::admission::Review;
 use super::apply::{self, Applier};
 use super::decide::{OWNER_KEY, owner_value, spec_config};
+use super::objects::DesiredObject;
 use super::pod::{self, TemplateInputs};
 use super::properties::{self, REST_PORT};
 use super::references::{self, Reference, Settings, Values};
@@ -27,8 +30,10 @@ use super::{
     BUSY_INTERVAL, IDLE_INTERVAL, NOT_READY_BACKOFF, NotReady, Shared, Workers, diagnostics,
     is_paused_or_deleting, lag, objects, rest, worker_secrets,
 };
+use crate::accepted;
 use crate::api::with_timeout;
-use crate::cluster::OPENSHIFT;
+use crate::cluster::assigns_users;
+use crate::cluster::failures::{Failure, Failures};
 use crate::conditions::publish_new_failures;
 use crate::context::Context;
 use crate::error::Error;
@@ -49,8 +54,11 @@ struct Plan {
 /// Reconciles one KafkaConnect. Once it is gone, Kubernetes deletes the objects that it owns.
 pub struct ConnectReconciler {
     shared: Arc<Shared>,
-    /// The newest version of the KafkaConnect that the running reconcile knows.
+    /// The KafkaConnect with the spec that is in effect.
     object: Arc<KafkaConnect>,
+    accepted: Option<Accepted<KafkaConnectSpec>>,
+    /// The reasons why the spec is refused, followed by the failed steps of the running reconcile.
+    failures: Failures,
     context: Context,
     /// Keeps the operator's Lease in this namespace renewed for as long as this reconciler exists. The
     /// operator may manage a namespace only while it holds that Lease.
@@ -79,9 +87,9 @@ impl Reconciler for ConnectReconciler {
     }
 
     async fn reconcile(&mut self, connect: Arc<KafkaConnect>) -> Result<Requeue, Error> {
-        (self.object, self.has_new_secrets) = (connect, false);
+        (self.failures, self.has_new_secrets) = (Failures::default(), false);
         let started = Instant::now();
-        let result = self.sync().await;
+        let result = self.sync(&connect).await;
         self.context.metrics.record_reconcile(Self::NAME, result.is_ok(), started.elapsed());
         result.map(|()| match (self.has_new_secrets, self.is_settled) {
             (true, _) => Requeue::After(BUSY_INTERVAL),
@@ -103,6 +111,8 @@ impl ConnectReconciler {
         Self {
             shared: Arc::clone(shared),
             object: Arc::clone(connect),
+            accepted: None,
+            failures: Failures::default(),
             context,
             _claim: claim,
             applier: Applier::default(),
@@ -114,8 +124,14 @@ impl ConnectReconciler {
         }
     }
 
-    /// Applies the workers' objects, deletes orphaned connectors, and updates the status.
-    async fn sync(&mut self) -> Result<(), Error> {
+    /// Accepts or refuses the spec, keeps the accepted spec running, and updates the status.
+    async fn sync(&mut self, requested: &KafkaConnect) -> Result<(), Error> {
+        let is_paused = is_paused_or_deleting(requested);
+        self.accepted = requested.accepted(self.accepted.take());
+        if !is_paused {
+            self.review(requested).await?;
+        }
+        self.object = Arc::new(requested.in_effect(self.accepted.as_ref()));
         let (connect, context) = (Arc::clone(&self.object), self.context.clone());
         let name = name_of(connect.as_ref());
         let api: Api<Pod> = Api::namespaced(context.client.clone(), &name.0);
@@ -130,12 +146,8 @@ impl ConnectReconciler {
             None => None,
         };
         let connectors = self.shared.connectors_of(&name);
-        let applied = match self.apply(&connectors, &pods, listing.as_ref()).await {
-            Err(Error::Refused(why)) => Ok(Err(NotReady::new("Refused", why))),
-            other => other,
-        };
+        let set = if is_paused { None } else { self.apply(&connectors, &pods, listing.as_ref()).await };
         self.publish_workers(ready.clone(), listing.as_ref()).await;
-        let applied = applied?;
         let before = connect.status.clone().unwrap_or_default();
         let mut connector_plugins = before.connector_plugins;
         if let Some((worker, listing)) = worker.zip(listing.as_ref()) {
@@ -145,17 +157,29 @@ impl ConnectReconciler {
                 connector_plugins = found;
             }
         }
-        let verdict = applied.and_then(|set| readiness(&connect, &set, &pods, listing.is_some()));
+        let verdict = match (self.failures.summary(), self.failures.error.take(), set) {
+            (Some(problem), ..) => Err(NotReady::new(problem.reason, problem.message)),
+            (None, Some(error), _) => return Err(error),
+            (None, None, Some(set)) => readiness(&connect, &set, &pods, listing.is_some()),
+            (None, None, None) => Err(NotReady::new(
+                "Paused",
+                "reconciliation is paused: remove the annotation milena.dev/paused to resume",
+            )),
+        };
+        let generation = connect.metadata.generation;
+        let accepted = self
+            .accepted
+            .as_ref()
+            .and_then(|it| accepted::condition(it, &requested.spec, generation, is_paused));
+        let accepted = accepted.map(|(is_true, reason, message)| {
+            (CONDITION, if is_true { Ok((reason, message)) } else { Err(NotReady::new(reason, message)) })
+        });
+        let condition = |(type_, verdict)| status::condition(type_, verdict, &before.conditions, generation);
         self.is_settled = verdict.is_ok();
         let count = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
         let status = KafkaConnectStatus {
-            conditions: vec![status::condition(
-                READY,
-                verdict,
-                &before.conditions,
-                connect.metadata.generation,
-            )],
-            observed_generation: connect.metadata.generation,
+            conditions: [(READY, verdict)].into_iter().chain(accepted).map(condition).collect(),
+            observed_generation: generation,
             replicas: count(pods.len()),
             ready_replicas: count(ready.len()),
             selector: objects::selector(&connect),
@@ -169,102 +193,97 @@ impl ConnectReconciler {
         Ok(())
     }
 
-    /// Applies the workers' Kubernetes objects and returns the StatefulSet. The Secret values that connectors
-    /// reference are copied to the workers even if the KafkaConnect's spec is invalid.
+    /// Decides which spec is in effect, and records it.
+    async fn review(&mut self, requested: &KafkaConnect) -> Result<(), Error> {
+        let assigns_users = assigns_users(&self.context, &mut self.assigns_users).await?;
+        let review = Review { shared: &self.shared, context: &self.context, assigns_users };
+        let before =
+            self.accepted.as_ref().map(|it| KafkaConnect { spec: it.spec.clone(), ..requested.clone() });
+        let is_unchanged = before.as_ref().is_some_and(|before| before.spec == requested.spec);
+        let accepted = match is_unchanged || review.run(requested, before.as_ref(), &mut self.failures).await
+        {
+            true => Some(Accepted::new(&requested.metadata, requested.spec.clone())),
+            false => self.accepted.clone(),
+        };
+        let Some(accepted) = accepted else { return Ok(()) };
+        let recorded = accepted::record(&self.context, requested, accepted.to_annotation()).await;
+        // Reverting to the accepted spec must always work.
+        let subject = format!("annotation {ACCEPTED_SPEC}");
+        let recorded = if is_unchanged { recorded.ok() } else { self.failures.check(&subject, recorded) };
+        if let Some(response) = recorded {
+            self.accepted = Some(accepted);
+            response.into_iter().for_each(|updated| self.shared.connects.record_write(updated));
+        }
+        Ok(())
+    }
+
+    /// Applies the workers' objects in independent steps. Returns the StatefulSet, unless a step that it needs
+    /// has failed.
     async fn apply(
         &mut self,
         connectors: &[Arc<KafkaConnector>],
         pods: &[Pod],
         listing: Option<&Listing>,
-    ) -> Result<Result<DynamicObject, NotReady>, Error> {
+    ) -> Option<DynamicObject> {
         let (connect, context) = (Arc::clone(&self.object), self.context.clone());
-        if is_paused_or_deleting(&*self.object) {
-            let message = "reconciliation is paused: remove the annotation milena.dev/paused to resume";
-            return Ok(Err(NotReady::new("Paused", message)));
-        }
-        let plan = self.resolve_access().await?.and_then(|access| {
-            let (settings, named) = properties::settings(&connect, &access)?;
-            Ok(Plan { access, settings, named })
-        });
-        self.collect_secrets(plan.as_ref().ok(), connectors, pods, listing).await?;
-        let started = plan.and_then(|plan| {
+        let plan = self.plan().await;
+        let plan = self.failures.check("access to Kafka", plan);
+        let collected = self.collect_secrets(plan.as_ref(), connectors, pods, listing).await;
+        let collected = self.failures.check(&format!("Secret {}", objects::secret_name(&connect)), collected);
+        self.accepted.as_ref()?;
+        let started = collected.and(plan).map(|plan| {
             let secrets = references::version(&references::look_up(&plan.named, &self.secrets)?);
             let files = properties::files(&connect, &plan.access, &plan.settings)?;
             let version = format!("{:016x}", fnv1a(json!([files, secrets]).to_string().as_bytes()));
-            Ok((plan.access, files, version))
+            Ok::<_, NotReady>((files, (plan.access, version)))
         });
-        let (access, files, version) = match started {
-            Ok(started) => started,
-            Err(not_ready) => return Ok(Err(not_ready)),
-        };
-        if self.assigns_users.is_none() {
-            let groups = with_timeout(context.client.list_api_groups()).await?.groups;
-            self.assigns_users = Some(groups.iter().any(|group| group.name == OPENSHIFT));
+        let (files, started) = started.and_then(|started| self.failures.check("config", started)).unzip();
+        let mut can_start_pods = true;
+        for desired in objects::supporting_objects(&connect, &files.unwrap_or_default(), &context.lease.0) {
+            match desired.resource.kind.as_str() {
+                "ConfigMap" if started.is_none() => {}
+                "Service" | "PodDisruptionBudget" => drop(self.apply_object(&desired).await),
+                _ => can_start_pods &= self.apply_object(&desired).await.is_some(),
+            }
         }
-        for desired in objects::supporting_objects(&connect, &files, &context.lease.0) {
-            self.applier.apply(&context, &desired).await?;
-        }
+        let (access, version) = started.filter(|_| can_start_pods)?;
         let basis = TemplateInputs {
             access: &access,
             settings_version: &version,
             assigns_users: self.assigns_users == Some(true),
         };
-        let set = objects::stateful_set(&connect, &pod::template(&connect, &basis));
-        let set = self.applier.apply(&context, &set).await?;
+        let set =
+            self.apply_object(&objects::stateful_set(&connect, &pod::template(&connect, &basis))).await?;
         // Delete a KafkaUser that is no longer needed only after the rollout, because old workers still
         // authenticate with it.
         let is_needless =
             access.own_user.is_none() && connect.spec.user != Some(objects::base_name(&connect));
         if is_needless && !self.is_settled && readiness(&connect, &set, pods, true).is_ok() {
-            apply::delete(&context, &objects::user(&connect, &Value::Null)).await?;
+            let user = objects::user(&connect, &Value::Null);
+            self.failures.check(&apply::title(&user), apply::delete(&context, &user).await);
         }
-        Ok(Ok(set))
+        Some(set)
     }
 
-    /// Resolves how workers connect to brokers. Creates their KafkaUser if necessary, and reports a problem
-    /// until it is ready.
-    async fn resolve_access(&mut self) -> Result<Result<Access, NotReady>, Error> {
-        let (connect, context) = (Arc::clone(&self.object), self.context.clone());
-        let Some(name) = access::cluster_name(&connect) else {
-            let servers = connect.spec.bootstrap_servers.clone().unwrap_or_default();
-            return Ok(Ok(Access {
-                settings: [("bootstrap.servers".to_owned(), servers)].into(),
-                ..Access::default()
-            }));
-        };
-        let Some(cluster) =
-            self.shared.clusters.find(&name).and_then(|handle| handle.state().cluster.clone())
-        else {
-            let message = format!(
-                "there is no KafkaCluster {} in the namespace {}: create it, or change spec.cluster",
-                name.1, name.0
-            );
-            return Ok(Err(NotReady::new("ClusterNotFound", message)));
-        };
-        // The brokers' Role must now let their web console show connectors.
-        if connect.namespace() == cluster.namespace()
-            && let Some(handle) = self.shared.clusters.find(&name)
-            && !std::mem::replace(&mut handle.state().had_connects, true)
-        {
-            handle.wake_objects.notify_one();
+    async fn apply_object(&mut self, desired: &DesiredObject) -> Option<DynamicObject> {
+        let result = self.applier.apply(&self.context, desired).await;
+        self.failures.check(&apply::title(desired), result)
+    }
+
+    /// Computes the workers' config. Creates their KafkaUser if necessary, and fails until it is ready.
+    async fn plan(&mut self) -> Result<Plan, Failure> {
+        let connect = Arc::clone(&self.object);
+        let access = resolve_access(&self.shared, &self.context, &connect).await?;
+        if let Some(spec) = &access.own_user {
+            let desired = objects::user(&connect, spec);
+            let user = match self.apply_object(&desired).await {
+                Some(user) => user,
+                None => apply::find(&self.context, &desired).await?.ok_or(Error::NotFound)?,
+            };
+            user_not_ready(&serde_json::from_value(json!(user))?).map_or(Ok(()), Err)?;
         }
-        let users: Api<KafkaUser> =
-            Api::namespaced(context.client.clone(), &connect.namespace().unwrap_or_default());
-        let mut user = None;
-        if let Some(name) = &connect.spec.user {
-            user = with_timeout(users.get_opt(name)).await?;
-            if user.is_none() {
-                let message = format!("there is no KafkaUser {name}: create it, or remove spec.user");
-                return Ok(Err(NotReady::new("UserNotReady", message)));
-            }
-        }
-        let access = access::choose(&connect, &cluster, user.as_ref());
-        if let Some(spec) = access.as_ref().ok().and_then(|access| access.own_user.as_ref()) {
-            user = Some(serde_json::from_value(json!(
-                self.applier.apply(&context, &objects::user(&connect, spec)).await?
-            ))?);
-        }
-        Ok(user.as_ref().and_then(user_not_ready).map_or(access, Err))
+        let (settings, named) = properties::settings(&connect, &access)?;
+        Ok(Plan { access, settings, named })
     }
 
     async fn collect_secrets(
@@ -302,7 +321,9 @@ impl ConnectReconciler {
         // reconcile has just changed the Secret, the kubelet may not have seen the new content yet, so leave
         // the refresh to the next reconcile.
         match before.filter(|before| before.resource_version() == got.resource_version()) {
-            Some(secret) => worker_secrets::refresh_mounts(&context, pods, &secret).await?,
+            Some(secret) => {
+                self.failures.check("pods", worker_secrets::refresh_mounts(&context, pods, &secret).await);
+            }
             None => self.has_new_secrets = true,
         }
         Ok(())
@@ -362,6 +383,44 @@ impl ConnectReconciler {
         }
         Ok(())
     }
+}
+
+/// Resolves how workers connect to brokers.
+pub(super) async fn resolve_access(
+    shared: &Shared,
+    context: &Context,
+    connect: &KafkaConnect,
+) -> Result<Access, Failure> {
+    let Some(name) = access::cluster_name(connect) else {
+        let servers = connect.spec.bootstrap_servers.clone().unwrap_or_default();
+        return Ok(Access {
+            settings: [("bootstrap.servers".to_owned(), servers)].into(),
+            ..Access::default()
+        });
+    };
+    let Some(cluster) = shared.clusters.find(&name).and_then(|handle| handle.state().cluster.clone()) else {
+        let message = format!(
+            "there is no KafkaCluster {} in the namespace {}: create it, or change spec.cluster",
+            name.1, name.0
+        );
+        return Err(NotReady::new("ClusterNotFound", message).into());
+    };
+    // The brokers' Role must now let their web console show connectors.
+    if connect.namespace() == cluster.namespace()
+        && let Some(handle) = shared.clusters.find(&name)
+        && !std::mem::replace(&mut handle.state().had_connects, true)
+    {
+        handle.wake_objects.notify_one();
+    }
+    let Some(name) = &connect.spec.user else { return Ok(access::choose(connect, &cluster, None)?) };
+    let users: Api<KafkaUser> =
+        Api::namespaced(context.client.clone(), &connect.namespace().unwrap_or_default());
+    let Some(user) = with_timeout(users.get_opt(name)).await? else {
+        let message = format!("there is no KafkaUser {name}: create it, or remove spec.user");
+        return Err(NotReady::new("UserNotReady", message).into());
+    };
+    user_not_ready(&user).map_or(Ok(()), Err)?;
+    Ok(access::choose(connect, &cluster, Some(&user))?)
 }
 
 /// Returns the REST API address of a worker that is ready and not terminating.

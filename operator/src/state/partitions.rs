@@ -151,8 +151,10 @@ impl State {
     }
 
     /// Stores the KafkaCluster, or None if it was deleted.
-    pub fn set_cluster(&mut self, cluster: Option<Arc<KafkaCluster>>) {
-        self.cluster = cluster;
+    pub fn set_cluster(&mut self, requested: Option<Arc<KafkaCluster>>) {
+        self.accepted = requested.as_ref().and_then(|cluster| cluster.accepted(self.accepted.take()));
+        self.cluster = requested.as_ref().map(|cluster| Arc::new(cluster.in_effect(self.accepted.as_ref())));
+        self.requested = requested;
         let known = &self.objects.known;
         let foreign: Vec<u32> =
             known.iter().filter(|(_, known)| self.is_foreign(known)).map(|(id, _)| *id).collect();

@@ -9,7 +9,8 @@ use std::sync::Arc;
 
 use kube::core::{DynamicObject, ObjectMeta};
 use kube::{Resource, ResourceExt as _};
-use milena_crds::{KafkaCluster, KafkaUser};
+use milena_crds::accepted::Accepted;
+use milena_crds::{KafkaCluster, KafkaClusterSpec, KafkaUser};
 
 use super::{OwnedName, State};
 use crate::secrets::SecretMetadata;
@@ -64,6 +65,22 @@ impl State {
         }
     }
 
+    /// Puts an accepted spec into effect. `response` is the KafkaCluster if its annotation was written.
+    pub fn accept(&mut self, accepted: Accepted<KafkaClusterSpec>, response: Option<KafkaCluster>) {
+        if let Some(response) = response {
+            self.apply_cluster_response(response);
+        }
+        // The annotation may be missing, for example because the spec is too large.
+        if self
+            .accepted
+            .as_ref()
+            .is_none_or(|known| known.generation <= accepted.generation && *known != accepted)
+        {
+            self.accepted = Some(accepted);
+            self.set_cluster(self.requested.clone());
+        }
+    }
+
     /// Caches the KafkaCluster that a status write returned, unless its spec is newer than the cached spec.
     /// Only the watch may update the spec, because the watch may still deliver older specs, and they must be
     /// seen in order.
@@ -72,7 +89,8 @@ impl State {
             && is_same_or_newer(&response, known)
             && known.metadata.generation == response.metadata.generation
         {
-            *known = Arc::new(response);
+            *known = Arc::new(response.in_effect(self.accepted.as_ref()));
+            self.requested = Some(Arc::new(response));
         }
     }
 

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     api::{MANAGER, with_timeout},
-    cluster::{Observed, build, diff, validate::ResolvedCluster},
+    cluster::{Observed, build, diff, is_paused, validate::ResolvedCluster},
     context::Context,
     error::Error,
 };
@@ -124,7 +124,7 @@ impl RouteSync {
 
 impl RouteKind {
     /// Applies `routes`, deletes the cluster's other routes of this kind, and returns each result by name. Skips a
-    /// route whose name is taken by someone else's object.
+    /// route whose name is taken by someone else's object. While the cluster is paused, only reads the routes.
     async fn apply(
         &self,
         context: &Context,
@@ -133,6 +133,13 @@ impl RouteKind {
         routes: &[Route<'_>],
     ) -> Result<BTreeMap<String, Result<DynamicObject, Error>>, Error> {
         let (resource, mut existing) = self.list(context, cluster).await?;
+        if is_paused(&observed.cluster) {
+            let missing = || Error::Refused("it does not exist, and the cluster is paused".to_owned());
+            let names = routes.iter().map(|route| route.name(&cluster.name));
+            return Ok(names
+                .map(|name| (name.clone(), existing.remove(&name).ok_or_else(missing)))
+                .collect());
+        }
         let api =
             Api::<DynamicObject>::namespaced_with(context.client.clone(), &cluster.namespace, &resource);
         let service = observed.owned.get(&("services".to_owned(), names::bootstrap_service(&cluster.name)));
@@ -161,7 +168,9 @@ impl RouteKind {
             };
             applied.insert(name, object);
         }
-        for name in existing.keys() {
+        // Clients may need the old routes until their replacements exist.
+        let is_complete = applied.values().all(Result::is_ok);
+        for name in existing.keys().filter(|_| is_complete) {
             context.may_write()?;
             match with_timeout(api.delete(name, &DeleteParams::default())).await {
                 Ok(_) | Err(Error::NotFound) => {}

@@ -172,7 +172,7 @@ own
   resources: [kafkaconnects, kafkaconnectors]
   verbs: [get, list, watch]
 - apiGroups: [milena.dev]
-  resources: [kafkaconnects/status, kafkaconnectors/status, kafkaconnectors]
+  resources: [kafkaconnects/status, kafkaconnectors/status, kafkaconnects, kafkaconnectors]
   verbs: [patch]
 # Kafka Connect's REST API is unauthenticated, so a NetworkPolicy protects it.
 - apiGroups: [networking.k8s.io]

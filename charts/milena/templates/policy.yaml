@@ -88,6 +88,11 @@ spec:
         || field in oldObject.spec && object.spec[field] == oldObject.spec[field])
       && oldObject.spec.all(field, field in variables.settings || field in object.spec)
     message: brokers may change configs and quotas of their KafkaCluster, and nothing else
+  # The operator builds the pods from this annotation.
+  - expression: >-
+      object.metadata.?annotations[?'milena.dev/accepted-spec'].orValue('')
+      == oldObject.metadata.?annotations[?'milena.dev/accepted-spec'].orValue('')
+    message: brokers may not change the accepted spec of their KafkaCluster
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

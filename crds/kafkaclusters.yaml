@@ -1897,6 +1897,7 @@ spec:
                     maxProperties: 0
                     x-kubernetes-preserve-unknown-fields: true
                 type: object
+                x-kubernetes-preserve-unknown-fields: true
               configByBroker:
                 additionalProperties:
                   properties:
@@ -2494,6 +2495,7 @@ spec:
                       maxProperties: 0
                       x-kubernetes-preserve-unknown-fields: true
                   type: object
+                  x-kubernetes-preserve-unknown-fields: true
                 description: |-
                   Overrides of config for individual brokers, by broker id. Only dynamic configs are allowed.
                   kafka-configs.sh stores its changes here.
@@ -2695,6 +2697,7 @@ spec:
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                   type: object
+                  x-kubernetes-preserve-unknown-fields: true
                 description: Overrides of config for individual groups, by group id. kafka-configs.sh stores its changes here.
                 type: object
                 x-kubernetes-validations:
@@ -5008,6 +5011,18 @@ spec:
               rule: '!has(self.copyOf) || has(self.objectStorage) && self.objectStorage.url != self.copyOf.url'
             - message: 'spec.copyOf needs storage.deleteWithCluster: true: the volumes of a copy are unusable after its data in the bucket is deleted'
               rule: '!has(self.copyOf) || self.storage.deleteWithCluster'
+            - fieldPath: .config
+              message: unknown field; `kubectl explain kafkacluster.spec.config` lists the config keys
+              messageExpression: '''unknown field %s; `kubectl explain kafkacluster.spec.config` lists the config keys''.format([{''keys'': optional.of(dyn(self))[''config''].value()}.keys.filter(key, !(key in dyn(self)[''config'']))])'
+              rule: '!has(self.config) || size({''keys'': optional.of(dyn(self))[''config''].value()}.keys.filter(key, !(key in dyn(self)[''config'']))) == 0'
+            - fieldPath: .configByBroker
+              message: unknown field; `kubectl explain kafkacluster.spec.configByBroker` lists the config keys
+              messageExpression: '''unknown field %s; `kubectl explain kafkacluster.spec.configByBroker` lists the config keys''.format([{''keys'': self.configByBroker}.keys.map(id, size({''keys'': optional.of(dyn(self.configByBroker))[id].value()}.keys.filter(key, !(key in dyn(self.configByBroker)[id]))) > 0, {id: {''keys'': optional.of(dyn(self.configByBroker))[id].value()}.keys.filter(key, !(key in dyn(self.configByBroker)[id]))})])'
+              rule: '!has(self.configByBroker) || size({''keys'': self.configByBroker}.keys.map(id, size({''keys'': optional.of(dyn(self.configByBroker))[id].value()}.keys.filter(key, !(key in dyn(self.configByBroker)[id]))) > 0, {id: {''keys'': optional.of(dyn(self.configByBroker))[id].value()}.keys.filter(key, !(key in dyn(self.configByBroker)[id]))})) == 0'
+            - fieldPath: .configByGroup
+              message: unknown field; `kubectl explain kafkacluster.spec.configByGroup` lists the config keys
+              messageExpression: '''unknown field %s; `kubectl explain kafkacluster.spec.configByGroup` lists the config keys''.format([{''keys'': self.configByGroup}.keys.map(id, size({''keys'': optional.of(dyn(self.configByGroup))[id].value()}.keys.filter(key, !(key in dyn(self.configByGroup)[id]))) > 0, {id: {''keys'': optional.of(dyn(self.configByGroup))[id].value()}.keys.filter(key, !(key in dyn(self.configByGroup)[id]))})])'
+              rule: '!has(self.configByGroup) || size({''keys'': self.configByGroup}.keys.map(id, size({''keys'': optional.of(dyn(self.configByGroup))[id].value()}.keys.filter(key, !(key in dyn(self.configByGroup)[id]))) > 0, {id: {''keys'': optional.of(dyn(self.configByGroup))[id].value()}.keys.filter(key, !(key in dyn(self.configByGroup)[id]))})) == 0'
           status:
             default:
               observedGeneration: -1

@@ -406,6 +406,7 @@ spec:
                     maxProperties: 0
                     x-kubernetes-preserve-unknown-fields: true
                 type: object
+                x-kubernetes-preserve-unknown-fields: true
               partitions:
                 default: 1
                 description: Number of partitions. It can be increased but not decreased.
@@ -435,6 +436,11 @@ spec:
             required:
             - cluster
             type: object
+            x-kubernetes-validations:
+            - fieldPath: .config
+              message: unknown field; `kubectl explain kafkatopic.spec.config` lists the config keys
+              messageExpression: '''unknown field %s; `kubectl explain kafkatopic.spec.config` lists the config keys''.format([{''keys'': optional.of(dyn(self))[''config''].value()}.keys.filter(key, !(key in dyn(self)[''config'']))])'
+              rule: '!has(self.config) || size({''keys'': optional.of(dyn(self))[''config''].value()}.keys.filter(key, !(key in dyn(self)[''config'']))) == 0'
           status:
             default:
               observedGeneration: -1

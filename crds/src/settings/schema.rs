@@ -1,5 +1,5 @@
 //! The CRD schema of `spec.config`. It has one property per config, so the API server validates each value
-//! and rejects unknown keys, and `kubectl explain` lists all configs.
+//! and `kubectl explain` lists all configs. Unknown keys are not pruned, so that a rule can reject them.
 
 use schemars::{Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
@@ -42,7 +42,10 @@ fn schema_by_key(properties: impl Iterator<Item = (String, Value)>) -> Schema {
     let properties: Map<String, Value> = properties.collect();
     let mut schema = Schema::default();
     schema.insert("type".to_owned(), json!("object"));
-    schema.insert("additionalProperties".to_owned(), json!({ "type": "object", "properties": properties }));
+    schema.insert(
+        "additionalProperties".to_owned(),
+        json!({ "type": "object", "properties": properties, PRESERVE_UNKNOWN: true }),
+    );
     schema
 }
 
@@ -69,9 +72,11 @@ fn schema(table: &[Setting]) -> Schema {
     let mut schema = Schema::default();
     schema.insert("type".to_owned(), json!("object"));
     schema.insert("properties".to_owned(), Value::Object(properties));
+    schema.insert(PRESERVE_UNKNOWN.to_owned(), json!(true));
     schema
 }
 
+const PRESERVE_UNKNOWN: &str = "x-kubernetes-preserve-unknown-fields";
 const INTEGER: &str = "^[+-]?[0-9]{1,19}$";
 const NATURAL: &str = "^[+]?[0-9]{1,19}$";
 const DOUBLE: &str = "^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([eE][+-]?[0-9]+)?$";
@@ -110,7 +115,7 @@ fn property(setting: &Setting) -> Value {
 /// Restricts a schema to scalars. Without a `type`, the API server would accept any value.
 fn scalar(mut schema: Value) -> Value {
     if let Some(fields) = schema.as_object_mut() {
-        fields.insert("x-kubernetes-preserve-unknown-fields".to_owned(), json!(true));
+        fields.insert(PRESERVE_UNKNOWN.to_owned(), json!(true));
         fields.insert("maxLength".to_owned(), json!(64));
         fields.insert("maxItems".to_owned(), json!(0));
         fields.insert("maxProperties".to_owned(), json!(0));

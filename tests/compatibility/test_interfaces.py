@@ -17,6 +17,8 @@ from schemas import breaks
 HERE = Path(__file__).resolve().parent
 REPOSITORY = HERE.parents[1]
 RELEASE = (HERE / "release").read_text().strip()
+# The rules that reject unknown config keys. The release pruned such keys, so no stored resource has one.
+UNKNOWN_CONFIG_KEYS = re.compile(r"\.spec: new rule !has\(self\.config(ByBroker|ByGroup)?\) \|\| size\(\{'keys': ")
 
 
 def output(*command):
@@ -37,7 +39,8 @@ def test_custom_resources_stay_valid(path):
     for version in old["versions"]:
         current = served[version["name"]]
         assert version.get("subresources", {}).items() <= current.get("subresources", {}).items()
-        assert list(breaks(version["schema"]["openAPIV3Schema"], current["schema"]["openAPIV3Schema"])) == []
+        found = breaks(version["schema"]["openAPIV3Schema"], current["schema"]["openAPIV3Schema"])
+        assert [one for one in found if not UNKNOWN_CONFIG_KEYS.match(one)] == []
 
 
 def test_chart_values_stay_valid():

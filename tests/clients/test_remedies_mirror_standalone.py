@@ -487,3 +487,10 @@ def test_free_disk_of_leader(source, stack, tmp_path):
     filler.unlink()
     here.wait_until_cleared("CannotStore")
     is_same(here, source, "orders")
+
+
+def test_remove_unknown_source_config(source, mirror):
+    here = mirror(source, client={"securty.protocol": "SSL"}, secret={"client.properties": "Hunter2"})
+    here.advice(r"ignored: \(not shown\), securty.protocol\. Correct or remove")
+    here.apply(source={"bootstrapServers": source.bootstrap})
+    here.wait_until_cleared("UnknownSourceConfig")

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use milena_admin::{Cluster, Config, Properties};
-use milena_crds::mirror::{ClientProperties, MirrorFindings, MirrorPlan, MirrorReport, Phase};
+use milena_crds::mirror::{ClientProperties, MirrorFindings, MirrorIssue, MirrorPlan, MirrorReport, Phase};
 use milena_node::node::Node;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -109,10 +109,31 @@ impl Mirror {
             self.parts.lock().values().map(|part| (is_current(part), part.found.clone())).collect();
         let mut found = MirrorFindings::default();
         parts.iter().for_each(|(_, part)| found.merge(part));
+        found.troubles.extend(unknown_keys(&plan.client));
         let phase = parts.iter().all(|(is_current, _)| *is_current).then_some(plan.phase);
         if phase.is_none() {
             found.ready.clear();
         }
         MirrorReport { name: plan.name.clone(), phase, round: plan.round, found, ends: Vec::new() }
     }
+}
+
+/// Warns about config keys of the source that no Kafka client knows.
+fn unknown_keys(client: &ClientProperties) -> Option<MirrorIssue> {
+    const MAX_LISTED: usize = 10;
+    let mut properties = Properties::default();
+    client.0.keys().for_each(|name| properties.set(name, ""));
+    // A stray line in a Secret's properties file becomes a key, and may be part of a credential.
+    let is_key_like = |name: &str| {
+        name.len() <= 100 && name.contains('.') && name.chars().all(|it| it.is_ascii_lowercase() || it == '.')
+    };
+    let shown = properties.unknown().map(|name| if is_key_like(name) { name } else { "(not shown)" });
+    let names = shown.take(MAX_LISTED).collect::<Vec<_>>().join(", ");
+    (!names.is_empty()).then(|| MirrorIssue {
+        reason: "UnknownSourceConfig".to_owned(),
+        message: format!(
+            "spec.source has unknown config keys, which are ignored: {names}. Correct or remove them"
+        ),
+        stops_cut: false,
+    })
 }

@@ -93,6 +93,30 @@ impl Controller {
         })
     }
 
+    /// Returns the brokers that may be evicted, given the brokers whose pods run but are `unready`. During a
+    /// rolling restart, no ready broker may be evicted.
+    ///
+    /// [`Evictable::Unready`] lets Kubernetes evict all unready pods at once. A pod is also unready if only a
+    /// sidecar fails, so that result requires that the partitions need none of these brokers.
+    #[must_use]
+    pub fn evictable_pods(&self, unready: &BTreeSet<i32>, is_rolling: bool) -> Evictable {
+        let running: Vec<i32> = unready.iter().copied().filter(|id| !self.is_down(*id)).collect();
+        let is_needed = |id| {
+            self.chunks.under_replicated().iter().any(|(key, state)| self.need(id, *key, state).is_some())
+        };
+        if self.evictable == Evictable::Any && !is_rolling {
+            // Brokers that are down must not block a node drain, even if they have used up the budget.
+            let blocks_drain = unready.len() > 1 || unready.len() == 1 && self.brokers.len() <= 1;
+            return if running.is_empty() && blocks_drain { Evictable::Unready } else { Evictable::Any };
+        }
+        match running.as_slice() {
+            _ if unready.is_empty() || self.evictable == Evictable::None => Evictable::None,
+            [] => Evictable::Unready,
+            [id] if !is_needed(*id) => Evictable::Unready,
+            _ => Evictable::None,
+        }
+    }
+
     /// Returns the brokers that may be evicted. Only under-replicated partitions are checked, because fully
     /// replicated partitions tolerate any single eviction.
     pub(crate) fn find_evictable(&self) -> Evictable {

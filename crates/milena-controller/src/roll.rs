@@ -140,7 +140,7 @@ impl Controller {
     }
 
     /// Returns whether a broker is known to be down.
-    fn is_down(&self, broker: i32) -> bool {
+    pub(crate) fn is_down(&self, broker: i32) -> bool {
         self.brokers.get(&broker).is_none_or(|known| known.liveness == Liveness::Dead)
     }
 

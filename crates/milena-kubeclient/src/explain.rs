@@ -1,6 +1,6 @@
 //! Turns API errors and pod statuses into messages for users.
 
-use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
+use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodStatus};
 
 /// Returns the cause of an error. kube's own text includes the `Debug` form of the API server's response.
 pub fn explain_error(error: &kube::Error) -> String {
@@ -29,6 +29,15 @@ pub fn explain_unready_pod(pod: &Pod) -> Option<String> {
         .and_then(|unscheduled| unscheduled.message.clone())
         .or_else(|| status.message.clone())
         .or_else(|| containers.filter(|it| !it.ready).find_map(|container| explain_container(pod, container)))
+        .or_else(|| explain_sidecars(status))
+}
+
+/// Names the unready sidecars of a pod whose broker is ready.
+fn explain_sidecars(status: &PodStatus) -> Option<String> {
+    let containers = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
+    let unready: Vec<&str> = containers.filter(|it| !it.ready).map(|it| it.name.as_str()).collect();
+    (!unready.is_empty() && !unready.contains(&"broker"))
+        .then(|| format!("the broker is ready, but its sidecar {} is not", unready.join(", ")))
 }
 
 fn explain_container(pod: &Pod, container: &ContainerStatus) -> Option<String> {

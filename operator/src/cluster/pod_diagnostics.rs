@@ -8,6 +8,7 @@ use milena_kubeclient::explain_unready_pod;
 
 use super::validate::ResolvedCluster;
 use crate::api::with_timeout;
+use crate::brokers::CONTAINER;
 use crate::context::Context;
 use crate::error::Error;
 
@@ -53,7 +54,9 @@ pub async fn find(
         };
         why = last_warning(context, cluster, &about).await?.or(why);
     }
-    Ok(why.map(|why| PodFailure { is_refusal: false, message: format!("{name} is not running: {why}") }))
+    let mut containers = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
+    let state = if containers.any(|it| it.name == CONTAINER && it.ready) { "ready" } else { "running" };
+    Ok(why.map(|why| PodFailure { is_refusal: false, message: format!("{name} is not {state}: {why}") }))
 }
 
 fn is_pending(pod: &Pod) -> bool {

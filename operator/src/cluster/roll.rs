@@ -1,6 +1,8 @@
 //! Restarts brokers with outdated pods one at a time. The StatefulSet re-creates the pods, and
 //! `milena_controller::roll` chooses the next broker based on what the partitions can tolerate.
 
+mod probation;
+
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -11,7 +13,7 @@ use kube::core::DynamicObject;
 use kube::runtime::events::EventType;
 use kube::{Resource as _, ResourceExt as _};
 use milena_controller::Evictable;
-use milena_controller::roll::{Next, Stage};
+use milena_controller::roll::{Next, Pods, Stage};
 use serde_json::{Value, json};
 
 use super::Observed;
@@ -41,11 +43,10 @@ pub type Waiting = Option<(String, Instant)>;
 /// Returns which brokers may be evicted. During a rolling restart, no ready broker may be evicted unless the
 /// restart is suspended.
 pub fn evictable(observed: &Observed, is_suspended: bool) -> Evictable {
-    let by_partitions = observed.summary.evictable;
     if observed.sets.have_old_pods() && !is_suspended {
-        by_partitions.max(Evictable::Unready)
+        observed.summary.evictable_in_roll
     } else {
-        by_partitions
+        observed.summary.evictable
     }
 }
 
@@ -81,7 +82,7 @@ pub async fn step(
     let needs_restart =
         |id: &i32| pods.by_broker.get(id).is_some_and(|pod| !pod.is_current && pod.stage == Stage::Unready);
     let blocked = handle.state().brokers.blocked_at_startup().into_iter().find(needs_restart);
-    let mut next = blocked.map_or_else(|| handle.state().controller.next_restart(&pods), Next::Restart);
+    let mut next = blocked.map_or_else(|| next_restart(handle, &pods, &found), Next::Restart);
     if matches!(next, Next::Restart(_)) && is_evicting(handle, resolved) {
         next = Next::Wait("a broker is being evicted".to_owned());
     }
@@ -122,6 +123,21 @@ pub async fn step(
                 is_restarting_broker: true,
             })
         }
+    }
+}
+
+/// Chooses the next broker. While a restarted broker is on probation, only brokers that are down may restart.
+fn next_restart(handle: &Handle, pods: &Pods, found: &[Pod]) -> Next {
+    let probation = probation::find(pods, found, Timestamp::now());
+    let controller = &handle.state().controller;
+    match (controller.next_restart(pods), probation) {
+        (Next::Restart(_), Some(why)) => {
+            match controller.next_restart(&Pods { settled: false, ..pods.clone() }) {
+                Next::Restart(down) => Next::Restart(down),
+                _ => Next::Wait(why),
+            }
+        }
+        (next, _) => next,
     }
 }
 

@@ -394,7 +394,7 @@ fn update_strategy_is_on_delete() {
 #[test]
 fn disruption_budget_follows_partition_health() {
     for (evictable, at_once, unready) in [
-        (Evictable::Any, 1, "AlwaysAllow"),
+        (Evictable::Any, 1, "IfHealthyBudget"),
         (Evictable::Unready, 0, "AlwaysAllow"),
         (Evictable::None, 0, "IfHealthyBudget"),
     ] {

@@ -58,6 +58,8 @@ pub struct Summary {
     pub left_alone: Vec<String>,
     /// Which brokers may be evicted.
     pub evictable: Evictable,
+    /// Which brokers may be evicted during a rolling restart.
+    pub evictable_in_roll: Evictable,
     /// The state of load balancing. None if there are no brokers to compare.
     pub balance: Option<BalanceStatus>,
     /// The Milena version, if all brokers run the same version.
@@ -77,6 +79,7 @@ pub fn summarize(state: &State) -> Summary {
     let size = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
     let brokers = state.cluster.as_ref().map(|cluster| cluster.spec.broker_ids()).unwrap_or_default();
     let annotations = state.cluster.as_ref().and_then(|cluster| cluster.metadata.annotations.as_ref());
+    let unready = state.brokers.unready();
     Summary {
         topics: size(summary.topics),
         partitions: size(summary.partitions),
@@ -106,7 +109,8 @@ pub fn summarize(state: &State) -> Summary {
         away: summary.away,
         stuck: summary.stuck,
         left_alone: summary.left_alone,
-        evictable: summary.evictable,
+        evictable: state.controller.evictable_pods(&unready, false),
+        evictable_in_roll: state.controller.evictable_pods(&unready, true),
         balance: summary.balance,
         version: state.brokers.version(&brokers),
         has_all_members: state.brokers.has_all_members(),

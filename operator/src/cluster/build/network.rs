@@ -84,11 +84,11 @@ pub fn zookeeper_service(cluster: &ResolvedCluster, requested: &ZooKeeper) -> Se
 }
 
 /// Builds the PodDisruptionBudget. It allows one eviction at a time, or none if evicting a ready broker would
-/// leave a partition with too few in-sync replicas. Unready brokers can be evicted, unless one of them is
-/// catching up and already has an in-sync replica that a partition needs.
+/// leave a partition with too few in-sync replicas. Unready pods are exempt from the budget only while the
+/// partitions need none of them.
 pub fn disruption_budget(cluster: &ResolvedCluster, evictable: Evictable) -> PodDisruptionBudget {
     let (at_once, unready) = match evictable {
-        Evictable::Any => (1, "AlwaysAllow"),
+        Evictable::Any => (1, "IfHealthyBudget"),
         Evictable::Unready => (0, "AlwaysAllow"),
         Evictable::None => (0, "IfHealthyBudget"),
     };

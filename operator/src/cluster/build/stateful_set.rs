@@ -16,7 +16,7 @@ use super::{metadata, pod, pool_label, selector};
 use crate::cluster::pools::Pool;
 use crate::cluster::validate::ResolvedCluster;
 
-/// `minReadySeconds`: how long a broker must be ready before the next one restarts. By then every node knows
+/// `minReadySeconds`: how long a broker must be ready before it counts as available. By then every node knows
 /// the new endpoint of its Service, so clients that are redirected to it by the next restart can connect.
 const MIN_READY_SECONDS: i32 = 3;
 

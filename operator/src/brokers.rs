@@ -2,6 +2,7 @@
 //! the time.
 
 mod lease;
+mod readiness;
 
 #[cfg(test)]
 mod tests;
@@ -71,6 +72,8 @@ struct BrokerState {
     /// The broker's pod, if its `milena.dev/reachable` label must be added or removed. Services route only to
     /// pods with that label.
     mislabeled: Option<MislabeledPod>,
+    /// Whether the broker's pod runs but is not ready.
+    is_unready: bool,
 }
 
 /// A running broker process and how to connect to it.
@@ -273,7 +276,9 @@ impl Brokers {
         let address = trusted_pod_address(cluster, pod);
         let has_address = address.is_some() && record.address != address;
         record.address = address;
-        let is_changed = record.mislabeled.is_some() || has_moved || has_address;
+        let was_unready = std::mem::replace(&mut record.is_unready, readiness::runs_unready(pod));
+        let is_changed =
+            record.mislabeled.is_some() || has_moved || has_address || was_unready != record.is_unready;
         let Some(published) = record.parsed.as_ref().map(|parsed| &parsed.published) else {
             return is_changed;
         };
@@ -288,6 +293,7 @@ impl Brokers {
         let Some(id) = names::broker_of_pod(cluster, name) else { return false };
         let Some(record) = self.records.get_mut(&id) else { return false };
         (record.node, record.mislabeled, record.address) = (None, None, None);
+        record.is_unready = false;
         let Some(epoch) = record.parsed.as_ref().map(|parsed| parsed.published.epoch) else { return false };
         self.apply_exit(id, epoch, now)
     }

@@ -7,7 +7,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
 use milena_crds::balance::Balance;
 use milena_crds::restore::DeclaredRestore;
-use milena_crds::settings::{Config, broker_setting, usual};
+use milena_crds::settings::{Config, broker_setting, effective, topic_setting, usual};
 use milena_crds::{ConfigValue, KafkaCluster, KafkaTopic, deleted, names};
 use uuid::Uuid;
 
@@ -77,6 +77,21 @@ impl Cluster {
 
     fn unpooled(&self) -> Range<i32> {
         self.first_broker..self.first_broker.saturating_add(self.brokers)
+    }
+
+    /// Returns the cluster's inputs of [`Self::lacks_bucket_for`].
+    pub(crate) fn tiering(&self) -> (bool, bool) {
+        (self.has_bucket, self.is_tiered(&Config::new()))
+    }
+
+    /// Returns whether a topic asks for tiered storage although the cluster has no bucket.
+    pub(crate) fn lacks_bucket_for(&self, topic: &KafkaTopic) -> bool {
+        !self.has_bucket && !names::is_internal(topic.topic_name()) && self.is_tiered(&topic.spec.config)
+    }
+
+    fn is_tiered(&self, topic: &Config) -> bool {
+        topic_setting("remote.storage.enable")
+            .is_some_and(|row| effective(row, topic, &self.config) == "true")
     }
 
     /// Returns the default replication factor.

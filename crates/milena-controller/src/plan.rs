@@ -199,6 +199,7 @@ impl Controller {
     /// [`Controller::chunk_failed`].
     pub fn plan(&mut self, now: Timestamp) -> Plan {
         let mut plan = Plan::default();
+        self.update_handovers();
         self.follow_moves_by_load(&mut plan.notes, now);
         let mut requests = self.collect_election_requests();
         let is_due;

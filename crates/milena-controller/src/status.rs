@@ -20,6 +20,10 @@ const READY: &str = "Ready";
 const SPEC_APPLIED: &str = "SpecApplied";
 /// Type of the condition of a paused topic. Also the reason of other conditions that a pause causes.
 const PAUSED: &str = "Paused";
+/// Reason and message for a tiered topic in a cluster without a bucket.
+const NO_BUCKET: &str = "NoObjectStorage";
+const NO_BUCKET_MESSAGE: &str = "remote.storage.enable is true, but the cluster has no bucket, so the topic is \
+    neither tiered nor backed up: set spec.objectStorage of the KafkaCluster";
 
 /// The result of reconciling a topic, from which its conditions are built.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,11 +39,21 @@ pub(crate) struct TopicReadiness {
     held_back: Option<String>,
     /// Number of partitions that wait for a restore although their stored state names a leader.
     pub(crate) held_with_leader: usize,
+    /// Whether the topic asks for tiered storage in a cluster without a bucket.
+    pub(crate) lacks_bucket: bool,
 }
 
 impl TopicReadiness {
     pub(crate) fn not_ready(reason: &'static str, message: String) -> Self {
-        Self { ready: false, reason, message, new_id: None, held_back: None, held_with_leader: 0 }
+        Self {
+            ready: false,
+            reason,
+            message,
+            new_id: None,
+            held_back: None,
+            held_with_leader: 0,
+            lacks_bucket: false,
+        }
     }
 
     /// If the topic is ready, adds a remark to its status message: the topic has adopted records that existed
@@ -96,14 +110,7 @@ pub(crate) fn of_partitions(topic_id: Uuid, found: &[StoredPartition], brokers: 
             1 => "1 partition has a leader".to_owned(),
             all => format!("all {all} partitions have a leader"),
         };
-        return TopicReadiness {
-            ready: true,
-            reason: "Ready",
-            message,
-            new_id: None,
-            held_back: None,
-            held_with_leader: 0,
-        };
+        return TopicReadiness { ready: true, ..TopicReadiness::not_ready(READY, message) };
     };
     let key = PartitionKey { topic_id, partition: first.partition };
     let why = first.state.as_ref().map(|state| explain(key, state, brokers)).unwrap_or_default();
@@ -155,11 +162,15 @@ pub(crate) fn of_topic(
             last_transition_time: before.map_or(Time(now), |before| before.last_transition_time.clone()),
         }
     };
-    let ready = condition(READY, readiness.ready, readiness.reason, readiness.message.clone());
+    let mut ready = condition(READY, readiness.ready, readiness.reason, readiness.message.clone());
+    if readiness.ready && readiness.lacks_bucket {
+        ready.message = format!("{}; {NO_BUCKET_MESSAGE}", ready.message);
+    }
     let held_back = || readiness.held_back.clone().map(|message| (PAUSED, message));
     let differs = object
         .unapplied_spec(size(found.len()))
         .or_else(held_back)
+        .or_else(|| readiness.lacks_bucket.then(|| (NO_BUCKET, NO_BUCKET_MESSAGE.to_owned())))
         .or_else(|| invalid_pin_annotation(object));
     let differs = differs.map(|(reason, message)| condition(SPEC_APPLIED, false, reason, message));
     let paused = is_paused(object).then(|| {
@@ -193,12 +204,17 @@ pub(crate) fn of_topic(
     }
 }
 
-/// Returns an Event if a topic becomes unready for a topic-specific reason. Offline partitions are reported
-/// in one Event for the whole cluster instead.
+/// Returns an Event if a topic lacks a bucket or becomes unready for a topic-specific reason. Offline
+/// partitions are reported in one Event for the whole cluster instead.
 pub(crate) fn note(name: &str, readiness: &TopicReadiness, there: Option<&KafkaTopicStatus>) -> Option<Note> {
     let before = there.and_then(|there| condition(there, READY));
+    let has_warned = before.is_some_and(|before| before.message.contains(NO_BUCKET_MESSAGE));
+    if readiness.ready && readiness.lacks_bucket && !has_warned {
+        let message = NO_BUCKET_MESSAGE.to_owned();
+        return Some(Note { topic: Some(name.to_owned()), warning: true, reason: NO_BUCKET, message });
+    }
     let same = before.is_some_and(|condition| condition.reason == readiness.reason);
-    let quiet = ["PartitionsOffline", "ClusterNotFound", "WaitingForBrokers", PAUSED];
+    let quiet = ["PartitionsOffline", "ClusterNotFound", "WaitingForBrokers", "TakingOver", PAUSED];
     if readiness.ready || same || quiet.contains(&readiness.reason) {
         return None;
     }

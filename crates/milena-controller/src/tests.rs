@@ -7,6 +7,8 @@ mod defaults;
 mod deleted;
 mod elections;
 mod events;
+mod evictions;
+mod handover;
 mod identity;
 mod isr_shrink;
 mod joining;

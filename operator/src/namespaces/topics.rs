@@ -32,7 +32,8 @@ pub fn plan(
     let (pairs, single) = plan::pair(cache, has_partitions);
     let mut jobs: Vec<Job<KafkaTopic>> = Vec::new();
     for delegate in single {
-        jobs.push(Job { original: None, writes: plan_orphan(inputs, delegate).into_iter().collect() });
+        let write = hand_over(inputs, cache, delegate).or_else(|| plan_orphan(inputs, delegate));
+        jobs.push(Job { original: None, writes: write.into_iter().collect() });
     }
     let claiming = cache.delegates.values().filter(|delegate| !has_lost_name(&delegate.object));
     let mut holders: HashMap<String, ObjectName> =
@@ -98,6 +99,27 @@ fn may_have_records(topic: &KafkaTopic) -> bool {
 
 fn annotated_topic_id(topic: &KafkaTopic) -> Option<Uuid> {
     topic.annotations().get(names::TOPIC_ID).and_then(|text| names::parse_topic_id(text))
+}
+
+/// Gives the delegate of a deleted KafkaTopic to a KafkaTopic that waits for the same topic in the same
+/// namespace, so that renaming the resource keeps the records.
+fn hand_over(
+    inputs: &PlanInputs<'_>,
+    cache: &KindCache<KafkaTopic>,
+    delegate: &Delegate<KafkaTopic>,
+) -> Option<Write> {
+    let namespace = &delegate.of.0;
+    let is_deleted = delegate.is_bound() && !cache.originals.contains_key(&delegate.of);
+    if !is_deleted || !matches!(inputs.permit(namespace), Permit::Allowed) {
+        return None;
+    }
+    let waiting = cache.originals.iter().filter(|(name, original)| {
+        name.0 == *namespace
+            && original.topic_name() == delegate.object.topic_name()
+            && !has_partitions(original)
+    });
+    let (heir, _) = waiting.min_by_key(|(_, original)| original.creation_timestamp())?;
+    Some(plan::adopt(delegate.object.name_any(), heir))
 }
 
 /// Plans what to do with a delegate (the copy in the cluster's namespace) when the application's KafkaTopic

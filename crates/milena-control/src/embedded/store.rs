@@ -34,7 +34,7 @@ use super::files::{FileError, ObjectFiles};
 use crate::{
     ConfigChanges, IsrChange, Refusal,
     assembler::Assembler,
-    cluster::{BrokerInfo, ClusterImage, Entity, Settings},
+    cluster::{BrokerInfo, ClusterImage, Entity, Features, OBJECT_STORAGE, Settings},
 };
 
 pub use users::check_rule;
@@ -450,6 +450,7 @@ impl Store {
             first_broker,
             restored: None,
             names_ids: false,
+            has_bucket: Features::own().level(OBJECT_STORAGE) > 0,
             usual,
             ..Cluster::from(&self.cluster)
         };

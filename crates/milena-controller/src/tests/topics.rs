@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use k8s_openapi::jiff::SignedDuration;
-use milena_crds::ConfigValue;
+use milena_crds::{ConfigValue, KafkaTopicSpec};
 
 use super::World;
 use crate::{Cluster, Removal};
@@ -423,4 +423,26 @@ fn failed_write_is_retried() {
     let plan = world.controller.plan(world.now);
     world.controller.chunk_failed(&plan.chunks[0]);
     assert_eq!(world.controller.plan(world.now).chunks, plan.chunks);
+}
+
+#[test]
+fn tiered_topic_without_a_bucket_is_reported() {
+    let mut world = World::new(1);
+    let config = [("remote.storage.enable".to_owned(), "true".into())].into();
+    world.create_with("tiered", KafkaTopicSpec { config, ..World::spec(1) }, None);
+    world.create("plain", 1);
+    let mut cluster = world.cluster.clone().unwrap();
+    for (default, has_bucket, reported) in
+        [("false", false, [true, false]), ("true", false, [true, true]), ("true", true, [false, false])]
+    {
+        cluster.config.insert("log.remote.storage.enable".to_owned(), default.into());
+        cluster.has_bucket = has_bucket;
+        world.set_cluster(Some(cluster.clone()));
+        world.settle();
+        let conditions =
+            ["tiered", "plain"].map(|name| &world.topics[name].status.as_ref().unwrap().conditions);
+        assert_eq!(conditions.map(|all| all.iter().any(|one| one.reason == "NoObjectStorage")), reported);
+        assert_eq!(world.reason("tiered"), "Ready");
+    }
+    assert_eq!(world.notes.iter().filter(|note| note.warning && note.reason == "NoObjectStorage").count(), 2);
 }

@@ -156,3 +156,15 @@ fn new_delegate_does_not_repeat_handled_requests() {
     let jobs = decide(vec![object("shop/a", &format!("{{{requested}, {NEW}, {done}}}"))], Vec::new());
     assert_eq!(written(&jobs)["metadata"]["annotations"][names::ELECT_LEADERS], "unclean:1");
 }
+
+#[test]
+fn renamed_original_keeps_its_topic_within_its_namespace() {
+    let renamed = |to| {
+        decide(
+            vec![object(to, "spec: {cluster: kafka/demo, topicName: a}")],
+            vec![served("shop/a", "", |_| {})],
+        )
+    };
+    assert_eq!(written(&renamed("shop/b"))["metadata"]["annotations"][DELEGATE_OF], "shop/b");
+    assert_eq!(words(&renamed("billing/b")), ["dispose", "NameTaken"]);
+}

@@ -1,0 +1,86 @@
+//! Hands a topic over when its KafkaTopic is renamed (safety rule 12). Tools rename a resource by creating the
+//! new one and then deleting the old one. The new KafkaTopic gets the old topic id, and no deletion is recorded.
+
+use milena_crds::namespaces::NAMESPACE;
+use milena_crds::{KafkaTopic, names};
+use uuid::Uuid;
+
+use crate::controller::Controller;
+use crate::status::TopicReadiness;
+
+const NAME_TAKEN: &str = "NameTaken";
+
+impl Controller {
+    /// Returns the status of a KafkaTopic whose topic belongs to the KafkaTopic `holder`. The topic id in the
+    /// message lets a restarted controller complete the handover.
+    pub(crate) fn name_taken(&self, topic: &str, holder: &str) -> TopicReadiness {
+        let id = self.topics.get(holder).and_then(|entry| entry.object.topic_id()).unwrap_or_default();
+        let message = format!(
+            "the topic {topic} belongs to the older KafkaTopic {holder} (topic id {id}); edit that one, and \
+             delete this one. To rename the resource instead, delete {holder} with kubectl"
+        );
+        TopicReadiness::not_ready(NAME_TAKEN, message)
+    }
+
+    /// Remembers which KafkaTopics were waiting for the topic of a KafkaTopic that has just been removed.
+    pub(crate) fn offer_topic(&mut self, removed: &KafkaTopic) {
+        let has_data = |id: &Uuid| self.chunks.chunks_of(*id).next().is_some();
+        if let Some(id) = removed.topic_id().filter(has_data) {
+            let waiting = self.claims.get(removed.topic_name()).into_iter().flatten();
+            let uids = waiting.filter_map(|name| self.topics.get(name)?.object.own_id());
+            self.offered_topics.extend(uids.map(|uid| (uid, id)));
+        }
+        // The removed KafkaTopic may itself have been about to take over a deleted one's topic.
+        let offered = removed.own_id().and_then(|uid| self.offered_topics.remove(&uid));
+        let deleted = offered.filter(|id| self.deletion_was_observed(*id) && !self.ids.contains_key(id));
+        self.pending_deletions.extend(deleted);
+    }
+
+    /// Postpones the deletion of each topic that a KafkaTopic is about to take over. Cancels the deletion once
+    /// the handover is complete, and resumes it if the handover has become impossible.
+    pub(crate) fn update_handovers(&mut self) {
+        for (uid, id) in std::mem::take(&mut self.offered_topics) {
+            let is_heir = |name: &String| {
+                let object = self.topics.get(name).map(|entry| &entry.object);
+                object.is_some_and(|object| object.own_id() == Some(uid) && self.may_take_over(object, id))
+            };
+            let deleted = self.deleted_objects.get(&id);
+            let mut waiting = deleted.and_then(|old| self.claims.get(old.topic_name())).into_iter().flatten();
+            if self.ids.contains_key(&id) {
+                self.pending_deletions.remove(&id);
+                self.forget_deletion(id);
+            } else if self.orphans.contains_key(&id) || waiting.any(is_heir) {
+                self.offered_topics.insert(uid, id);
+            } else if deleted.is_some() {
+                self.pending_deletions.insert(id);
+            }
+        }
+        for id in self.offered_topics.values() {
+            self.pending_deletions.remove(id);
+        }
+    }
+
+    /// Returns the status that gives `object` the id of the topic that it was waiting for, if that topic's
+    /// KafkaTopic is gone.
+    pub(crate) fn take_over_topic(&self, object: &KafkaTopic) -> Option<TopicReadiness> {
+        let awaited = || {
+            let conditions = &object.status.as_ref()?.conditions;
+            let taken = conditions.iter().find(|condition| condition.reason == NAME_TAKEN)?;
+            self.orphans.keys().find(|id| taken.message.contains(&format!("(topic id {id})")))
+        };
+        let id = *self.offered_topics.get(&object.own_id()?).or_else(awaited)?;
+        let message = format!("taking over the topic with id {id} from its deleted KafkaTopic");
+        self.may_take_over(object, id).then(|| TopicReadiness::not_ready("TakingOver", message).with_id(id))
+    }
+
+    /// Returns false if `object` asks for a topic id of its own or stands for a KafkaTopic in another
+    /// namespace, or if a Kafka client deleted the topic.
+    fn may_take_over(&self, object: &KafkaTopic, id: Uuid) -> bool {
+        let metadata = &object.metadata;
+        object.topic_id() == object.own_id()
+            && object.status.as_ref().is_none_or(|status| status.partitions == 0)
+            && !metadata.annotations.iter().any(|all| all.contains_key(names::TOPIC_ID))
+            && !metadata.labels.iter().any(|all| all.contains_key(NAMESPACE))
+            && !self.was_deleted_permanently(id)
+    }
+}

@@ -113,6 +113,8 @@ pub struct Controller {
     gone: VecDeque<Uuid>,
     /// The deleted KafkaTopics, kept until their deletion is recorded in the KafkaPartitions objects.
     pub(crate) deleted_objects: HashMap<Uuid, Arc<KafkaTopic>>,
+    /// The topic id that each waiting KafkaTopic is about to take over, by the KafkaTopic's UID.
+    pub(crate) offered_topics: BTreeMap<Uuid, Uuid>,
 }
 
 /// A cached KafkaTopic and its writes in flight.
@@ -174,6 +176,7 @@ impl Controller {
             orphans: BTreeMap::new(),
             gone: VecDeque::new(),
             deleted_objects: HashMap::new(),
+            offered_topics: BTreeMap::new(),
         }
     }
 
@@ -181,6 +184,9 @@ impl Controller {
     pub fn apply_cluster(&mut self, cluster: Option<Cluster>) {
         if self.cluster == cluster {
             return;
+        }
+        if self.cluster.as_ref().map(Cluster::tiering) != cluster.as_ref().map(Cluster::tiering) {
+            self.dirty.extend(self.topics.keys().cloned());
         }
         let paused = |cluster: &Option<Cluster>| cluster.as_ref().map(|cluster| cluster.paused);
         // If the KafkaCluster was created, deleted, paused or resumed, reconcile all topics and partitions.
@@ -348,6 +354,7 @@ impl Controller {
         // Reconcile them, because that conflict is now gone.
         let heirs = self.claims.get(entry.object.topic_name()).cloned().unwrap_or_default();
         self.dirty.extend(heirs);
+        self.offer_topic(&entry.object);
         let Some(id) = entry.object.topic_id() else { return };
         self.touch_claims_of(id);
         if self.ids.contains_key(&id) {

@@ -34,6 +34,7 @@ mod deprecated;
 mod disruption;
 pub mod election;
 mod election_requests;
+mod handover;
 mod isr_shrink;
 mod joining;
 pub mod lease;

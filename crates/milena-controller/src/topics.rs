@@ -79,6 +79,8 @@ impl Controller {
         };
         let mut readiness = readiness.with_held_back(self.deferred_by_pause(&object, &found));
         readiness.held_with_leader = live_id.map_or(0, |id| chunks.held_with_leader(Some(id)));
+        readiness.lacks_bucket =
+            self.cluster.as_ref().is_some_and(|cluster| cluster.lacks_bucket_for(&object));
         let names_ids = self.cluster.as_ref().is_some_and(|cluster| cluster.names_ids);
         let earlier = self.earlier_topic(&object, chunks);
         let Some(entry) = self.topics.get_mut(name) else { return };
@@ -126,10 +128,10 @@ impl Controller {
             return not_ready("InvalidName", format!("{error}; create a KafkaTopic with a valid name"));
         }
         if let Some(holder) = self.first(self.claims.get(topic), chunks).filter(|first| *first != name) {
-            let message = format!(
-                "the topic {topic} belongs to the older KafkaTopic {holder}; edit that one, and delete this one"
-            );
-            return not_ready("NameTaken", message);
+            return Some(self.name_taken(topic, holder));
+        }
+        if let Some(readiness) = self.take_over_topic(object) {
+            return Some(readiness);
         }
         if let Some(holder) = self.first(self.ids.get(&id), chunks).filter(|first| *first != name) {
             let message = format!("the data of topic id {id} belongs to the KafkaTopic {holder}");

@@ -1,6 +1,8 @@
 //! The cluster CA, which signs broker and user certificates. The operator generates it unless the user
 //! provides a CA.
 
+mod rotation;
+
 use k8s_openapi::api::core::v1::Secret;
 use milena_certificates::Authority;
 use milena_crds::names;
@@ -9,7 +11,7 @@ use crate::{
     context::Context,
     error::Error,
     ownership::{Claim, Owner},
-    secrets::{Component, DesiredSecret, Secrets, text},
+    secrets::{Component, DesiredSecret, Secrets, is_empty, text},
 };
 
 /// Returns the cluster CA, after generating or renewing it if necessary. The inner error explains why the CA
@@ -29,7 +31,13 @@ pub async fn ensure(
         certificate: None,
     };
     match decide(found.as_ref(), cluster, now)? {
-        CaAction::Keep(authority) => Ok(Ok(authority)),
+        CaAction::Keep(mut authority) => {
+            authority.remove_expired_anchors(now);
+            match found.filter(|found| cluster.claim(found, Component::Authority) == Claim::Foreign) {
+                Some(source) => rotation::with_predecessors(&secrets, cluster, &source, authority, now).await,
+                None => Ok(Ok(authority)),
+            }
+        }
         CaAction::Unusable(why) => Ok(Err(format!("invalid CA in the Secret {name}: {why}"))),
         CaAction::Generate(authority) => {
             tracing::info!(namespace = cluster.namespace, name, "generating the cluster CA");
@@ -65,9 +73,14 @@ fn decide(found: Option<&Secret>, cluster: &Owner, now: i64) -> Result<CaAction,
     // Try the operator's key names first, then cert-manager's.
     let pair = |certificate: &str, key: &str| text(found, certificate).zip(text(found, key));
     let Some((certificates, key)) = pair("ca.crt", "ca.key").or_else(|| pair("tls.crt", "tls.key")) else {
-        let why = "it must contain ca.crt and ca.key, the CA certificate and its private key. Add them, or delete \
-             the Secret to have the operator generate a new CA, which clients must then trust";
-        return Ok(CaAction::Unusable(why.to_owned()));
+        let or_delete = match is_empty(found) {
+            true => ", or delete the Secret, which is empty, to have the operator generate a CA",
+            false => "",
+        };
+        return Ok(CaAction::Unusable(format!(
+            "it must contain ca.crt and ca.key, the CA certificate and its private key, or tls.crt and \
+             tls.key. Add them{or_delete}"
+        )));
     };
     let authority = match Authority::read(&certificates, &key) {
         Ok(authority) => authority,

@@ -3,6 +3,7 @@
 pub mod rbac;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
@@ -17,6 +18,9 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::ownership::{Claim, Owner, classify, with_owners};
 
+/// Polling interval for user-provided Secrets, which are not watched.
+pub const POLL_INTERVAL: Duration = Duration::from_secs(15);
+
 /// The purpose of a Secret that the operator created, stored in its component label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Component {
@@ -24,6 +28,8 @@ pub enum Component {
     Listeners,
     /// The cluster CA.
     Authority,
+    /// The earlier versions of a user-provided CA.
+    CaHistory,
     /// The password hashes of all users.
     Credentials,
     /// One user's password or certificate.
@@ -32,13 +38,15 @@ pub enum Component {
 
 impl Component {
     /// All components.
-    pub const ALL: [Self; 4] = [Self::Listeners, Self::Authority, Self::Credentials, Self::User];
+    pub const ALL: [Self; 5] =
+        [Self::Listeners, Self::Authority, Self::CaHistory, Self::Credentials, Self::User];
 
     /// Returns the label value.
     pub fn name(self) -> &'static str {
         match self {
             Self::Listeners => "listeners",
             Self::Authority => "authority",
+            Self::CaHistory => "ca-history",
             Self::Credentials => "credentials",
             Self::User => "user",
         }
@@ -149,6 +157,25 @@ pub fn text(secret: &Secret, key: &str) -> Option<String> {
     String::from_utf8(bytes.0.clone()).ok()
 }
 
+/// Returns whether a Secret has no data.
+pub fn is_empty(secret: &Secret) -> bool {
+    secret.data.as_ref().is_none_or(BTreeMap::is_empty)
+}
+
+/// Returns the error for a Secret whose name a resource of this `kind` needs. Only an empty Secret is safe to
+/// delete: any other may be the only copy of a password or a CA.
+pub fn name_taken(found: &Secret, kind: &str) -> Error {
+    let delete = if is_empty(found) { "it is empty, so delete it, or " } else { "" };
+    let remedy = match kind {
+        "KafkaUser" => "rename the KafkaUser, and keep its user name in spec.userName",
+        _ => "give either of them another name",
+    };
+    Error::Refused(format!(
+        "the Secret {} exists and does not belong to this {kind}: {delete}{remedy}",
+        found.name_any()
+    ))
+}
+
 /// The Secrets of one namespace.
 pub struct Secrets<'a> {
     context: &'a Context,
@@ -181,8 +208,7 @@ impl<'a> Secrets<'a> {
         let Some(found) = found else { return with_timeout(self.api.create(&parameters, &secret)).await };
         let name = found.name_any();
         if owner.claim(found, component) == Claim::Foreign {
-            let message = format!("the Secret {name} exists and is not managed by the operator: delete it");
-            return Err(Error::Refused(message));
+            return Err(name_taken(found, &owner.reference.kind));
         }
         secret.metadata.resource_version = found.resource_version();
         with_timeout(self.api.replace(&name, &parameters, &secret)).await

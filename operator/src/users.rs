@@ -22,13 +22,11 @@ use backon::ExponentialBuilder;
 use futures::StreamExt as _;
 use futures::stream;
 use kube::{Resource as _, ResourceExt as _};
-use milena_certificates::Authority;
 use milena_crds::{KafkaUser, names};
 use tokio::sync::watch::Receiver;
 use tokio::time::timeout;
 
 use crate::api::owner;
-use crate::ca;
 use crate::cache::ClusterKey;
 use crate::clock::unix_time;
 use crate::context::Context;
@@ -36,9 +34,10 @@ use crate::error::Error;
 use crate::leader::NamespaceClaims;
 use crate::ownership::Owner;
 use crate::reconciler::{self, Reconciler, Requeue};
-use crate::secrets::{SecretMetadata, Secrets};
+use crate::secrets::{POLL_INTERVAL, SecretMetadata, Secrets};
 use crate::state::{Clusters, Handle};
 use crate::watch::name_of;
+use certificate::Signer;
 use credentials::Entries;
 use decide::{Step, UserProblem};
 
@@ -50,18 +49,17 @@ const CONCURRENT_USERS: usize = 16;
 const BATCH_SIZE: usize = 64;
 /// Longest wait for the initial list of Secrets.
 const SECRETS_LIST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Interval at which a KafkaUser is reconciled again after a failure. Polling is needed because fixing the
-/// cause does not always trigger a watch event.
-const BLOCKED_POLL_INTERVAL: Duration = Duration::from_secs(15);
-/// Polling interval for user-provided passwords and certificate renewals.
-const POLL_INTERVAL: Duration = Duration::from_secs(300);
+/// Interval between checks for certificates that are due for renewal.
+const RENEWAL_CHECK_INTERVAL: Duration = Duration::from_secs(300);
 
 /// State that is kept between reconciles.
 #[derive(Default)]
 struct UsersState {
     entries: Option<Entries>,
-    /// The version of the CA Secret, the time when it was read, and the cluster CA.
-    authority: Option<(String, Instant, Result<Arc<Authority>, String>)>,
+    /// The cluster CA, if a user needs it.
+    signer: Option<Signer>,
+    /// Why the credentials Secret could not be read or cleaned up in this reconcile.
+    credentials_problem: Option<UserProblem>,
     /// When to check each user's Secret again if no event arrives.
     next_checks: BTreeMap<String, Instant>,
 }
@@ -112,7 +110,7 @@ impl Reconciler for UsersReconciler {
     const NAME: &'static str = "users";
     const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
         .with_min_delay(Duration::from_millis(500))
-        .with_max_delay(Duration::from_secs(32))
+        .with_max_delay(POLL_INTERVAL)
         .without_max_times();
 
     async fn wait_until_active(&mut self) -> bool {
@@ -166,35 +164,50 @@ async fn reconcile_all(
         *saved = UsersState::default();
         let lost = observed.users.iter().map(|user| (Arc::clone(user), Err(UserProblem::no_cluster(user))));
         write_statuses(handle, context, lost.collect()).await?;
-        return Ok(POLL_INTERVAL);
+        return Ok(RENEWAL_CHECK_INTERVAL);
     };
     let is_paused =
         |user: &KafkaUser| user.annotations().get(names::PAUSED).is_some_and(|value| value == "true");
     let is_ours = |user: &&Arc<KafkaUser>| user.metadata.deletion_timestamp.is_none() && !is_paused(user);
     let users: Vec<&Arc<KafkaUser>> = observed.users.iter().filter(is_ours).collect();
-    // A failed takeover must not delay other users' credentials.
-    let takeovers = restored::take_over(context, cluster, &users, observed.has_origin).await;
-    let credentials = names::credentials_secret(&cluster.cluster);
-    let version = observed.secrets.get(&credentials).map(|known| known.version.as_str());
-    let has_passwords = users.iter().any(|user| decide::has_password(user));
-    if saved.entries.as_ref().is_none_or(|entries| Some(entries.version()) != version)
-        && (version.is_some() || has_passwords)
-    {
-        saved.entries = Some(credentials::load(context, cluster).await?);
-    }
-    if let Some(entries) = &mut saved.entries {
-        let stale = entries.stale(&observed.users);
-        entries.write(context, cluster, stale.into_iter().map(|key| (key, None)).collect()).await?;
-    }
-    if users.iter().any(|user| decide::has_certificate(user)) {
-        refresh_authority(context, cluster, observed, saved).await?;
+    // No failed step stops a later one, and access is revoked first.
+    let mut result = revoke_passwords(context, cluster, observed, saved).await;
+    saved.credentials_problem = result.as_ref().err().and_then(UserProblem::of_error);
+    result = result.and(restored::take_over(context, cluster, &users, observed.has_origin).await);
+    if !users.iter().any(|user| decide::has_certificate(user)) {
+        saved.signer = None;
+    } else if saved.signer.as_ref().is_none_or(|signer| signer.is_outdated(cluster, &observed.secrets)) {
+        saved.signer = None;
+        let loaded = Signer::load(context, cluster, &observed.secrets).await;
+        result = result.and(loaded.map(|signer| saved.signer = Some(signer)));
     }
     for some in due_steps(&users, observed, saved).chunks(BATCH_SIZE) {
-        reconcile_batch(handle, context, cluster, some, saved).await?;
+        result = result.and(reconcile_batch(handle, context, cluster, some, saved).await);
     }
-    takeovers?;
-    let next = saved.next_checks.values().min().map(|at| at.saturating_duration_since(Instant::now()));
-    Ok(next.unwrap_or(POLL_INTERVAL).min(POLL_INTERVAL))
+    result?;
+    let next =
+        saved.next_checks.values().copied().chain(saved.signer.as_ref().map(|signer| signer.next_check));
+    Ok(next.min().map_or(RENEWAL_CHECK_INTERVAL, |at| at.saturating_duration_since(Instant::now())))
+}
+
+/// Reads the credentials Secret if it has changed, and removes the passwords that no user has any longer.
+async fn revoke_passwords(
+    context: &Context,
+    cluster: &Owner,
+    observed: &Observed,
+    saved: &mut UsersState,
+) -> Result<(), Error> {
+    let credentials = names::credentials_secret(&cluster.cluster);
+    let version = observed.secrets.get(&credentials).map(|known| known.version.as_str());
+    if saved.entries.as_ref().is_none_or(|entries| Some(entries.version()) != version)
+        && (version.is_some() || observed.users.iter().any(|user| decide::has_password(user)))
+    {
+        saved.entries = None;
+        saved.entries = Some(credentials::load(context, cluster).await?);
+    }
+    let Some(entries) = &mut saved.entries else { return Ok(()) };
+    let stale = entries.stale(&observed.users, &observed.secrets);
+    entries.write(context, cluster, stale.into_iter().map(|key| (key, None)).collect()).await
 }
 
 /// Returns each KafkaUser with its next reconcile step, except unchanged users whose password poll is not due.
@@ -205,12 +218,27 @@ fn due_steps(
 ) -> Vec<(Arc<KafkaUser>, Step)> {
     let now = Instant::now();
     saved.next_checks.retain(|_, at| *at > now);
-    let signer = saved.authority.as_ref().and_then(|(_, _, authority)| authority.as_ref().ok());
-    let signer = signer.map(|authority| certificate::ca_fingerprint(authority));
+    let signer = saved.signer.as_ref().and_then(|signer| signer.authority.as_ref().ok());
+    let signer = signer.map(certificate::ca_fingerprint);
     let step = |user: &&Arc<KafkaUser>| {
         let name = user.name_any();
         let entry = saved.entries.as_ref().and_then(|entries| entries.secret_of(&user.user_name()));
-        let step = decide::decide(user, observed.secrets.get(&name), entry, signer.as_deref(), unix_time());
+        let secret = observed.secrets.get(&name);
+        if decide::has_password(user) && saved.entries.is_none() {
+            return Some((Arc::clone(user), Step::Invalid(saved.credentials_problem.clone()?)));
+        }
+        let step = decide::decide(user, secret, entry, signer.as_deref(), unix_time());
+        let step = match &saved.credentials_problem {
+            // The user's password still works although it should not.
+            Some(problem) if step == Step::Settled && entry.is_some() && !decide::has_password(user) => {
+                Step::Invalid(problem.clone())
+            }
+            _ => step,
+        };
+        let has_certificate = secret.is_some_and(|secret| secret.certificate.is_some());
+        if step == Step::Certificate && has_certificate && saved.signer.as_ref()?.awaits_brokers {
+            return None;
+        }
         let is_observed =
             user.status.as_ref().is_some_and(|status| status.observed_generation == user.metadata.generation);
         let is_waiting = step == Step::PollPassword && is_observed && saved.next_checks.contains_key(&name);
@@ -228,9 +256,9 @@ async fn reconcile_batch(
     some: &[(Arc<KafkaUser>, Step)],
     saved: &mut UsersState,
 ) -> Result<(), Error> {
-    let authority = saved.authority.as_ref().map(|(_, _, authority)| authority.clone());
+    let signer = saved.signer.as_ref();
     let work = stream::iter(some.to_vec())
-        .map(|(user, step)| reconcile_user(handle, context, cluster, user, step, authority.clone()));
+        .map(|(user, step)| reconcile_user(handle, context, cluster, user, step, signer));
     let results: Vec<Result<UserOutcome, Error>> = work.buffer_unordered(CONCURRENT_USERS).collect().await;
     let (mut done, mut failed) = (Vec::new(), Ok(()));
     for response in results {
@@ -246,7 +274,7 @@ async fn reconcile_batch(
             Ok(()) => {}
             // The API server rejected the write, for example because the credentials Secret has reached the 1
             // MiB limit. Report that on each user whose password was not stored.
-            Err(Error::Refused(why)) => {
+            Err(why @ (Error::Refused(_) | Error::Api(_))) => {
                 for one in done.iter_mut().filter(|one| one.entry.is_some()) {
                     one.result = Err(UserProblem::new(
                         "PasswordNotStored",
@@ -257,33 +285,15 @@ async fn reconcile_batch(
             Err(error) => return Err(error),
         }
     }
+    let next_check = Instant::now() + POLL_INTERVAL;
     for one in &done {
-        let wait = if one.result.is_err() { BLOCKED_POLL_INTERVAL } else { POLL_INTERVAL };
+        // Poll after a failure too, because fixing its cause does not always trigger a watch event.
         if one.result.is_err() || decide::has_password_reference(&one.user) {
-            saved.next_checks.insert(one.user.name_any(), Instant::now() + wait);
+            saved.next_checks.insert(one.user.name_any(), next_check);
         }
     }
     write_statuses(handle, context, done.into_iter().map(|one| (one.user, one.result)).collect()).await?;
     failed
-}
-
-/// Reads the CA again if its Secret changed, or the cached value is old or an error.
-async fn refresh_authority(
-    context: &Context,
-    cluster: &Owner,
-    observed: &Observed,
-    saved: &mut UsersState,
-) -> Result<(), Error> {
-    let known = observed.secrets.get(&names::ca_secret(&cluster.cluster));
-    let version = known.map(|known| known.version.clone()).unwrap_or_default();
-    if saved.authority.as_ref().is_some_and(|(before, read, authority)| {
-        authority.is_ok() && *before == version && read.elapsed() < POLL_INTERVAL
-    }) {
-        return Ok(());
-    }
-    let kept = ca::ensure(context, cluster, unix_time()).await?;
-    saved.authority = Some((version, Instant::now(), kept.map(Arc::new)));
-    Ok(())
 }
 
 /// Creates or updates one user's password or certificate.
@@ -293,7 +303,7 @@ async fn reconcile_user(
     cluster: &Owner,
     user: Arc<KafkaUser>,
     step: Step,
-    authority: Option<Result<Arc<Authority>, String>>,
+    signer: Option<&Signer>,
 ) -> Result<UserOutcome, Error> {
     let secrets = Secrets::new(context, &cluster.namespace);
     let owner = Owner {
@@ -303,30 +313,28 @@ async fn reconcile_user(
     };
     let remember = |secret: SecretMetadata| handle.state().apply_secret_response(user.name_any(), secret);
     let mut entry = None;
-    let result = match step {
-        Step::Settled => Ok(()),
-        Step::Invalid(problem) => Err(problem),
-        Step::RemoveSecret { uid } => {
-            secrets.delete(&user.name_any(), Some(uid)).await?;
-            Ok(())
-        }
+    let response = match step {
+        Step::Settled => Ok(Ok(())),
+        Step::Invalid(problem) => Ok(Err(problem)),
+        Step::RemoveSecret { uid } => secrets.delete(&user.name_any(), Some(uid)).await.map(Ok),
         Step::Password | Step::PollPassword => {
-            let made = password::sync_password(&secrets, &owner, &user, step == Step::PollPassword).await?;
+            let made = password::sync_password(&secrets, &owner, &user, step == Step::PollPassword).await;
             made.map(|made| {
-                if let Some(made) = made {
+                if let Some(made) = made? {
                     remember(made.secret);
                     entry = Some(made.entry);
                 }
+                Ok(())
             })
         }
-        Step::Certificate => match authority {
-            Some(Ok(authority)) => {
-                certificate::issue(&secrets, &owner, &user, &authority).await?.map(remember)
-            }
-            Some(Err(why)) => Err(UserProblem::new("AuthorityNotUsable", why)),
-            None => return Err(Error::Conflict),
+        Step::Certificate => match &signer.ok_or(Error::Conflict)?.authority {
+            Ok(authority) => certificate::issue(&secrets, &owner, &user, authority)
+                .await
+                .map(|issued| issued.map(remember)),
+            Err(why) => Ok(Err(UserProblem::new("AuthorityNotUsable", why.clone()))),
         },
     };
+    let result = response.or_else(|error| UserProblem::of_error(&error).map(Err).ok_or(error))?;
     Ok(UserOutcome { user, entry, result })
 }
 

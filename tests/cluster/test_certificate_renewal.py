@@ -90,8 +90,8 @@ def test_operator_issued_certificate(renewal, company):
         renewed(SIGNED, lambda: renewal.patch("kafkacluster", "renewal", {"spec": {"listeners": listeners}}))
         # Rotate the CA with a new key, as cert-manager does.
         renewed(SIGNED, lambda: renewal.apply(company.next.secret("renewal-ca")))
-        until("the ConfigMap has the new CA", lambda: renewal.get("configmap", "renewal-ca")["data"]["ca.crt"].strip()
-              == company.next.certificate.read_text().strip())
+        both = company.next.certificate.read_text() + company.ca.certificate.read_text()
+        until("the ConfigMap has both CAs", lambda: renewal.get("configmap", "renewal-ca")["data"]["ca.crt"] == both)
 
 
 def test_user_provided_certificate(renewal, company):

@@ -6,8 +6,8 @@ use rcgen::{
 };
 use time::OffsetDateTime;
 
-use crate::validation::{newest, pem, read_all};
-use crate::{CertificateInfo, Error, Validity};
+use crate::validation::{newest, pem, read, read_all};
+use crate::{CertificateInfo, Error, Validity, read_certificates};
 
 const DAY: i64 = 24 * 3600;
 /// Lifetime of a CA certificate in seconds: 10 years.
@@ -21,9 +21,14 @@ const BACKDATE: i64 = 3600;
 /// trust everything that it has signed.
 pub struct Authority {
     subject: DistinguishedName,
-    /// The CA's own certificates, optionally followed by the chain of its parent CAs.
+    /// The CA's own certificates, with any parent CAs and other trusted CAs.
     certificates: String,
+    /// The certificates for `key`.
     own: String,
+    /// `own`, followed by the other CAs whose client certificates are accepted.
+    anchors: String,
+    /// The certificates that lead from this CA to its predecessors.
+    cross_certificates: String,
     key: String,
     key_id: Vec<u8>,
     issuer: Issuer<'static, KeyPair>,
@@ -68,9 +73,13 @@ impl Authority {
         let wrong = |why: &dyn std::fmt::Display| Error::Authority(why.to_string());
         let mut all = read_all(certificates).map_err(|why| wrong(&why))?;
         let pair = KeyPair::from_pem(key).map_err(|why| wrong(&why))?;
-        // Keep only the certificates for this CA's own key. Trusting a parent CA from the chain would also
-        // trust every other certificate that the parent has signed.
-        all.retain(|one| one.public_key == pair.public_key_raw());
+        let is_own = |one: &CertificateInfo| one.public_key == pair.public_key_raw();
+        // Trusting a parent CA from a chain would also trust every other certificate that it has signed.
+        let is_parent = |one: &CertificateInfo| all.iter().any(|child| one.is_parent_of(child));
+        let others = all.iter().filter(|one| one.is_authority && !is_own(one) && !is_parent(one));
+        let others: String = others.map(|one| pem(&one.der)).collect();
+        all.retain(is_own);
+        let own: String = all.iter().map(|one| pem(&one.der)).collect();
         let newest = newest(&all).ok_or_else(|| wrong(&"its private key does not match its certificate"))?;
         if !newest.is_authority {
             return Err(wrong(&"its certificate is not a CA certificate"));
@@ -90,7 +99,9 @@ impl Authority {
             subject,
             key_id,
             certificates: certificates.to_owned(),
-            own: all.iter().map(|one| pem(&one.der)).collect(),
+            anchors: own.clone() + &others,
+            own,
+            cross_certificates: String::new(),
             key: key.to_owned(),
             issuer: Issuer::new(parameters, pair),
             validity: newest.validity,
@@ -104,11 +115,69 @@ impl Authority {
         &self.certificates
     }
 
-    /// Returns the trust anchors for client certificates. Parent CAs are excluded, because other certificates
-    /// that they signed must not authenticate.
+    /// Returns the trust anchors for client certificates: every CA in the bundle except parent CAs, because other
+    /// certificates that they signed must not authenticate.
     #[must_use]
     pub fn anchors(&self) -> &str {
+        &self.anchors
+    }
+
+    /// Returns the certificates for the signing key.
+    #[must_use]
+    pub fn own_certificates(&self) -> &str {
         &self.own
+    }
+
+    /// Returns whether `certificates` has a certificate for the signing key.
+    #[must_use]
+    pub fn is_among(&self, certificates: &str) -> bool {
+        public_keys(certificates).any(|key| key == self.issuer.key().public_key_raw())
+    }
+
+    /// Returns whether a trust anchor has the key of one of `certificates`.
+    #[must_use]
+    pub fn trusts(&self, certificates: &str) -> bool {
+        public_keys(certificates).any(|key| public_keys(&self.anchors).any(|anchor| anchor == key))
+    }
+
+    /// Removes the trust anchors of other CAs that have expired. TLS verifiers ignore an anchor's validity period.
+    pub fn remove_expired_anchors(&mut self, now: i64) {
+        let others = read_all(self.anchors.strip_prefix(&self.own).unwrap_or_default()).unwrap_or_default();
+        self.anchors.clone_from(&self.own);
+        self.anchors.extend(others.iter().filter(|one| one.validity.end > now).map(|one| pem(&one.der)));
+    }
+
+    /// Signs the key of the CA that replaces this one ("new with old" in RFC 4210, section 4.4). With that
+    /// certificate in a server's chain, clients can trust either CA.
+    ///
+    /// # Errors
+    /// Fails if the certificate cannot be signed.
+    pub fn cross_sign(&self, successor: &Self, now: i64) -> Result<String, Error> {
+        let mut parameters = params_valid_for(now, self.validity.end.saturating_sub(now));
+        parameters.distinguished_name = successor.subject.clone();
+        parameters.key_identifier_method = KeyIdMethod::PreSpecified(successor.key_id.clone());
+        parameters.use_authority_key_identifier_extension = true;
+        parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        Ok(parameters.signed_by(successor.issuer.key(), &self.issuer)?.pem())
+    }
+
+    /// Also trusts an earlier CA's `certificates`, and serves the result of its [`Self::cross_sign`]. Add the most
+    /// recent predecessor first.
+    pub fn add_predecessor(&mut self, certificates: &str, cross_certificate: &str) {
+        if !self.certificates.ends_with('\n') {
+            self.certificates.push('\n');
+        }
+        self.certificates.push_str(certificates);
+        self.anchors.push_str(certificates);
+        self.cross_certificates.push_str(cross_certificate);
+    }
+
+    /// Returns the chain to serve for the first of `certificates`, which this CA has issued.
+    #[must_use]
+    pub fn server_chain(&self, certificates: &str) -> String {
+        let leaf = read_all(certificates).ok().and_then(|all| Some(pem(&all.first()?.der)));
+        leaf.unwrap_or_default() + &self.cross_certificates
     }
 
     /// Returns the private key (PKCS #8).
@@ -176,6 +245,11 @@ impl Authority {
         };
         Ok(Issued { certificate: certificate.pem(), key: key.serialize_pem(), validity })
     }
+}
+
+fn public_keys(certificates: &str) -> impl Iterator<Item = Vec<u8>> {
+    let all = read_certificates(certificates.as_bytes()).unwrap_or_default();
+    all.into_iter().filter_map(read).map(|one| one.public_key)
 }
 
 /// Creates a self-signed CA certificate.

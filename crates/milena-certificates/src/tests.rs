@@ -145,6 +145,19 @@ fn certificates_from_a_parent_ca_do_not_authenticate() {
 }
 
 #[test]
+fn every_ca_in_the_bundle_is_trusted_until_it_expires() {
+    let old = Authority::generate("company", NOW - 9 * YEAR).unwrap();
+    let new = Authority::generate("company", NOW).unwrap();
+    let mut both = Authority::read(&[old.certificates(), new.certificates()].concat(), new.key()).unwrap();
+    both.remove_expired_anchors(NOW);
+    for signer in [&old, &new] {
+        verify_client(both.anchors(), &signer.sign_user("alice", NOW).unwrap()).unwrap();
+    }
+    both.remove_expired_anchors(NOW + 2 * YEAR);
+    assert_eq!(both.anchors(), new.certificates());
+}
+
+#[test]
 fn unusable_certificates_report_the_reason() {
     let authority = Authority::generate("demo", NOW).unwrap();
     let certificate = authority.sign_server(&names(&["demo"]), NOW).unwrap();

@@ -29,6 +29,7 @@ pub struct CertificateInfo {
     pub validity: Validity,
     /// Whether this is a CA certificate.
     pub is_authority: bool,
+    issuer: String,
     pub(crate) der: CertificateDer<'static>,
     pub(crate) public_key: Vec<u8>,
     pub(crate) key_id: Option<Vec<u8>>,
@@ -100,6 +101,14 @@ pub fn validate_server_certificate(chain: &str, key: &str, now: i64) -> Result<C
 }
 
 impl CertificateInfo {
+    /// Returns whether `child` names this certificate as its issuer and is not self-signed. The parent's signature
+    /// is not checked, so that a parent with an unsupported algorithm is recognized too.
+    pub(crate) fn is_parent_of(&self, child: &Self) -> bool {
+        self.subject == child.issuer
+            && self.public_key != child.public_key
+            && !has_signed(&child.der, &child.der)
+    }
+
     fn check_time(&self, now: i64) -> Result<(), Unusable> {
         let Validity { begin, end } = self.validity;
         if end <= now {
@@ -144,7 +153,8 @@ pub(crate) fn pem(der: &CertificateDer<'_>) -> String {
     pem::encode_config(&Pem::new("CERTIFICATE", der.as_ref()), lines)
 }
 
-fn read(der: CertificateDer<'static>) -> Option<CertificateInfo> {
+/// Parses one certificate.
+pub(crate) fn read(der: CertificateDer<'static>) -> Option<CertificateInfo> {
     let (rest, certificate) = X509Certificate::from_der(&der).ok()?;
     if !rest.is_empty() {
         return None;
@@ -169,6 +179,7 @@ fn read(der: CertificateDer<'static>) -> Option<CertificateInfo> {
     };
     Some(CertificateInfo {
         subject: certificate.subject().to_string(),
+        issuer: certificate.issuer().to_string(),
         names,
         validity,
         is_authority: certificate.is_ca(),

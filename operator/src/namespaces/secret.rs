@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
@@ -30,7 +30,7 @@ use crate::context::Context;
 use crate::delegates::registry::{DelegateCache, lock};
 use crate::error::Error;
 use crate::ownership::Owner;
-use crate::secrets::{rbac, text};
+use crate::secrets::{POLL_INTERVAL, name_taken, rbac, text};
 use crate::users::jaas_config;
 use crate::watch::{Change, ObjectName, Watch, deliver, name_of};
 
@@ -40,10 +40,6 @@ const PASSWORD: &str = "password";
 const JAAS: &str = "sasl.jaas.config";
 /// Length of a generated password, which gives 190 random bits.
 const PASSWORD_LENGTH: usize = 32;
-/// Delay before retrying a Secret that could not be written.
-const RETRY_DELAY: Duration = Duration::from_secs(15);
-/// Polling interval for user-provided passwords, whose Secrets are not watched.
-const PASSWORD_POLL_INTERVAL: Duration = Duration::from_secs(300);
 
 /// A request to write a user's Secret.
 #[derive(Debug)]
@@ -145,15 +141,11 @@ impl UserSecrets {
             Err(Error::Refused(why)) => Err(Rejection::new("SecretNotMade", why)),
             other => other?,
         };
-        let wait = if made.is_err() {
-            Some(RETRY_DELAY)
-        } else {
-            password_reference(&order.original).map(|_| PASSWORD_POLL_INTERVAL)
-        };
+        let is_polled = made.is_err() || password_reference(&order.original).is_some();
         let entry = Entry {
             version: made.clone().ok(),
             given: Some(SecretResult { input_hash: order.input_hash, outcome: made.map(drop) }),
-            again: wait.map(|wait| Instant::now() + wait),
+            again: is_polled.then(|| Instant::now() + POLL_INTERVAL),
         };
         lock(&self.entries).entry(name).and_modify(|in_flight| *in_flight = entry);
         self.delegate_cache.wake.notify_one();
@@ -232,12 +224,8 @@ async fn sync_secret(
         let has = |label: &str, value: &str| secret.labels().get(label).is_some_and(|found| found == value);
         has(names::MANAGED_BY, MANAGER) && has(names::COMPONENT, COMPONENT)
     };
-    if found.as_ref().is_some_and(|found| !is_ours(found)) {
-        let why = format!(
-            "the Secret {name} exists and is not managed by the operator: delete it, or rename the \
-             KafkaUser"
-        );
-        return Err(Error::Refused(why));
+    if let Some(foreign) = found.as_ref().filter(|found| !is_ours(found)) {
+        return Err(name_taken(foreign, "KafkaUser"));
     }
 
     let sources: Api<Secret> = Api::namespaced(client.clone(), &executor.delegate_cache.cluster.0);

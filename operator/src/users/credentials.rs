@@ -11,11 +11,11 @@ use milena_crds::credentials::{UserCredentials, entry_key};
 use milena_crds::{KafkaUser, names};
 use serde_json::json;
 
-use super::decide::has_password;
+use super::decide::{has_certificate, has_password};
 use crate::context::Context;
 use crate::error::Error;
 use crate::ownership::Owner;
-use crate::secrets::Secrets;
+use crate::secrets::{SecretMetadata, Secrets};
 
 /// Where each user's entry in the credentials Secret came from, without its content.
 #[derive(Debug, Default)]
@@ -62,9 +62,14 @@ impl Entries {
     }
 
     /// Returns the keys of the operator's entries for users that no longer have a password. Entries written
-    /// by brokers are never stale.
-    pub fn stale(&self, users: &[Arc<KafkaUser>]) -> Vec<String> {
-        let users = users.iter().filter(|user| has_password(user));
+    /// by brokers are never stale. A user that switches to a certificate keeps its password until it has one.
+    pub fn stale(&self, users: &[Arc<KafkaUser>], secrets: &BTreeMap<String, SecretMetadata>) -> Vec<String> {
+        let is_switching = |user: &KafkaUser| {
+            let own =
+                secrets.get(&user.name_any()).filter(|secret| user.uid().as_ref() == Some(&secret.owner));
+            has_certificate(user) && own.is_some_and(|own| own.certificate.is_none())
+        };
+        let users = users.iter().filter(|user| has_password(user) || is_switching(user));
         let wanted: HashSet<String> = users.filter_map(|user| entry_key(&user.user_name())).collect();
         let made = self.made_from.iter().filter(|(_, made_from)| made_from.is_some());
         made.map(|(key, _)| key).filter(|key| !wanted.contains(*key)).cloned().collect()
@@ -113,12 +118,12 @@ mod tests {
         let data = [("bob".to_owned(), ours), ("kafka-configs".to_owned(), entry(""))];
         let entries = Entries::read(&Secret { data: Some(data.into()), ..Secret::default() });
         assert_eq!((entries.secret_of("bob"), entries.secret_of("kafka-configs")), (Some("bob/7"), None));
-        assert_eq!(entries.stale(&[]), ["bob"]);
+        assert_eq!(entries.stale(&[], &BTreeMap::new()), ["bob"]);
         let bob: KafkaUser = serde_json::from_value(json!({
             "apiVersion": "milena.dev/v1alpha1", "kind": "KafkaUser", "metadata": {"name": "bob"},
             "spec": {"cluster": "demo", "authentication": {"type": "scram-sha-512"}},
         }))
         .unwrap();
-        assert!(entries.stale(&[Arc::new(bob)]).is_empty());
+        assert!(entries.stale(&[Arc::new(bob)], &BTreeMap::new()).is_empty());
     }
 }

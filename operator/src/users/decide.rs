@@ -5,6 +5,7 @@ use milena_crds::KafkaUser;
 use milena_crds::credentials::entry_key;
 use milena_crds::user::UserAuthenticationType;
 
+use crate::error::Error;
 use crate::secrets::{Component, SecretMetadata};
 
 /// Maximum length of a certificate's common name (X.520).
@@ -27,7 +28,7 @@ pub enum Step {
     PollPassword,
     /// Issue a certificate.
     Certificate,
-    /// The spec is invalid.
+    /// Only report a problem.
     Invalid(UserProblem),
 }
 
@@ -44,6 +45,12 @@ impl UserProblem {
     /// Creates a problem report.
     pub fn new(reason: &'static str, message: String) -> Self {
         Self { reason, message }
+    }
+
+    /// Returns the problem to report for a request that the API server or an admission webhook rejected.
+    pub fn of_error(error: &Error) -> Option<Self> {
+        matches!(error, Error::Refused(_) | Error::Api(_))
+            .then(|| Self::new("CredentialsNotUpdated", error.to_string()))
     }
 
     /// Condition reason for a missing cluster.

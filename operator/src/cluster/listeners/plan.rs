@@ -21,6 +21,8 @@ use crate::secrets::text;
 const MAX_NAMED_BROKERS: usize = 200;
 /// Seconds before a user-provided certificate expires at which the operator starts to warn.
 const EXPIRY_WARNING_SECONDS: i64 = 10 * 24 * 3600;
+/// The comment between the cluster's CAs and the other CAs that a listener accepts client certificates from.
+pub const OTHER_CAS: &str = "# tlsTrustedCertificates\n";
 
 /// The inputs for computing the listener config that brokers serve.
 pub struct PlanInputs<'a> {
@@ -49,6 +51,8 @@ pub struct Plan {
     pub problems: Vec<ListenerProblem>,
     /// Unix time in seconds at which a certificate must be renewed.
     pub renewal: i64,
+    /// Unix time in seconds at which each certificate in use expires: `ca`, or `listener/NAME`.
+    pub expirations: Vec<(String, i64)>,
 }
 
 /// A problem with a listener.
@@ -142,7 +146,18 @@ pub fn plan(cluster: &ResolvedCluster, inputs: &PlanInputs<'_>) -> Plan {
     for message in milena_auth::listener::ignored_fields(listeners) {
         plan.problems.push(ListenerProblem { reason: "FieldIgnored", message, is_unserved: false });
     }
+    plan.expirations = expirations(&plan.served, inputs);
     plan
+}
+
+fn expirations(served: &ServedListeners, inputs: &PlanInputs<'_>) -> Vec<(String, i64)> {
+    let of_listener = |listener: &ServedListener| {
+        let chain = parse_ca_bundle(&listener.tls.as_ref()?.certificate).ok()?;
+        Some((format!("listener/{}", listener.name), chain.first()?.validity.end))
+    };
+    // An unusable CA counts as expired, so that the alert does not end when the CA expires.
+    let ca = ("ca".to_owned(), inputs.authority.map_or(inputs.now, |authority| authority.validity().end));
+    served.listeners.iter().filter_map(of_listener).chain([ca]).collect()
 }
 
 /// Returns the listener's authentication config, or the previous config if the new one is invalid. Returns
@@ -197,7 +212,7 @@ fn ca_signed_certificate(
         if authority.has_signed(&given) && has_names && renewal > inputs.now {
             plan.renewal = plan.renewal.min(renewal);
             return Ok(CertificateChain {
-                certificate: tls.certificate.clone(),
+                certificate: authority.server_chain(&tls.certificate),
                 key: tls.key.clone(),
                 authorities,
             });
@@ -206,7 +221,11 @@ fn ca_signed_certificate(
     let names: Vec<String> = names.into_iter().collect();
     let made = authority.sign_server(&names, inputs.now).map_err(|error| error.to_string())?;
     plan.renewal = plan.renewal.min(made.validity.renewal());
-    Ok(CertificateChain { certificate: made.certificate, key: made.key, authorities })
+    Ok(CertificateChain {
+        certificate: authority.server_chain(&made.certificate),
+        key: made.key,
+        authorities,
+    })
 }
 
 /// Returns every host name that clients may connect to.
@@ -279,11 +298,11 @@ fn from_secret(
 fn tls(
     listener: &Listener,
     chain: Result<CertificateChain, String>,
-    before: Option<&ServedListener>,
+    served: Option<&ServedListener>,
     inputs: &PlanInputs<'_>,
     plan: &mut Plan,
 ) -> Option<(ServerCertificate, Option<String>)> {
-    let before = before.and_then(|before| before.tls.as_ref());
+    let before = served.and_then(|served| served.tls.as_ref());
     let (certificate, key, authorities) = match chain {
         Ok(chain) => (chain.certificate, chain.key, chain.authorities),
         Err(why) => {
@@ -301,18 +320,29 @@ fn tls(
     };
     let requires_certificate =
         listener.authentication.as_ref().is_some_and(|how| how.kind == AuthenticationType::Tls);
-    let client_authorities = if requires_certificate {
-        let own = inputs.authority.map(Authority::anchors).unwrap_or_default();
-        match trusted_certificates(listener, inputs, plan) {
-            Ok(others) => Some(own.to_owned() + &others.unwrap_or_default()),
-            Err(()) => {
-                before.and_then(|before| before.client_authorities.clone()).or_else(|| Some(own.to_owned()))
-            }
-        }
-    } else {
-        None
-    };
+    let client_authorities = requires_certificate.then(|| client_authorities(listener, served, inputs, plan));
     Some((ServerCertificate { certificate, key, client_authorities }, authorities))
+}
+
+/// Returns the CAs whose client certificates a listener accepts: the cluster's, and `tlsTrustedCertificates`. If
+/// one part is unusable, its previous value is kept, and the other part can still be rotated or revoked.
+fn client_authorities(
+    listener: &Listener,
+    before: Option<&ServedListener>,
+    inputs: &PlanInputs<'_>,
+    plan: &mut Plan,
+) -> String {
+    let all =
+        before.and_then(|before| before.tls.as_ref()?.client_authorities.as_deref()).unwrap_or_default();
+    let authentication = before.and_then(|before| before.authentication.as_ref());
+    let had_others = authentication.is_some_and(|how| !how.tls_trusted_certificates.is_empty());
+    // Earlier releases wrote no comment between the parts.
+    let (own, others) = all.split_once(OTHER_CAS).unwrap_or((all, if had_others { all } else { "" }));
+    let own = inputs.authority.map_or(own, Authority::anchors);
+    match trusted_certificates(listener, inputs, plan).unwrap_or_else(|()| Some(others.to_owned())) {
+        Some(others) => [own, OTHER_CAS, &others].concat(),
+        None => own.to_owned(),
+    }
 }
 
 /// Reads the CA certificates from the Secrets that the listener's `tlsTrustedCertificates` refers to. If any

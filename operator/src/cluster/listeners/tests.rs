@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 use super::addresses::{self, ExternalAddresses};
-use super::plan::{Plan, PlanInputs, plan};
+use super::plan::{OTHER_CAS, Plan, PlanInputs, plan};
 use super::{MAX_EXPIRY_CHECK_INTERVAL, ResolvedListeners, SECRET_POLL_INTERVAL};
 use crate::cluster::tests::resolved;
 use crate::cluster::validate::ResolvedCluster;
@@ -219,12 +219,16 @@ fn client_and_issuer_cas_come_from_secrets() {
     let company = Authority::generate("company", NOW).unwrap();
     fixture.put("company", company.certificates(), company.key());
     assert!(fixture.plan().problems.is_empty());
-    let both = fixture.authority.certificates().to_owned() + company.certificates();
+    let both = fixture.authority.certificates().to_owned() + OTHER_CAS + company.certificates();
     assert_eq!(fixture.certificate("a").client_authorities, Some(both.clone()));
     assert_eq!(fixture.served("b").issuer_authorities.as_deref(), Some(company.certificates()));
     fixture.secrets.insert("company".to_owned(), None);
     assert_eq!(reasons(&fixture.plan()), ["CertificateRefused", "CertificateRefused"]);
     assert_eq!(fixture.certificate("a").client_authorities, Some(both), "the previous CAs are kept");
+    fixture.authority = Authority::generate("demo-ca", NOW).unwrap();
+    fixture.plan();
+    let replaced = fixture.authority.certificates().to_owned() + OTHER_CAS + company.certificates();
+    assert_eq!(fixture.certificate("a").client_authorities, Some(replaced), "the cluster CA can be revoked");
     assert_eq!(fixture.served("b").issuer_authorities.as_deref(), Some(company.certificates()));
 }
 

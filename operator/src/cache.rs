@@ -14,6 +14,7 @@ use kube::{Resource, ResourceExt as _};
 use milena_crds::KafkaCluster;
 use serde::de::DeserializeOwned;
 
+use crate::conditions::{self, HasConditions};
 use crate::context::Context;
 use crate::watch::{Change, ObjectName, Watch, deliver, name_of, version_of};
 
@@ -63,7 +64,7 @@ impl<K: Object> Default for Cache<K> {
     }
 }
 
-impl<K: Object + Resource<Scope = NamespaceResourceScope>> Cache<K> {
+impl<K: Object + HasConditions + Resource<Scope = NamespaceResourceScope>> Cache<K> {
     /// Starts watching the kind. The cache stays empty while its CRD or the RBAC permission is missing.
     pub fn watch(context: &Context) -> Arc<Self> {
         let cache = Arc::new(Self::default());
@@ -78,15 +79,19 @@ impl<K: Object + Resource<Scope = NamespaceResourceScope>> Cache<K> {
             };
             cache.pending_lists.fetch_add(1, Ordering::SeqCst);
             let (cache, mut is_listed) = (Arc::clone(&cache), false);
-            tokio::spawn(deliver(watch, context.metrics.clone(), move |change| match change {
-                Change::Applied(object) | Change::Found(object) => cache.insert(object),
-                Change::Deleted(object) => cache.remove(&name_of(&object)),
-                Change::Missing { name, .. } => cache.remove(&name),
-                Change::Listed if !is_listed => {
-                    is_listed = true;
-                    cache.pending_lists.fetch_sub(1, Ordering::SeqCst);
+            let metrics = context.metrics.clone();
+            tokio::spawn(deliver(watch, metrics.clone(), move |change| {
+                conditions::export(&metrics, &change);
+                match change {
+                    Change::Applied(object) | Change::Found(object) => cache.insert(object),
+                    Change::Deleted(object) => cache.remove(&name_of(&object)),
+                    Change::Missing { name, .. } => cache.remove(&name),
+                    Change::Listed if !is_listed => {
+                        is_listed = true;
+                        cache.pending_lists.fetch_sub(1, Ordering::SeqCst);
+                    }
+                    Change::Listed | Change::Broken => {}
                 }
-                Change::Listed | Change::Broken => {}
             }));
         }
         cache

@@ -1,10 +1,16 @@
-//! Tells failures from work in progress, so that every failing condition gets a Warning Event.
+//! Tells failures from work in progress, so that every failing condition gets a Warning Event, and exports
+//! conditions as metrics.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::Resource;
 use kube::runtime::events::EventType;
+use milena_crds::{
+    KafkaCluster, KafkaConnect, KafkaConnector, KafkaMirror, KafkaSchema, KafkaTopic, KafkaUser,
+};
 
 use crate::context::Context;
+use crate::metrics::Metrics;
+use crate::watch::{Change, name_of};
 
 /// The reasons of false conditions that occur in normal operation. Any other reason is a failure.
 const ROUTINE_REASONS: &[&str] = &[
@@ -46,4 +52,35 @@ pub async fn publish_new_failures(
             context.publish_event(&about, EventType::Warning, &condition.reason, "Reconcile", message).await;
         }
     }
+}
+
+/// A custom resource with status conditions.
+pub trait HasConditions: Resource<DynamicType = ()> {
+    /// Returns `status.conditions`.
+    fn status_conditions(&self) -> &[Condition];
+}
+
+macro_rules! has_conditions {
+    ($($kind:ty),*) => {$(
+        impl HasConditions for $kind {
+            fn status_conditions(&self) -> &[Condition] {
+                self.status.as_ref().map_or(&[], |status| &status.conditions)
+            }
+        }
+    )*};
+}
+
+has_conditions!(KafkaCluster, KafkaConnect, KafkaConnector, KafkaMirror, KafkaSchema, KafkaTopic, KafkaUser);
+
+/// Updates the metrics of the resource that a watch event is about.
+pub fn export<K: HasConditions>(metrics: &Metrics, change: &Change<K>) {
+    let (name, conditions) = match change {
+        Change::Applied(object) | Change::Found(object) => {
+            (name_of(object), Some(object.status_conditions()))
+        }
+        Change::Deleted(object) => (name_of(object), None),
+        Change::Missing { name, .. } => (name.clone(), None),
+        Change::Listed | Change::Broken => return,
+    };
+    metrics.resources.set_conditions(&K::kind(&()), name, conditions);
 }

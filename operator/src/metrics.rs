@@ -1,5 +1,7 @@
 //! The operator's Prometheus metrics.
 
+mod resources;
+
 use std::fmt;
 use std::time::Duration;
 
@@ -10,6 +12,9 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::{Registry, Unit};
+
+use crate::clock::unix_time;
+use resources::{Resources, Snapshot};
 
 /// Labels of a reconcile.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
@@ -95,6 +100,8 @@ pub struct Metrics {
     pub unclean_leader_elections: Counter,
     elections: Family<ElectionLabels, Counter>,
     partitions: Partitions,
+    /// The state of individual custom resources.
+    pub resources: Resources,
     /// 1 while this replica is the leader.
     pub leader: Gauge,
 }
@@ -207,6 +214,12 @@ impl Metrics {
             "1 if this operator replica is the leader, otherwise 0",
             self.leader.clone(),
         );
+        if self.leader.get() == 1 {
+            let Snapshot { not_ready, rolled_back, expiry } = self.resources.snapshot(unix_time());
+            registry.register("resource_not_ready", "1 if a custom resource is not Ready", not_ready);
+            registry.register("upgrade_rolled_back", "1 if a cluster's upgrade was rolled back", rolled_back);
+            registry.register("certificate_expiry_seconds", "Time until a certificate expires", expiry);
+        }
         registry.register_collector(Box::new(MemoryCollector));
         let mut text = String::new();
         text::encode(&mut text, &registry)?;

@@ -5,6 +5,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::Secret;
 use kube::core::PartialObjectMeta;
 use kube::runtime::watcher::Config;
@@ -19,8 +20,10 @@ use tokio::task::JoinHandle;
 use crate::anti_affinity;
 use crate::api::MANAGER;
 use crate::backup;
+use crate::cache::Object;
 use crate::clock::Clock;
 use crate::cluster;
+use crate::conditions::{self, HasConditions};
 use crate::context::Context;
 use crate::crds::{CrdTracker, KINDS, MIRRORS};
 use crate::leader::NamespaceClaims;
@@ -73,14 +76,12 @@ pub fn start(
 
     let into = Arc::clone(&clusters);
     let own_name: fn(&KafkaCluster) -> Option<String> = |cluster| Some(cluster.name_any());
-    starter.add(scope.apis(client), "kafkaclusters", &Config::default(), own_name, move |change| {
+    starter.add_custom(own_name, move |change| {
         into.cluster(change);
     });
     let into = Arc::clone(&clusters);
     let of_topic: fn(&KafkaTopic) -> Option<String> = |topic| Some(topic.cluster_name().to_owned());
-    starter.add(scope.apis(client), "kafkatopics", &Config::default(), of_topic, move |change| {
-        into.topic(change)
-    });
+    starter.add_custom(of_topic, move |change| into.topic(change));
     let into = Arc::clone(&clusters);
     let of_chunk: fn(&KafkaPartitions) -> Option<String> = |chunk| Some(chunk.spec.cluster.clone());
     starter.add(scope.apis(client), "kafkapartitions", &Config::default(), of_chunk, move |change| {
@@ -116,8 +117,7 @@ fn start_optional_watches(
     let (scope, client) = (&context.scope, &context.client);
     let into = Arc::clone(clusters);
     let of_user: fn(&KafkaUser) -> Option<String> = |user| Some(user.cluster_name().to_owned());
-    starter
-        .add(scope.apis(client), "kafkausers", &Config::default(), of_user, move |change| into.user(change));
+    starter.add_custom(of_user, move |change| into.user(change));
     let managed = Config::default().labels(&format!("{}={MANAGER}", names::MANAGED_BY));
     for kind in cluster::external_kinds() {
         let (into, plural) = (Arc::clone(clusters), kind.plural.clone());
@@ -133,9 +133,9 @@ fn start_optional_watches(
 /// CRD is not installed.
 fn start_mirrors(context: &Context, clusters: &Arc<Clusters>, synced: Sender<bool>, ended: &Sender<bool>) {
     let starter = Starter { context, lists: Arc::new(PendingLists::new(synced)), is_optional: true, ended };
-    let (apis, into) = (context.scope.apis(&context.client), Arc::clone(clusters));
+    let into = Arc::clone(clusters);
     let of_mirror: fn(&KafkaMirror) -> Option<String> = |mirror| Some(mirror.spec.cluster.clone());
-    starter.add(apis, MIRRORS, &Config::default(), of_mirror, move |change| into.mirror(change));
+    starter.add_custom(of_mirror, move |change| into.mirror(change));
     starter.lists.done();
 }
 
@@ -196,6 +196,21 @@ struct Starter<'a> {
 }
 
 impl Starter<'_> {
+    /// Watches all custom resources of a kind, and exports their conditions as metrics.
+    fn add_custom<K>(
+        &self,
+        cluster_of: fn(&K) -> Option<String>,
+        sink: impl Fn(Change<K>) + Clone + Send + 'static,
+    ) where
+        K: Object + HasConditions + Resource<Scope = NamespaceResourceScope>,
+    {
+        let (apis, metrics) = (self.context.scope.apis(&self.context.client), self.context.metrics.clone());
+        self.add(apis, &K::plural(&()), &Config::default(), cluster_of, move |change| {
+            conditions::export(&metrics, &change);
+            sink(change);
+        });
+    }
+
     fn add<K>(
         &self,
         apis: Vec<Api<Guarded<K>>>,

@@ -35,8 +35,11 @@ def test_cluster_label_can_be_dropped():
     ({"log_directory_inodes": 100, "log_directory_available_inodes": 10}, {"MilenaDiskFillingUp"}),
     # Some network file systems always report 0. MilenaDiskFull covers a real shortage.
     ({"log_directory_inodes": 100, "log_directory_available_inodes": 0}, set()),
+    ({"operator_resource_not_ready": 1, "operator_upgrade_rolled_back": 0}, {"MilenaResourceNotReady"}),
+    ({"operator_upgrade_rolled_back": 1, "operator_certificate_expiry_seconds": 29 * 86400}, {"MilenaUpgradeRolledBack"}),
+    ({"operator_resource_not_ready": 0, "operator_certificate_expiry_seconds": 86400}, {"MilenaCertificateExpiring"}),
 ])
-def test_broker_alerts_need_no_operator(samples, expected):
+def test_alerts_fire_for_their_metrics(samples, expected):
     group, = monitoring()["PrometheusRule"]["spec"]["groups"]
     text = "".join(f"milena_{name} {value}\n" for name, value in samples.items()) + "# EOF\n"
     found = prometheus.ask([{"labels": {}, "text": text}], [rule["expr"] for rule in group["rules"]])
@@ -57,6 +60,8 @@ def test_every_query_matches_series(demo, operator):
     figures = sorted({name for rule in rules for name in re.findall(r"milena_\w+", rule)})
     # These need a bucket or damage. test_buckets.py and test_damage.py in tests/clients cover them.
     figures = [name for name in figures if not name.startswith(("milena_bucket_", "milena_unrepairable_"))]
+    # This one needs listeners. tests/clients/test_routine_changes.py covers it.
+    figures.remove("milena_operator_certificate_expiry_seconds")
 
     def all_find_something():
         found = prometheus.ask(prometheus.scrape(demo, operator, "demo"), shown + rules + figures)
@@ -65,8 +70,8 @@ def test_every_query_matches_series(demo, operator):
         if empty := [query for query in shown + figures if not found[query] and not re.search("elections_total|_mirror_", query)]:
             raise Refused(f"no series: {empty}")
         # Retry, as an alert's `for` clause would: a replica of a new topic lags briefly.
-        # The free space of the host's disk is not under test.
-        if alerts := [rule for rule in rules if found[rule] and "available_bytes" not in rule]:
+        # The free space of the host's disk is not under test, nor are the resources of other tests.
+        if alerts := [rule for rule in rules if found[rule] and not re.search("available_bytes|not_ready|rolled_back", rule)]:
             raise Refused(f"alerts: {alerts}")
         return True
 

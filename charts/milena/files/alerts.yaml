@@ -158,6 +158,29 @@ groups:
           summary: "A broker could not apply a listener configuration"
           description: "The previous configuration stays in effect. See the broker's log and the KafkaCluster's conditions."
           runbook_url: docs/production/troubleshooting.md#milenalistenerrefused
+      - alert: MilenaResourceNotReady
+        expr: max by (cluster, namespace, kind, name) (milena_operator_resource_not_ready) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.kind }} {{ $labels.name }} has not been Ready for 15 minutes"
+          description: "Its Ready condition gives the cause: kubectl -n {{ $labels.namespace }} describe {{ $labels.kind }}.milena.dev {{ $labels.name }}."
+          runbook_url: docs/production/troubleshooting.md#milenaresourcenotready
+      - alert: MilenaUpgradeRolledBack
+        expr: max by (cluster, namespace, kafka_cluster) (milena_operator_upgrade_rolled_back) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The upgrade of {{ $labels.kafka_cluster }} was rolled back"
+          description: "The brokers run the previous image. The Upgraded condition says how to retry: kubectl -n {{ $labels.namespace }} describe kafkacluster."
+          runbook_url: docs/production/troubleshooting.md#milenaupgraderolledback
+      - alert: MilenaCertificateExpiring
+        expr: min by (cluster, namespace, kafka_cluster, certificate) (milena_operator_certificate_expiry_seconds) < 10 * 24 * 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate {{ $labels.certificate }} of {{ $labels.kafka_cluster }} expires in {{ $value | humanizeDuration }}"
+          description: "Clients cannot connect after that. Renew it, and check the KafkaCluster's Listeners condition."
+          runbook_url: docs/production/troubleshooting.md#milenacertificateexpiring
       - alert: MilenaMirrorStopped
         expr: sum by (cluster, namespace, kafka_cluster, mirror) (milena_mirror_stopped_partitions) > 0
         for: 1m

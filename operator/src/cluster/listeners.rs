@@ -163,7 +163,10 @@ pub async fn prepare(
         saved.has_requested_access = true;
     }
     let mut external = saved.routes.run(context, observed, cluster).await;
-    let Some(listeners) = &cluster.spec.listeners else { return Ok(None) };
+    let Some(listeners) = &cluster.spec.listeners else {
+        context.metrics.resources.set_expirations(&cluster.namespace, &cluster.name, &[]);
+        return Ok(None);
+    };
     let secrets = Secrets::new(context, &cluster.namespace);
     let document = match secrets.get(&names::listeners_secret(&cluster.name)).await {
         Ok(secret) => secret,
@@ -214,6 +217,7 @@ pub async fn prepare(
         now,
     };
     let plan = plan::plan(cluster, &inputs);
+    context.metrics.resources.set_expirations(&cluster.namespace, &cluster.name, &plan.expirations);
     let authority = authority.map(|authority| authority.certificates().to_owned());
     let has_user_ca = !observed.secrets.contains(&names::ca_secret(&cluster.name));
     Ok(Some(ResolvedListeners {

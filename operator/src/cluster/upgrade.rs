@@ -1,5 +1,6 @@
 //! Upgrades the broker image. An upgrade waits for a maintenance window and until few enough other clusters
-//! are upgrading. It starts with one broker, and rolls back if that broker does not get in sync.
+//! are upgrading. It starts with one broker, and rolls back if that broker does not get in sync. A return to an
+//! earlier image waits for no window.
 
 mod decide;
 mod windows;
@@ -78,8 +79,8 @@ pub async fn step(
     };
     let mut slot = None;
     let (images, progress) = decide::decide(before, &target, brokers, || {
-        let taken =
-            wait_for_window(cluster).map_or_else(|| acquire_slot(context, cluster, saved.slot.take()), Err);
+        let closed = wait_for_window(cluster).filter(|_| !before.is_rollback_to(target.image));
+        let taken = closed.map_or_else(|| acquire_slot(context, cluster, saved.slot.take()), Err);
         taken.map(|taken| slot = Some(taken)).err()
     });
     saved.slot = slot;
@@ -95,7 +96,7 @@ pub async fn step(
         },
         note: describe(cluster, &images, progress, brokers),
     };
-    cluster.record.images = images;
+    cluster.record.images = images.with_history_of(before);
     Ok(outcome)
 }
 

@@ -2,6 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
+/// Maximum number of earlier images that are remembered. Helm keeps as many revisions.
+const MAX_EARLIER_IMAGES: usize = 10;
+
 /// A cluster's current broker image, its last working image, and the image of a failed upgrade.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Images {
@@ -13,6 +16,9 @@ pub struct Images {
     /// The image that was rolled back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     failed: Option<FailedUpgrade>,
+    /// The images that the cluster was upgraded from, most recent first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    earlier: Vec<String>,
 }
 
 /// A failed upgrade attempt.
@@ -29,7 +35,23 @@ impl Images {
     /// Returns the state of a cluster that runs `image` with no upgrade in progress. `has_served` is whether
     /// brokers have become ready with `image`. If so, `image` is also recorded as the last working image.
     pub fn running(image: &str, has_served: bool) -> Self {
-        Self { current: image.to_owned(), good: has_served.then(|| image.to_owned()), failed: None }
+        Self { current: image.to_owned(), good: has_served.then(|| image.to_owned()), ..Self::default() }
+    }
+
+    /// Returns whether a change to `image` undoes a completed upgrade.
+    pub fn is_rollback_to(&self, image: &str) -> bool {
+        self.earlier.iter().any(|earlier| earlier == image)
+    }
+
+    /// Continues the history of `before`. A rollback forgets the images that it undoes, so that returning to them
+    /// is an upgrade again.
+    pub fn with_history_of(self, before: &Self) -> Self {
+        let mut earlier: Vec<String> = before.good.iter().chain(&before.earlier).cloned().collect();
+        if let Some(index) = earlier.iter().position(|image| Some(image) == self.good.as_ref()) {
+            earlier.drain(..=index);
+        }
+        earlier.truncate(MAX_EARLIER_IMAGES);
+        Self { earlier, ..self }
     }
 
     /// Returns whether an upgrade has started and not finished.
@@ -114,8 +136,7 @@ pub fn decide(
     if is_current && target.is_overdue && brokers.in_sync == 0 {
         return (Images { failed: Some(attempt), ..Images::running(good, true) }, Progress::RolledBack);
     }
-    let images =
-        |current: &str| Images { current: current.to_owned(), good: Some(good.to_owned()), failed: None };
+    let images = |current: &str| Images { current: current.to_owned(), ..Images::running(good, true) };
     match must_wait() {
         Some(wait) => (images(&before.current), Progress::Waiting(wait)),
         None if is_current && brokers.in_sync > 0 => (images(target.image), Progress::Rolling),
@@ -194,6 +215,18 @@ mod tests {
             decide(&back, &UpgradeTarget { image: "old", ..NEW }, of_three(0, 0), closed).1,
             Progress::Done
         );
+    }
+
+    #[test]
+    fn only_earlier_images_are_rollbacks() {
+        let rollbacks = |history: &[&str]| {
+            let run = |before, image: &&str| Images::running(image, true).with_history_of(&before);
+            let images = history.iter().fold(Images::default(), run);
+            ["1", "2", "3"].map(|image| images.is_rollback_to(image))
+        };
+        assert_eq!(rollbacks(&["1", "2", "3", "3"]), [true, true, false]);
+        assert_eq!(rollbacks(&["1", "2", "3", "2"]), [true, false, false]);
+        assert_eq!(rollbacks(&["1", "2", "3", "1"]), [false; 3]);
     }
 
     #[test]

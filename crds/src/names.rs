@@ -36,6 +36,8 @@ pub const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 pub const APP_NAME: &str = "app.kubernetes.io/name";
 /// Kubernetes' label for the instance of the application: the name of the KafkaCluster.
 pub const APP_INSTANCE: &str = "app.kubernetes.io/instance";
+/// Kubernetes' pod annotation for the container that `kubectl logs` and `kubectl exec` choose.
+pub const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
 
 /// Annotations that keep Argo CD from pruning objects that the operator creates. Argo CD regards every object
 /// with the label [`APP_INSTANCE`] and no owner as its own, and would treat it as removed from Git. A restore

@@ -28,8 +28,10 @@ pub const NODE_SPREAD_REVISION: u8 = 2;
 /// The pod template revision that adds resource requests, the image annotation and the operator's pull
 /// Secrets, and omits the fixed user id on OpenShift.
 pub const RESOURCE_REQUESTS_REVISION: u8 = 3;
+/// The pod template revision that names the default container for `kubectl logs` and `kubectl exec`.
+pub const DEFAULT_CONTAINER_REVISION: u8 = 4;
 /// The pod template revision for new pods.
-const NEWEST: u8 = RESOURCE_REQUESTS_REVISION;
+const NEWEST: u8 = DEFAULT_CONTAINER_REVISION;
 
 /// The inputs of a pod template other than the KafkaCluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -149,6 +151,9 @@ pub fn template_inputs_of(set: &DynamicObject) -> Option<TemplateInputs> {
     let spread = template.pointer("/spec/topologySpreadConstraints").and_then(Value::as_array);
     let is_over_nodes = |one: &Value| one.get("topologyKey").and_then(Value::as_str) == Some(NODE);
     let revision = match () {
+        () if annotations.get(IMAGE).and(annotations.get(names::DEFAULT_CONTAINER)).is_some() => {
+            DEFAULT_CONTAINER_REVISION
+        }
         () if annotations.get(IMAGE).is_some() => RESOURCE_REQUESTS_REVISION,
         () if spread.is_some_and(|all| all.iter().any(is_over_nodes)) => NODE_SPREAD_REVISION,
         () => FIRST_REVISION,

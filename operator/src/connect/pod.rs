@@ -3,6 +3,7 @@
 use milena_crds::KafkaConnect;
 use milena_crds::cluster::PodPart;
 use milena_crds::connect::{Artifact, ArtifactType, Setting, WorkerPod};
+use milena_crds::names;
 use serde_json::{Value, json};
 
 use super::access::{Access, TOKEN_FOLDER, TOKEN_URL};
@@ -94,6 +95,7 @@ pub fn template(connect: &KafkaConnect, basis: &TemplateInputs<'_>) -> Value {
     let (mut pod_labels, mut annotations) = (options.labels.clone(), options.annotations.clone());
     pod_labels.extend(labels(connect));
     annotations.insert(SETTINGS_VERSION.to_owned(), basis.settings_version.to_owned());
+    annotations.entry(names::DEFAULT_CONTAINER.to_owned()).or_insert_with(|| CONTAINER.to_owned());
     let is_user_open =
         basis.assigns_users || options.security_context.as_ref().is_some_and(|given| given.0 == json!({}));
     let user = (!is_user_open).then_some(USER);

@@ -18,7 +18,9 @@ use super::{config, label_selector, labels, pod_extensions, pool_label, rbac};
 use crate::brokers::CONTAINER;
 use crate::cluster::object_storage;
 use crate::cluster::pools::Pool;
-use crate::cluster::template_revisions::{NODE_SPREAD_REVISION, RESOURCE_REQUESTS_REVISION, TemplateInputs};
+use crate::cluster::template_revisions::{
+    DEFAULT_CONTAINER_REVISION, NODE_SPREAD_REVISION, RESOURCE_REQUESTS_REVISION, TemplateInputs,
+};
 use crate::cluster::validate::ResolvedCluster;
 
 /// Pod annotation that records the image the pod was created with.
@@ -77,6 +79,9 @@ pub fn template(
     annotations.insert(names::RESTART_SETTINGS.to_owned(), basis.restart_settings.clone());
     if basis.revision >= RESOURCE_REQUESTS_REVISION {
         annotations.insert(IMAGE.to_owned(), cluster.image().to_owned());
+    }
+    if basis.revision >= DEFAULT_CONTAINER_REVISION {
+        annotations.entry(names::DEFAULT_CONTAINER.to_owned()).or_insert_with(|| CONTAINER.to_owned());
     }
     object_storage::add_workload_identity(&cluster.spec, &mut pod_labels, &mut annotations);
     let mut template = serde_json::to_value(PodTemplateSpec {

@@ -68,3 +68,10 @@ def test_kafka_tools_manage_group_acls(cluster):
     assert "principal=Group:interns" in str(tools.must(*acls, "--list", "--principal", "Group:interns"))
     tools.must(*acls, "--remove", "--force", *rule)
     assert cluster.topics(["/Billing Team", "interns"]) == ["invoices"]
+
+
+@pytest.mark.parametrize("config", ["SCRAM-SHA-512=[password=only-for-tests]", "producer_byte_rate=1000"])
+def test_group_gets_no_password_or_quota(cluster, config):
+    alter = ["configs", "--bootstrap-server", cluster.broker.bootstrap, "--alter", "--user", "Group:interns"]
+    with pytest.raises(AssertionError, match="A group can only have ACLs"):
+        tools.must(*alter, "--add-config", config)

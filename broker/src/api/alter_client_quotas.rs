@@ -17,6 +17,7 @@ use milena_control::{
     Refusal, quotas,
     quotas::{Quota, QuotaChanges, QuotaEntity, QuotaSubject},
 };
+use milena_crds::user::GROUP_PREFIX;
 
 use super::{
     Call,
@@ -125,6 +126,11 @@ fn parse_entry(
         if changes.insert(quota, (!op.remove).then_some(op.value)).is_some() {
             return invalid(format!("Duplicate quota key {}", &*op.key));
         }
+    }
+    // Removing stays possible, because earlier releases accepted such quotas.
+    let is_group = matches!(&entity.user, Some(QuotaSubject::Named(name)) if name.starts_with(GROUP_PREFIX));
+    if is_group && changes.values().any(Option::is_some) {
+        return invalid("A group can only have ACLs, not quotas".to_owned());
     }
     Ok((entity, changes))
 }

@@ -17,6 +17,7 @@ use milena_auth::{
 };
 use milena_control::{Refusal, Scope, cluster::Users};
 use milena_crds::credentials::{ScramCredential, UserCredentials};
+use milena_crds::user::GROUP_PREFIX;
 
 use super::{Call, strings::text};
 
@@ -103,6 +104,12 @@ fn deleted(users: &Users, user: &str, number: i8) -> Result<Change, Refusal> {
 
 fn set(upsertion: &ScramCredentialUpsertion) -> Result<Change, Refusal> {
     let mechanism = mechanism(&upsertion.name, upsertion.mechanism)?;
+    if upsertion.name.starts_with(GROUP_PREFIX) {
+        return Err(Refusal::new(
+            ResponseError::UnacceptableCredential,
+            "A group can only have ACLs, not a password",
+        ));
+    }
     let ScramCredentialUpsertion { salted_password, salt, iterations, .. } = upsertion;
     let credential = take_salted_password(mechanism, salted_password, salt, *iterations)
         .map_err(|error| Refusal::new(ResponseError::UnacceptableCredential, error.to_string()))?;

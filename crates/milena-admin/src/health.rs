@@ -1,5 +1,7 @@
 //! Finds unhealthy partitions and their causes.
 
+mod groups;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bytes::Bytes;
@@ -10,6 +12,8 @@ use serde::Serialize;
 use tokio::time::timeout;
 
 use crate::{BrokerCondition, Cluster, Error, Partition, Resource, Result, Topic, conditions::TIMEOUT};
+
+pub use groups::{UnhealthyGroup, group_unhealthy};
 
 /// Tagged field of ListOffsets. If a request has this field, Milena sets it in the response for each
 /// partition whose tiered records are unavailable. Its value is the cause as UTF-8 text. Other brokers ignore
@@ -26,7 +30,7 @@ pub struct Health {
     pub missing: Vec<i32>,
     /// The total number of partitions.
     pub partitions: usize,
-    /// The unhealthy partitions, most severe first.
+    /// The unhealthy partitions: those of the user's topics first, and then by severity.
     pub ailing: Vec<UnhealthyPartition>,
 }
 
@@ -182,7 +186,7 @@ impl Cluster {
                 });
             }
         }
-        ailing.sort_by_key(|ailing| ailing.condition);
+        ailing.sort_by_key(UnhealthyPartition::rank);
         Ok(ailing)
     }
 

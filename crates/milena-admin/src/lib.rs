@@ -78,7 +78,9 @@ pub use groups::{
     GroupWatch, InFlight, LagSummary, Member, PendingRecord, Progress, RecordPreview, StreamsDetails,
     StreamsTask,
 };
-pub use health::{Condition, Diagnosis, Health, REMOTE_FAILURE_TAG, UnhealthyPartition};
+pub use health::{
+    Condition, Diagnosis, Health, REMOTE_FAILURE_TAG, UnhealthyGroup, UnhealthyPartition, group_unhealthy,
+};
 pub use integrity::{DamagedRange, ReplicaIntegrity, VERIFIED_FETCH_TAG};
 pub use log_dirs::{LogDir, Replica};
 pub use mirrors::{Mirror, MirrorCondition, MirrorSwitch, MirroredTopic, PossiblyMissingRecords};

@@ -89,22 +89,21 @@ function busiestTopics({ topics, measured, error }) {
   return table("Busiest topics", columns, topics, ({ name }) => name);
 }
 
-function troubles({ causes, troubles: shown, offline, behind }) {
+function troubles({ causes, unhealthy: shown, offline, behind }) {
   if (!shown.length) return null;
   const columns = [
-    { name: "Partition", cell: partition },
-    { name: "Leader", number: true, cell: ({ leader }) => (leader === null ? h("b", { class: "bad" }, "none") : leader) },
-    { name: "Replicas", cell: ({ replicas }) => replicas.join(", "), wide: true },
-    { name: "In sync", cell: ({ isr }) => isr.join(", ") || "none" },
+    { name: "Topic", cell: ({ topic }) => h("a", { href: link(["topics", topic, "partitions"]), "data-row": true }, topic) },
+    { name: "Partitions", cell: ({ partitions }) => partitions },
+    { name: "State", cell: ({ state, condition }) => (condition === "under-replicated" ? state : h("b", { class: "bad" }, state)) },
     { name: "Reason", cell: ({ reasons }) => reasons.join(", "), grow: true },
   ];
-  const left = offline + behind - shown.length;
+  const left = shown.reduce((rest, group) => rest - group.count, offline + behind);
   return h(
     "section",
     { key: "troubles" },
     h("h2", null, "Unhealthy partitions"),
     h("ul", { class: "causes" }, causes.map(({ why, partitions }) => h("li", null, why, h("span", { class: "dim" }, ` ${many(partitions, "partition")}`)))),
-    table("Unhealthy partitions", columns, shown, ({ topic, partition: index }) => `${topic}-${index}`),
+    table("Unhealthy partitions", columns, shown, ({ topic, state, reasons }) => `${topic} ${state} ${reasons}`),
     left > 0 && h("p", { class: "dim" }, `and ${count(left)} more`),
   );
 }

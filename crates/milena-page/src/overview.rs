@@ -3,7 +3,10 @@
 use std::collections::{BTreeMap, HashSet};
 
 use hyper::StatusCode;
-use milena_admin::{Broker, BrokerCondition, Condition, LogDir, Reassignment, Topic, UnhealthyPartition};
+use milena_admin::{
+    Broker, BrokerCondition, Condition, LogDir, Reassignment, Topic, UnhealthyGroup, UnhealthyPartition,
+    group_unhealthy,
+};
 use serde::Serialize;
 
 use crate::{
@@ -36,7 +39,10 @@ struct Overview<'a> {
     /// Number of log directories that are offline or full.
     full: usize,
     causes: Vec<Cause>,
+    /// The first unhealthy partitions, for scripts.
     troubles: Vec<&'a UnhealthyPartition>,
+    /// The unhealthy partitions by topic and cause.
+    unhealthy: Vec<UnhealthyGroup<'a>>,
     moves: &'a [Reassignment],
     moving: usize,
 }
@@ -118,6 +124,7 @@ pub async fn handle(session: &Session) -> ApiResult {
         headlines: diagnosis.headlines(),
         conditions: &diagnosis.conditions,
         causes: causes(&troubles),
+        unhealthy: group_unhealthy(troubles.iter().copied()).into_iter().take(OVERVIEW_PARTITIONS).collect(),
         troubles: troubles.into_iter().take(OVERVIEW_PARTITIONS).collect(),
         moving: moves.len(),
         moves: moves.get(..OVERVIEW_PARTITIONS).unwrap_or(&moves),

@@ -1,6 +1,8 @@
 //! `milena health`
 
-use milena_admin::{BrokerCondition, Cluster, Condition, Diagnosis, Health, UnhealthyPartition};
+use milena_admin::{
+    BrokerCondition, Cluster, Condition, Diagnosis, Health, UnhealthyPartition, group_unhealthy,
+};
 use serde::Serialize;
 
 use super::{
@@ -62,6 +64,7 @@ pub async fn run(args: Args, connect: &Connect, cluster: &Cluster, out: &mut Out
         Output::Name => out.show(ailing, name, |ailing, _| table(ailing))?,
         Output::Table | Output::Wide => {
             let mut tables = Vec::new();
+            let table = if matches!(out.format(), Output::Wide) { table } else { grouped_table };
             tables.extend((!ailing.is_empty()).then(|| table(ailing)));
             tables.extend((!still.is_empty()).then(|| groups_table(still, false)));
             let mut lines = vec![report.verdict(&headlines)];
@@ -117,22 +120,26 @@ fn name(ailing: &UnhealthyPartition) -> String {
     format!("{}-{}", ailing.topic, ailing.partition.partition)
 }
 
+fn state(text: &'static str, condition: Condition) -> Cell {
+    Cell::styled(text, if condition == Condition::UnderReplicated { Style::Warn } else { Style::Bad })
+}
+
+fn grouped_table(ailing: &[UnhealthyPartition]) -> Table {
+    let mut table = Table::new(&["TOPIC", "PARTITIONS", "STATE", "REASON"]);
+    for group in group_unhealthy(ailing) {
+        let state = state(group.state, group.condition);
+        table.row([group.topic.into(), group.partitions.into(), state, group.reasons.join(", ").into()]);
+    }
+    table
+}
+
 fn table(ailing: &[UnhealthyPartition]) -> Table {
     let mut table = Table::new(&["TOPIC", ">PARTITION", "STATE", ">LEADER", "REPLICAS", "ISR", "REASON"]);
     for ailing in ailing {
-        let state = match ailing.condition {
-            Condition::Offline => Cell::styled("offline", Style::Bad),
-            Condition::ReadOnly if ailing.partition.has_offline_isr_member() => {
-                Cell::styled("writes blocked", Style::Bad)
-            }
-            Condition::ReadOnly => Cell::styled("under min ISR", Style::Bad),
-            Condition::RemoteUnavailable => Cell::styled("tiered records unavailable", Style::Bad),
-            Condition::UnderReplicated => Cell::styled("under-replicated", Style::Warn),
-        };
         table.row([
             ailing.topic.as_str().into(),
             ailing.partition.partition.into(),
-            state,
+            state(ailing.state(), ailing.condition),
             Cell::maybe(ailing.partition.leader),
             ids(&ailing.partition.replicas).into(),
             ids(&ailing.partition.isr).into(),

@@ -1,6 +1,8 @@
 //! Maps the broker ids of a KafkaCluster to pods, and explains why they are not ready.
 
-use k8s_openapi::api::core::v1::Pod;
+use futures::future::join_all;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use k8s_openapi::api::storage::v1::StorageClass;
 use kube::{Api, Client, ResourceExt as _, api::ListParams};
 use milena_kubeclient::explain_unready_pod;
 use serde::Deserialize;
@@ -38,23 +40,32 @@ impl Pods {
     /// Returns a line for each pod that is missing or unready.
     pub async fn problems(&self, client: Client, namespace: &str) -> Vec<String> {
         let selector = ListParams::default().labels(&format!("milena.dev/cluster={}", self.cluster));
-        let Ok(pods) = Api::<Pod>::namespaced(client, namespace).list(&selector).await else {
+        let Ok(pods) = Api::<Pod>::namespaced(client.clone(), namespace).list(&selector).await else {
             return Vec::new();
         };
         let describe = |kind, name: &str| format!("see `kubectl -n {namespace} describe {kind} {name}`");
-        let problem = |name: String| {
+        let mut problems = Vec::new();
+        for name in self.ids().map(|id| self.name_of(id)) {
+            if problems.len() == MAX_PROBLEMS {
+                break;
+            }
             let Some(pod) = pods.iter().find(|pod| pod.name_any() == name) else {
-                return Some(format!("there is no pod {name}; {}", describe("kafkacluster", &self.cluster)));
+                problems.push(format!("there is no pod {name}; {}", describe("kafkacluster", &self.cluster)));
+                continue;
             };
-            let status = pod.status.as_ref()?;
+            let Some(status) = &pod.status else { continue };
             if status.conditions.iter().flatten().any(|it| it.type_ == "Ready" && it.status == "True") {
-                return None;
+                continue;
             }
             let state = status.phase.as_deref().filter(|phase| *phase != "Running").unwrap_or("not ready");
-            let cause = explain_unready_pod(pod).unwrap_or_else(|| describe("pod", &name));
-            Some(format!("pod {name} is {state}: {cause}"))
-        };
-        self.ids().map(|id| self.name_of(id)).filter_map(problem).take(MAX_PROBLEMS).collect()
+            let mut causes = Vec::from_iter(explain_unready_pod(pod));
+            if state == "Pending" {
+                causes.extend(explain_claims(&client, namespace, pod).await);
+            }
+            let cause = if causes.is_empty() { describe("pod", &name) } else { causes.join("; ") };
+            problems.push(format!("pod {name} is {state}: {cause}"));
+        }
+        problems
     }
 
     /// Returns the pod name of a broker, including a broker that its pool is about to remove.
@@ -64,6 +75,28 @@ impl Pods {
             Some(pool) => format!("{}-{}-{broker}", self.cluster, pool.name),
             None => format!("{}-{broker}", self.cluster),
         }
+    }
+}
+
+/// Names the missing StorageClass of a pod's unbound claim. The scheduler only says that a claim is unbound.
+async fn explain_claims(client: &Client, namespace: &str, pod: &Pod) -> Option<String> {
+    let api: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), namespace);
+    let volumes = pod.spec.as_ref()?.volumes.iter().flatten();
+    let requests: Vec<_> =
+        volumes.filter_map(|it| Some(api.get(&it.persistent_volume_claim.as_ref()?.claim_name))).collect();
+    let mut claims = join_all(requests).await.into_iter().flatten();
+    let unbound = claims.find(|claim| claim.spec.as_ref().is_some_and(|spec| spec.volume_name.is_none()))?;
+    let claim = format!("the PersistentVolumeClaim {}", unbound.name_any());
+    let Some(class) = unbound.spec?.storage_class_name else {
+        return Some(format!("{claim} has no StorageClass: mark one as the default"));
+    };
+    match Api::<StorageClass>::all(client.clone()).get_metadata_opt(&class).await {
+        Ok(None) => Some(format!("{claim} needs the StorageClass {class}, which does not exist: create it")),
+        // Users with access to only one namespace cannot read StorageClasses.
+        Err(_) if !class.is_empty() => {
+            Some(format!("{claim} is unbound: check that the StorageClass {class} exists"))
+        }
+        _ => None,
     }
 }
 

@@ -18,14 +18,23 @@ use tower::{BoxError, Service, retry::Retry, service_fn};
 use crate::{
     Access, Error,
     session::{ResponseFuture, Session, describe_auth_error, effective_user},
+    tcp::Network,
 };
 
-/// Creates a client. `agent` is its user agent: a name and a version.
+/// Creates a client that leaves a dead server within seconds. `agent` is its user agent: a name and a version.
 ///
 /// # Errors
 /// A token, certificate or key cannot be read.
 pub fn client(access: &Access, agent: &'static str) -> Result<kube::Client, Error> {
     Ok(builder(access, agent)?.build())
+}
+
+/// Like [`client`], but for a user's machine. Its connections survive a pause of the network.
+///
+/// # Errors
+/// A token, certificate or key cannot be read.
+pub fn remote_client(access: &Access, agent: &'static str) -> Result<kube::Client, Error> {
+    Ok(builder_for(access, agent, Network::Remote)?.build())
 }
 
 /// Like [`client`], but returns the builder so that the caller can add layers.
@@ -36,10 +45,18 @@ pub fn builder(
     access: &Access,
     agent: &'static str,
 ) -> Result<ClientBuilder<impl ApiService + use<>>, Error> {
+    builder_for(access, agent, Network::Cluster)
+}
+
+fn builder_for(
+    access: &Access,
+    agent: &'static str,
+    network: Network,
+) -> Result<ClientBuilder<impl ApiService + use<>>, Error> {
     if !matches!(access.server.scheme_str(), Some("http" | "https")) {
         return Err(Error::Address(access.server.host().unwrap_or_default().to_owned()));
     }
-    let sessions = Arc::new(Sessions::new(access, agent)?);
+    let sessions = Arc::new(Sessions::new(access, agent, network)?);
     let service = service_fn(move |request| -> ResponseFuture { Box::pin(sessions.clone().send(request)) });
     // Retries after 429, 503 and 504, and respects Retry-After.
     Ok(ClientBuilder::new(Retry::new(RetryPolicy::server_retry(), service), access.namespace.clone()))
@@ -71,6 +88,7 @@ impl<S> ApiService for S where
 struct Sessions {
     access: Access,
     agent: &'static str,
+    network: Network,
     has_plugin: bool,
     has_token_file: bool,
     current: Mutex<Option<Arc<Session>>>,
@@ -80,14 +98,14 @@ struct Sessions {
 }
 
 impl Sessions {
-    fn new(access: &Access, agent: &'static str) -> Result<Sessions, Error> {
+    fn new(access: &Access, agent: &'static str, network: Network) -> Result<Sessions, Error> {
         let user = effective_user(access);
         let (has_plugin, has_token_file) = (user.exec.is_some(), user.token_file.is_some());
         // Do not run a credential plugin here, because it may block while it prompts the user. The first
         // request runs it on a blocking thread.
-        let first = if has_plugin { None } else { Some(Arc::new(Session::new(access, agent)?)) };
+        let first = if has_plugin { None } else { Some(Arc::new(Session::new(access, agent, network)?)) };
         let (current, renewing) = (Mutex::new(first), Mutex::default());
-        Ok(Sessions { access: access.clone(), agent, has_plugin, has_token_file, current, renewing })
+        Ok(Sessions { access: access.clone(), agent, network, has_plugin, has_token_file, current, renewing })
     }
 
     /// Sends a request. After a 401 it is sent once more with new credentials, unless they were new already.
@@ -143,7 +161,7 @@ impl Sessions {
         if let Some(session) = self.current().clone() {
             return Ok(session);
         }
-        let session = Arc::new(Session::new(&self.access, self.agent)?);
+        let session = Arc::new(Session::new(&self.access, self.agent, self.network)?);
         *self.current() = Some(session.clone());
         Ok(session)
     }

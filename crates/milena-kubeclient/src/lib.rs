@@ -19,17 +19,22 @@ mod guarded;
 mod kubeconfig;
 mod proxy;
 mod session;
+mod tcp;
 mod write_timeout;
 
-use std::{io, path::PathBuf};
+use std::{io, path::PathBuf, time::Duration};
 
 pub use access::{Access, Identity, Plugin, Secret, Token, Trust};
 pub use annotation::Annotation;
 pub use backoff::WatchBackoff;
-pub use client::{builder, client, never_connected};
+pub use client::{builder, client, never_connected, remote_client};
 pub use explain::{explain_error, explain_unready_pod};
 pub use guarded::Guarded;
 pub use write_timeout::{LONGEST_WRITE, WriteTimeout};
+
+/// Timeout for a request that must also succeed while the API server is overloaded. It need not be short, because the
+/// client detects a dead server by itself.
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Why a client cannot be created.
 #[derive(Debug, thiserror::Error)]

@@ -6,21 +6,20 @@ use hyper::Uri;
 use hyper_rustls::{HttpsConnector, MaybeHttpsStream};
 use hyper_util::{
     client::{
-        legacy::connect::{
-            HttpConnector,
-            proxy::{SocksV5, Tunnel},
-        },
+        legacy::connect::proxy::{SocksV5, Tunnel},
         proxy::matcher::Matcher,
     },
     rt::TokioIo,
 };
-use tokio::net::TcpStream;
 use tower::{BoxError, ServiceExt as _, util::BoxCloneSyncService};
 
-use crate::{Access, Error, Secret};
+use crate::{
+    Access, Error, Secret,
+    tcp::{self, Network},
+};
 
 /// Opens the stream over which the client then speaks TLS or plain HTTP with the API server.
-pub type Connector = BoxCloneSyncService<Uri, MaybeHttpsStream<TokioIo<TcpStream>>, BoxError>;
+pub type Connector = BoxCloneSyncService<Uri, MaybeHttpsStream<TokioIo<tcp::Stream>>, BoxError>;
 
 /// Returns the proxy that kubectl would take from the environment. Loopback addresses never use a proxy.
 pub fn from_environment(server: &Uri, variable: impl Fn(&str) -> Option<String>) -> Option<String> {
@@ -46,9 +45,8 @@ pub fn from_environment(server: &Uri, variable: impl Fn(&str) -> Option<String>)
 }
 
 /// Returns a connector through the proxy, or a direct one. Like kubectl, it uses the cluster's TLS configuration for an HTTPS proxy.
-pub fn connector(access: &Access, tls: &rustls::ClientConfig) -> Result<Connector, Error> {
-    let mut tcp = HttpConnector::new();
-    tcp.enforce_http(false);
+pub fn connector(access: &Access, tls: &rustls::ClientConfig, network: Network) -> Result<Connector, Error> {
+    let tcp = tcp::connector(network);
     let Some(Secret(url)) = &access.proxy else {
         return Ok(Connector::new(tcp.map_response(MaybeHttpsStream::Http).map_err(BoxError::from)));
     };

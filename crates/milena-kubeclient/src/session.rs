@@ -30,7 +30,7 @@ use tokio::time::timeout;
 use tower::{BoxError, ServiceBuilder, ServiceExt as _, util::BoxCloneSyncService};
 use tracing::debug;
 
-use crate::{Access, Error, Token, Trust, proxy};
+use crate::{Access, Error, Token, Trust, proxy, tcp::Network};
 
 pub type ResponseFuture = Pin<Box<dyn Future<Output = Result<Response<Incoming>, BoxError>> + Send>>;
 
@@ -51,7 +51,7 @@ struct RequestError {
 
 impl Session {
     /// Reads the credentials. This blocks while a credential plugin runs.
-    pub fn new(access: &Access, agent: &'static str) -> Result<Session, Error> {
+    pub fn new(access: &Access, agent: &'static str, network: Network) -> Result<Session, Error> {
         let mut config = Config::new(access.server.clone());
         config.auth_info = effective_user(access);
         prepare_credentials(&mut config.auth_info)?;
@@ -64,7 +64,7 @@ impl Session {
             config.auth_info = AuthInfo::default();
         }
         let tls = tls_config(access, &mut config)?;
-        let tcp = proxy::connector(access, &tls)?;
+        let tcp = proxy::connector(access, &tls, network)?;
         let mut https = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http();
         if let Some(name) = &access.server_name {
             let name = ServerName::try_from(name.clone()).map_err(|_| Error::Address(name.clone()))?;
@@ -74,8 +74,12 @@ impl Session {
         connector.set_connect_timeout(Some(access.connect));
         connector.set_read_timeout(access.silence);
         connector.set_write_timeout(config.write_timeout);
-        let (http, response_timeout) =
-            (legacy::Client::builder(TokioExecutor::new()).build(connector), access.answer);
+        let mut http = legacy::Client::builder(TokioExecutor::new());
+        if let Some(silence) = access.silence {
+            // The read timeout includes the time in the pool, so an older connection would cut a slow response short.
+            http.pool_idle_timeout(silence / 2);
+        }
+        let (http, response_timeout) = (http.build(connector), access.answer);
         let service = ServiceBuilder::new()
             .layer(config.base_uri_layer())
             .option_layer(auth)

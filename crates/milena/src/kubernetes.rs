@@ -87,7 +87,7 @@ pub fn is_configured() -> bool {
 
 /// Returns a client for the API server that the flags or kubectl's current context select.
 pub fn api_server(args: &Connect) -> Result<Client, CommandError> {
-    milena_kubeclient::client(&access(args)?, USER_AGENT).map_err(CommandError::new)
+    milena_kubeclient::remote_client(&access(args)?, USER_AGENT).map_err(CommandError::new)
 }
 
 fn access(args: &Connect) -> Result<Access, CommandError> {
@@ -215,7 +215,7 @@ async fn select(access: &Access, args: &Connect) -> Result<(Client, KafkaCluster
     let own = env::var("MILENA_CLUSTER").ok().filter(|_| anywhere && access.is_own_cluster());
     let name = name.or(own.as_deref());
     let namespace = namespace.unwrap_or(&access.namespace).to_owned();
-    let client = milena_kubeclient::client(access, USER_AGENT).map_err(CommandError::new)?;
+    let client = milena_kubeclient::remote_client(access, USER_AGENT).map_err(CommandError::new)?;
     let mut clusters = list(&client, &format!("/namespaces/{namespace}"), name).await?;
     if clusters.is_empty() && anywhere {
         // Search all namespaces, if RBAC allows it.

@@ -31,8 +31,6 @@ pub const CARRIED_OUT: &str = "carriedOut";
 
 /// User-Agent header sent to the API server.
 const USER_AGENT: &str = concat!("milena-operator/", env!("CARGO_PKG_VERSION"));
-/// Timeout for connecting to the API server.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Read timeout of a request. It must be longer than the timeout of a watch request, which may stay silent
 /// that long.
 const READ_TIMEOUT: Duration = Duration::from_secs(40);
@@ -75,7 +73,7 @@ pub async fn list_paged<K: Clone + DeserializeOwned + Debug, T>(
 /// Fails if there is no configuration, or if its TLS settings are invalid.
 pub fn connect(metrics: Metrics) -> Result<Client, milena_kubeclient::Error> {
     let mut access = Access::find()?;
-    access.connect = CONNECT_TIMEOUT;
+    access.connect = milena_kubeclient::REQUEST_TIMEOUT;
     access.silence = Some(READ_TIMEOUT);
     let count = MapRequestLayer::new(move |request: hyper::Request<Body>| {
         if *request.method() != hyper::Method::GET {

@@ -245,14 +245,13 @@ impl Brokers {
         known.is_none_or(|known| known.published != published) || before != self.liveness(id, now)
     }
 
-    /// Stores the Lease that the API server returned for a write, unless the watch has since shown a deletion
-    /// or a newer version.
-    pub fn apply_lease_response(&mut self, cluster: &str, lease: &Lease, now: Instant) {
+    /// Stores the Lease that the API server returned for a request, unless the watch has since shown a deletion
+    /// or a newer version. Returns whether the broker's liveness or published state changed.
+    pub fn apply_lease_response(&mut self, cluster: &str, lease: &Lease, now: Instant) -> bool {
         let id = names::broker_of_lease(cluster, &lease.name_any());
         let known = id.and_then(|id| self.records.get(&id)?.parsed.as_ref());
-        if known.is_some_and(|known| known.version.parse().ok() <= version_of(lease)) {
-            self.apply_lease(cluster, lease, false, now);
-        }
+        known.is_some_and(|known| known.version.parse().ok() <= version_of(lease))
+            && self.apply_lease(cluster, lease, false, now)
     }
 
     /// Handles a deleted or missing Lease. Returns whether the Lease was cached.

@@ -5,9 +5,11 @@
 //! operator.
 
 mod claim;
+mod latency;
 mod legacy_operator;
 mod namespaces;
 
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
@@ -26,6 +28,7 @@ use crate::error::Error;
 use crate::logging;
 use crate::metrics::Metrics;
 use claim::{Claim, ObservedLease};
+use latency::Latency;
 
 pub use namespaces::NamespaceClaims;
 
@@ -34,13 +37,14 @@ const WATCHES_ALL: &str = "milena.dev/watches-all-namespaces";
 
 /// Duration of the leader election Lease. It is one second shorter than a broker's Lease, because a failed
 /// node may run both the active operator replica and a broker. Another replica is then already active when
-/// the broker's Lease expires, and can elect new partition leaders immediately.
+/// the broker's Lease expires, and can elect new partition leaders immediately. The duration is
+/// extended while the API server is slow, or replicas would keep taking the Lease from each other.
 const DURATION: Duration = Duration::from_secs(2);
 /// Interval between renewals or checks of the Lease.
 const PERIOD: Duration = Duration::from_millis(500);
-/// A leader that cannot confirm its leadership for this long steps down, well before another replica takes
-/// over.
-const DEADLINE: Duration = Duration::from_millis(1500);
+/// A leader that gets no response for this long steps down. It must outlast a slow response, or no replica would
+/// lead while the API server is overloaded. A leader that was replaced sooner learns that from its next renewal.
+const DEADLINE: Duration = Duration::from_secs(10);
 
 /// An operator replica that competes for the leader election Lease.
 pub struct Candidate {
@@ -53,6 +57,7 @@ pub struct Candidate {
     /// The Lease as this process last wrote it.
     held: Option<Lease>,
     seen: Option<ObservedLease>,
+    latency: Latency,
     /// The highest resourceVersion of the Lease seen so far.
     version: u64,
     /// Whether the Lease's resourceVersion has gone backward, which means that etcd was restored.
@@ -75,6 +80,7 @@ impl Candidate {
             holds_lease,
             held: None,
             seen: None,
+            latency: Latency::default(),
             version: 0,
             restored: false,
             log_levels: None,
@@ -115,7 +121,8 @@ impl Candidate {
     /// Makes one attempt to acquire or renew the Lease. If the write is slow, keeps waiting for it as long as
     /// the API server still responds to reads of the Lease.
     async fn renew(&mut self) {
-        let reads = self.poll_during_write();
+        let (began, first_response) = (Instant::now(), OnceLock::new());
+        let reads = self.poll_during_write(&first_response);
         let held = tokio::select! {
             held = self.attempt() => held,
             error = reads => Err(error),
@@ -123,6 +130,7 @@ impl Candidate {
         match held {
             Ok(holds) => {
                 self.holds_lease.send_replace(holds);
+                self.record_latency(first_response.get_or_init(Instant::now).duration_since(began));
             }
             Err(error) => {
                 tracing::warn!(%error, "failed to acquire or renew the leader election Lease");
@@ -131,21 +139,35 @@ impl Candidate {
         }
     }
 
+    /// Records a response time, and logs when the API server becomes slow or recovers.
+    fn record_latency(&mut self, took: Duration) {
+        let was_fast = self.latency.allowance().is_zero();
+        self.latency.record(took);
+        match (was_fast, self.latency.allowance().is_zero()) {
+            (true, false) => tracing::warn!(?took, "the API server is slow; failover will take longer"),
+            (false, true) => tracing::info!("the API server is no longer slow"),
+            _ => {}
+        }
+    }
+
     /// Reads the Lease repeatedly while a write to it is slow, and returns the error when a read fails.
     ///
     /// A hanging admission webhook blocks the writes of all operator replicas, but not their reads. This
     /// replica therefore stays the leader as long as the reads show that it still holds the Lease.
-    fn poll_during_write(&self) -> impl Future<Output = Error> + use<> {
+    fn poll_during_write<'a>(
+        &self,
+        first_response: &'a OnceLock<Instant>,
+    ) -> impl Future<Output = Error> + use<'a> {
         let (api, name, identity) = (self.api.clone(), self.name.clone(), self.identity.clone());
         let (holds_lease, known) = (self.holds_lease.clone(), self.version);
         async move {
             sleep(PERIOD / 2).await;
             loop {
-                let lease = match timeout(DURATION, api.get_opt(&name)).await {
-                    Ok(Ok(lease)) => lease,
-                    Ok(Err(error)) => return error.into(),
-                    Err(_) => return Error::Timeout,
+                let lease = match with_timeout(api.get_opt(&name)).await {
+                    Ok(lease) => lease,
+                    Err(error) => return error,
                 };
+                first_response.get_or_init(Instant::now);
                 let lease = lease.filter(|lease| version(lease).is_none_or(|version| version >= known));
                 let holder = lease.and_then(|lease| lease.spec?.holder_identity);
                 holds_lease.send_replace(holder.as_ref() == Some(&identity));
@@ -225,7 +247,7 @@ impl Candidate {
     }
 
     fn renewed(&self, lease: Lease, new_holder: bool) -> Lease {
-        let mut lease = held_by(&self.identity, lease, DURATION, new_holder);
+        let mut lease = held_by(&self.identity, lease, DURATION + self.latency.allowance(), new_holder);
         match self.watches_all {
             true => lease.labels_mut().insert(WATCHES_ALL.to_owned(), true.to_string()),
             false => lease.labels_mut().remove(WATCHES_ALL),

@@ -38,6 +38,8 @@ pub struct Liveness {
     /// ID and broker epoch of each broker whose Lease was found expired by a direct read from the API server,
     /// not only in the watch cache.
     confirmed: BTreeSet<ExitedProcess>,
+    /// Whether the last of those reads failed, so that an outage is logged once.
+    is_confirmation_failing: bool,
     publishing_key: KeyWriteInProgress,
     updating_members: MembersUpdateInProgress,
     /// The task that probes brokers with overdue renewals. It is aborted on drop.
@@ -68,6 +70,7 @@ impl Liveness {
             clock,
             connections,
             confirmed,
+            is_confirmation_failing: false,
             publishing_key,
             updating_members,
             _probing: probing,

@@ -27,7 +27,7 @@ const MIN_FETCH_INTERVAL: Duration = Duration::from_secs(10);
 /// Age at which keys are refreshed, so that a withdrawn key is not trusted forever.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(900);
 /// Maximum time that an authenticating client waits while the broker fetches the issuer's signing keys.
-const ISSUER_KEYS_TIMEOUT: Duration = Duration::from_secs(5);
+const ISSUER_KEYS_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Path of the OpenID Connect discovery document.
 const DISCOVERY: &str = "/.well-known/openid-configuration";

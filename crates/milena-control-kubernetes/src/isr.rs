@@ -7,7 +7,6 @@
 use std::{
     collections::{BTreeMap, HashMap},
     sync::Arc,
-    time::Duration,
 };
 
 use futures::{StreamExt as _, stream};
@@ -20,7 +19,7 @@ use milena_crds::{
     KafkaPartitions,
     partition::{PartitionKey, RemoteChange},
 };
-use milena_kubeclient::WriteTimeout;
+use milena_kubeclient::{REQUEST_TIMEOUT, WriteTimeout};
 use milena_replication::Outcome;
 use parking_lot::RwLock;
 use serde_json::{Value, json};
@@ -29,9 +28,6 @@ use tracing::{debug, warn};
 
 use super::{MANAGER, api_error::Failure, broker_identity::BrokerIdentity};
 
-/// Timeout for API server requests. Writes get a longer timeout while they are slow. The outcome of a write
-/// that timed out is unknown.
-const ISR_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of attempts to patch one KafkaPartitions object. Each retry omits the ISR changes that
 /// conflicted.
 const MAX_ATTEMPTS: u32 = 4;
@@ -82,7 +78,7 @@ impl Isr {
     /// Creates a writer for this broker's cluster. A watch must keep `objects` up to date.
     pub fn new(client: Client, place: &BrokerIdentity, objects: Arc<RwLock<Objects>>) -> Isr {
         let api = Api::namespaced(client, &place.namespace);
-        Isr { broker: place.broker, api, objects, patience: WriteTimeout::new(ISR_REQUEST_TIMEOUT) }
+        Isr { broker: place.broker, api, objects, patience: WriteTimeout::new(REQUEST_TIMEOUT) }
     }
 
     /// Writes the changes, and reports their outcomes to `on_outcome` as each object completes.
@@ -169,7 +165,7 @@ impl Isr {
                 return outcomes;
             }
             // One conflicting change fails the whole patch, so find the changes that still apply.
-            let Ok(Ok(there)) = timeout(ISR_REQUEST_TIMEOUT, self.api.get(object)).await else { break };
+            let Ok(Ok(there)) = timeout(REQUEST_TIMEOUT, self.api.get(object)).await else { break };
             let (stand, fall) = left.into_iter().partition(|index| {
                 changes.get(*index).is_some_and(|change| has_expected_state(&there, change))
             });
@@ -306,15 +302,13 @@ mod tests {
         let objects = Arc::new(RwLock::new(Objects::default()));
         objects.write().apply(&object("demo-0", &["0", "1"]));
         let api = Api::namespaced(Client::new(tower::service_fn(response), "default"), "default");
-        let isr = Isr { broker: 0, api, objects, patience: WriteTimeout::new(ISR_REQUEST_TIMEOUT) };
+        let isr = Isr { broker: 0, api, objects, patience: WriteTimeout::new(REQUEST_TIMEOUT) };
         let old = "replicas=0,1 leader=0 leaderEpoch=3 partitionEpoch=5 isr=0.0000000a-1 elr=";
         let change = Change { old: old.parse().unwrap(), new: old.parse().unwrap() };
         let changes = [0, 1].map(|partition| IsrChange { key: key(partition), change: change.clone() });
         let mut ended = Vec::new();
         let on_outcome = Box::new(|_, outcome| ended.push(outcome));
-        timeout(3 * ISR_REQUEST_TIMEOUT, isr.change(&changes, on_outcome))
-            .await
-            .expect("the change times out");
+        timeout(3 * REQUEST_TIMEOUT, isr.change(&changes, on_outcome)).await.expect("the change times out");
         assert_eq!(ended, [Outcome::Unknown; 2]);
     }
 

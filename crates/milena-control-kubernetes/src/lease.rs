@@ -24,7 +24,7 @@ use k8s_openapi::{
 };
 use kube::{Api, Client, Resource as _, api::PostParams};
 use milena_crds::{KafkaCluster, partition::Offline};
-use milena_kubeclient::{Access, WriteTimeout};
+use milena_kubeclient::{Access, REQUEST_TIMEOUT, WriteTimeout};
 use milena_storage::LogDir;
 use tokio::{
     sync::watch,
@@ -45,7 +45,7 @@ use snapshots::{Snapshot, StartupEvidence, marked};
 
 /// Interval between renewals.
 const RENEW_INTERVAL: Duration = Duration::from_secs(1);
-/// Timeout for reads, and for writes unless writes have been slow.
+/// Timeout for writes, unless writes have been slow.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The state of this broker's registration.
@@ -553,7 +553,7 @@ impl LeaseRenewer {
 /// Runs an API server read with a fixed timeout. Only writes need a timeout that adapts, because slow
 /// admission webhooks do not delay reads.
 async fn read<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, Failure> {
-    Ok(timeout(ATTEMPT_TIMEOUT, request).await.map_err(|_| Failure::Timeout)??)
+    Ok(timeout(REQUEST_TIMEOUT, request).await.map_err(|_| Failure::Timeout)??)
 }
 
 /// Completes once [`ATTEMPT_TIMEOUT`] has passed and the broker has stopped. The caller then abandons its
@@ -568,7 +568,7 @@ async fn until_write_delays_shutdown(reports: &mut watch::Receiver<LeaseReport>)
 /// Lease, and `None` if the read fails or times out.
 pub async fn read_previous_lease(client: &Client, place: &BrokerIdentity) -> Option<Option<Lease>> {
     let leases: Api<Lease> = Api::namespaced(client.clone(), &place.namespace);
-    timeout(ATTEMPT_TIMEOUT, leases.get_opt(&place.pod)).await.ok()?.ok()
+    read(leases.get_opt(&place.pod)).await.ok()
 }
 
 fn parameters() -> PostParams {

@@ -20,14 +20,13 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use super::{ExitedProcess, Liveness, ProbeOutcome, probe};
+use super::{ExitedProcess, Liveness};
+use crate::api::with_timeout;
 use crate::brokers::Process;
 use crate::clock::Clock;
 use crate::identity::Identity;
 use crate::state::Handle;
 
-/// Timeout for reading one Lease.
-const LEASE_READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for probing a broker.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Delay before the same broker is probed again.
@@ -69,21 +68,23 @@ pub async fn probe_overdue_brokers(handle: Arc<Handle>, identity: Identity, cloc
 
 /// Probes one broker and records the result.
 async fn probe_broker(handle: &Handle, identity: &Identity, clock: Clock, broker: i32, process: &Process) {
-    match timeout(PROBE_TIMEOUT, check_responds(identity, process))
-        .await
-        .unwrap_or_else(|late| Err(late.into()))
+    if responds(identity, broker, process).await
+        && handle.state().brokers.apply_running(broker, process.epoch, clock.now())
     {
-        Ok(()) => {
-            if handle.state().brokers.apply_running(broker, process.epoch, clock.now()) {
-                handle.wake_partitions.notify_one();
-            }
-        }
-        Err(error) => tracing::debug!(broker, %error, "liveness probe of a broker failed"),
+        handle.wake_partitions.notify_one();
     }
 }
 
+/// Returns whether a broker process responds in time.
+async fn responds(identity: &Identity, broker: i32, process: &Process) -> bool {
+    let result = timeout(PROBE_TIMEOUT, check_responds(identity, process))
+        .await
+        .unwrap_or_else(|late| Err(late.into()));
+    result.inspect_err(|error| tracing::debug!(broker, %error, "liveness probe of a broker failed")).is_ok()
+}
+
 /// Checks that a broker process responds. Connecting is not enough, because the kernel accepts connections
-/// for a frozen process.
+/// for a frozen process, and the proxy of a service mesh accepts them for a lost pod.
 ///
 /// The probe is a TLS handshake, because that works even if the broker does not know this operator's key. A
 /// newly elected operator replica cannot publish its key while writes to the API server hang.
@@ -118,6 +119,7 @@ impl Liveness {
         let all = new.map(|(id, process)| self.confirm_expired_lease(id, process, is_suspicious));
         let confirmed: Vec<Option<ExitedProcess>> = futures::future::join_all(all).await;
         let has_response = confirmed.iter().all(Option::is_some);
+        self.is_confirmation_failing = !has_response;
         self.confirmed.extend(confirmed.into_iter().flatten());
         has_response
     }
@@ -132,21 +134,23 @@ impl Liveness {
     ) -> Option<ExitedProcess> {
         let (namespace, cluster) = &self.handle.name;
         let api: Api<Lease> = Api::namespaced(self.context.client.clone(), namespace);
-        let lease = timeout(LEASE_READ_TIMEOUT, api.get_opt(&names::lease(cluster, id))).await.ok()?.ok()?;
+        let lease = match with_timeout(api.get_opt(&names::lease(cluster, id))).await {
+            Ok(lease) => lease,
+            Err(error) => {
+                if !self.is_confirmation_failing {
+                    tracing::warn!(namespace, cluster, broker = id, %error, "cannot read an expired Lease; elections wait for the API server");
+                }
+                return None;
+            }
+        };
         let is_renewed = lease.is_some_and(|lease| {
-            self.handle.state().brokers.apply_lease(cluster, &lease, false, self.clock.now())
+            self.handle.state().brokers.apply_lease_response(cluster, &lease, self.clock.now())
         });
         if is_suspicious && !is_renewed {
-            let probed = match process.address() {
-                Some(address) => probe(address).await,
-                None => ProbeOutcome::Unreachable,
-            };
-            let mut state = self.handle.state();
-            match probed {
-                ProbeOutcome::Connected(_) => state.brokers.apply_probe_response(id, self.clock.now()),
-                ProbeOutcome::Refused | ProbeOutcome::Unreachable => {
-                    state.brokers.apply_exit(id, process.epoch, self.clock.now());
-                }
+            if responds(&self.context.identity, id, &process).await {
+                self.handle.state().brokers.apply_probe_response(id, self.clock.now());
+            } else {
+                self.handle.state().brokers.apply_exit(id, process.epoch, self.clock.now());
             }
         }
         let is_unprobed = self.handle.state().brokers.has_expired_unasked(id, self.clock.now());

@@ -37,7 +37,7 @@ const MAX_SINGLE_TOPICS: usize = 16;
 /// Maximum number of objects in one response, which limits the memory that a list needs.
 const PAGE_SIZE: u32 = 500;
 /// Time after which the API server counts as unresponsive.
-const READ_TIMEOUT: Duration = Duration::from_secs(5);
+const READ_TIMEOUT: Duration = milena_kubeclient::REQUEST_TIMEOUT;
 
 /// Selects the objects whose current resourceVersion is read from the API server. The caller then waits until
 /// the broker's watch of these objects has reached that version.

@@ -20,7 +20,7 @@ use tracing::{debug, info, warn};
 use super::super::{MANAGER, broker_identity::BrokerIdentity};
 
 /// Timeout for writing this broker's registration to the API server.
-static WRITE_TIMEOUT: WriteTimeout = WriteTimeout::new(Duration::from_secs(5));
+static WRITE_TIMEOUT: WriteTimeout = WriteTimeout::new(milena_kubeclient::REQUEST_TIMEOUT);
 /// Pause after writing this broker's address and key. It gives the watch time to deliver a successful write,
 /// so that only a failed write is repeated.
 const REGISTRATION_RETRY_DELAY: Duration = Duration::from_millis(500);

@@ -40,8 +40,9 @@ const MAX_CONCURRENT_REVIEWS: usize = 16;
 /// Maximum number of resource names that get an access review in one request. List responses omit the
 /// remaining names.
 const MAX_NAMES_PER_REQUEST: usize = 1000;
-/// Time limit for one access review.
-const ACCESS_REVIEW_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time limit for one access review. It allows for an overloaded API server, because clients need new reviews
+/// after a failover.
+const ACCESS_REVIEW_TIMEOUT: Duration = Duration::from_secs(8);
 /// Time after a failed access review during which no further review is sent.
 const ACCESS_REVIEW_RETRY_DELAY: Duration = Duration::from_secs(2);
 /// Interval between checks for cached results that need a refresh.

@@ -3,6 +3,7 @@
 mod leadership;
 mod properties;
 mod readiness;
+mod shutdown;
 
 use std::{
     fs,
@@ -17,7 +18,7 @@ use milena_config::{BrokerConfig, Values};
 use milena_control::ControlPlane as _;
 use milena_control_kubernetes::{BrokerIdentity, Kubernetes, StartError};
 use milena_crds::names;
-use milena_kubeclient::Access;
+use milena_kubeclient::{Access, REQUEST_TIMEOUT};
 use milena_net::{Listener, with_both_families};
 use milena_node::{advertised::Advertised, auth::authorization, node::Node, peers::Identity};
 use milena_storage::{LogDirs, Owner};
@@ -44,8 +45,6 @@ use readiness::CatchUp;
 
 /// User agent for API server requests.
 const USER_AGENT: &str = concat!("milena-broker/", env!("CARGO_PKG_VERSION"));
-/// Connect and response timeout for the API server requests that validate a client's ServiceAccount token.
-const TOKEN_CLIENT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Maximum size of the configuration file in bytes, which is the limit of a ConfigMap.
 const MAX_CONFIG_FILE_BYTES: u64 = 1024 * 1024;
@@ -97,8 +96,7 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
     let (client, namespace) = kubernetes.api_server();
     let granted = authorization::RbacAuthorizer::new(client.into(), namespace, dir.path());
     broker.node.authorizer.ask_kubernetes(granted.clone());
-    let for_tokens =
-        Access { connect: TOKEN_CLIENT_TIMEOUT, answer: Some(TOKEN_CLIENT_TIMEOUT), ..api_server };
+    let for_tokens = Access { connect: REQUEST_TIMEOUT, answer: Some(REQUEST_TIMEOUT), ..api_server };
     let for_tokens = milena_kubeclient::client(&for_tokens, USER_AGENT).map_err(|error| error.to_string())?;
     broker.logins.tokens.ask(for_tokens.into(), dir.path());
     let mut tasks = JoinSet::new();
@@ -150,7 +148,7 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
     willing.abort();
     let _ = willing.await;
     let left = outcome.is_ok().then(|| sleep(TERMINATION_DELAY));
-    running.hand_over(|| kubernetes.drain()).await;
+    shutdown::hand_over_and_flush(&running, &kubernetes).await;
     if let Some(left) = left {
         left.await;
     }

@@ -109,8 +109,8 @@ const MANAGER: &str = "milena-broker";
 /// User agent for the API server.
 const AGENT: &str = concat!("milena-broker/", env!("CARGO_PKG_VERSION"));
 
-/// Timeout for connecting to the API server.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time after which a starting broker stops waiting for its previous Lease, if it can start from its cache.
+const PREVIOUS_LEASE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for the start of a response, including that of a list or watch.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Idle timeout within an API server response. It must be longer than one watch request, which may send
@@ -188,10 +188,9 @@ impl Kubernetes {
         internal_port: u16,
         api_server: Access,
     ) -> Result<Kubernetes, StartError> {
-        // Set timeouts, because a Kubernetes control plane node that vanishes does not close its connections,
-        // and TCP takes 15 minutes to give up.
+        // Set timeouts, because a server that hangs, or a proxy in front of a dead one, keeps its connections open.
         let api_server = Access {
-            connect: CONNECT_TIMEOUT,
+            connect: milena_kubeclient::REQUEST_TIMEOUT,
             answer: Some(RESPONSE_TIMEOUT),
             silence: Some(IDLE_TIMEOUT),
             ..api_server
@@ -209,7 +208,8 @@ impl Kubernetes {
             MetadataCache::open(CacheLocation::in_all(dirs), place.broker, generation)?,
             StartupEvidence::new(dirs, generation, saved.position),
         );
-        let mut left = lease::read_previous_lease(&client, &place).await;
+        let first_read = lease::read_previous_lease(&client, &place);
+        let mut left = tokio::time::timeout(PREVIOUS_LEASE_TIMEOUT, first_read).await.ok().flatten();
         let needs_lease = found.has_earlier_epoch() && !found.is_witnessed();
         let known_users = UserCache::of(main.path());
         let reason_to_wait = match memory.resume().filter(|_| !found.is_copy()) {
@@ -234,8 +234,7 @@ impl Kubernetes {
         if let Some(snapshot) =
             left.as_ref().and_then(|left| found.detect_stale_data(left.as_ref(), Timestamp::now()))
         {
-            let is_clean = found.stopped_before_etcd_restore(previous_lease);
-            position_file.save(saved.position, is_clean.then(|| generation.to_string()));
+            position_file.record_outdated(&snapshot);
             return Err(StartError::Outdated(snapshot));
         }
         if found.is_witnessed() {
@@ -362,7 +361,11 @@ impl Kubernetes {
         let mut tasks = std::mem::take(&mut *self.tasks.lock());
         tasks.shutdown().await;
         let position = *self.registration.position().borrow();
-        tokio::task::block_in_place(|| self.position_file.update(position));
+        let outdated = self.registration.state().borrow().outdated;
+        tokio::task::block_in_place(|| match outdated {
+            Some(snapshot) => self.position_file.record_outdated(&snapshot),
+            None => self.position_file.update(position),
+        });
     }
 
     /// Fails while the metadata image comes from the on-disk cache. A topic cannot be changed then, because

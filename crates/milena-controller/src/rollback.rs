@@ -70,12 +70,16 @@ impl Controller {
     }
 
     /// Returns the reason to report for an election from the state `before`. A recovery election loses nothing
-    /// if a member had stopped cleanly, and got a new log generation only because its Lease went back in time.
+    /// if a member had stopped cleanly, and got a new log generation only because its Lease does not show that.
     pub(crate) fn reported_reason(&self, before: &PartitionState, reason: ElectionReason) -> ElectionReason {
         let mut generations =
             before.isr.iter().chain(&before.elr).map(|member| member.generation.to_string());
         let is_lossless = reason == ElectionReason::Recovered
             && generations.any(|generation| self.rollback.clean_generations.contains(&generation));
-        if is_lossless { ElectionReason::Restored } else { reason }
+        match (is_lossless, self.rollback.rolled_back) {
+            (true, true) => ElectionReason::Restored,
+            (true, false) => ElectionReason::Elected,
+            (false, _) => reason,
+        }
     }
 }

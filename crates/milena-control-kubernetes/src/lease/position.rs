@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, task::block_in_place};
 use tracing::debug;
 
-use super::record::epoch;
+use super::{record::epoch, snapshots::Snapshot};
 
 /// Annotation of a broker's Lease: the number of writes by its holder.
 const WRITES: &str = "milena.dev/writes";
@@ -76,13 +76,18 @@ impl PositionFile {
     }
 
     /// Replaces the file, unless no write has been confirmed. Blocks on disk I/O.
-    pub fn save(&self, position: LeasePosition, clean_generation: Option<String>) {
+    fn save(&self, position: LeasePosition, clean_generation: Option<String>) {
         if position != LeasePosition::default()
             && let Ok(bytes) = serde_json::to_vec(&SavedPosition { position, clean_generation })
             && let Err(error) = private_file::replace(&self.0, &bytes)
         {
             debug!(%error, "cannot save the position of the Lease");
         }
+    }
+
+    /// Records whether the log generation that `snapshot` replaces has ended cleanly. Blocks on disk I/O.
+    pub fn record_outdated(&self, snapshot: &Snapshot) {
+        self.save(self.load().position, snapshot.clean_generation.map(|generation| generation.to_string()));
     }
 
     /// Updates only the position. Blocks on disk I/O.

@@ -43,6 +43,9 @@ pub struct Snapshot {
     /// the volume snapshot was taken. The broker must not reuse these values.
     pub since: SnapshotRestore,
     evidence: Evidence,
+    /// The log generation to replace, if it ended with a clean shutdown that the Lease does not show. A recovery
+    /// election among such logs loses nothing (safety rule 8).
+    pub(super) clean_generation: Option<Generation>,
 }
 
 /// Why a broker's data needs a new log generation.
@@ -171,14 +174,26 @@ impl StartupEvidence {
         lease.is_some_and(|lease| self.position.is_lost_in(lease))
     }
 
-    /// Returns whether the broker stopped cleanly before an etcd restore, and nothing suggests that its volume
-    /// was restored too.
-    pub fn stopped_before_etcd_restore(&self, lease: Option<&Lease>) -> bool {
+    /// Returns whether the broker stopped cleanly, and nothing suggests that its volume was restored or that its
+    /// Lease was re-created from a backup.
+    fn stopped_cleanly(&self, lease: Option<&Lease>) -> bool {
         self.last.clean
             && !self.is_copy()
             && self.witness != WitnessCheck::RolledBack
-            && self.is_rolled_back(lease)
             && !lease.and_then(LeaseMark::of).is_some_and(|mark| mark.is_restored)
+    }
+
+    /// Returns whether the broker stopped cleanly before an etcd restore.
+    fn stopped_before_etcd_restore(&self, lease: Option<&Lease>) -> bool {
+        self.stopped_cleanly(lease) && self.is_rolled_back(lease)
+    }
+
+    /// Returns whether the broker stopped cleanly but could not release its Lease, which has lost no write.
+    fn stopped_without_api_server(&self, lease: Option<&Lease>) -> bool {
+        self.stopped_cleanly(lease)
+            && self.position != LeasePosition::default()
+            && !self.is_rolled_back(lease)
+            && lease.is_some_and(|lease| epoch(lease) == self.last.epoch && !is_released(lease))
     }
 
     /// Compares the data directories with `lease`, the Lease that this broker left before it restarted, if
@@ -193,10 +208,12 @@ impl StartupEvidence {
         let own = lease.filter(|_| !noted.as_ref().is_some_and(|noted| noted.is_restored));
         // The Lease confirms that the data is current if the last process that used these directories also
         // wrote the Lease. If that process shut down cleanly, the `log-mark` counter in the Lease must also
-        // equal the counter on disk. If it was killed, the two may differ, because a process raises the
-        // counter on disk before it publishes the new value in the Lease.
-        let vouches =
-            own.is_some() && is_of_last_life && (!clean || mark.is_none_or(|mark| mark == last_mark));
+        // equal the counter on disk. If it was killed or could not release the Lease, the two may differ,
+        // because a process raises the counter on disk before it publishes the new value in the Lease.
+        let missed_release = !is_older && self.stopped_without_api_server(lease);
+        let vouches = own.is_some()
+            && is_of_last_life
+            && (!clean || missed_release || mark.is_none_or(|mark| mark == last_mark));
         let is_doubtful = match whereabouts {
             VolumeContinuity::Stayed => false,
             VolumeContinuity::Unknown => !vouches,
@@ -249,7 +266,8 @@ impl StartupEvidence {
         };
         let since =
             SnapshotRestore { epoch: later.unwrap_or(last_epoch), mark: mark.unwrap_or(0), unclean_starts };
-        Some(Snapshot { since, evidence })
+        let is_clean = missed_release || self.stopped_before_etcd_restore(lease);
+        Some(Snapshot { since, evidence, clean_generation: is_clean.then_some(self.generation) })
     }
 }
 
@@ -367,6 +385,32 @@ mod tests {
             let found = StartupEvidence { position, witness: WitnessCheck::Missing, ..found(clean, volume) };
             assert_eq!(judge(found, Some(&restored)).is_none(), keeps_generation, "{found:?}");
             assert_eq!(found.stopped_before_etcd_restore(Some(&restored)), is_lossless, "{found:?}");
+        }
+    }
+
+    #[test]
+    fn clean_shutdown_is_recognized_without_a_released_lease() {
+        use Evidence::{Older, Unconfirmed, Unwitnessed};
+        use WitnessCheck::{Missing, RolledBack};
+        for (case, clean, volume, witness, mut held, evidence, is_lossless) in [
+            ("in a new pod", true, Stayed, Missing, lease(4, 9), Unwitnessed, true),
+            ("after a reboot", true, Unknown, Missing, lease(4, 9), Unwitnessed, true),
+            ("killed", false, Stayed, Missing, lease(4, 9), Unwitnessed, false),
+            ("copied", true, Copied, Missing, lease(4, 9), Unconfirmed, false),
+            ("older than the witness", true, Stayed, RolledBack, lease(4, 9), Older, false),
+            ("older than the mark", true, Unknown, Missing, lease(4, 11), Older, false),
+            ("older than the epoch", true, Unknown, Missing, lease(5, 9), Older, false),
+        ] {
+            held.spec.as_mut().unwrap().holder_identity = Some("demo-1_a".to_owned());
+            let (position, generation) =
+                (LeasePosition::of(&lease(4, 9)), Generation { disk: 10, unclean_starts: 7 });
+            let found = StartupEvidence { position, generation, witness, ..found(clean, volume) };
+            let snapshot = found.detect_stale_data(Some(&held), Timestamp::UNIX_EPOCH).unwrap();
+            assert_eq!(
+                (snapshot.evidence, snapshot.clean_generation.is_some()),
+                (evidence, is_lossless),
+                "{case}"
+            );
         }
     }
 

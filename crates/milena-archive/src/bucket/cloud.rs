@@ -256,9 +256,7 @@ fn build(location: &Location, options: &Options, variables: &Variables) -> Resul
             if let Some(endpoint) = endpoint {
                 builder = builder.with_endpoint(endpoint.to_owned());
             }
-            if let Some(account) =
-                variables.get("azure_storage_account").map(String::as_str).or_else(|| account_in(endpoint?))
-            {
+            if let Some(account) = azure_account(variables, endpoint) {
                 builder = builder.with_account(account);
             }
             if let Some(key) = variables.get("azure_storage_key") {
@@ -331,9 +329,14 @@ fn is_endpoint(text: &str) -> bool {
     uri.is_some_and(|uri| has_server(&uri) && uri.query().is_none())
 }
 
-/// Extracts the storage account from `https://account.blob.core.windows.net`.
-fn account_in(endpoint: &str) -> Option<&str> {
-    Some(endpoint.strip_prefix("https://")?.split_once(".blob.")?.0)
+/// Returns the configured storage account, or else the one in `https://account.blob.core.windows.net`. The host
+/// name of a private endpoint need not begin with just the account.
+fn azure_account<'a>(variables: &'a Variables, endpoint: Option<&'a str>) -> Option<&'a str> {
+    let configured =
+        ["azure_storage_account", "azure_storage_account_name"].iter().find_map(|name| variables.get(*name));
+    configured
+        .map(String::as_str)
+        .or_else(|| Some(endpoint?.strip_prefix("https://")?.split_once(".blob.")?.0))
 }
 
 /// Returns whether a write was rejected because it has no checksum. Servers differ in the error code, but name the header.
@@ -482,6 +485,18 @@ impl Store for Cloud {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn configured_azure_account_overrides_the_endpoint() {
+        let endpoint = Some("https://alias.blob.core.windows.net");
+        assert_eq!(azure_account(&Variables::new(), endpoint), Some("alias"));
+        for name in ["azure_storage_account", "azure_storage_account_name"] {
+            assert_eq!(
+                azure_account(&[(name.to_owned(), "records".to_owned())].into(), endpoint),
+                Some("records")
+            );
+        }
+    }
 
     #[test]
     fn a_server_for_gs_that_is_not_googles_is_an_emulator() {

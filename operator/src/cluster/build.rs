@@ -24,7 +24,9 @@ use super::validate::ResolvedCluster;
 use crate::api::{MANAGER, owner};
 
 pub use config::{FILE, properties, restart_settings};
-pub use external_access::{BOOTSTRAP_PORT, broker_port, has_service_for_each_broker, service_of_broker};
+pub use external_access::{
+    BOOTSTRAP_PORT, broker_port, has_service_for_each_broker, is_superseded_slice, service_of_broker,
+};
 pub use pod::{IMAGE, NODE, is_log_volume, template};
 pub use pod_extensions::check_additions;
 pub use rbac::{account_name, grants_connectors};
@@ -138,7 +140,7 @@ pub fn listener_objects(
         for service in external_access::services(cluster, listener) {
             all.push(to_dynamic(service)?);
         }
-        for slice in external_access::endpoint_slices(cluster, listener, &served.locations) {
+        for slice in external_access::endpoint_slices(cluster, listener, served) {
             all.push(to_dynamic(slice)?);
         }
     }

@@ -10,6 +10,7 @@ mod plan;
 mod pod_locations;
 mod route_sync;
 mod routes;
+mod slice_migration;
 mod token_reviews;
 
 #[cfg(test)]
@@ -63,6 +64,7 @@ pub struct ListenersState {
     nodes: pod_locations::NodeAddressCache,
     reviews: token_reviews::BindingState,
     routes: route_sync::RouteSync,
+    slices: slice_migration::SliceMigration,
     /// Whether the listener config was cleared after `spec.listeners` was removed.
     is_cleared: bool,
     /// Whether the operator has already tried to obtain the RBAC permissions for the cluster's Secrets.
@@ -78,6 +80,8 @@ pub struct ResolvedListeners {
     pub authority: Option<String>,
     /// The brokers' pods, if the cluster has external listeners.
     pub locations: Vec<PodLocation>,
+    /// Whether the EndpointSlices are taking over from other slices with the same pods.
+    pub is_migrating_slices: bool,
     /// The listener config that brokers currently serve.
     pub before: Option<ServedListeners>,
     /// The Secret that holds the current listener config.
@@ -102,6 +106,9 @@ impl ResolvedListeners {
 
     /// Returns the delay until the next reconcile if no event arrives.
     pub fn next_check(&self, cluster: &ResolvedCluster) -> Duration {
+        if self.is_migrating_slices {
+            return slice_migration::REWRITE_DELAY;
+        }
         let has_secrets =
             cluster.spec.listeners.iter().flatten().any(|one| !plan::secrets_of(one).is_empty());
         if self.plan.problems.iter().any(|problem| problem.reason == ROUTE_NOT_ACCEPTED) {
@@ -224,6 +231,7 @@ pub async fn prepare(
         plan,
         authority,
         locations,
+        is_migrating_slices: saved.slices.advance(cluster, observed),
         before,
         document,
         lacks_secret_access: false,

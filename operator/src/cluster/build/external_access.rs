@@ -6,12 +6,14 @@ use std::net::IpAddr;
 
 use k8s_openapi::api::core::v1::{ObjectReference, Service, ServicePort, ServiceSpec};
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointConditions, EndpointPort, EndpointSlice};
+use kube::ResourceExt as _;
+use kube::core::DynamicObject;
 use milena_crds::listeners::{Listener, ListenerType};
 use milena_crds::names;
 
 use super::{metadata, network};
 use crate::api::MANAGER;
-use crate::cluster::listeners::PodLocation;
+use crate::cluster::listeners::{PodLocation, ResolvedListeners};
 use crate::cluster::validate::ResolvedCluster;
 
 /// Name of the port that routes to any broker.
@@ -20,6 +22,8 @@ pub const BOOTSTRAP_PORT: &str = "tcp-bootstrap";
 const SERVICE: &str = "kubernetes.io/service-name";
 /// EndpointSlice label that names its controller.
 const SLICE_MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
+/// Annotation of an EndpointSlice that is taking over from another one. Its removal rewrites the slice.
+const MIGRATING: &str = "milena.dev/migrating";
 
 /// Returns the name of the port that routes to one broker.
 pub fn broker_port(broker: i32) -> String {
@@ -90,18 +94,40 @@ pub fn services(cluster: &ResolvedCluster, listener: &Listener) -> Vec<Service> 
 
 /// Builds the EndpointSlices for an external listener's shared Service, which has no selector. The bootstrap
 /// port routes to ready brokers. A broker's own port routes to that broker as soon as its pod has an address.
+///
+/// Each pod is in only one slice per IP family, because Cilium 1.18 keeps the ports of only the last slice that
+/// has an address.
 pub fn endpoint_slices(
     cluster: &ResolvedCluster,
     listener: &Listener,
-    locations: &[PodLocation],
+    served: &ResolvedListeners,
 ) -> Vec<EndpointSlice> {
-    let ready: Vec<&PodLocation> = locations.iter().filter(|location| location.is_ready).collect();
-    let mut all = slices(cluster, listener, "bootstrap", BOOTSTRAP_PORT, &ready);
-    for broker in cluster.brokers().filter(|_| !has_service_for_each_broker(listener)) {
-        let own: Vec<&PodLocation> = locations.iter().filter(|location| location.broker == broker).collect();
-        all.extend(slices(cluster, listener, &broker.to_string(), &broker_port(broker), &own));
+    let mut all = if has_service_for_each_broker(listener) {
+        let ready: Vec<&PodLocation> = served.locations.iter().filter(|location| location.is_ready).collect();
+        slices(cluster, listener, "bootstrap", &[BOOTSTRAP_PORT.to_owned()], &ready)
+    } else {
+        let of_pod = |location: &PodLocation| {
+            let mut ports = vec![broker_port(location.broker)];
+            ports.extend(location.is_ready.then(|| BOOTSTRAP_PORT.to_owned()));
+            slices(cluster, listener, &location.broker.to_string(), &ports, &[location])
+        };
+        served.locations.iter().flat_map(of_pod).collect()
+    };
+    if served.is_migrating_slices {
+        for slice in &mut all {
+            slice.annotations_mut().insert(MIGRATING.to_owned(), true.to_string());
+        }
     }
     all
+}
+
+/// Returns whether a live EndpointSlice is shared although its listener needs one per pod, or the reverse.
+pub fn is_superseded_slice(cluster: &ResolvedCluster, slice: &DynamicObject) -> bool {
+    cluster.external_listeners().any(|listener| {
+        let service = names::external_service(&cluster.name, &listener.name);
+        let is_shared = slice.name_any().starts_with(&format!("{service}-bootstrap"));
+        slice.labels().get(SERVICE) == Some(&service) && is_shared != has_service_for_each_broker(listener)
+    })
 }
 
 /// Builds one EndpointSlice per IP family that both the Service and the pods have. Returns none if there are
@@ -110,7 +136,7 @@ fn slices(
     cluster: &ResolvedCluster,
     listener: &Listener,
     name: &str,
-    port: &str,
+    ports: &[String],
     locations: &[&PodLocation],
 ) -> Vec<EndpointSlice> {
     let service = names::external_service(&cluster.name, &listener.name);
@@ -126,6 +152,12 @@ fn slices(
         is_dual
             || requested.ip_families.as_ref().map_or(*index == 0, |all| all.iter().any(|one| one == family))
     };
+    let port = |name: &String| EndpointPort {
+        name: Some(name.clone()),
+        port: Some(i32::from(listener.port)),
+        protocol: Some("TCP".to_owned()),
+        ..EndpointPort::default()
+    };
     let slice = |(index, family): (usize, &str)| {
         let suffix = if index == 0 { String::new() } else { format!("-{}", family.to_lowercase()) };
         let mut metadata = metadata(cluster, format!("{service}-{name}{suffix}"));
@@ -137,12 +169,7 @@ fn slices(
             metadata,
             address_type: family.to_owned(),
             endpoints: locations.iter().filter_map(|location| endpoint(cluster, location, family)).collect(),
-            ports: Some(vec![EndpointPort {
-                name: Some(port.to_owned()),
-                port: Some(i32::from(listener.port)),
-                protocol: Some("TCP".to_owned()),
-                ..EndpointPort::default()
-            }]),
+            ports: Some(ports.iter().map(port).collect()),
         }
     };
     families.filter(is_served).map(slice).collect()

@@ -50,14 +50,15 @@ fn external_service_has_one_port_per_broker() {
         ports.iter().map(|port| json!([port["name"], port["port"], port["targetPort"]])).collect();
     let broker = |id: i32| json!([format!("tcp-broker-{id}"), 9095 + id, 9094]);
     assert_eq!(ports, [json!(["tcp-bootstrap", 9094, 9094]), broker(0), broker(1)]);
-    for (name, port, address) in [
-        ("demo-external-bootstrap", "tcp-bootstrap", "10.1.0.0"),
-        ("demo-external-0", "tcp-broker-0", "10.1.0.0"),
-        ("demo-external-1", "tcp-broker-1", "10.1.0.1"),
+    assert_eq!(slices(&all), ["0", "1"]);
+    for (name, ports, address) in [
+        ("demo-external-0", &["tcp-broker-0", "tcp-bootstrap"][..], "10.1.0.0"),
+        ("demo-external-1", &["tcp-broker-1"], "10.1.0.1"),
     ] {
         let slice = find(&all, "EndpointSlice", name);
         assert_eq!(slice.labels()["kubernetes.io/service-name"], "demo-external");
-        assert_eq!(slice.data["ports"][0]["name"], json!(port));
+        let names = slice.data["ports"].as_array().unwrap().iter().map(|port| port["name"].as_str().unwrap());
+        assert_eq!(names.collect::<Vec<_>>(), ports);
         assert_eq!(slice.data["endpoints"].as_array().unwrap().len(), 1, "{name}");
         assert_eq!(slice.data["endpoints"][0]["addresses"], json!([address]));
         let pod = &slice.data["endpoints"][0]["targetRef"];
@@ -93,13 +94,13 @@ fn local_traffic_policy_needs_one_load_balancer_per_broker() {
 
 #[test]
 fn endpoint_slices_match_ip_families() {
-    assert_eq!(slices(&with_listener("nodeport", json!({}))), ["bootstrap", "0", "1"]);
+    assert_eq!(slices(&with_listener("nodeport", json!({}))), ["0", "1"]);
     let only = with_listener("nodeport", json!({ "ipFamilies": ["IPv6"] }));
-    assert_eq!(slices(&only), ["bootstrap-ipv6", "0-ipv6", "1-ipv6"]);
+    assert_eq!(slices(&only), ["0-ipv6", "1-ipv6"]);
     let dual = json!({ "ipFamilyPolicy": "PreferDualStack" });
     let both = with_listener("nodeport", dual.clone());
     let second = find(&both, "EndpointSlice", "demo-external-1-ipv6").data;
-    assert_eq!((slices(&both).len(), &second["addressType"]), (6, &json!("IPv6")));
+    assert_eq!((slices(&both).len(), &second["addressType"]), (4, &json!("IPv6")));
     assert_eq!(second["endpoints"][0]["addresses"], json!(["fd00::1:1"]));
     let inside = with_listener("internal", dual);
     for (all, name) in [(&both, "demo-external"), (&inside, "demo-bootstrap"), (&inside, "demo-broker-0")] {

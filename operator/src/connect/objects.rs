@@ -1,6 +1,6 @@
 //! Builds the Kubernetes objects of a KafkaConnect. Does no I/O.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::ByteString;
 use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
@@ -12,6 +12,9 @@ use serde_json::{Value, json};
 use super::pod::PORT;
 use super::properties::REST_PORT;
 use crate::api::MANAGER;
+
+/// Ports through which Istio's ambient mode and Linkerd tunnel to every other port of a pod.
+const MESH_TUNNEL_PORTS: [u16; 2] = [15008, 4143];
 
 /// The desired state of one object.
 pub struct DesiredObject {
@@ -77,24 +80,13 @@ pub fn supporting_objects(
     let budget = json!({ "spec": {
         "selector": { "matchLabels": pods }, "maxUnavailable": 1, "unhealthyPodEvictionPolicy": "AlwaysAllow",
     } });
-    // Restrict the REST API: it has no authentication, and a connector can access everything that the workers
-    // can.
-    let mut peers = vec![
-        json!({ "podSelector": { "matchLabels": pods } }),
-        json!({
-            "namespaceSelector": { "matchLabels": { "kubernetes.io/metadata.name": operator } },
-            "podSelector": { "matchLabels": { names::APP_NAME: MANAGER } },
-        }),
-    ];
-    peers.extend(connect.spec.network_policy_peers.iter().map(|peer| peer.0.clone()));
-    let others = [(1, REST_PORT - 1), (REST_PORT + 1, u16::MAX)];
-    let others = others.map(|(first, last)| json!({ "port": first, "endPort": last }));
-    let policy = json!({ "spec": {
-        "podSelector": { "matchLabels": pods }, "policyTypes": ["Ingress"],
-        "ingress": [{ "from": peers, "ports": [{ "port": REST_PORT }] }, { "ports": others }],
-    } });
     let mut all = vec![
-        object(connect, ("networking.k8s.io", "v1", "NetworkPolicy"), &name, policy),
+        object(
+            connect,
+            ("networking.k8s.io", "v1", "NetworkPolicy"),
+            &name,
+            network_policy(connect, operator),
+        ),
         object(connect, ("", "v1", "ConfigMap"), &name, json!({ "data": files })),
         object(connect, ("", "v1", "Service"), &service_name(connect), service),
         object(connect, ("policy", "v1", "PodDisruptionBudget"), &name, budget),
@@ -103,6 +95,38 @@ pub fn supporting_objects(
         all.push(object(connect, ("", "v1", "ServiceAccount"), &name, json!({})));
     }
     all
+}
+
+/// Builds the NetworkPolicy that protects the REST API. The API has no authentication, and a connector can access
+/// everything that the workers can.
+///
+/// A service mesh reaches the API through a port of its own. Trusted peers therefore get all ports, and others get
+/// only the ports that the user has declared.
+fn network_policy(connect: &KafkaConnect, operator: &str) -> Value {
+    let workers = json!({ "matchLabels": { CONNECT: connect.name_any() } });
+    let mut peers = vec![
+        json!({ "podSelector": workers }),
+        json!({
+            "namespaceSelector": { "matchLabels": { "kubernetes.io/metadata.name": operator } },
+            "podSelector": { "matchLabels": { names::APP_NAME: MANAGER } },
+        }),
+    ];
+    peers.extend(connect.spec.network_policy_peers.iter().map(|peer| peer.0.clone()));
+    let mut ingress = vec![json!({ "from": peers })];
+    ingress.extend(public_ports(connect).into_iter().map(|port| json!({ "ports": [{ "port": port }] })));
+    json!({ "spec": { "podSelector": workers, "policyTypes": ["Ingress"], "ingress": ingress } })
+}
+
+/// Returns the ports of the user's sidecars and the port that Prometheus scrapes, unless they lead to the REST API.
+fn public_ports(connect: &KafkaConnect) -> BTreeSet<u16> {
+    let Some(pod) = &connect.spec.pod else { return BTreeSet::new() };
+    let containers = pod.sidecars.iter().chain(&pod.init_containers);
+    let declared = containers.filter_map(|container| container.0.get("ports")?.as_array()).flatten();
+    declared
+        .filter_map(|port| u16::try_from(port.get("containerPort")?.as_u64()?).ok())
+        .chain(pod.annotations.get("prometheus.io/port").and_then(|port| port.parse().ok()))
+        .filter(|port| ![0, REST_PORT].contains(port) && !MESH_TUNNEL_PORTS.contains(port))
+        .collect()
 }
 
 /// Builds the StatefulSet. A Deployment would run old and new workers together, and every join or leave

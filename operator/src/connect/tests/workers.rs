@@ -32,6 +32,25 @@ fn cluster(ways: &[&str]) -> KafkaCluster {
 }
 
 #[test]
+fn network_policy_opens_only_declared_ports_to_everyone() {
+    let sidecar =
+        "pod: {sidecars: [{ports: [{containerPort: 5556}, {containerPort: 4143}, {containerPort: 15008}]}]}";
+    for (more, open) in [
+        ("", json!([])),
+        (sidecar, json!([{ "ports": [{ "port": 5556 }] }])),
+        ("pod: {annotations: {prometheus.io/port: '9404'}}", json!([{ "ports": [{ "port": 9404 }] }])),
+        ("pod: {annotations: {prometheus.io/port: '8083'}}", json!([])),
+    ] {
+        let all = objects::supporting_objects(&connect(more), &[].into(), "system");
+        let policy = all.iter().find(|one| one.resource.kind == "NetworkPolicy").unwrap();
+        let (trusted, others) =
+            policy.object.data["spec"]["ingress"].as_array().unwrap().split_first().unwrap();
+        assert_eq!((trusted["from"].as_array().unwrap().len(), trusted.get("ports")), (2, None));
+        assert_eq!(json!(others), open, "{more}");
+    }
+}
+
+#[test]
 fn workers_choose_listener_with_supported_authentication() {
     let with_certificate: KafkaUser = object("own", "spec: {cluster: demo, authentication: {type: tls}}");
     for (more, user, ways, chosen, protocol, makes_user) in [

@@ -32,6 +32,7 @@ operator:
   podSecurityContext: {}
   nodeSelector: {}
   tolerations: []
+  # Replaces the default, which prefers a different node and zone for each replica.
   affinity: {}
   priorityClassName: ""
 
@@ -133,5 +134,8 @@ networkPolicy:
   # Kafka clients, as in a NetworkPolicy's `from`. This example allows the brokers' namespace and one other:
   # [{podSelector: {}}, {namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: shop}}}]
   clients: []
+  # More ports to open to clients: a service mesh's tunnel port or, if the network plugin ignores endPort, listener
+  # ports other than 2181, 8081, 8082 and 9092 to 9099.
+  extraClientPorts: []
   # Peers that may scrape metrics and open the web console, in the same format.
   monitoring: []

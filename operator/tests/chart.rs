@@ -192,3 +192,58 @@ fn external_metrics_are_opt_in() {
     let ingress = json!([{ "ports": [{ "port": port["name"] }], "from": from }]);
     assert_eq!(spec("NetworkPolicy", "kafka-milena-scaling")["ingress"], ingress);
 }
+
+#[test]
+fn admission_policies_are_rendered_without_a_cluster() {
+    let Some(helm) = Helm::find() else { return };
+    let all = helm.template(&[]).unwrap();
+    for kind in ["ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"] {
+        assert_eq!(all.iter().filter(|one| one["kind"] == kind).count(), 2, "{kind}");
+    }
+}
+
+#[test]
+fn operator_replicas_prefer_different_nodes_and_zones() {
+    let Some(helm) = Helm::find() else { return };
+    let spec = &helm.object("Deployment", "operator.replicas=2").unwrap()["spec"];
+    let rules = &spec["template"]["spec"]["affinity"]["podAntiAffinity"];
+    for (index, key) in ["kubernetes.io/hostname", "topology.kubernetes.io/zone"].into_iter().enumerate() {
+        let term = &rules["preferredDuringSchedulingIgnoredDuringExecution"][index]["podAffinityTerm"];
+        assert_eq!((&term["topologyKey"], &term["labelSelector"]), (&json!(key), &spec["selector"]));
+    }
+}
+
+#[test]
+fn clients_reach_listeners_but_no_mesh_tunnel() {
+    let Some(helm) = Helm::find() else { return };
+    // A network plugin without `endPort` ends each range at its `port`.
+    for (extra, range_end, expected) in [
+        ("null", "endPort", &[9092, 9093, 9094, 19092][..]),
+        ("null", "port", &[9092, 9093, 9094]),
+        ("{15008,19092}", "port", &[9092, 9093, 9094, 15008, 19092]),
+    ] {
+        let values = format!("networkPolicy.enabled=true,networkPolicy.extraClientPorts={extra}");
+        let all = helm.template(&["--set", &values]).unwrap();
+        let is_policy = |one: &&Value| {
+            one["kind"] == "NetworkPolicy" && one["metadata"]["name"] == "kafka-milena-brokers"
+        };
+        let ports = all.iter().find(is_policy).unwrap()["spec"]["ingress"][1]["ports"].as_array().unwrap();
+        let range = |one: &Value| one["port"].as_u64()..=one[range_end].as_u64().or(one["port"].as_u64());
+        let mut open = vec![4143, 9091, 9092, 9093, 9094, 9404, 15008, 19092];
+        open.retain(|port| ports.iter().any(|one| range(one).contains(&Some(*port))));
+        assert_eq!(open, expected, "{extra} with {range_end}");
+    }
+}
+
+/// Client-side apply, which is the default of kubectl and Argo CD, copies the object into an annotation.
+#[test]
+fn crds_fit_into_the_annotation_of_client_side_apply() {
+    const MAX_ANNOTATION_BYTES: usize = 256 * 1024;
+    const RESERVED_FOR_DEPLOYMENT_TOOLS: usize = 4096;
+    for (name, text) in yaml_files(&root().join("crds")) {
+        let json = serde_yaml::from_str::<Value>(&text).unwrap().to_string();
+        // Go writes each of these characters as a 6-byte escape.
+        let size = json.len() + 5 * json.matches(['<', '>', '&']).count();
+        assert!(size + RESERVED_FOR_DEPLOYMENT_TOOLS <= MAX_ANNOTATION_BYTES, "{name} has {size} bytes");
+    }
+}

@@ -80,7 +80,7 @@ def test_network_policies_admit_only_listed_peers():
     assert ports_of(brokers, {"namespaceSelector": its_namespace, "podSelector": operator["spec"]["podSelector"]}) == [None]
     (ranges,) = ports_of(brokers, shop)
     open_to_clients = [port for port in (1024, 2181, 9091, 9092, 9094, 9404, 65535)
-                       if any(one["port"] <= port <= one["endPort"] for one in ranges)]
+                       if any(one["port"] <= port <= one.get("endPort", one["port"]) for one in ranges)]
     assert open_to_clients == [1024, 2181, 9092, 9094, 65535]
     assert ports_of(brokers, prometheus) == ports_of(operator, prometheus) == [[{"port": "http"}]]
     # If the chart's values list no peers, the NetworkPolicies admit no extra traffic and must still be valid.

@@ -30,12 +30,16 @@ spec:
         {{- else }}
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
+          {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
           - weight: 100
             podAffinityTerm:
-              topologyKey: kubernetes.io/hostname
+              topologyKey: {{ . }}
               labelSelector:
                 matchLabels:
-                  {{- include "milena.selector" . | nindent 18 }}
+                  {{- include "milena.selector" $ | nindent 18 }}
+              # Ignores the pods that a rolling update is about to remove.
+              matchLabelKeys: [pod-template-hash]
+          {{- end }}
         {{- end }}
       containers:
       - name: operator

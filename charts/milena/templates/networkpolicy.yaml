@@ -42,22 +42,24 @@ spec:
       podSelector:
         matchLabels:
           {{- include "milena.selector" $ | nindent 10 }}
-  # The workers of KafkaConnects in this namespace are clients.
+  # Clients, which include the workers of KafkaConnects in this namespace.
   - from:
     - podSelector: {matchExpressions: [{key: milena.dev/connect, operator: Exists}]}
-    ports:
-    - {port: 1024, endPort: 9090}
-    - {port: 9092, endPort: 9403}
-    - {port: 9405, endPort: 65535}
-  {{- with $.Values.networkPolicy.clients }}
-  # All possible listener ports. Ports 9091 and 9404 are reserved.
-  - from:
+    {{- with $.Values.networkPolicy.clients }}
     {{- toYaml . | nindent 4 }}
+    {{- end }}
     ports:
-    - {port: 1024, endPort: 9090}
+    # All possible listener ports, except the reserved ports 9091 and 9404, and the ports through which Linkerd (4143)
+    # and Istio (15008) would tunnel to them.
+    - {port: 1024, endPort: 4142}
+    - {port: 4144, endPort: 9090}
     - {port: 9092, endPort: 9403}
-    - {port: 9405, endPort: 65535}
-  {{- end }}
+    - {port: 9405, endPort: 15007}
+    - {port: 15009, endPort: 65535}
+    # The usual ports again, for network plugins that ignore endPort.
+    {{- range concat (list 2181 8081 8082) (untilStep 9092 9100 1) ($.Values.networkPolicy.extraClientPorts | default list) }}
+    - {port: {{ int . }}}
+    {{- end }}
   {{- with $.Values.networkPolicy.monitoring }}
   - from:
     {{- toYaml . | nindent 4 }}

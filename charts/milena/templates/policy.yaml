@@ -1,5 +1,4 @@
-{{- $api := .Capabilities.APIVersions.Has "admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy" }}
-{{- if and .Values.rbac.create .Values.rbac.aggregate $api }}
+{{- if and .Values.rbac.create .Values.rbac.aggregate }}
 {{- $name := printf "%s-%s" .Release.Namespace (include "milena.name" .) }}
 # Restricts brokers to their own cluster's objects. RBAC cannot, because it matches on kind and name, and the
 # cluster is in the spec.

@@ -34,6 +34,8 @@ class Cluster:
         self.port, self.internal_port, self.http_port = (wait.free_ports() for _ in range(3))
         # Comma-separated log directories that replace `data-N`, by broker.
         self.data_dirs = {}
+        # The kubeconfig of the operator and the brokers.
+        self.kubeconfig = plane.admin
 
     def start(self):
         self.plane.start()
@@ -59,7 +61,7 @@ class Cluster:
     def run_operator(self, **variables):
         """Starts the operator, or restarts it cleanly."""
         self.stop("operator")
-        variables = {"KUBECONFIG": self.plane.admin, "MILENA_HTTP_LISTEN": "127.0.0.1:0", **variables}
+        variables = {"KUBECONFIG": self.kubeconfig, "MILENA_HTTP_LISTEN": "127.0.0.1:0", **variables}
         self.plane.spawn("operator", OPERATOR, **variables)
 
     def run_broker(self, number, name=None, **variables):
@@ -69,7 +71,7 @@ class Cluster:
         self.plane.spawn(
             name,
             BINARY,
-            KUBECONFIG=self.plane.admin,
+            KUBECONFIG=self.kubeconfig,
             MILENA_CLUSTER="demo",
             MILENA_NAMESPACE=NAMESPACE,
             MILENA_POD_NAME=name,

@@ -46,9 +46,9 @@ def from_api_server(address):
 
 
 @contextlib.contextmanager
-def from_everything(address):
-    """Drops all packets to and from `address`."""
-    with applied([f"add rule inet faults {chain} {family(address)} {side} {address} drop"
+def from_everything(*addresses):
+    """Drops all packets to and from these addresses."""
+    with applied([f"add rule inet faults {chain} {family(address)} {side} {address} drop" for address in addresses
                   for chain in ("forward", "input", "output") for side in ("saddr", "daddr")]):
         yield
 

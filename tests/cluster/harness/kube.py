@@ -121,9 +121,9 @@ def namespace(name):
     name = re.sub("[^a-z0-9]+", "-", name.lower())[:50].strip("-")
     space = Namespace(name)
     until(f"the namespace {name} of an earlier run is gone", lambda: not space.get("namespace", name))
-    metadata = {"name": name, "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}
-    kubectl("create", "-f", "-", input=json.dumps({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}))
+    kubectl("create", "namespace", name)
     try:
+        machine.tool("restrict", name)
         until("the default ServiceAccount exists", lambda: space.get("serviceaccount", "default"))
         yield space
     finally:

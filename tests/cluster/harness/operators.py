@@ -26,7 +26,8 @@ def install():
         machine.tool("load", IMAGES / "operator.tar")
         if not Namespace().get("namespace", SYSTEM):
             kubectl("create", "namespace", SYSTEM)
-        kubectl("label", "namespace", SYSTEM, "default", "pod-security.kubernetes.io/enforce=restricted", "--overwrite")
+        for name in (SYSTEM, "default"):
+            machine.tool("restrict", name)
         # A Kubernetes cluster from an earlier test run may already have the Helm release. The changed pod
         # annotation then restarts the operator with the new image.
         upgrade("--install", *VALUES, "--set-string", f"operator.podAnnotations.run={time.time()}")

@@ -110,3 +110,11 @@ def test_every_documented_metric_exists() -> None:
     existing = {name + end for name in source_metrics() for end in METRIC_SUFFIXES}
     unknown = sorted(name for name in table_entries(METRICS) if name.startswith("milena_") and name not in existing)
     assert not unknown, f"the source does not register these: {unknown}"
+
+
+def test_documented_annotations_survive_a_flux_sync() -> None:
+    """Flux removes the fields of kubectl's default field managers."""
+    text = "\n".join(page.read_text() for page in (REPOSITORY / "docs").rglob("*.md"))
+    commands = re.findall(r"kubectl [^`\n]*annotate [^`\n]*milena\.dev/[\w-]+=[^`\n]*", text)
+    assert commands
+    assert [command for command in commands if "--field-manager=flux-client-side-apply" not in command] == []

@@ -76,6 +76,18 @@ pub fn may_remove_topic_logs(deletion_is_recorded: bool, has_partition_state: bo
     deletion_is_recorded && !has_partition_state
 }
 
+/// Returns whether a follower may remove its records from `offset` on because its leader lacks them. Only an
+/// election that may have lost records gives up those below `high_watermark` (rule 6).
+pub fn may_truncate(offset: i64, high_watermark: i64, may_follow_lossy_election: bool) -> bool {
+    offset >= high_watermark || may_follow_lossy_election
+}
+
+/// Returns the offset to which a follower may raise its log start. Its leader must have accepted the follower's
+/// log in this epoch, and the records must be committed (rule 6).
+pub fn follower_log_start(leader_log_start: i64, leader_high_watermark: i64, log_end: i64) -> i64 {
+    leader_log_start.min(leader_high_watermark).min(log_end)
+}
+
 /// Returns whether a broker may remove its log of a partition whose newest state lists `replicas` (rule 14).
 pub fn may_remove_replica(broker: i32, replicas: &[i32]) -> bool {
     !replicas.contains(&broker)

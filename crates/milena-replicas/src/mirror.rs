@@ -15,7 +15,7 @@ use milena_records::BatchHeader;
 use milena_storage::{Log, LogConfig, Origin, StorageError, producer::ProducerState};
 use parking_lot::Mutex;
 
-use super::{Partition, PartitionError, follower_slots::FollowerSlot};
+use super::{Partition, PartitionError, follower_slots::FollowerSlot, log_start};
 use crate::{clock, stalls::watched};
 
 /// Which client writes are paused during a mirror's failback.
@@ -220,6 +220,7 @@ impl Partition {
         }
         self.with_log(|log| {
             if self.is_leader() && self.is_mirrored() && log.delete_records(start).is_ok() {
+                log_start::save(log);
                 self.delete_in_bucket(start);
                 self.watchers.mark();
                 self.followers.each(FollowerSlot::queue);

@@ -346,6 +346,7 @@ impl Partition {
         let mut new = swap(log)?;
         new.set_config(self.mirroring.log_config(&self.config.load()));
         self.listen(&new);
+        log_start::save(&new);
         self.reader.store(Arc::new(new.reader()));
         let old = std::mem::replace(log, new);
         drop(guard);

@@ -189,6 +189,12 @@ impl LockedDir {
         }
         let (boot, reopened) = (Mutex::new(boot), Mutex::default());
         let witness = Arc::new(Witness::new(&path, meta.directory_id));
+        if mode == OpenMode::SameBoot {
+            witness
+                .high_watermarks()
+                .iter()
+                .for_each(|(tp, offset)| checkpoints.raise_high_watermark(tp, *offset));
+        }
         Ok(LogDir {
             path,
             meta,
@@ -393,5 +399,7 @@ impl Drop for LogDir {
 mod failure_tests;
 #[cfg(test)]
 mod restart_tests;
+#[cfg(test)]
+mod small_file_tests;
 #[cfg(test)]
 mod tests;

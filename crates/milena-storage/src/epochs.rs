@@ -1,5 +1,9 @@
 //! The leader epoch cache, which holds the start offset of each leader epoch, and its checkpoint file.
 
+mod checksum;
+
+pub(crate) use checksum::{CHECKSUM_FILE, remove_if_damaged};
+
 use std::path::Path;
 
 use milena_records::BatchHeader;
@@ -234,15 +238,17 @@ pub(crate) fn store_changes(
     durability: Durability,
 ) -> Result<(), StorageError> {
     let over = changes.adds && durability == Durability::Process && changes.content.len() <= SECTOR;
-    if over && fs::overwrite(&dir.join(FILE_NAME), &changes.content)? {
-        return Ok(());
-    }
-    store(dir, &changes.content, durability)
+    checksum::update(dir, &changes.content, |path| {
+        if over && fs::overwrite(path, &changes.content)? {
+            return Ok(());
+        }
+        fs::write_atomic(path, &changes.content, durability)
+    })
 }
 
 /// Replaces the checkpoint file atomically.
 pub(crate) fn store(dir: &Path, content: &[u8], durability: Durability) -> Result<(), StorageError> {
-    fs::write_atomic(&dir.join(FILE_NAME), content, durability)
+    checksum::update(dir, content, |path| fs::write_atomic(path, content, durability))
 }
 
 #[cfg(test)]

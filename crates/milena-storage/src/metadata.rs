@@ -1,4 +1,7 @@
 //! `partition.metadata`: which topic a partition's directory belongs to (KIP-516).
+//!
+//! A third line repeats the ID, so that a damaged ID is not mistaken for another topic's. Kafka and earlier
+//! releases read only the first two lines.
 
 use std::path::Path;
 
@@ -8,12 +11,13 @@ use crate::{
     error::StorageError,
     fs::{self, failed},
     ids,
+    num::to_u64,
 };
 
 /// Name of the file in a partition's directory.
 pub(crate) const FILE_NAME: &str = "partition.metadata";
 
-/// Returns the topic ID of a partition's directory, or `None` if the file is missing or torn.
+/// Returns the topic ID of a partition's directory, or `None` if the file is missing or damaged.
 pub(crate) fn read(dir: &Path) -> Result<Option<Uuid>, StorageError> {
     let Some(bytes) = fs::read_small(&dir.join(FILE_NAME))? else { return Ok(None) };
     let text = String::from_utf8_lossy(&bytes);
@@ -22,17 +26,32 @@ pub(crate) fn read(dir: &Path) -> Result<Option<Uuid>, StorageError> {
             .find_map(|line| line.split_once(':').filter(|(key, _)| *key == name))
             .map(|(_, value)| value.trim())
     };
-    Ok(match field("version") {
-        Some("0") => field("topic_id").and_then(ids::decode),
-        _ => None,
-    })
+    let [id, copy] = ["topic_id", "copy"].map(|name| field(name).and_then(ids::decode));
+    if copy.is_some() && copy != id {
+        tracing::error!(log = %dir.display(), "DAMAGE: the topic ID in partition.metadata differs from its copy; ignoring it");
+        return Ok(None);
+    }
+    Ok(id.filter(|_| field("version") == Some("0")))
+}
+
+fn content(topic_id: Uuid) -> String {
+    let id = ids::encode(topic_id);
+    format!("version: 0\ntopic_id: {id}\ncopy: {id}")
+}
+
+/// Adds the copy of the ID to a file that Kafka or an earlier release wrote. The existing lines do not change.
+pub(crate) fn add_copy(dir: &Path, topic_id: Uuid) -> Result<(), StorageError> {
+    let (path, text) = (dir.join(FILE_NAME), content(topic_id));
+    if fs::size(&path) < to_u64(text.len()) {
+        fs::overwrite(&path, text.as_bytes())?;
+    }
+    Ok(())
 }
 
 /// Writes the file for a new partition directory.
 pub(crate) fn write(dir: &Path, topic_id: Uuid) -> Result<(), StorageError> {
-    let text = format!("version: 0\ntopic_id: {}", ids::encode(topic_id));
     let path = dir.join(FILE_NAME);
-    fs::write(&path, text.as_bytes()).map_err(failed("write", &path))
+    fs::write(&path, content(topic_id).as_bytes()).map_err(failed("write", &path))
 }
 
 /// Syncs the file if it exists.

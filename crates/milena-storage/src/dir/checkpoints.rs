@@ -1,10 +1,14 @@
 //! The checkpoint files of a data directory. Each has one `topic partition offset` line per log.
+//!
+//! The last entry holds a checksum in place of a topic name. Kafka and earlier releases ignore it like the entry
+//! of a deleted topic, and drop it when they rewrite the file.
 
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
 };
 
+use milena_records::crc32c;
 use parking_lot::Mutex;
 
 use super::{CheckpointedOffsets, LogDir, TopicPartition};
@@ -14,6 +18,9 @@ use crate::{
     fs::{self, Durability, read_small, write_atomic},
     log::LogStart,
 };
+
+/// Start of the topic name in the entry that holds the checksum. No real topic has `=` in its name.
+const CHECKSUM_PREFIX: &str = "crc32c=";
 
 /// The checkpoint files.
 #[derive(Debug)]
@@ -82,6 +89,11 @@ impl Checkpoints {
         self.cleaner_offsets.lower(tp, offset)
     }
 
+    /// Raises a log's high watermark. The file gets it with its next write.
+    pub(super) fn raise_high_watermark(&self, tp: &TopicPartition, offset: i64) {
+        self.high_watermarks.insert_in_memory(tp, offset);
+    }
+
     /// Clears all high watermarks.
     pub(super) fn forget_high_watermarks(&self) -> Result<(), StorageError> {
         self.high_watermarks.replace(BTreeMap::new())
@@ -118,19 +130,19 @@ struct Content {
 }
 
 impl Checkpoint {
-    /// Loads the file. A missing or malformed file has no entries, which is safe because each entry is only a
+    /// Loads the file. A missing or damaged file has no entries, which is safe because each entry is only a
     /// lower bound.
     fn load(path: PathBuf) -> Result<Checkpoint, StorageError> {
         let parsed = match read_small(&path)? {
-            Some(bytes) => checkpoint::parse(&bytes, entry),
-            None => Ok(Vec::new()),
+            Some(bytes) => checkpoint::parse(&bytes, entry).and_then(|entries| verify(&path, entries)),
+            None => Ok(BTreeMap::new()),
         };
         let is_malformed = parsed.is_err();
         let entries = parsed.unwrap_or_else(|reason| {
             tracing::warn!(path = %path.display(), reason, "ignoring malformed checkpoint file");
-            Vec::new()
+            BTreeMap::new()
         });
-        let content = Content { entries: entries.into_iter().collect(), is_malformed, ..Content::default() };
+        let content = Content { entries, is_malformed, ..Content::default() };
         Ok(Checkpoint { path, content: Mutex::new(content) })
     }
 
@@ -192,8 +204,29 @@ impl Checkpoint {
     }
 
     fn store(&self, entries: &BTreeMap<TopicPartition, i64>) -> Result<(), StorageError> {
-        let lines = entries.iter().map(|(tp, offset)| format!("{} {} {offset}", tp.topic(), tp.partition()));
+        let lines = lines(entries).chain([format!("{} 0 0", checksum(&self.path, entries))]);
         write_atomic(&self.path, &checkpoint::format(lines), Durability::Machine)
+    }
+}
+
+fn lines(entries: &BTreeMap<TopicPartition, i64>) -> impl Iterator<Item = String> {
+    entries.iter().map(|(tp, offset)| format!("{} {} {offset}", tp.topic(), tp.partition()))
+}
+
+/// Returns the topic name of the checksum entry. The checksum includes the file name, because the content of one
+/// checkpoint is well-formed in all the others.
+fn checksum(path: &Path, entries: &BTreeMap<TopicPartition, i64>) -> String {
+    let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    format!("{CHECKSUM_PREFIX}{:08x}", crc32c(&checkpoint::format(lines(entries).chain([name]))))
+}
+
+/// Returns the entries of the logs, if they match the checksum or the file has none.
+fn verify(path: &Path, entries: Vec<(TopicPartition, i64)>) -> Result<BTreeMap<TopicPartition, i64>, String> {
+    let (checksums, entries): (BTreeMap<_, _>, _) =
+        entries.into_iter().partition(|(tp, _)| tp.topic().starts_with(CHECKSUM_PREFIX));
+    match checksums.keys().next() {
+        Some(stored) if stored.topic() != checksum(path, &entries) => Err("wrong checksum".to_owned()),
+        _ => Ok(entries),
     }
 }
 
@@ -293,6 +326,11 @@ mod tests {
     use super::*;
     use crate::fs::faulty::{Failure, Op, Plan, mount};
 
+    /// Returns the stored entry lines without the checksum.
+    fn stored(path: &Path) -> String {
+        lines(&Checkpoint::load(path.to_owned()).unwrap().content.lock().entries).collect()
+    }
+
     #[test]
     fn malformed_checkpoint_is_renamed_and_kept() {
         let root = tempfile::tempdir().unwrap();
@@ -307,7 +345,7 @@ mod tests {
             fs::read_to_string(root.path().join("replication-offset-checkpoint.malformed")).unwrap(),
             of_later
         );
-        assert_eq!(fs::read_to_string(&path).unwrap(), "0\n1\nsample 0 8\n");
+        assert_eq!(stored(&path), "sample 0 8");
     }
 
     /// After a checkpoint write fails on a full disk, repeating the same change must write the file, even
@@ -317,10 +355,10 @@ mod tests {
         let tp = TopicPartition::new("sample", 0);
         type Change = fn(&Checkpoint, &TopicPartition) -> Result<(), StorageError>;
         let changes: [(Change, &str); 4] = [
-            (|checkpoint, tp| checkpoint.lower(tp, 3), "0\n1\nsample 0 3\n"),
-            (|checkpoint, tp| checkpoint.forget(tp), "0\n0\n"),
-            (|checkpoint, tp| checkpoint.note(tp, 4), "0\n1\nsample 0 4\n"),
-            (|checkpoint, tp| checkpoint.replace([(tp.clone(), 9)].into()), "0\n1\nsample 0 9\n"),
+            (|checkpoint, tp| checkpoint.lower(tp, 3), "sample 0 3"),
+            (|checkpoint, tp| checkpoint.forget(tp), ""),
+            (|checkpoint, tp| checkpoint.note(tp, 4), "sample 0 4"),
+            (|checkpoint, tp| checkpoint.replace([(tp.clone(), 9)].into()), "sample 0 9"),
         ];
         for (change, wanted) in changes {
             let root = tempfile::tempdir().unwrap();
@@ -332,9 +370,9 @@ mod tests {
             disk.disk(|disk| disk.plan(Plan { failure, ..Plan::default() }));
             change(&checkpoint, &tp).unwrap_err();
             disk.disk(|disk| disk.plan(Plan::default()));
-            assert_eq!(fs::read_to_string(&path).unwrap(), "0\n1\nsample 0 7\n");
+            assert_eq!(stored(&path), "sample 0 7");
             change(&checkpoint, &tp).unwrap();
-            assert_eq!(fs::read_to_string(&path).unwrap(), wanted);
+            assert_eq!(stored(&path), wanted);
         }
     }
 }

@@ -11,6 +11,7 @@ use uuid::Uuid;
 use super::{LogDir, ParentDir};
 use crate::{
     config::LogConfig,
+    epochs,
     error::StorageError,
     fs::{self, Durability, write_atomic},
     garbage::Garbage,
@@ -184,6 +185,7 @@ impl LogDir {
             // power loss, the log missed its recovery, so recover it now.
             start = LogStart { mode: OpenMode::Recover, ..self.log_start(tp) };
         }
+        epochs::remove_if_damaged(&self.partition_path(tp), start.mode)?;
         let (mut log, report) = Log::open_for_repair(&self.partition_path(tp), config, start, now_ms)
             .inspect_err(|error| self.parent_dir(tp).note_if_sync_failed(error))?;
         // If the checkpointed recovery point or high watermark is past the log end, lower it. Otherwise,
@@ -193,6 +195,10 @@ impl LogDir {
             self.checkpoints.lower(tp, log.log_end_offset())?;
         }
         log.resume_cleaning_at(self.cleaner_offset(tp));
+        match log.topic_id().map(|id| metadata::add_copy(log.dir(), id)) {
+            None | Some(Ok(()) | Err(StorageError::DiskFull { .. })) => {}
+            Some(Err(error)) => return Err(error),
+        }
         Ok((self.attach_log(tp, log), report))
     }
 

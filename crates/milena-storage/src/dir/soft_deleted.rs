@@ -5,6 +5,8 @@
 
 use std::path::{Path, PathBuf};
 
+use milena_records::crc32c;
+
 use super::{LogDir, PartitionDir, TopicPartition};
 use crate::{
     error::StorageError,
@@ -14,6 +16,8 @@ use crate::{
 
 /// File in the directory of a soft-deleted log that holds its checkpointed offsets.
 const OFFSETS_FILE: &str = "put-away";
+/// Start of the file's last line, which earlier releases neither write nor read.
+const CHECKSUM_PREFIX: &str = "crc32c=";
 
 /// The checkpointed offsets of a log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -33,7 +37,9 @@ impl CheckpointedOffsets {
     /// directory name is shortened when it gets the `-stray` suffix, and can lose that number.
     fn note(&self, partition: i32) -> String {
         let CheckpointedOffsets { recovery_point, log_start_offset, high_watermark, cleaned_to } = self;
-        format!("1\n{partition} {recovery_point} {log_start_offset} {high_watermark} {cleaned_to}\n")
+        let text =
+            format!("1\n{partition} {recovery_point} {log_start_offset} {high_watermark} {cleaned_to}\n");
+        format!("{text}{CHECKSUM_PREFIX}{:08x}\n", crc32c(text.as_bytes()))
     }
 
     fn read(dir: &Path) -> Result<Option<(i32, CheckpointedOffsets)>, StorageError> {
@@ -48,7 +54,9 @@ impl CheckpointedOffsets {
             return Ok(None);
         };
         let bounds = CheckpointedOffsets { recovery_point, log_start_offset, high_watermark, cleaned_to };
-        Ok(i32::try_from(partition).ok().map(|partition| (partition, bounds)))
+        let Ok(partition) = i32::try_from(partition) else { return Ok(None) };
+        let is_damaged = text.contains(CHECKSUM_PREFIX) && text != bounds.note(partition);
+        Ok(Some((partition, if is_damaged { CheckpointedOffsets::default() } else { bounds })))
     }
 }
 

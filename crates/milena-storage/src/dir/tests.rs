@@ -94,7 +94,7 @@ fn partitions_are_found_again_with_their_topic_ids_and_checkpoints() {
     first.write_log_start_offsets([(&tp, 5)].into_iter()).unwrap();
     first.write_high_watermarks([(&tp, 16)].into_iter()).unwrap();
     let text = fs::read_to_string(dir.path().join("recovery-point-offset-checkpoint")).unwrap();
-    assert_eq!(text, "0\n1\nsample.v1-2 0 17\n");
+    assert!(text.starts_with("0\n2\nsample.v1-2 0 17\ncrc32c=") && text.ends_with(" 0 0\n"), "{text}");
     fs::create_dir(dir.path().join("not a partition")).unwrap();
     fs::create_dir(dir.path().join("odd-007")).unwrap();
     drop(first);

@@ -9,6 +9,9 @@
 //! directory holds the same number in its `witness-sequence` file. The number is incremented whenever a slot
 //! is taken or released, which happens when a log is created, truncated or closed. A volume snapshot from
 //! before such a change therefore has a number that does not match. Neither file is synced.
+//!
+//! Each slot is followed by one without a topic name, which earlier releases take for a free slot. It holds the
+//! log's high watermark, so that a follower still knows what is committed after a crash (safety rule 6).
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -26,7 +29,10 @@ use parking_lot::RwLock;
 use uuid::Uuid;
 
 use super::{LogDir, LogDirs, TopicPartition, short_logs};
-use crate::{log::OpenMode, num::to_u64};
+use crate::{
+    log::{Log, OpenMode},
+    num::to_u64,
+};
 
 /// Directory of the witness files. It is writable in every pod, even with a read-only root file system, and
 /// survives a container restart.
@@ -36,10 +42,12 @@ const SEQUENCE_BYTES: usize = 8;
 /// Size in bytes of one log's entry in the witness file: the log end offset (8 bytes), the partition (4
 /// bytes) and the topic name, padded with zeros.
 const SLOT_BYTES: usize = 264;
+/// Size in bytes of a log's two slots.
+const PAIR_BYTES: usize = 2 * SLOT_BYTES;
 /// Maximum size of a witness file that startup reads, in bytes. That is enough for about a million logs.
-const MAX_BYTES: u64 = 256 << 20;
+const MAX_BYTES: u64 = 512 << 20;
 /// Size in bytes of the witness file's mapping, which covers about 250,000 logs. Further logs use writes.
-const MAPPED_BYTES: usize = 64 << 20;
+const MAPPED_BYTES: usize = 128 << 20;
 
 /// The result of comparing the logs with the end offsets that the previous process recorded in shared memory
 /// (the witness), from the best case to the worst.
@@ -103,7 +111,7 @@ impl State {
         self.files.as_ref().map_or(Ok(()), |files| files.witness.write_all_at(bytes, position))
     }
 
-    /// Updates the end offset in a slot that has been written. Uses the mapping if possible, because Linux
+    /// Updates the offset in a slot that has been written. Uses the mapping if possible, because Linux
     /// serializes the writes of all logs to the file.
     fn update_end(&self, end: i64, position: u64) -> io::Result<()> {
         match self.files.as_ref().and_then(|files| files.mapping.as_ref()) {
@@ -116,7 +124,7 @@ impl State {
         self.free.pop().unwrap_or_else(|| {
             let index = self.slots;
             self.slots = index.saturating_add(1);
-            index.saturating_mul(to_u64(SLOT_BYTES)).saturating_add(to_u64(SEQUENCE_BYTES))
+            index.saturating_mul(to_u64(PAIR_BYTES)).saturating_add(to_u64(SEQUENCE_BYTES))
         })
     }
 }
@@ -144,6 +152,22 @@ impl Witness {
             WitnessCheck::Complete
         } else {
             WitnessCheck::RolledBack
+        }
+    }
+
+    /// Returns the high watermarks that the previous process recorded, if they belong to this data.
+    pub(super) fn high_watermarks(&self) -> Vec<(TopicPartition, i64)> {
+        let bytes = read(&self.path).unwrap_or_default();
+        let decode = |pair: &[u8]| {
+            let (first, second) = pair.split_at_checked(SLOT_BYTES)?;
+            let offset = i64::from_le_bytes(*second.first_chunk()?);
+            Some((decode_slot(first)?.0, offset)).filter(|_| decode_slot(second).is_none())
+        };
+        match bytes.split_first_chunk() {
+            Some((sequence, slots)) if self.stored_sequence() == Some(u64::from_le_bytes(*sequence)) => {
+                slots.chunks(PAIR_BYTES).filter_map(decode).collect()
+            }
+            _ => Vec::new(),
         }
     }
 
@@ -202,7 +226,7 @@ fn read(path: &Path) -> Option<Vec<u8>> {
 
 fn encode_slot(tp: &TopicPartition, end: i64) -> Vec<u8> {
     let mut bytes = [&end.to_le_bytes()[..], &tp.partition().to_le_bytes(), tp.topic().as_bytes()].concat();
-    bytes.resize(SLOT_BYTES, 0);
+    bytes.resize(PAIR_BYTES, 0);
     bytes
 }
 
@@ -257,10 +281,23 @@ impl WitnessSlot {
             return;
         }
         let mut state = self.witness.state.write();
-        let result = state.advance().and_then(|()| state.write(&[0; SLOT_BYTES], position));
+        let result = state.advance().and_then(|()| state.write(&[0; PAIR_BYTES], position));
         state.free.push(position);
         drop(state);
         self.witness.remove_on_error(result);
+    }
+}
+
+impl Log {
+    /// Records the high watermark in shared memory. After a process crash, [`LogDir::high_watermark`] returns it
+    /// even if it was never checkpointed.
+    pub fn note_high_watermark(&mut self, offset: i64) {
+        let Some(slot) = self.shared.parent_dir().map(|dir| &dir.witness) else { return };
+        if let position @ 1.. = slot.position.load(Ordering::Relaxed) {
+            let result =
+                slot.witness.state.read().update_end(offset, position.saturating_add(to_u64(SLOT_BYTES)));
+            slot.witness.remove_on_error(result);
+        }
     }
 }
 
@@ -300,7 +337,6 @@ mod tests {
         super::tests::{fill, open, partition},
         *,
     };
-    use crate::Log;
 
     /// Writes `before` batches, and copies the data directory to simulate a volume snapshot. Then applies
     /// `change` to the original log. Returns what the startup check for a rolled-back volume finds in the
@@ -336,6 +372,22 @@ mod tests {
             *log = None;
         };
         assert_eq!(check_after(5, append_and_close), detected);
+    }
+
+    #[test]
+    fn high_watermark_is_recorded_until_the_log_is_truncated() {
+        let folder = tempfile::tempdir().unwrap();
+        let dir = open(folder.path());
+        dir.start_witness(false);
+        let mut log = dir.create_log(&partition(), crate::ids::random(), Arc::default(), 0).unwrap();
+        fill(&mut log, 5, 0);
+        log.note_high_watermark(4);
+        let before = dir.witness.high_watermarks();
+        log.truncate_to(2, 0).unwrap();
+        fill(&mut log, 5, 1);
+        let after = dir.witness.high_watermarks();
+        dir.remove_witness().unwrap();
+        assert_eq!((before, after), (vec![(partition(), 4)], vec![(partition(), 0)]));
     }
 
     #[test]

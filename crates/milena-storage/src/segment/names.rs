@@ -37,6 +37,9 @@ pub(crate) fn parse_file_name(name: &str) -> SegmentFile {
     if name == SUMMARIES_FILE {
         return SegmentFile::Summaries;
     }
+    if name == crate::epochs::CHECKSUM_FILE {
+        return SegmentFile::Other;
+    }
     // The broker never creates a `.log.tmp` file, so it must be a user's and must not be deleted as garbage.
     let is_user_file = name.ends_with(".log.tmp");
     if [".deleted", ".cleaned", ".tmp"].iter().any(|suffix| name.ends_with(suffix)) && !is_user_file {

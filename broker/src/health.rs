@@ -3,6 +3,7 @@
 //! Only local state is used. Partition metadata is not enough, because it stops changing when the API server
 //! is down.
 
+mod disputes;
 mod metrics;
 
 use std::{
@@ -20,6 +21,8 @@ pub use metrics::HealthMetrics;
 
 /// Time for which writes must have waited for a replica before they count as blocked, in milliseconds.
 const MAX_REPLICA_WAIT_MS: i64 = 5_000;
+/// Maximum number of partitions that one condition describes.
+const MAX_LISTED: usize = 5;
 /// Time that one check waits for logs that are busy with I/O.
 const MAX_LOG_WAIT: Duration = Duration::from_secs(2);
 
@@ -118,7 +121,32 @@ pub fn conditions(peers: &Peers) -> Vec<BrokerCondition> {
         add("Memory", "MemoryBudgetFull", state.explain_refusal());
     }
     conditions.extend(crate::scrub::conditions(node));
+    conditions.extend(disputes::conditions(node));
     conditions
+}
+
+/// Combines the messages about partitions into one condition per reason.
+fn summarize(
+    node: &Node,
+    kind: &str,
+    messages: impl Iterator<Item = (&'static str, String)>,
+) -> Vec<BrokerCondition> {
+    let mut by_reason = BTreeMap::<_, Vec<_>>::new();
+    messages.for_each(|(reason, message)| by_reason.entry(reason).or_default().push(message));
+    let condition = |(reason, mut messages): (&str, Vec<String>)| {
+        messages.sort();
+        if let omitted @ 1.. = messages.len().saturating_sub(MAX_LISTED) {
+            messages.truncate(MAX_LISTED);
+            messages.push(format!("and {omitted} more"));
+        }
+        BrokerCondition {
+            broker: node.id,
+            kind: kind.to_owned(),
+            reason: reason.to_owned(),
+            message: messages.join("; "),
+        }
+    };
+    by_reason.into_iter().map(condition).collect()
 }
 
 fn has_api_server(node: &Node) -> bool {

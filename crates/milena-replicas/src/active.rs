@@ -25,9 +25,13 @@ pub struct ActiveReplicas {
     pub leaders_changed: bool,
 }
 
-/// A broker's active replicas. Its lock is taken after a replication lock.
+/// A broker's active replicas. Its locks are taken after a replication lock.
 #[derive(Default)]
-pub(super) struct ActiveList(Mutex<Vec<Weak<Partition>>>);
+pub(super) struct ActiveList {
+    active: Mutex<Vec<Weak<Partition>>>,
+    /// The replicas that have resigned because they lacked committed records. Some may have caught up since.
+    resigned: Mutex<Vec<Weak<Partition>>>,
+}
 
 impl ActiveList {
     /// Makes `partition` report its changes to this list instead of any other. It starts as active.
@@ -43,13 +47,19 @@ impl ActiveList {
 
     /// Returns the listed replicas. Only those that need further checks stay in the list.
     pub fn take(&self) -> ActiveReplicas {
-        let listed = std::mem::take(&mut *self.0.lock());
+        let listed = std::mem::take(&mut *self.active.lock());
         let mut active = ActiveReplicas::default();
         for partition in listed.iter().filter_map(Weak::upgrade) {
             active.leaders_changed |= partition.replica.lock().visit();
             active.replicas.push(partition);
         }
         active
+    }
+
+    /// Returns the replicas that must not lead because they lack committed records.
+    pub fn incomplete(&self) -> Vec<Arc<Partition>> {
+        let resigned: Vec<_> = self.resigned.lock().iter().filter_map(Weak::upgrade).collect();
+        resigned.into_iter().filter(|partition| partition.replica.lock().is_incomplete()).collect()
     }
 }
 
@@ -71,11 +81,20 @@ impl TrackedReplica {
         TrackedReplica { replica, partition: Weak::new(), list: Weak::new(), is_listed: false, led_in: None }
     }
 
+    /// Makes [`ActiveList::incomplete`] check this replica.
+    pub fn mark_resigned(&self) {
+        if let Some(list) = self.list.upgrade() {
+            let mut resigned = list.resigned.lock();
+            resigned.retain(|other| other.strong_count() > 0 && !other.ptr_eq(&self.partition));
+            resigned.push(self.partition.clone());
+        }
+    }
+
     fn mark_active(&mut self) {
         if !self.is_listed
             && let Some(list) = self.list.upgrade()
         {
-            list.0.lock().push(self.partition.clone());
+            list.active.lock().push(self.partition.clone());
             self.is_listed = true;
         }
     }

@@ -4,12 +4,13 @@ use std::sync::{Arc, atomic::Ordering};
 
 use milena_crds::partition::{Member, PartitionKey};
 use milena_protocol::Records;
+use milena_records::deletion;
 use milena_replication::{
-    Change, FollowerFetch, FollowerStep, Leader, LeaderResponse, Outcome, PeerHealth, Refusal, Replica,
-    Served, Successor,
+    Change, Dispute, FollowerFetch, FollowerStep, Leader, LeaderResponse, Outcome, PeerHealth, Refusal,
+    Replica, Served, Successor,
 };
 use milena_storage::{Log, StorageError};
-use tracing::{debug, info, warn};
+use tracing::{debug, error, info, warn};
 
 use super::{
     Partition, Waiter, follower_slots::FollowerSlot, log_start, log_view::DiskLogView,
@@ -48,6 +49,11 @@ impl Partition {
 
     /// Processes a follower's fetch and records its position.
     pub fn serve_follower(&self, fetch: &FollowerFetch) -> Served {
+        self.serve_follower_with_committed(fetch, 0)
+    }
+
+    /// Like [`Partition::serve_follower`], for a follower that has reported its [`Partition::committed_end`].
+    pub fn serve_follower_with_committed(&self, fetch: &FollowerFetch, committed: i64) -> Served {
         if self.is_held() && self.leads_in(fetch.leader_epoch) {
             // This leader's log is empty until it learns its start offset from the bucket. Reject the fetch
             // until then, or the follower would wrongly conclude that the partition has no records.
@@ -62,15 +68,34 @@ impl Partition {
         // Before handling the fetch, tell the replication state machine the current log end offset. A
         // concurrent append may not have done so yet, although the follower has already fetched its records.
         let moved = self.report_end_offsets(&mut replica, &reader);
-        let served = replica.fetch(fetch, &DiskLogView(&reader), clock::steady_ms());
+        let served =
+            replica.fetch_with_committed(fetch, committed, &DiskLogView(&reader), clock::steady_ms());
         self.publish(&replica, moved || served.moved);
         if matches!(served.answer, LeaderResponse::Refused(Refusal::HigherEpoch { .. })) {
             warn!(partition = %self.name(), epoch = fetch.leader_epoch, "a follower has a newer leader epoch; giving up leadership");
             self.leadership.end();
             drop(replica);
             self.announce_change();
+        } else if replica.is_incomplete() && self.leadership.end() {
+            error!(
+                partition = %self.name(), follower = fetch.replica.broker, committed,
+                "DAMAGE: the log lacks committed records that a follower has; giving up leadership to copy them. Check the disk"
+            );
+            replica.mark_resigned();
+            drop(replica);
+            self.announce_change();
         }
         served
+    }
+
+    /// Returns the offset after the last record in the log that is known to be committed, or 0 if there is none.
+    pub fn committed_end(&self) -> i64 {
+        Some(self.high_watermark()).filter(|end| *end > self.reader().log_start_offset()).unwrap_or(0)
+    }
+
+    /// Returns this replica's disagreement with another replica about committed records (safety rule 6).
+    pub fn dispute(&self) -> Option<Dispute> {
+        self.replica.lock().dispute()
     }
 
     /// Steps down because a follower reported a new leader, and redirects waiting and future requests there
@@ -207,7 +232,14 @@ impl Partition {
         let Some(log) = &mut *log else { return Taken::Nothing };
         let reader = self.reader();
         let step = |replica: &mut Replica| {
-            Some(replica.follower_mut()?.apply_response(fetch, response, &DiskLogView(&reader)))
+            let known = replica.dispute();
+            let step = replica.follower_mut()?.apply_response(fetch, response, &DiskLogView(&reader));
+            if let new @ Some(Dispute::Keeping { leader, committed }) = replica.dispute()
+                && new != known
+            {
+                error!(partition = %self.name(), leader, committed, "the leader lacks committed records; keeping them instead of truncating the log");
+            }
+            Some(step)
         };
         let step = step(&mut self.replica.lock()).unwrap_or(FollowerStep::Ignore);
         let now_ms = clock::now_ms();
@@ -215,7 +247,7 @@ impl Partition {
         let done = match step {
             FollowerStep::Ignore => return Taken::Nothing,
             FollowerStep::Truncate(end) => {
-                info!(partition = %self.name(), from = before, to = end, "truncating the log where it diverges from the leader's");
+                info!(partition = %self.name(), from = before, to = end, high_watermark = self.high_watermark(), "truncating the log where it diverges from the leader's");
                 log.truncate_to(end, now_ms).map(|_| ())
             }
             FollowerStep::StartAt(offset) => {
@@ -248,6 +280,10 @@ impl Partition {
         follower.truncated(end);
         follower.appended(end, watermark);
         let watermark = follower.high_watermark();
+        log.note_high_watermark(watermark);
+        if let LeaderResponse::Records { high_watermark, .. } = *response {
+            replica.accepted(end, high_watermark);
+        }
         if self.high_watermark.swap(watermark, Ordering::AcqRel) != watermark || begins_later || end < before
         {
             // Consumers may fetch from followers (KIP-392), and tiering maintains followers' logs too.
@@ -368,7 +404,7 @@ fn copy_from_leader(
     if let LeaderResponse::Records { log_start, high_watermark } = *response
         && log_start > log.log_start_offset()
     {
-        let known = log_start.min(high_watermark).min(log.log_end_offset());
+        let known = deletion::follower_log_start(log_start, high_watermark, log.log_end_offset());
         if known > log.log_start_offset() {
             log.delete_records(known)?;
         }

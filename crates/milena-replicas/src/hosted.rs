@@ -71,9 +71,7 @@ impl Hosted {
     pub fn take_active(&self) -> ActiveReplicas {
         let mut active = self.active.take();
         // The list also has the replicas of older and newer views.
-        active.replicas.retain(|replica| {
-            self.partition(replica.topic_id, replica.index).is_some_and(|open| Arc::ptr_eq(open, replica))
-        });
+        active.replicas.retain(|replica| self.contains(replica));
         active
     }
 
@@ -90,13 +88,19 @@ impl Hosted {
         self.topics_with_failed_replicas().map(|(_, topic)| topic.failed.len()).sum()
     }
 
-    /// Returns the partitions that are assigned to this broker, but whose log is offline or could not be
-    /// opened.
+    /// Returns the partitions that are assigned to this broker, but whose log is offline, could not be
+    /// opened or lacks committed records.
     pub fn unserved(&self) -> impl Iterator<Item = PartitionKey> {
-        self.topics_with_failed_replicas().flat_map(|(id, topic)| {
+        let incomplete = self.active.incomplete().into_iter().filter(|replica| self.contains(replica));
+        let failed = self.topics_with_failed_replicas().flat_map(|(id, topic)| {
             let all = topic.failed.iter().chain(topic.offline.keys());
             all.map(|index| PartitionKey { topic_id: *id, partition: *index })
-        })
+        });
+        failed.chain(incomplete.map(|replica| replica.key()))
+    }
+
+    fn contains(&self, replica: &Arc<Partition>) -> bool {
+        self.partition(replica.topic_id, replica.index).is_some_and(|open| Arc::ptr_eq(open, replica))
     }
 
     fn topics_with_failed_replicas(&self) -> impl Iterator<Item = (&Uuid, &Arc<HostedTopic>)> {

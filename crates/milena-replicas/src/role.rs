@@ -16,6 +16,7 @@ impl Partition {
         let mut log = self.log.lock();
         let Some(log) = &mut *log else { return };
         self.clear_rebuilding(log, state);
+        log.note_high_watermark(self.high_watermark());
         let mut replica = self.replica.lock();
         let conditions = Conditions {
             log_end: log.log_end_offset(),
@@ -63,7 +64,7 @@ impl Partition {
                 }
             }
             Learned::Follows => debug!(partition = %self.name(), state = %state, "following"),
-            Learned::Idles if state.leader == Some(self.me.broker) => error!(
+            Learned::Idles if state.leader == Some(self.me.broker) && !replica.is_incomplete() => error!(
                 partition = %self.name(), state = %state, mine = %self.me,
                 "not leading: this broker was elected with another log generation, so its log may have lost \
                  records since it joined the ISR"

@@ -1,7 +1,9 @@
 //! The follower state machine for one partition in one leader epoch (safety rules 2, 3 and 6).
 
 use milena_crds::partition::Member;
+use milena_records::deletion;
 
+use crate::committed::{Dispute, Membership};
 use crate::exchange::{FollowerFetch, LeaderResponse, LogView};
 use crate::rules::{Rule, is_enabled};
 
@@ -12,12 +14,16 @@ pub struct Follower {
     leader: i32,
     epoch: i32,
     high_watermark: i64,
+    pub(crate) membership: Membership,
+    /// Whether the leader's last response would have removed committed records.
+    has_refused: bool,
 }
 
 /// The action that a follower takes on a fetch response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FollowerStep {
-    /// Do nothing. The response is a rejection, or belongs to a fetch with another epoch or log position.
+    /// Do nothing. The response is a rejection, belongs to a fetch with another epoch or log position, or
+    /// would remove committed records ([`Dispute::Keeping`]).
     Ignore,
     /// Truncate the log to this offset and sync it before the next fetch. If the offset is below the log
     /// start offset, start an empty log there. Then call [`Follower::truncated`].
@@ -30,7 +36,7 @@ pub enum FollowerStep {
 
 impl Follower {
     pub(crate) fn new(me: Member, leader: i32, epoch: i32, high_watermark: i64) -> Follower {
-        Follower { me, leader, epoch, high_watermark }
+        Follower { me, leader, epoch, high_watermark, membership: Membership::Unknown, has_refused: false }
     }
 
     /// Returns the broker id of the leader.
@@ -72,12 +78,17 @@ impl Follower {
         if *fetch != (FollowerFetch { leader_epoch, ..expected }) {
             return FollowerStep::Ignore;
         }
+        self.has_refused = false;
         match *response {
             LeaderResponse::Refused(_) => FollowerStep::Ignore,
             LeaderResponse::Records { .. } => FollowerStep::Append,
             LeaderResponse::StartsLater { log_start }
                 if log_start >= log.log_end() || fetch.last_epoch < 0 =>
             {
+                if log.log_start() < self.high_watermark && !self.may_truncate(log_start) {
+                    self.has_refused = true;
+                    return FollowerStep::Ignore;
+                }
                 // Records below the leader's log start offset were committed.
                 self.high_watermark = self.high_watermark.max(log_start);
                 FollowerStep::StartAt(log_start)
@@ -88,9 +99,23 @@ impl Follower {
                 // The leader does not have this follower's last record. Remove at least that record, or the
                 // same response would repeat forever.
                 let last = log.log_end().saturating_sub(1);
-                FollowerStep::Truncate(own.min(end_offset).min(last).max(0))
+                let end = own.min(end_offset).min(last).max(0);
+                // Compaction may have removed the whole last epoch of a follower that fell behind. The leader
+                // then has those offsets, although the logs seem to diverge.
+                let lacks_from = if self.membership == Membership::Current { end } else { end_offset };
+                self.has_refused = !self.may_truncate(lacks_from);
+                if self.has_refused { FollowerStep::Ignore } else { FollowerStep::Truncate(end) }
             }
         }
+    }
+
+    fn may_truncate(&self, offset: i64) -> bool {
+        deletion::may_truncate(offset, self.high_watermark, self.membership == Membership::Unknown)
+            || !is_enabled(Rule::KeepsCommitted)
+    }
+
+    pub(crate) fn dispute(&self) -> Option<Dispute> {
+        self.has_refused.then_some(Dispute::Keeping { leader: self.leader, committed: self.high_watermark })
     }
 
     /// Records that the log was truncated and now ends at `log_end`.

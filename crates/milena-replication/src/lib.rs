@@ -14,10 +14,11 @@
 //! - The high watermark advances only over records that every member of the maximal ISR has. The maximal ISR
 //!   includes the members of a pending change (safety rule 4).
 //! - A follower truncates only where its log diverges from the leader's, never to the high watermark (rule
-//!   6).
+//!   6). It keeps committed records unless an election may have lost them, and a leader that lacks them resigns.
 //!
 //! Rule numbers refer to `docs/internals/safety-rules.md`.
 
+mod committed;
 mod deprecated;
 mod exchange;
 mod follower;
@@ -32,6 +33,7 @@ mod simulation;
 #[cfg(test)]
 mod tests;
 
+pub use committed::Dispute;
 #[allow(deprecated)]
 pub use deprecated::{Belief, LeaderAnswer};
 pub use exchange::{FollowerFetch, LeaderResponse, LogView, Refusal, Successor};

@@ -4,6 +4,7 @@
 use milena_crds::partition::{Member, PartitionState, Report};
 
 use crate::{
+    committed::{Dispute, Membership, members},
     exchange::{FollowerFetch, LeaderResponse, LogView, Refusal},
     follower::Follower,
     leader::{Change, Leader, Leadership, Outcome, Served},
@@ -26,6 +27,12 @@ pub struct Replica {
     role: Role,
     /// The leader state saved by [`Replica::suspend`].
     suspended: Option<Box<Leader>>,
+    membership: Membership,
+    /// Whether the log is trusted only because it was in the ISR or ELR before it was opened. It has not been
+    /// compared with another member's log since.
+    is_unconfirmed: bool,
+    /// What a follower has shown about this replica's log.
+    dispute: Option<Dispute>,
 }
 
 /// A replica's current role.
@@ -102,6 +109,9 @@ impl Replica {
             state: None,
             role: Role::Idle,
             suspended: None,
+            membership: Membership::Unknown,
+            is_unconfirmed: true,
+            dispute: None,
         }
     }
 
@@ -174,10 +184,16 @@ impl Replica {
             .state
             .as_ref()
             .is_some_and(|known| (known.leader_epoch, known.leader) == (state.leader_epoch, state.leader));
+        self.membership = self.membership.after(self.me, self.state.as_ref(), state);
+        if self.membership != Membership::Current || members(state).count() == 1 {
+            // Either the state does not claim that this log is complete, or no other log is known to be.
+            self.confirm();
+        }
         self.state = Some(state.clone());
         match &mut self.role {
             Role::Leader(leader) if same => Learned::Unchanged { moved: leader.committed(state) },
-            Role::Follower(_) if same && state.replicas.contains(&self.me.broker) => {
+            Role::Follower(follower) if same && state.replicas.contains(&self.me.broker) => {
+                follower.membership = self.membership;
                 Learned::Unchanged { moved: false }
             }
             _ => self.take_role(state, conditions),
@@ -197,6 +213,7 @@ impl Replica {
             self.former = self.former.max(leader.epoch());
         }
         self.role = match state.leader {
+            Some(leader) if leader == self.me.broker && self.is_incomplete() => Role::Idle,
             Some(leader) if leader == self.me.broker => {
                 // Check whether this broker may have led in this epoch before, for example before a restart.
                 // If so, it resumes as the leader, and must allow for ISR changes that it requested then and
@@ -208,7 +225,9 @@ impl Replica {
             }
             Some(leader) if state.replicas.contains(&self.me.broker) => {
                 let high_watermark = conditions.high_watermark.min(log_end);
-                Role::Follower(Follower::new(self.me, leader, state.leader_epoch, high_watermark))
+                let mut follower = Follower::new(self.me, leader, state.leader_epoch, high_watermark);
+                follower.membership = self.membership;
+                Role::Follower(follower)
             }
             _ => Role::Idle,
         };
@@ -270,6 +289,66 @@ impl Replica {
         }
         self.saw_epoch(fetch.leader_epoch);
         Served { answer: LeaderResponse::Refused(Refusal::NotLeader), moved: false, may_join: false }
+    }
+
+    /// Like [`Replica::fetch`], for a follower that has committed records up to the offset `committed`. If this
+    /// leader lacks them, it rejects the fetch, so that the follower keeps them. It also resigns if the follower
+    /// can be elected (safety rule 6).
+    pub fn fetch_with_committed(
+        &mut self,
+        fetch: &FollowerFetch,
+        committed: i64,
+        log: &impl LogView,
+        now_ms: i64,
+    ) -> Served {
+        let served = self.fetch(fetch, log, now_ms);
+        let is_refused = matches!(served.answer, LeaderResponse::Refused(_));
+        let Some(leader) = self.leader().filter(|_| !is_refused) else { return served };
+        let lacks = leader.lacks(fetch, committed, log) && is_enabled(Rule::KeepsCommitted);
+        let follower = fetch.replica.broker;
+        let listed = members(leader.state()).find(|member| member.broker == follower);
+        match listed {
+            Some(member) if lacks && member == fetch.replica => {
+                self.dispute = Some(Dispute::Incomplete { follower, committed });
+                self.stand_down();
+            }
+            None if lacks && self.is_unconfirmed => {
+                self.dispute = Some(Dispute::Undecided { follower, committed })
+            }
+            Some(_) => {
+                self.confirm();
+                return served;
+            }
+            None => return served,
+        }
+        Served { answer: LeaderResponse::Refused(Refusal::NotLeader), ..served }
+    }
+
+    /// Records that a leader with `high_watermark` has accepted this follower's log, which now ends at `log_end`.
+    pub fn accepted(&mut self, log_end: i64, high_watermark: i64) {
+        let needed = match self.dispute {
+            Some(Dispute::Incomplete { committed, .. }) => committed.max(high_watermark),
+            _ => high_watermark,
+        };
+        if log_end >= needed {
+            self.confirm();
+        }
+    }
+
+    fn confirm(&mut self) {
+        (self.is_unconfirmed, self.dispute) = (false, None);
+    }
+
+    /// Returns this replica's current disagreement with another replica about committed records.
+    pub fn dispute(&self) -> Option<Dispute> {
+        let own = self.dispute.filter(|_| self.is_incomplete() || self.leader().is_some());
+        self.follower().and_then(Follower::dispute).or(own)
+    }
+
+    /// Returns whether the ISR or ELR lists this replica although it lacks committed records. The caller must
+    /// report that it cannot serve the partition, so that another member is elected.
+    pub fn is_incomplete(&self) -> bool {
+        matches!(self.dispute, Some(Dispute::Incomplete { .. }))
     }
 
     /// Handles the outcome of writing an ISR change. Returns whether the high watermark advanced.

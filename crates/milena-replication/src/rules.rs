@@ -32,6 +32,8 @@ pub(crate) enum Rule {
     /// After the leader proposes to remove a replica from the ISR, the high watermark still waits for that
     /// replica until the ISR change has succeeded (safety rule 5).
     ShrinkSucceeds,
+    /// A follower keeps committed records that its leader lacks, and that leader resigns (safety rule 6).
+    KeepsCommitted,
     /// If a leader restarts and resumes in the same leader epoch, it proposes no ISR changes, and its high
     /// watermark waits for every replica. The reason is that ISR changes that it proposed before the restart
     /// may still take effect (safety rule 10).

@@ -10,6 +10,7 @@ mod exchange;
 mod faults;
 mod heal;
 mod log;
+mod lost_log;
 mod moves;
 mod network;
 mod node;

@@ -1,5 +1,6 @@
 //! Unit tests of the replication state machines.
 
+mod committed;
 mod follower;
 mod isr;
 mod leader;

@@ -72,6 +72,8 @@ pub struct Fetcher {
     /// Whether the leader's protocol level lets this follower report that it is rebuilding a replica from an
     /// empty log.
     supports_full_copies: bool,
+    /// Whether the leader's protocol level lets a fetch say where this follower's committed records end.
+    supports_committed: bool,
     failed: HashSet<u32>,
     /// Partitions (by slot number) whose append failure must be reported to the leader.
     stuck: Vec<u32>,
@@ -120,6 +122,7 @@ impl Fetcher {
             left: Vec::new(),
             supports_successors: false,
             supports_full_copies: false,
+            supports_committed: false,
             failed: HashSet::new(),
             stuck: Vec::new(),
             unreadable: Vec::new(),
@@ -221,6 +224,7 @@ impl Fetcher {
         let welcome = Welcome::decode(welcome).map_err(super::session::invalid)?;
         self.supports_successors = welcome.supports_successors();
         self.supports_full_copies = welcome.supports_full_copies();
+        self.supports_committed = welcome.supports_committed();
         if welcome.leader != self.leader {
             let text = format!("found broker {} at the address of broker {}", welcome.leader, self.leader);
             return Err(io::Error::new(io::ErrorKind::AddrNotAvailable, text));
@@ -335,7 +339,9 @@ impl Fetcher {
             match next {
                 Some(fetch) => {
                     let log_start = one.partition.reader().log_start_offset();
-                    requests.push(number, &PartitionRequest::Fetch { topic, partition, fetch, log_start });
+                    let request = PartitionRequest::Fetch { topic, partition, fetch, log_start };
+                    let committed = self.supports_committed.then(|| one.partition.committed_end());
+                    requests.push_with_committed(number, &request, committed);
                     if is_new_to_leader && self.supports_full_copies && one.partition.copies_anew() {
                         requests.push(number, &PartitionRequest::FullCopy);
                     }
@@ -420,7 +426,7 @@ impl Fetcher {
                 self.stuck.push(response.slot);
             }
             Taken::Nothing
-                if matches!(response.answer, LeaderResponse::Refused(_)) || !records.is_empty() =>
+                if !matches!(response.answer, LeaderResponse::Records { .. }) || !records.is_empty() =>
             {
                 self.failed.insert(response.slot);
             }

@@ -142,8 +142,10 @@ impl Session {
             let length = frame.len();
             peers.replication.health.lock().on_follower_frame(self.follower.broker);
             let mut replaced = 0;
-            for (number, request) in wire::decode_requests(frame, self.follower).map_err(invalid)? {
-                replaced += usize::from(self.apply_request(peers, number, request)?);
+            for (number, request, committed) in
+                wire::decode_with_committed(frame, self.follower).map_err(invalid)?
+            {
+                replaced += usize::from(self.apply_request(peers, number, request, committed)?);
             }
             if replaced > 0 {
                 let follower = self.follower.broker;
@@ -158,7 +160,13 @@ impl Session {
 
     /// Applies a follower's request for the partition with this `number` in the session. Returns true if the
     /// request reported a newer leader and this broker stepped down.
-    fn apply_request(&self, peers: &Peers, number: u32, request: PartitionRequest) -> io::Result<bool> {
+    fn apply_request(
+        &self,
+        peers: &Peers,
+        number: u32,
+        request: PartitionRequest,
+        committed: i64,
+    ) -> io::Result<bool> {
         let mut slots = self.slots.lock();
         let slots = &mut *slots;
         let (topic, index, fetch, log_start) = match request {
@@ -200,7 +208,7 @@ impl Session {
         if !slot.is_of(topic, index) {
             *slot = new();
         }
-        slot.note_fetch(&fetch);
+        slot.note_fetch(&fetch, committed);
         slot.follower_slot.begins_at(log_start);
         if fetch.offset == log_start {
             slot.mark_full_copy();

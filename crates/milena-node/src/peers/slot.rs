@@ -5,7 +5,7 @@ use std::{collections::VecDeque, sync::Arc};
 
 use milena_protocol::Records;
 use milena_replicas::{FollowerSlot, Partition};
-use milena_replication::{FollowerFetch, LeaderResponse, NextResponse, Refusal};
+use milena_replication::{Dispute, FollowerFetch, LeaderResponse, NextResponse, Refusal};
 use milena_storage::StorageError;
 use tracing::debug;
 use uuid::Uuid;
@@ -30,6 +30,8 @@ pub(super) struct Slot {
     topic: Uuid,
     index: i32,
     fetch: FollowerFetch,
+    /// The offset after the last record that the follower knows as committed, or 0.
+    committed: i64,
     pub(super) partition: Option<Arc<Partition>>,
     pub(super) follower_slot: Arc<FollowerSlot>,
     state: State,
@@ -81,6 +83,7 @@ impl Slot {
             topic,
             index,
             fetch,
+            committed: 0,
             partition: None,
             follower_slot,
             state,
@@ -101,7 +104,7 @@ impl Slot {
     /// Stores a new fetch from the follower, which confirms the in-flight responses up to its offset. If the
     /// offset is not the end of such a response, the follower could not use the records, and sending restarts
     /// from that offset.
-    pub(super) fn note_fetch(&mut self, fetch: &FollowerFetch) {
+    pub(super) fn note_fetch(&mut self, fetch: &FollowerFetch, committed: i64) {
         let at = self.sent.iter().position(|end| *end == fetch.offset);
         match at.filter(|_| fetch.leader_epoch == self.fetch.leader_epoch) {
             Some(at) => drop(self.sent.drain(..=at)),
@@ -110,7 +113,7 @@ impl Slot {
         if fetch.leader_epoch != self.fetch.leader_epoch {
             self.direct_until = 0;
         }
-        self.fetch = *fetch;
+        (self.fetch, self.committed) = (*fetch, committed);
     }
 
     /// Records that the follower has failed to append the records that it was sent, and triggers a check of
@@ -192,12 +195,17 @@ impl Slot {
             partition.add_exchange(&self.follower_slot);
             self.partition = Some(partition.clone());
         }
-        let served = partition.serve_follower(&self.fetch);
+        let served = partition.serve_follower_with_committed(&self.fetch, self.committed);
         if served.may_join {
             peers.replication.check_isr(&partition);
         }
         match served.answer {
-            LeaderResponse::Refused(Refusal::NotLeader | Refusal::HigherEpoch { .. }) => self.sent.clear(),
+            // Nothing wakes a parked slot when a dispute is decided, so that follower is made to retry.
+            LeaderResponse::Refused(Refusal::NotLeader | Refusal::HigherEpoch { .. })
+                if !matches!(partition.dispute(), Some(Dispute::Undecided { .. })) =>
+            {
+                self.sent.clear()
+            }
             LeaderResponse::Records { high_watermark, log_start } => {
                 self.state = State::Ready;
                 if self.next_offset() < partition.reader().log_end_offset() {

@@ -6,8 +6,9 @@
 //! welcome     version i16, leader i32, level i16 (0 if absent): the request kinds supported beyond the first three
 //! requests    count u32 (0 is a heartbeat), of: slot u32, kind u8 (1 fetch, 2 leave, 3 cannot append the records;
 //!             level 1 adds 4 leave for another leader; level 2 adds 5 copying the whole log;
-//!             level 3 adds 6 cannot read the references)
+//!             level 3 adds 6 cannot read the references; level 4 adds 7 fetch with committed offset)
 //!             fetch: topic id 16 bytes, partition i32, leader epoch i32, offset i64, last epoch i32, log start i64
+//!             fetch with committed offset: as fetch, then the end of the committed records i64
 //!             leave for another leader: new leader i32, leader epoch i32
 //! responses   count u32, of: slot u32, leader epoch i32, offset i64 (both from the fetch), kind u8
 //!             0 refused; 1 diverging: epoch i32, end offset i64; 2 starts later: log start i64
@@ -29,7 +30,7 @@ const KEY: i16 = 0x4d49;
 /// break rolling upgrades. To add a request kind, raise `LEVEL` instead, which may differ between brokers.
 const VERSION: i16 = 1;
 /// Highest protocol level that this broker supports. Each level adds a request kind.
-const LEVEL: i16 = 3;
+const LEVEL: i16 = 4;
 /// First protocol level (see `LEVEL`) with the request by which a follower tells its former leader who leads
 /// the partition now.
 const SUCCESSOR_LEVEL: i16 = 1;
@@ -38,6 +39,8 @@ const SUCCESSOR_LEVEL: i16 = 1;
 const FULL_COPY_LEVEL: i16 = 2;
 /// First protocol level (see `LEVEL`) with references to batches in the bucket.
 const REFERENCE_LEVEL: i16 = 3;
+/// First protocol level (see `LEVEL`) in which a fetch says where the follower's committed records end.
+const COMMITTED_LEVEL: i16 = 4;
 /// Maximum number of partitions per session.
 pub const MAX_SLOTS: usize = 1_000_000;
 
@@ -47,6 +50,7 @@ const CANNOT_APPEND: u8 = 3;
 const REPLACED: u8 = 4;
 const FULL_COPY: u8 = 5;
 const UNREADABLE: u8 = 6;
+const FETCH_WITH_COMMITTED: u8 = 7;
 
 const REFUSED: u8 = 0;
 const DIVERGING: u8 = 1;
@@ -145,6 +149,11 @@ impl Welcome {
         self.level >= FULL_COPY_LEVEL
     }
 
+    /// Returns whether the leader accepts a committed offset in a fetch.
+    pub(super) fn supports_committed(&self) -> bool {
+        self.level >= COMMITTED_LEVEL
+    }
+
     /// Encodes the message without its length prefix.
     pub fn encode(&self) -> BytesMut {
         let mut frame = BytesMut::new();
@@ -210,6 +219,16 @@ impl RequestFrame {
 
     /// Adds the request for the partition in `slot`.
     pub fn push(&mut self, slot: u32, request: &PartitionRequest) {
+        self.push_with_committed(slot, request, None);
+    }
+
+    /// Like [`RequestFrame::push`], and adds the end of the follower's committed records to a fetch.
+    pub(super) fn push_with_committed(
+        &mut self,
+        slot: u32,
+        request: &PartitionRequest,
+        committed: Option<i64>,
+    ) {
         if self.count == 0 {
             self.bytes.put_u32(0);
         }
@@ -226,13 +245,16 @@ impl RequestFrame {
                 self.bytes.put_i32(*epoch);
             }
             PartitionRequest::Fetch { topic, partition, fetch, log_start } => {
-                self.bytes.put_u8(FETCH);
+                self.bytes.put_u8(if committed.is_some() { FETCH_WITH_COMMITTED } else { FETCH });
                 self.bytes.put_slice(topic.as_bytes());
                 self.bytes.put_i32(*partition);
                 self.bytes.put_i32(fetch.leader_epoch);
                 self.bytes.put_i64(fetch.offset);
                 self.bytes.put_i32(fetch.last_epoch);
                 self.bytes.put_i64(*log_start);
+                if let Some(committed) = committed {
+                    self.bytes.put_i64(committed);
+                }
             }
         }
     }
@@ -254,12 +276,21 @@ pub fn encode_heartbeat() -> BytesMut {
 }
 
 /// Decodes the partition requests of the follower `replica`.
-pub fn decode_requests(mut frame: Bytes, replica: Member) -> Result<Vec<(u32, PartitionRequest)>, WireError> {
+pub fn decode_requests(frame: Bytes, replica: Member) -> Result<Vec<(u32, PartitionRequest)>, WireError> {
+    Ok(decode_with_committed(frame, replica)?.into_iter().map(|(slot, request, _)| (slot, request)).collect())
+}
+
+/// Like [`decode_requests`], and also returns each request's committed offset, or 0 if it has none.
+pub(super) fn decode_with_committed(
+    mut frame: Bytes,
+    replica: Member,
+) -> Result<Vec<(u32, PartitionRequest, i64)>, WireError> {
     let count = frame.try_get_u32()?;
     let mut requests = Vec::new();
     for _ in 0..count {
         let slot = frame.try_get_u32()?;
-        let request = match frame.try_get_u8()? {
+        let kind = frame.try_get_u8()?;
+        let request = match kind {
             LEAVE => PartitionRequest::Leave,
             CANNOT_APPEND => PartitionRequest::CannotAppend,
             FULL_COPY => PartitionRequest::FullCopy,
@@ -268,7 +299,7 @@ pub fn decode_requests(mut frame: Bytes, replica: Member) -> Result<Vec<(u32, Pa
                 leader: frame.try_get_i32()?,
                 epoch: frame.try_get_i32()?,
             }),
-            FETCH => {
+            FETCH | FETCH_WITH_COMMITTED => {
                 let topic = Uuid::from_u128(frame.try_get_u128()?);
                 let partition = frame.try_get_i32()?;
                 let leader_epoch = frame.try_get_i32()?;
@@ -283,7 +314,8 @@ pub fn decode_requests(mut frame: Bytes, replica: Member) -> Result<Vec<(u32, Pa
             }
             other => return Err(WireError::InvalidValue(other.into())),
         };
-        requests.push((slot, request));
+        let committed = if kind == FETCH_WITH_COMMITTED { frame.try_get_i64()? } else { 0 };
+        requests.push((slot, request, committed));
     }
     Ok(requests)
 }

@@ -7,7 +7,7 @@ use milena_crds::partition::{Generation, PartitionState};
 use super::log::{Log, Record};
 use super::node::Node;
 use super::store::Store;
-use crate::{Leader, LogView};
+use crate::{Dispute, Leader, LogView};
 
 /// A violated invariant. The variants are ordered from most to least severe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -22,6 +22,7 @@ pub enum Violation {
     WrongAcknowledged,
     Illegal,
     NeverHeals,
+    FalseDispute,
 }
 
 impl Violation {
@@ -39,6 +40,9 @@ impl Violation {
             Violation::WrongAcknowledged => {
                 "an acknowledged record differs from the committed record at its offset"
             }
+            Violation::FalseDispute => {
+                "a replica resigns or refuses to truncate, although no log was lost unnoticed"
+            }
             Violation::Illegal => "a partition state transition is illegal",
             Violation::NeverHeals => {
                 "after all faults have healed, there is no leader or a replica never catches up, although an ISR or \
@@ -54,7 +58,7 @@ impl Violation {
             Violation::ReadableLost | Violation::TwoValues | Violation::MemberLacks => 'V',
             Violation::WatermarkBack => 'H',
             Violation::TwoLeaders | Violation::EpochsDiffer | Violation::Illegal => 'X',
-            Violation::NeverHeals => 'O',
+            Violation::NeverHeals | Violation::FalseDispute => 'O',
         }
     }
 }
@@ -347,6 +351,16 @@ impl Checker {
             let state = store.state(partition);
             let leads = |node: &Node| node.leader(partition).map(Leader::epoch) == Some(state.leader_epoch);
             for (broker, node) in nodes.iter().enumerate() {
+                let dispute =
+                    node.process.as_ref().and_then(|process| process.parts[partition].replica.dispute());
+                if self.strict
+                    && matches!(dispute, Some(Dispute::Keeping { .. } | Dispute::Incomplete { .. }))
+                {
+                    self.find(
+                        Violation::FalseDispute,
+                        format!("partition {partition}, broker {broker}: {dispute:?}"),
+                    );
+                }
                 let current = state.leader == i32::try_from(broker).ok() && leads(node);
                 let electable = has_entry(state, broker, node.generation());
                 if !current && !electable {

@@ -68,7 +68,9 @@ impl World {
             let fetch = follower.next_fetch(&node.disk.logs[partition]);
             let to = usize::try_from(follower.leader()).unwrap();
             part.fetching_until = now + TEST_TIMEOUT_MS;
-            let message = Message::Fetch { partition, life: process.life, to, fetch };
+            let has_committed = part.high_watermark > node.disk.logs[partition].log_start();
+            let committed = if has_committed { part.high_watermark } else { 0 };
+            let message = Message::Fetch { partition, life: process.life, to, fetch, committed };
             self.net.send(message, now, &mut self.rng);
         }
     }
@@ -164,7 +166,9 @@ impl World {
     /// Delivers a message to a broker.
     pub fn receive(&mut self, message: Message) {
         match message {
-            Message::Fetch { partition, life, to, fetch } => self.serve(partition, life, to, fetch),
+            Message::Fetch { partition, life, to, fetch, committed } => {
+                self.serve(partition, life, to, fetch, committed)
+            }
             Message::Transport { from, to, message } if self.nodes[to].process.is_some() => {
                 self.receive_transport(from, to, message)
             }
@@ -209,12 +213,12 @@ impl World {
     }
 
     /// Handles a follower's fetch at the leader. The records are read in a later step, without a lock.
-    fn serve(&mut self, partition: usize, life: u32, broker: usize, fetch: FollowerFetch) {
+    fn serve(&mut self, partition: usize, life: u32, broker: usize, fetch: FollowerFetch, committed: i64) {
         let now_ms = self.now + self.nodes[broker].skew;
         let node = &mut self.nodes[broker];
         let log = &node.disk.logs[partition];
         let Some(process) = node.process.as_mut() else { return };
-        let served = process.parts[partition].replica.fetch(&fetch, log, now_ms);
+        let served = process.parts[partition].replica.fetch_with_committed(&fetch, committed, log, now_ms);
         match served.answer {
             LeaderResponse::Records { .. } => {
                 let leaders_life = process.life;
@@ -321,6 +325,11 @@ impl World {
             }
         }
         part.high_watermark = follower.high_watermark();
+        // A log lowers its checkpoint before it is truncated.
+        node.disk.high_watermarks[partition] = node.disk.high_watermarks[partition].min(part.high_watermark);
+        if let LeaderResponse::Records { high_watermark, .. } = response {
+            part.replica.accepted(log.log_end(), high_watermark);
+        }
         self.checker.follows(partition, part.high_watermark, log);
     }
 }

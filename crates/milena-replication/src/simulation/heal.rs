@@ -46,7 +46,7 @@ impl World {
 
     /// Advances time by one step, runs every simulated broker and operator once, and delivers all messages.
     /// If `writes` is true, each running broker also gets a produce request.
-    fn round(&mut self, writes: bool) {
+    pub fn round(&mut self, writes: bool) {
         self.now += 100;
         for broker in 0..self.nodes.len() {
             if self.nodes[broker].process.is_some() {
@@ -72,7 +72,7 @@ impl World {
     }
 
     /// Returns the reason why the cluster has not converged, if any.
-    fn convergence_error(&self) -> Option<String> {
+    pub fn convergence_error(&self) -> Option<String> {
         (0..self.partitions).find_map(|partition| {
             let why = self.partition_error(partition)?;
             Some(format!("partition {partition}, {}: {why}", self.store.state(partition)))

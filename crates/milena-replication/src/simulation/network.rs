@@ -19,6 +19,8 @@ pub enum Message {
         message: TransportMessage,
     },
     Fetch {
+        /// The end of the records that the follower knows as committed.
+        committed: i64,
         partition: usize,
         life: u32,
         to: usize,

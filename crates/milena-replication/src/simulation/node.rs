@@ -162,6 +162,9 @@ impl World {
         if self.broken == Some(Broken::Remember) {
             node.disk.memory.fill(None);
         }
+        for (checkpoint, log) in node.disk.high_watermarks.iter_mut().zip(&node.disk.logs) {
+            *checkpoint = log.log_end().min(*checkpoint);
+        }
         node.lives += 1;
         let me = Member { broker: i32::try_from(broker).unwrap(), generation };
         let parts = node.disk.logs.iter().enumerate().map(|(at, log)| {
@@ -258,6 +261,8 @@ impl World {
             lease.epoch += i64::from(new);
             (lease.generation, lease.draining, lease.released) = (generation, draining, false);
             lease.older = older;
+            lease.offline =
+                (0..process.parts.len()).filter(|at| process.parts[*at].replica.is_incomplete()).collect();
             lease.presumed_dead = false;
         });
         if draining && process.parts.iter().all(|part| part.replica.leader().is_none()) {

@@ -103,7 +103,7 @@ impl Operator {
                     generation,
                     rack: None,
                     draining,
-                    offline: Default::default(),
+                    offline: Offline::named(lease.offline.iter().map(key).collect()),
                     older,
                     lists_topics: false,
                     node: None,

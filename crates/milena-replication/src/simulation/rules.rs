@@ -97,7 +97,7 @@ impl Case {
 }
 
 /// The base profile: three brokers that restart quickly, one partition, and many writes.
-const BASE: Profile = Profile {
+pub const BASE: Profile = Profile {
     steps: 400,
     brokers: 3,
     replicas: 3,

@@ -36,6 +36,8 @@ pub struct Lease {
     /// Partitions for which this broker knows a newer state than the API server has, as after an etcd
     /// restore.
     pub older: BTreeSet<usize>,
+    /// Partitions that this broker cannot serve.
+    pub offline: BTreeSet<usize>,
     /// Whether an operator has marked this Lease to say that its broker is dead. The broker's next renewal
     /// clears the mark.
     pub presumed_dead: bool,

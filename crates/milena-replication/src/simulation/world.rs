@@ -76,6 +76,7 @@ impl World {
             })
             .collect();
         let lease = |broker| Lease {
+            offline: Default::default(),
             epoch: 1,
             renewals: 0,
             generation: generation(broker),

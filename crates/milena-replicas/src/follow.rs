@@ -52,7 +52,7 @@ impl Partition {
         self.serve_follower_with_committed(fetch, 0)
     }
 
-    /// Like [`Partition::serve_follower`], for a follower that has reported its [`Partition::committed_end`].
+    /// Like [`Partition::serve_follower`], for a follower that has reported its [`Partition::known_committed`].
     pub fn serve_follower_with_committed(&self, fetch: &FollowerFetch, committed: i64) -> Served {
         if self.is_held() && self.leads_in(fetch.leader_epoch) {
             // This leader's log is empty until it learns its start offset from the bucket. Reject the fetch
@@ -89,7 +89,7 @@ impl Partition {
     }
 
     /// Returns the offset after the last record in the log that is known to be committed, or 0 if there is none.
-    pub fn committed_end(&self) -> i64 {
+    pub fn known_committed(&self) -> i64 {
         Some(self.high_watermark()).filter(|end| *end > self.reader().log_start_offset()).unwrap_or(0)
     }
 
@@ -281,7 +281,7 @@ impl Partition {
         follower.appended(end, watermark);
         let watermark = follower.high_watermark();
         log.note_high_watermark(watermark);
-        if let LeaderResponse::Records { high_watermark, .. } = *response {
+        if let (FollowerStep::Append, LeaderResponse::Records { high_watermark, .. }) = (step, *response) {
             replica.accepted(end, high_watermark);
         }
         if self.high_watermark.swap(watermark, Ordering::AcqRel) != watermark || begins_later || end < before
@@ -293,13 +293,7 @@ impl Partition {
             // An empty response needs no immediate fetch, unless it changed the log start offset.
             // DeleteRecords waits for followers to report their new log start offset, and they report it in a
             // fetch.
-            Ok(())
-                if matches!(response, LeaderResponse::Records { .. })
-                    && records.is_empty()
-                    && !begins_later =>
-            {
-                Taken::Nothing
-            }
+            Ok(()) if step == FollowerStep::Append && records.is_empty() && !begins_later => Taken::Nothing,
             Ok(()) => Taken::Again,
             Err(error) => {
                 self.storage_error(&error);

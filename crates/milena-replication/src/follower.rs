@@ -15,6 +15,8 @@ pub struct Follower {
     epoch: i32,
     high_watermark: i64,
     pub(crate) membership: Membership,
+    /// The offset from which the log must be truncated, whatever the leader responds.
+    pub(crate) discard_from: Option<i64>,
     /// Whether the leader's last response would have removed committed records.
     has_refused: bool,
 }
@@ -36,7 +38,15 @@ pub enum FollowerStep {
 
 impl Follower {
     pub(crate) fn new(me: Member, leader: i32, epoch: i32, high_watermark: i64) -> Follower {
-        Follower { me, leader, epoch, high_watermark, membership: Membership::Unknown, has_refused: false }
+        Follower {
+            me,
+            leader,
+            epoch,
+            high_watermark,
+            membership: Membership::Unknown,
+            discard_from: None,
+            has_refused: false,
+        }
     }
 
     /// Returns the broker id of the leader.
@@ -56,12 +66,12 @@ impl Follower {
 
     /// Builds the next fetch request.
     pub fn next_fetch(&self, log: &impl LogView) -> FollowerFetch {
-        FollowerFetch {
-            replica: self.me,
-            leader_epoch: self.epoch,
-            offset: log.log_end(),
-            last_epoch: log.last_epoch(),
-        }
+        // A fetch acknowledges records, so it must not cover those that are about to be discarded.
+        let (offset, last_epoch) = match self.discard_from.filter(|offset| *offset < log.log_end()) {
+            Some(offset) => (offset, log.epoch_at(offset.saturating_sub(1)).unwrap_or(-1)),
+            None => (log.log_end(), log.last_epoch()),
+        };
+        FollowerFetch { replica: self.me, leader_epoch: self.epoch, offset, last_epoch }
     }
 
     /// Decides how to handle the response to the fetch `fetch`. Late and duplicate responses are ignored, as
@@ -79,6 +89,10 @@ impl Follower {
             return FollowerStep::Ignore;
         }
         self.has_refused = false;
+        self.discard_from.take_if(|offset| *offset >= log.log_end());
+        if let Some(offset) = self.discard_from {
+            return FollowerStep::Truncate(offset);
+        }
         match *response {
             LeaderResponse::Refused(_) => FollowerStep::Ignore,
             LeaderResponse::Records { .. } => FollowerStep::Append,

@@ -218,11 +218,9 @@ impl Leader {
         }
     }
 
-    /// Returns whether a diverging follower knows records as committed that this leader never had. Every record
-    /// that was committed before this leadership is below the offset at which it began.
-    pub(crate) fn lacks(&self, fetch: &FollowerFetch, committed: i64, log: &impl LogView) -> bool {
-        // If the follower has a position, it has truncated since, and this fetch was delayed.
-        self.position(fetch.replica).is_none() && committed > self.start.max(log.log_start())
+    /// Returns the log end offset at which this leadership began.
+    pub(crate) fn start(&self) -> i64 {
+        self.start
     }
 
     fn update_position(&mut self, fetch: &FollowerFetch, now_ms: i64) {

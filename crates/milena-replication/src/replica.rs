@@ -31,6 +31,10 @@ pub struct Replica {
     /// Whether the log is trusted only because it was in the ISR or ELR before it was opened. It has not been
     /// compared with another member's log since.
     is_unconfirmed: bool,
+    /// The offset from which this replica has appended to an unconfirmed log as the leader, until a member fetches.
+    /// If the log was incomplete, those records may have the offsets and the leader epoch of the lost ones. No
+    /// leader would notice that they differ, so the replica discards them when it becomes a follower.
+    unconfirmed_from: Option<i64>,
     /// What a follower has shown about this replica's log.
     dispute: Option<Dispute>,
 }
@@ -111,6 +115,7 @@ impl Replica {
             suspended: None,
             membership: Membership::Unknown,
             is_unconfirmed: true,
+            unconfirmed_from: None,
             dispute: None,
         }
     }
@@ -227,13 +232,17 @@ impl Replica {
                 let high_watermark = conditions.high_watermark.min(log_end);
                 let mut follower = Follower::new(self.me, leader, state.leader_epoch, high_watermark);
                 follower.membership = self.membership;
+                follower.discard_from = self.unconfirmed_from.map(|offset| offset.max(high_watermark));
                 Role::Follower(follower)
             }
             _ => Role::Idle,
         };
         match self.role {
             Role::Idle => Learned::Idles,
-            Role::Leader(_) => Learned::Leads,
+            Role::Leader(_) => {
+                self.unconfirmed_from = self.unconfirmed_from.or(self.is_unconfirmed.then_some(log_end));
+                Learned::Leads
+            }
             Role::Follower(_) => Learned::Follows,
         }
     }
@@ -301,11 +310,17 @@ impl Replica {
         log: &impl LogView,
         now_ms: i64,
     ) -> Served {
-        let served = self.fetch(fetch, log, now_ms);
-        let is_refused = matches!(served.answer, LeaderResponse::Refused(_));
-        let Some(leader) = self.leader().filter(|_| !is_refused) else { return served };
-        let lacks = leader.lacks(fetch, committed, log) && is_enabled(Rule::KeepsCommitted);
         let follower = fetch.replica.broker;
+        let is_current = |leader: &&Leader| {
+            leader.epoch() == fetch.leader_epoch && leader.state().replicas.contains(&follower)
+        };
+        let Some(leader) = self.leader().filter(is_current) else { return self.fetch(fetch, log, now_ms) };
+        // A committed record was in the log before this replica began to lead, or its high watermark has passed it.
+        let own_end = self.unconfirmed_from.unwrap_or(leader.start()).max(leader.high_watermark());
+        // If the follower has a position, it has truncated since, and this fetch was delayed.
+        let lacks = committed > own_end
+            && leader.follower_end(follower).is_none()
+            && is_enabled(Rule::KeepsCommitted);
         let listed = members(leader.state()).find(|member| member.broker == follower);
         match listed {
             Some(member) if lacks && member == fetch.replica => {
@@ -315,17 +330,20 @@ impl Replica {
             None if lacks && self.is_unconfirmed => {
                 self.dispute = Some(Dispute::Undecided { follower, committed })
             }
-            Some(_) => {
-                self.confirm();
-                return served;
+            _ => {
+                if listed.is_some() {
+                    self.unconfirmed_from = None;
+                    self.confirm();
+                }
+                return self.fetch(fetch, log, now_ms);
             }
-            None => return served,
         }
-        Served { answer: LeaderResponse::Refused(Refusal::NotLeader), ..served }
+        Served { answer: LeaderResponse::Refused(Refusal::NotLeader), moved: false, may_join: false }
     }
 
     /// Records that a leader with `high_watermark` has accepted this follower's log, which now ends at `log_end`.
     pub fn accepted(&mut self, log_end: i64, high_watermark: i64) {
+        self.unconfirmed_from = None;
         let needed = match self.dispute {
             Some(Dispute::Incomplete { committed, .. }) => committed.max(high_watermark),
             _ => high_watermark,

@@ -340,7 +340,7 @@ impl Fetcher {
                 Some(fetch) => {
                     let log_start = one.partition.reader().log_start_offset();
                     let request = PartitionRequest::Fetch { topic, partition, fetch, log_start };
-                    let committed = self.supports_committed.then(|| one.partition.committed_end());
+                    let committed = self.supports_committed.then(|| one.partition.known_committed());
                     requests.push_with_committed(number, &request, committed);
                     if is_new_to_leader && self.supports_full_copies && one.partition.copies_anew() {
                         requests.push(number, &PartitionRequest::FullCopy);

@@ -63,6 +63,7 @@ impl Housekeeping {
         self.raise_mark(&node.dirs);
         for dir in dirs.in_service() {
             dir.measure_free_space(config.log_dir_reserved);
+            reclaim_preallocated_space(dir, node);
             dir.limit_write_back(u64::try_from(config.write_back_in_flight).unwrap_or(0));
         }
         purge_if_low_on_space(dirs, node);
@@ -152,6 +153,16 @@ impl Housekeeping {
         }
         dir.write_recovery_points(points.iter().map(|(tp, point)| (tp, *point)))?;
         write_offsets(dir, all, &cleaned)
+    }
+}
+
+/// Releases the logs' preallocated space if the disk is filling up.
+fn reclaim_preallocated_space(dir: &LogDir, node: &Node) {
+    if dir.needs_preallocated_space() {
+        for replica in node.view().hosted.replicas().filter(|replica| replica.lies_in(dir)) {
+            replica.with_log(Log::release_preallocation);
+        }
+        dir.measure_free_space(node.config().log_dir_reserved);
     }
 }
 

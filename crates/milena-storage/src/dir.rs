@@ -343,6 +343,12 @@ impl LogDir {
         self.disk.is_low_on_space()
     }
 
+    /// Returns whether free space is so short that [`Log::release_preallocation`](crate::Log::release_preallocation)
+    /// should be called for all logs.
+    pub fn needs_preallocated_space(&self) -> bool {
+        self.disk.needs_preallocated_space()
+    }
+
     /// Returns the bytes that produce requests may still use, as of the last measurement.
     pub fn available_bytes(&self) -> u64 {
         self.disk.available_bytes()

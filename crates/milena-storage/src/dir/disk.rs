@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
@@ -237,6 +237,16 @@ impl Disk {
     /// Returns the maximum number of bytes that a log may preallocate.
     pub(crate) fn preallocation_limit(&self) -> u64 {
         self.free_space.preallocation_limit()
+    }
+
+    /// Returns the counter of the bytes that logs have preallocated and not written yet.
+    pub(crate) fn preallocated(&self) -> &Arc<AtomicU64> {
+        &self.free_space.preallocated
+    }
+
+    /// Returns whether logs must release their preallocated space.
+    pub(crate) fn needs_preallocated_space(&self) -> bool {
+        self.free_space.needs_preallocated_space()
     }
 
     /// Returns whether only the reserved space is left.

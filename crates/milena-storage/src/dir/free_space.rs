@@ -3,7 +3,10 @@
 
 use std::{
     path::Path,
-    sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering},
+    },
 };
 
 use parking_lot::Mutex;
@@ -18,10 +21,9 @@ use crate::{
 /// `DEFAULT_MAX_RESERVE_BYTES`.
 const DEFAULT_RESERVE_DIVISOR: u64 = 20;
 const DEFAULT_MAX_RESERVE_BYTES: u64 = 1 << 30;
-/// Available bytes at or below which logs do not preallocate.
-const MIN_FREE_FOR_PREALLOCATION: u64 = 64 << 20;
-/// One log may preallocate at most the available space divided by this number, because many logs may
-/// preallocate at the same time.
+/// Smallest preallocation that is worth a system call, in bytes.
+const MIN_PREALLOCATION_BYTES: u64 = 4 << 20;
+/// All logs together may preallocate at most the spare space divided by this number.
 const PREALLOCATION_DIVISOR: u64 = 8;
 
 /// Total and free space of a file system.
@@ -45,6 +47,8 @@ pub(super) struct FreeSpace {
     reserved: AtomicU64,
     /// Additional bytes kept free so that the kubelet does not evict pods.
     for_kubelet: AtomicU64,
+    /// Bytes that active segments have allocated but not written yet.
+    pub(super) preallocated: Arc<AtomicU64>,
     eviction: Mutex<Eviction>,
     full: AtomicBool,
     /// Size in bytes of the last batch that was rejected for lack of space. It is reset to 0 once there is
@@ -62,6 +66,7 @@ impl Default for FreeSpace {
             free: AtomicU64::new(u64::MAX),
             reserved: AtomicU64::new(0),
             for_kubelet: AtomicU64::new(0),
+            preallocated: Arc::default(),
             eviction: Mutex::default(),
             full: AtomicBool::new(false),
             refused: AtomicI64::new(0),
@@ -140,8 +145,20 @@ impl FreeSpace {
 
     /// Returns the maximum number of bytes that a log may preallocate.
     pub(super) fn preallocation_limit(&self) -> u64 {
+        let limit =
+            (self.spare() / PREALLOCATION_DIVISOR).saturating_sub(self.preallocated.load(Ordering::Relaxed));
+        if limit >= MIN_PREALLOCATION_BYTES { limit } else { 0 }
+    }
+
+    /// Returns whether so little space is left that logs must release what they have preallocated.
+    pub(super) fn needs_preallocated_space(&self) -> bool {
+        self.preallocated.load(Ordering::Relaxed) > self.spare() / 2
+    }
+
+    /// Returns the bytes that can be written before space is low.
+    fn spare(&self) -> u64 {
         let left = u64::try_from(self.left.load(Ordering::Relaxed)).unwrap_or(0);
-        if left > MIN_FREE_FOR_PREALLOCATION { left / PREALLOCATION_DIVISOR } else { 0 }
+        left.saturating_sub(self.reserved.load(Ordering::Relaxed))
     }
 
     /// Returns whether produce requests are rejected for lack of disk space, as of the last measurement.
@@ -198,6 +215,17 @@ mod tests {
             !room.is_full() && room.fits_for_follower(usize::MAX),
             "an explicit config overrides the heuristic"
         );
+    }
+
+    #[test]
+    fn logs_share_one_preallocation_budget() {
+        let room = FreeSpace::default();
+        room.update(Space { total: 100 * GIB, free: 18 * GIB }, -1);
+        assert_eq!(room.preallocation_limit(), 2 * GIB);
+        room.preallocated.store(2 * GIB, Ordering::Relaxed);
+        assert_eq!((room.preallocation_limit(), room.needs_preallocated_space()), (0, false));
+        room.subtract(13 * GIB);
+        assert!(room.needs_preallocated_space() && !room.is_low());
     }
 
     #[test]

@@ -199,7 +199,11 @@ impl LogDir {
             None | Some(Ok(()) | Err(StorageError::DiskFull { .. })) => {}
             Some(Err(error)) => return Err(error),
         }
-        Ok((self.attach_log(tp, log), report))
+        let mut log = self.attach_log(tp, log);
+        if start.mode != OpenMode::Clean {
+            log.adopt_preallocation();
+        }
+        Ok((log, report))
     }
 
     /// Renames a partition's directory for deletion. If the log is open, call [`Log::delete`] first. A power

@@ -3,7 +3,7 @@
 
 use milena_records::{Batch, BatchHeader, Batches, HEADER_LEN, RecordsError, TimestampType};
 
-use super::{Log, preallocation::Limits, recover::SUSPECT_TAIL, replay::marker_of, wipe::wipe_after};
+use super::{Log, recover::SUSPECT_TAIL, replay::marker_of, wipe::wipe_after};
 use crate::{
     error::{StorageError, is_full},
     fs::{self, Durability},
@@ -256,15 +256,7 @@ impl Log {
         let file = self.shared.guard(self.active.file())?;
         let position = self.active.size();
         let len = to_u64(head.len()).saturating_add(to_u64(rest.len()));
-        let disk = self.shared.disk.get();
-        let limits = Limits {
-            segment: u64::from(self.config.segment_bytes),
-            room: disk.map_or(u64::MAX, |disk| disk.preallocation_limit()),
-            whole: self.config.preallocate,
-        };
-        let batch = position..position.saturating_add(len);
-        let ahead = self.preallocation.allocate_ahead(&file, batch, limits);
-        disk.inspect(|disk| disk.subtract_free_space(len.saturating_add(ahead)));
+        self.allocate(&file, position..position.saturating_add(len));
         let Err(error) = fs::write_at(&file, position, head, rest) else { return Ok(position) };
         let full = is_full(&error);
         let error = StorageError::io("append to", self.active.path(), error);

@@ -5,10 +5,20 @@
 //! until the disk has finished all pending writes, which stalls the append.
 //!
 //! To allocate rarely, a segment starts with as much space as the previous segment's final size, and doubles
-//! its allocation as it grows.
+//! its allocation as it grows. The logs of a data directory share a budget, and release their space when the
+//! disk fills up.
 
-use std::{fs::File, ops::Range};
+use std::{
+    fs::File,
+    ops::Range,
+    os::unix::fs::MetadataExt as _,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
 
+use super::Log;
 use crate::fs;
 
 /// Segment size in bytes below which nothing is preallocated.
@@ -21,29 +31,56 @@ const MAX_PREALLOCATION_BYTES: u64 = 256 << 20;
 const RELEASE_DIVISOR: u64 = 64;
 
 /// Preallocation state of the active segment. The file length always ends at the last batch.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Debug, Default)]
 pub(super) struct Preallocation {
     /// Position up to which space has been requested.
     up_to: u64,
     /// Size of the previous segment in bytes.
     last: u64,
+    unused: UnusedBytes,
+}
+
+/// A log's share of its data directory's preallocated and unwritten bytes.
+#[derive(Debug, Default)]
+struct UnusedBytes {
+    own: u64,
+    total: Option<Arc<AtomicU64>>,
+}
+
+impl UnusedBytes {
+    fn set(&mut self, bytes: u64, total: &Arc<AtomicU64>) {
+        if bytes != self.own {
+            self.total
+                .get_or_insert_with(|| total.clone())
+                .fetch_add(bytes.wrapping_sub(self.own), Ordering::Relaxed);
+            self.own = bytes;
+        }
+    }
+}
+
+impl Drop for UnusedBytes {
+    fn drop(&mut self) {
+        if let Some(total) = &self.total {
+            total.fetch_sub(self.own, Ordering::Relaxed);
+        }
+    }
 }
 
 /// Limits on preallocation.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Limits {
+struct Limits {
     /// Maximum segment size in bytes.
-    pub(super) segment: u64,
+    segment: u64,
     /// Bytes of disk space available for preallocation.
-    pub(super) room: u64,
+    room: u64,
     /// Whether the full segment size is allocated at once (`preallocate`).
-    pub(super) whole: bool,
+    whole: bool,
 }
 
 impl Preallocation {
     /// Allocates space for the byte range `batch` and for later appends, unless it is already allocated.
     /// Returns the number of bytes allocated.
-    pub(super) fn allocate_ahead(&mut self, file: &File, batch: Range<u64>, limits: Limits) -> u64 {
+    fn allocate_ahead(&mut self, file: &File, batch: Range<u64>, limits: Limits) -> u64 {
         let size = batch.end.max(self.last);
         if batch.end <= self.up_to
             || !(limits.whole || size >= MIN_SEGMENT_BYTES && !fs::is_allocation_slow())
@@ -72,18 +109,55 @@ impl Preallocation {
             // Ignore a failure to release the preallocated space, because it only wastes disk space.
             let _ = fs::set_len(file, size);
         }
-        *self = Preallocation { up_to: 0, last: size };
+        *self = Preallocation { last: size, ..Preallocation::default() };
+    }
+}
+
+impl Log {
+    /// Preallocates for a write of the byte range `batch`, and updates the estimate of the free space.
+    pub(super) fn allocate(&mut self, file: &File, batch: Range<u64>) {
+        let (disk, state) = (self.shared.disk.get(), &mut self.preallocation);
+        let limits = Limits {
+            segment: u64::from(self.config.segment_bytes),
+            room: disk.map_or(u64::MAX, |disk| disk.preallocation_limit()),
+            whole: self.config.preallocate,
+        };
+        let needed = batch.end.saturating_sub(state.up_to.max(batch.start));
+        let allocated = state.allocate_ahead(file, batch.clone(), limits);
+        if let Some(disk) = disk {
+            disk.subtract_free_space(needed.max(allocated));
+            state.unused.set(state.up_to.saturating_sub(batch.end), disk.preallocated());
+        }
+    }
+
+    /// Takes over the space that a crashed process has preallocated, so that it is released like any other.
+    pub(crate) fn adopt_preallocation(&mut self) {
+        let allocated =
+            std::fs::metadata(self.active.path()).map_or(0, |file| file.blocks().saturating_mul(512));
+        if let Some(disk) = self.shared.disk.get().filter(|_| allocated >= MIN_SEGMENT_BYTES) {
+            self.preallocation.up_to = allocated;
+            self.preallocation.unused.set(allocated.saturating_sub(self.active.size()), disk.preallocated());
+        }
+    }
+
+    /// Returns the active segment's preallocated space to the file system.
+    pub fn release_preallocation(&mut self) {
+        if std::mem::take(&mut self.preallocation).up_to > self.active.size()
+            && self.shared.check_writable().is_ok()
+            && let Ok(file) = self.active.file()
+        {
+            // A failure only wastes disk space.
+            let _ = fs::set_len(&file, self.active.size());
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::{os::unix::fs::MetadataExt, sync::Arc};
-
     use milena_records::{Batch, BatchBuilder};
 
     use super::*;
-    use crate::{Log, LogConfig, Origin};
+    use crate::{LogConfig, LogDir, Origin, Owner, TopicPartition};
 
     const ANY: Limits = Limits { segment: 1 << 30, room: u64::MAX, whole: false };
 
@@ -115,11 +189,37 @@ mod tests {
         let file = tempfile::tempfile().unwrap();
         let released = |size| {
             file.set_len(100).unwrap();
-            Preallocation { up_to: size + LEFT, last: 0 }.release(&file, size);
+            Preallocation { up_to: size + LEFT, ..Preallocation::default() }.release(&file, size);
             file.metadata().unwrap().len()
         };
         assert_eq!(released(RELEASE_DIVISOR * LEFT), 100, "a full segment keeps its unused space");
         assert_eq!(released(LEFT), LEFT, "a segment rolled early releases it");
+    }
+
+    #[test]
+    fn filling_disk_takes_back_preallocated_space_even_after_a_crash() {
+        for crashes in [false, true] {
+            let (root, tp) = (tempfile::tempdir().unwrap(), TopicPartition::new("sample", 0));
+            let open = || LogDir::open(root.path(), Owner { cluster_id: None, node_id: 0 }).unwrap();
+            let config =
+                Arc::new(LogConfig { preallocate: true, segment_bytes: 8 << 20, ..LogConfig::default() });
+            let mut dir = open();
+            let mut log = dir.create_log(&tp, crate::ids::random(), config.clone(), 0).unwrap();
+            let mut builder = BatchBuilder::new(0);
+            builder.append(0, None, Some(b"value"), &[]).unwrap();
+            log.append(&Batch::parse(&builder.build().unwrap()).unwrap(), Origin::Client, 0, 0).unwrap();
+            if crashes {
+                drop((log, dir));
+                dir = open();
+                log = dir.open_log(&tp, config, 0).unwrap().0;
+            }
+            assert!(!dir.needs_preallocated_space());
+            dir.measure_free_space(i64::MAX);
+            assert!(dir.needs_preallocated_space());
+            log.release_preallocation();
+            assert!(!dir.needs_preallocated_space());
+            assert!(log.active.path().metadata().unwrap().blocks() * 512 < 1 << 20);
+        }
     }
 
     #[test]

@@ -10,6 +10,7 @@ use crate::{
     error::StorageError,
     fs,
     log::Log,
+    reader::LogReader,
     segment::{Segment, file_name},
 };
 
@@ -187,10 +188,29 @@ impl Log {
         let mut oldest = i64::MAX;
         let ends = sources.segments.iter().skip(1).map(|next| next.base_offset).chain([sources.end]);
         for (segment, _) in sources.segments.iter().zip(ends).filter(|(_, end)| *end > sources.first_dirty) {
-            oldest = oldest.min(segment.first_timestamp()?.filter(|time| *time > 0).unwrap_or(i64::MAX));
+            let first = match intact_from(segment, self.log_start_offset()) {
+                0 => segment.first_timestamp()?,
+                from => {
+                    segment.scan(from, segment.size())?.next_header()?.map(|batch| batch.header.max_timestamp)
+                }
+            };
+            oldest = oldest.min(first.filter(|time| *time > 0).unwrap_or(i64::MAX));
         }
         Ok(now_ms.saturating_sub(lag_ms).saturating_sub(oldest).max(0))
     }
+}
+
+impl LogReader {
+    /// Returns whether [`Log::pause_cleaning`] has paused compaction.
+    pub fn is_cleaning_paused(&self) -> bool {
+        self.shared.cleaning_paused.load(Ordering::Acquire)
+    }
+}
+
+/// Returns the position after the segment's last hole below `log_start`, or 0. Nothing repairs deleted records, so
+/// compaction drops everything before that position.
+pub(super) fn intact_from(segment: &Segment, log_start: i64) -> u64 {
+    segment.holes().iter().rfind(|hole| hole.offsets.end <= log_start).map_or(0, |hole| hole.bytes.end)
 }
 
 /// Returns whether a segment has a record that is newer than the trusted time `time_ms`.

@@ -4,7 +4,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use super::{
     Cleaned, CleanerLimits, Group, IoMeter, Pace,
-    candidate::index_bytes,
+    candidate::{index_bytes, intact_from},
     discard,
     filter::{Filter, Retained, collect_batch_keys},
     offset_map::OffsetMap,
@@ -179,7 +179,7 @@ impl CleanTask {
             return Ok(());
         }
         for segment in self.sources.iter().take_while(|segment| segment.base_offset < self.first_dirty) {
-            let mut scan = segment.scan(0, segment.size())?;
+            let mut scan = segment.scan(self.intact_from(segment), segment.size())?;
             while let Some(batch) = scan.next_header()? {
                 if let Some(newest) = others.get_mut(&batch.header.producer_id)
                     && !batch.header.is_control()
@@ -233,7 +233,11 @@ impl CleanTask {
 
     fn scan(&self, segment: &Segment, from: u64, limits: &CleanerLimits) -> Result<Scan, StorageError> {
         let chunk = u32::try_from(limits.io_bytes).unwrap_or(u32::MAX);
-        Ok(segment.scan(from, segment.size())?.chunk(chunk))
+        Ok(segment.scan(from.max(self.intact_from(segment)), segment.size())?.chunk(chunk))
+    }
+
+    fn intact_from(&self, segment: &Segment) -> u64 {
+        intact_from(segment, self.shared.log_start_offset())
     }
 
     /// Collects the aborted transactions of the whole log, because a transaction's marker can lie after the
@@ -243,7 +247,7 @@ impl CleanTask {
         let mut aborted = AbortedRanges::default();
         for segment in self.shared.segments().iter() {
             let size = segment.size();
-            let mut scan = segment.scan(0, size)?;
+            let mut scan = segment.scan(self.intact_from(segment), size)?;
             while let Some(batch) = scan.next_header()? {
                 if batch.header.base_offset >= self.high_watermark {
                     break;
@@ -310,7 +314,8 @@ impl CleanTask {
         let next = self.sources.iter().find(|segment| segment.base_offset > last.base_offset);
         filter.upper_bound = next.map_or(self.sources_end, |segment| segment.base_offset);
         let create = || Writer::create(&self.shared, base_offset, interval, limits.io_bytes);
-        let mut writer = if sources.len() > 1 { Some(create()?) } else { None };
+        let mut writer =
+            if sources.len() > 1 || self.intact_from(first) > 0 { Some(create()?) } else { None };
         for segment in &sources {
             let (mut scan, mut heads) = (self.scan(segment, 0, limits)?, Digest::EMPTY);
             while let Some((scanned, bytes)) = scan.next_verified()? {
@@ -358,13 +363,15 @@ impl CleanTask {
     /// Verifies the offsets and leader epochs that were read from `segment`. In a new segment, damage to them could
     /// no longer be detected.
     fn check_heads(&self, segment: &Segment, heads: Digest) -> Result<(), StorageError> {
-        match segment.summary().and_then(|summary| summary.heads) {
+        let is_whole = self.intact_from(segment) == 0;
+        match segment.summary().and_then(|summary| summary.heads).filter(|_| is_whole) {
             Some(expected) if expected == heads => Ok(()),
             Some(_) => Err(segment.corrupt(0, "a base offset or leader epoch has changed")),
             None => {
                 let next = self.sources.iter().find(|next| next.base_offset > segment.base_offset);
                 let end = next.map_or(self.sources_end, |next| next.base_offset);
-                LogReader::new(self.shared.clone()).verify(segment.base_offset..end)
+                let start = if is_whole { segment.base_offset } else { self.shared.log_start_offset() };
+                LogReader::new(self.shared.clone()).verify(start..end)
             }
         }
     }

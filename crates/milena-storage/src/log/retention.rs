@@ -174,11 +174,18 @@ impl Log {
 /// Counts the leading segments whose records are all older than `age_ms`.
 fn count_older(segments: &[Arc<Segment>], now_ms: i64, age_ms: i64) -> Result<usize, StorageError> {
     let is_older = |time: i64| deletion::may_expire(time, age_ms, now_ms);
-    for (count, segment) in segments.iter().enumerate() {
+    let mut count = 0;
+    for (index, segment) in segments.iter().enumerate() {
+        if segment.size() == 0 && !segment.modified_ms().is_ok_and(is_older) {
+            // The file may stand in for a removed one, so its time means nothing. It goes with the next segment.
+            continue;
+        }
         let all_are = match segment.max_timestamp()?.timestamp {
             // The damaged records may be the newest.
             newest if !segment.holes().is_empty() => {
-                is_older(newest) && segment.modified_ms().is_ok_and(is_older)
+                // The damage may have changed the file's time, but the next file was written after all records.
+                let mut files = segments.iter().skip(index).take(2);
+                is_older(newest) && files.any(|file| file.modified_ms().is_ok_and(is_older))
             }
             -1 => is_older(segment.modified_ms()?),
             // The time index may understate the segment's newest timestamp, because older Milena releases did
@@ -189,10 +196,11 @@ fn count_older(segments: &[Arc<Segment>], now_ms: i64, age_ms: i64) -> Result<us
             }
         };
         if !all_are {
-            return Ok(count);
+            break;
         }
+        count = index.saturating_add(1);
     }
-    Ok(segments.len())
+    Ok(count)
 }
 
 impl LogReader {

@@ -267,7 +267,11 @@ impl Pace for Pool {
 
 /// Returns the log's cleanable range, after rolling the active segment if `max.compaction.lag.ms` requires
 /// it.
-fn cleanable(replica: &Partition, now_ms: i64) -> Result<Option<Cleanable>, StorageError> {
+fn cleanable(replica: &Arc<Partition>, now_ms: i64) -> Result<Option<Cleanable>, StorageError> {
+    if replica.reader().has_segment_below_start() {
+        // Nothing repairs such a segment, so damage in it would stop compaction.
+        retain(replica);
+    }
     let high_watermark = replica.high_watermark();
     let found = replica.with_log(|log| {
         log.roll_for_compaction(now_ms)?;

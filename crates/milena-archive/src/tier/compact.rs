@@ -9,7 +9,8 @@ use tokio::sync::SemaphorePermit;
 use tracing::{error, info};
 
 use super::{
-    ArchivedLog, Keeper, Policy, TierError, keeper::delete_at_ms, plan, run_blocking, upload::Writer,
+    ArchivedLog, Keeper, Policy, RestoreHold, TierError, keeper::delete_at_ms, plan, run_blocking,
+    upload::Writer,
 };
 use crate::manifest::{Manifest, Segment};
 
@@ -49,28 +50,38 @@ impl Keeper {
 
     async fn compact(&mut self, policy: &Policy) -> Result<bool, TierError> {
         let (manifest, log) = (self.manifest()?, self.log.clone());
-        let (Some(sources), Some(limits)) = (plan::segments_to_clean(&manifest, policy), &policy.cleaner)
+        let hold = RestoreHold::on_compaction(&manifest, &policy.log, policy.now_ms);
+        let (segments, cleaned_to) = match hold {
+            Some(hold) => (hold.newer(&manifest), hold.end.max(self.newer_cleaned_to)),
+            None => (manifest.segments.as_slice(), manifest.cleaned_to),
+        };
+        let (Some(sources), Some(limits)) =
+            (plan::segments_to_clean(segments, cleaned_to, policy), &policy.cleaner)
         else {
             return Ok(false);
         };
         let Some(_turn) = acquire_rewrite_permit(&log).await else { return Ok(true) };
-        let dirty = manifest.cleaned_to.max(manifest.start)..sources.last().map_or(0, |last| last.end);
+        let dirty = cleaned_to.max(manifest.start)..sources.last().map_or(0, |last| last.end);
         // Delete horizons are in wall-clock time. In trusted time, they would pass early once a jump is trusted.
         let now_ms = policy.now_ms.saturating_add(milena_storage::clock::doubted_ms());
         let compaction = Compaction::new(limits, dirty, policy.log.delete_retention_ms, now_ms);
-        self.clean(compaction, &manifest, sources, policy).await?;
+        self.clean(compaction, &manifest, sources, hold.is_some(), policy).await?;
         let (bytes_before, bytes_after) = (manifest.bytes(), self.manifest()?.bytes());
         info!(partition = %log.folder, bytes_before, bytes_after, "segments compacted in the bucket");
         Ok(true)
     }
 
+    /// Compacts `sources`. If they leave out restored records, tombstones stay and the manifest records no progress,
+    /// so that a later run applies all newer keys to those records.
     async fn clean(
         &mut self,
-        mut compaction: Compaction,
+        compaction: Compaction,
         manifest: &Manifest,
         sources: &[Segment],
+        skips_restored: bool,
         policy: &Policy,
     ) -> Result<(), TierError> {
+        let mut compaction = compaction.keeping_tombstones(skips_restored);
         let first_dirty = compaction.end();
         self.collect_keys(&mut compaction, manifest, sources).await?;
         let end = compaction.end();
@@ -87,12 +98,13 @@ impl Keeper {
             let cleaned = self.rewrite_group(Some(&mut compaction), manifest, group).await?;
             self.change(|next| {
                 cleaned.into_iter().for_each(|cleaned| next.replace(cleaned, delete_at_ms(policy)));
-                if number + 1 == groups.len() {
+                if number + 1 == groups.len() && !skips_restored {
                     next.cleaned_to = end;
                 }
             })
             .await?;
         }
+        self.newer_cleaned_to = end;
         Ok(())
     }
 

@@ -22,6 +22,7 @@ pub struct Compaction {
     /// Offset up to which record keys have been added to the offset map. Compaction stops there.
     end: i64,
     delete_retention_ms: i64,
+    keeps_tombstones: bool,
     now_ms: i64,
     seen_transactions: SeenTransactions,
 }
@@ -42,9 +43,17 @@ impl Compaction {
             first_dirty,
             end,
             delete_retention_ms,
+            keeps_tombstones: false,
             now_ms,
             seen_transactions: SeenTransactions::default(),
         }
+    }
+
+    /// If `keeps` is true, retains all tombstones and transaction markers. Use this if the run leaves out the
+    /// log's oldest records, because a tombstone may delete one of them.
+    #[must_use]
+    pub fn keeping_tombstones(self, keeps: bool) -> Compaction {
+        Compaction { keeps_tombstones: keeps, ..self }
     }
 
     /// First pass: adds the keys of dirty batches to the offset map. Batches must come in log order. Returns
@@ -99,7 +108,7 @@ impl Compaction {
             upper_bound,
             now_ms: self.now_ms,
             trusted_now_ms: crate::clock::expiry_now_ms(self.now_ms, self.delete_retention_ms),
-            delete_retention_ms: Some(self.delete_retention_ms),
+            delete_retention_ms: (!self.keeps_tombstones).then_some(self.delete_retention_ms),
             aborted: Some(AbortedRanges::of(aborted)),
             last_records: &last_records,
             last_batches: &last_batches,

@@ -10,6 +10,7 @@ mod audit;
 mod cache;
 mod compact;
 mod error;
+mod holds;
 mod keeper;
 mod log;
 mod mark;
@@ -28,6 +29,7 @@ mod upload;
 
 pub use archive::{Archive, Counters, Limits, Transfers};
 pub use error::TierError;
+pub use holds::RestoreHold;
 pub use keeper::{Keeper, LocalLog};
 pub use log::{ArchivedLog, Origin};
 pub use mark::{Bounds, Mark, Scope};

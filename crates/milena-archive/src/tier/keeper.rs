@@ -101,6 +101,8 @@ pub struct Keeper {
     lost_races: u32,
     /// Earliest time of the next compaction or merge.
     pub(super) clean_at_ms: i64,
+    /// The offset up to which this leader has compacted the records after a [`RestoreHold`](super::RestoreHold).
+    pub(super) newer_cleaned_to: i64,
     /// A restored cluster copies the original cluster's segments to its own bucket prefix, newest first. This
     /// is how far that has got: segments that start below this offset still have to be copied. Later segments
     /// were copied, or were skipped after an error.
@@ -135,6 +137,7 @@ impl Keeper {
             has_swept: false,
             lost_races: 0,
             clean_at_ms: 0,
+            newer_cleaned_to: 0,
             borrowed_below: i64::MAX,
             adopted_to: 0,
         }

@@ -8,11 +8,10 @@ use milena_storage::{
     CleanerLimits, EpochEntry, LogConfig, SealedSegment, TierConfig, clock::trusted_timestamp_ms,
 };
 
+use super::RestoreHold;
 use crate::manifest::{Manifest, Segment};
 
 pub(super) const DAY_MS: i64 = 86_400_000;
-/// Time after a restore during which `retention.bytes` spares the restored records, in milliseconds.
-const RESTORED_SIZE_GRACE_MS: i64 = DAY_MS;
 /// Minimum number of small segments that is worth merging.
 const MIN_SEGMENTS_TO_MERGE: usize = 8;
 /// Maximum size of a merged segment, in bytes.
@@ -119,7 +118,8 @@ pub(super) fn start_by_retention(manifest: &Manifest, uncopied_bytes: u64, polic
         let stored_ms = manifest.restored_ms(segment).unwrap_or(segment.copied_ms);
         (trusted_timestamp_ms(manifest.retention_start_ms(segment), stored_ms), segment.bytes)
     });
-    let limits = (policy.log.retention_ms, size_limit(manifest, policy));
+    let is_held = RestoreHold::on_size(manifest, uncopied_bytes, &policy.log, policy.now_ms).is_some();
+    let limits = (policy.log.retention_ms, if is_held { -1 } else { policy.log.retention_bytes });
     let gone = count_beyond_retention(
         segments,
         manifest.bytes().saturating_add(uncopied_bytes),
@@ -127,25 +127,6 @@ pub(super) fn start_by_retention(manifest: &Manifest, uncopied_bytes: u64, polic
         policy.now_ms,
     );
     manifest.segments.iter().take(gone).next_back().map_or(manifest.start, |last| last.end)
-}
-
-/// Returns the `retention.bytes` to apply. There is no limit shortly after a restore, unless the limit was
-/// lowered since.
-fn size_limit(manifest: &Manifest, policy: &Policy) -> i64 {
-    let limit = policy.log.retention_bytes;
-    let is_lowered =
-        manifest.restored.is_some_and(|restored| !(0..=limit).contains(&restored.retention_bytes));
-    if was_restored_within(manifest, RESTORED_SIZE_GRACE_MS, policy.now_ms) && !is_lowered {
-        -1
-    } else {
-        limit
-    }
-}
-
-/// Returns whether the partition has records that were restored at most `period_ms` ago.
-fn was_restored_within(manifest: &Manifest, period_ms: i64, now_ms: i64) -> bool {
-    let restored_ms = manifest.segments.first().and_then(|first| manifest.restored_ms(first));
-    restored_ms.is_some_and(|restored_ms| !deletion::may_expire(restored_ms, period_ms, now_ms))
 }
 
 /// Returns the offset below which local records may be deleted. It is never beyond the manifest's end, so
@@ -172,22 +153,20 @@ pub(super) fn local_start(
 }
 
 /// Returns the leading segments to compact, if compaction is due by the same criteria as for a local log.
-pub(super) fn segments_to_clean<'a>(manifest: &'a Manifest, policy: &Policy) -> Option<&'a [Segment]> {
+pub(super) fn segments_to_clean<'a>(
+    segments: &'a [Segment],
+    cleaned_to: i64,
+    policy: &Policy,
+) -> Option<&'a [Segment]> {
     let Policy { log, now_ms, .. } = policy;
-    // Restored consumer groups get the usual time to read tombstones and superseded values.
-    let grace_ms = log.delete_retention_ms.max(log.min_compaction_lag_ms).min(log.max_compaction_lag_ms);
-    if was_restored_within(manifest, grace_ms, *now_ms) {
-        return None;
-    }
-    let is_dirty = |segment: &Segment| segment.end > manifest.cleaned_to;
+    let is_dirty = |segment: &Segment| segment.end > cleaned_to;
     let is_young = |segment: &Segment| {
         log.min_compaction_lag_ms > 0
             && trusted_timestamp_ms(segment.newest_ms, segment.copied_ms)
                 > now_ms.saturating_sub(log.min_compaction_lag_ms)
     };
-    let count =
-        manifest.segments.iter().take_while(|segment| !(is_dirty(segment) && is_young(segment))).count();
-    let sources = manifest.segments.get(..count).filter(|_| log.cleanup_compact)?;
+    let count = segments.iter().take_while(|segment| !(is_dirty(segment) && is_young(segment))).count();
+    let sources = segments.get(..count).filter(|_| log.cleanup_compact)?;
     let oldest = sources.iter().find(|segment| is_dirty(segment))?;
     let bytes = |segment: &Segment| u128::from(segment.bytes);
     let dirty: u128 = sources.iter().filter(|segment| is_dirty(segment)).map(bytes).sum();

@@ -4,11 +4,11 @@ use std::{sync::Arc, time::Duration};
 
 use super::{
     cases::{fill, filled, offsets},
-    node::{FOLDER, Node, policy, settle},
+    node::{FOLDER, Node, batch, policy, settle},
 };
 use crate::{
     bucket::Bucket,
-    tier::{Keeper, LocalLog as _, Origin, Policy, TierError, plan::DAY_MS},
+    tier::{Keeper, LocalLog as _, Origin, Policy, RestoreHold, TierError, plan::DAY_MS},
 };
 
 const ALL: [i64; 6] = [0, 1, 2, 3, 4, 5];
@@ -63,6 +63,43 @@ async fn restored_records_age_from_the_end_of_the_restore() {
         policy.now_ms += 1;
         settle(&mut node.lead(2), &policy).await;
         assert!(!offsets(&node).await.contains(&0), "{policy:?}");
+    }
+}
+
+#[tokio::test]
+async fn new_records_are_compacted_while_restored_ones_are_held() {
+    let mut policy = Policy { now_ms: RESTORED_MS, ..policy() };
+    (policy.log.cleanup_compact, policy.log.delete_retention_ms) = (true, DAY_MS);
+    let node = restored(policy.clone()).await;
+    let mut keeper = node.lead(1);
+    fill(&node, 3);
+    node.append(&batch(12, &[0], None, None));
+    node.roll();
+    node.commit();
+    settle(&mut keeper, &policy).await;
+    assert_eq!(offsets(&node).await, [0, 1, 2, 3, 4, 5, 10, 11, 12]);
+    let holds =
+        |policy: &Policy| RestoreHold::in_effect(&node.manifest().unwrap(), &policy.log, policy.now_ms);
+    assert_eq!(
+        holds(&policy).iter().map(|hold| (hold.end, hold.until_ms)).collect::<Vec<_>>(),
+        [(6, RESTORED_MS + DAY_MS)]
+    );
+    policy.now_ms += DAY_MS + 1;
+    settle(&mut keeper, &policy).await;
+    assert_eq!((offsets(&node).await, holds(&policy)), (vec![10, 11, 12], vec![]));
+}
+
+#[tokio::test]
+async fn size_limit_applies_once_new_records_alone_exceed_it() {
+    let mut policy = Policy { now_ms: RESTORED_MS, ..policy() };
+    policy.log.retention_bytes = 3 * i64::try_from(batch(0, &[0], Some(b"value"), None).len()).unwrap();
+    let node = restored(policy.clone()).await;
+    let mut keeper = node.lead(1);
+    for (start, holds) in [(0, 1), (6, 0), (8, 0)] {
+        fill(&node, 1);
+        settle(&mut keeper, &policy).await;
+        let in_effect = RestoreHold::in_effect(&node.manifest().unwrap(), &policy.log, policy.now_ms);
+        assert_eq!((node.start(), in_effect.len()), (start, holds));
     }
 }
 

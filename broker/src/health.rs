@@ -4,6 +4,7 @@
 //! is down.
 
 mod disputes;
+mod holds;
 mod metrics;
 
 use std::{
@@ -17,6 +18,7 @@ use milena_node::{memory::ClientState, node::Node, peers::Peers};
 use milena_replicas::{Partition, View, stalls::aside};
 use milena_replication::PeerHealth;
 
+pub use holds::holds;
 pub use metrics::HealthMetrics;
 
 /// Time for which writes must have waited for a replica before they count as blocked, in milliseconds.

@@ -8,7 +8,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use milena_admin::{BrokerCondition, CONDITIONS_TAG};
+use milena_admin::{BrokerCondition, CONDITIONS_TAG, HOLDS_TAG};
 use milena_auth::acl::AclOperation;
 use milena_node::{coordinators::Coordinators, peers::Peers};
 
@@ -67,6 +67,13 @@ pub async fn handle(
             }
         }
         response.unknown_tagged_fields.insert(CONDITIONS_TAG, BrokerCondition::encode(&conditions));
+    }
+    if request.unknown_tagged_fields.contains_key(&HOLDS_TAG)
+        && call.is_allowed_on_cluster(AclOperation::Describe).await
+    {
+        response
+            .unknown_tagged_fields
+            .insert(HOLDS_TAG, BrokerCondition::encode(&health::holds(&peers.node)));
     }
     response
         .with_cluster_authorized_operations(may)

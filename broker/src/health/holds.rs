@@ -1,0 +1,57 @@
+//! Lists the deletions that this broker postpones, and how each hold ends (safety rule 25). Holds that are caused
+//! by a failing bucket or an etcd restore have their own conditions.
+
+use k8s_openapi::jiff::Timestamp;
+use milena_admin::BrokerCondition;
+use milena_archive::tier::RestoreHold;
+use milena_node::node::Node;
+use milena_replicas::{Partition, clock};
+use milena_storage::clock::{doubted_ms, lead_ms, trusted_now_ms};
+
+/// Returns one entry for each kind of hold.
+pub fn holds(node: &Node) -> Vec<BrokerCondition> {
+    let (view, now_ms) = (node.view(), trusted_now_ms(clock::now_ms()));
+    let mut holds = Vec::from_iter(clock_jump());
+    for replica in view.hosted.replicas() {
+        let config = replica.config();
+        if let Some(manifest) = replica.manifest() {
+            let restored = RestoreHold::in_effect(&manifest, &config.log, now_ms);
+            holds.extend(restored.into_iter().map(|hold| ("RestoredRecords", describe(replica, hold))));
+        }
+        if config.log.cleanup_compact {
+            holds.extend(paused_compaction(replica));
+        }
+    }
+    super::summarize(node, "Hold", holds.into_iter())
+}
+
+fn describe(replica: &Partition, RestoreHold { deletion, config, end, until_ms, .. }: RestoreHold) -> String {
+    let time =
+        Timestamp::from_second(until_ms / 1000).map(|time| format!("{time}, or until ")).unwrap_or_default();
+    format!(
+        "{deletion} spares the restored records of {} below offset {end} until {time}you lower the limit with \
+         `milena topics alter {} --config {config}=VALUE`",
+        replica.name(),
+        replica.topic
+    )
+}
+
+fn paused_compaction(replica: &Partition) -> Option<(&'static str, String)> {
+    let (reason, end) = if !replica.damage().is_empty() {
+        ("DamagedLog", "its damaged records are repaired or given up")
+    } else if replica.reader().is_cleaning_paused() {
+        ("MovingLog", "its move to another log directory completes or is canceled")
+    } else {
+        return None;
+    };
+    Some((reason, format!("{} is not compacted until {end}", replica.name())))
+}
+
+fn clock_jump() -> Option<(&'static str, String)> {
+    let minutes = Some(doubted_ms() / 60_000).filter(|minutes| *minutes > 0)?;
+    let end = match lead_ms() {
+        0 => "24 hours after the clock jump or long downtime",
+        _ => "this node's clock agrees with the API server's",
+    };
+    Some(("ClockJump", format!("retention keeps records up to {minutes} minutes longer until {end}")))
+}

@@ -1,0 +1,92 @@
+"""Disks do not fill up without a reason: a hold covers only what it protects, ends, and shows in `milena health`."""
+
+import re
+import shlex
+import shutil
+
+import pytest
+
+from harness import disk, segment, wait, wire
+from harness.backups import TIERED, milena, next_restore_point
+from harness.records import Record
+from test_damage import Cluster, skip_command
+from test_lost_log import delete_records
+
+pytestmark = pytest.mark.own_broker
+QUICK = {"log.retention.check.interval.ms": 100, "log.cleaner.backoff.ms": 100}
+
+
+def write(admin, count, size=1):
+    admin.produce("orders", [Record(b"x" * size, b"%d" % (number % 3), timestamp=1000) for number in range(count)])
+
+
+def offsets(admin):
+    return [record.offset for record in admin.read_all("orders")]
+
+
+@pytest.mark.parametrize("skips", [False, True])
+def test_removed_segment_does_not_stop_time_retention(start_broker, admin_of, skips):
+    cluster = Cluster(start_broker, admin_of, 1, 0, **QUICK)
+    cluster.admin.create("orders", segment_bytes=1 << 20, retention_ms=-1)
+    write(cluster.admin, 35, 100_000)
+    cluster.process.stop()
+    cluster.process.segments("orders")[0].unlink()
+    cluster.process.start()
+    report = cluster.wait_for_health("NoGoodCopy")
+    if skips:
+        cluster.milena(*skip_command(report))
+    cluster.milena("topics", "alter", "orders", "--config", "retention.ms=86400000")
+    wait.until(lambda: [int(path.stem) for path in cluster.process.segments("orders")] == [35], "retention")
+    cluster.wait_for_health("Healthy")
+
+
+@pytest.mark.parametrize(("start", "is_known"), [(3, True), (3, False), (12, False)])
+def test_damage_below_the_log_start_does_not_stop_compaction(start_broker, admin_of, start, is_known):
+    cluster = Cluster(start_broker, admin_of, 1, 0, **{"log.cleaner.backoff.ms": 100})
+    cluster.admin.create("orders", segment_bytes=1 << 20, retention_ms=-1)
+    for _ in range(31):
+        write(cluster.admin, 1, 100_000)
+    segment.flip(cluster.process.segments("orders")[0], 150_000)
+    compact = ["topics", "alter", "orders", "--config", "cleanup.policy=compact,delete"]
+    if is_known:
+        cluster.milena(*compact)
+        cluster.wait_for_health("Hold (DamagedLog): orders-0")
+    delete_records(cluster, "orders", start)
+    cluster.milena(*compact)
+    cluster.process.wait_for_output("log compacted")
+    assert offsets(cluster.admin) == [29, 30]
+    assert "Hold" not in cluster.wait_for_health("Healthy")
+
+
+def test_restored_records_are_held_until_the_command_in_health(start_broker, admin_of, tmp_path):
+    old, new = (f"file://{tmp_path}/{name}" for name in ("old", "new"))
+    admin = admin_of(start_broker(config=TIERED, arguments=["--object-storage", old]))
+    admin.create("orders", cleanup_policy="compact", min_cleanable_dirty_ratio=0)
+    write(admin, 3)
+    next_restore_point(old)
+    restored = start_broker(config=TIERED, arguments=["--object-storage", new, "--restore-from", old])
+    admin = admin_of(restored)
+
+    def health():
+        return milena("-b", restored.bootstrap, "health", check=False)
+
+    report = wait.until(lambda: (done := health()).returncode == 0 and "Z, or" in done.stdout and done.stdout, "a hold")
+    write(admin, 30)
+    wait.until(lambda: offsets(admin) == [0, 1, 2, 30, 31, 32], "compaction of the new records", 0.3)
+    command = re.search("`milena (topics alter orders .+?)`", report)[1].replace("VALUE", "1")
+    milena("-b", restored.bootstrap, *shlex.split(command))
+    wait.until(lambda: offsets(admin) == [30, 31, 32], "compaction of the restored records", 0.3)
+    assert "orders" not in health().stdout
+
+
+@pytest.mark.long
+def test_preallocation_does_not_fill_the_volume(start_broker, admin_of, tmp_path, request):
+    volume = disk.Disk(tmp_path, "volume", 256)
+    request.addfinalizer(volume.unmount)
+    broker = start_broker(data_dir=volume.path)
+    admin_of(broker).create("orders", partitions=16, preallocate="true")
+    batch, count = wire.batch([bytes(1 << 19)]), shutil.disk_usage(volume.path).free * 88 // 100 >> 19
+    with wire.Connection(broker.bootstrap) as connection:
+        # Most partitions become idle, so they never use their space.
+        for partition in [*range(16), *[15] * (count - 16)]:
+            wait.until(lambda partition=partition: connection.produce("orders", partition, batch)[0] == 0, "space")

@@ -36,6 +36,7 @@ mod dial;
 mod error;
 mod groups;
 mod health;
+mod holds;
 mod integrity;
 mod log_dirs;
 mod mirrors;
@@ -81,6 +82,7 @@ pub use groups::{
 pub use health::{
     Condition, Diagnosis, Health, REMOTE_FAILURE_TAG, UnhealthyGroup, UnhealthyPartition, group_unhealthy,
 };
+pub use holds::HOLDS_TAG;
 pub use integrity::{DamagedRange, ReplicaIntegrity, VERIFIED_FETCH_TAG};
 pub use log_dirs::{LogDir, Replica};
 pub use mirrors::{Mirror, MirrorCondition, MirrorSwitch, MirroredTopic, PossiblyMissingRecords};

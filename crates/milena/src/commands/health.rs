@@ -40,6 +40,9 @@ struct HealthReport {
     /// Why the pods of brokers that are down are not ready.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pods: Vec<String>,
+    /// Deletions that brokers postpone on purpose. They do not fail the command.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    holds: Vec<BrokerCondition>,
 }
 
 pub async fn run(args: Args, connect: &Connect, cluster: &Cluster, out: &mut Out) -> CommandResult {
@@ -57,7 +60,9 @@ pub async fn run(args: Args, connect: &Connect, cluster: &Cluster, out: &mut Out
     let has_down_pods = !health.missing.is_empty() && uses_kubernetes(connect, cluster);
     let pods = if has_down_pods { pod_problems(connect).await } else { Vec::new() };
     let mirrors = find_problems(cluster).await;
-    let report = HealthReport { health, topics_hidden, standing_still: stalled, mirrors, conditions, pods };
+    let holds = cluster.holds(&health.brokers).await;
+    let report =
+        HealthReport { health, topics_hidden, standing_still: stalled, mirrors, conditions, pods, holds };
     let (ailing, still) = (&report.health.ailing, &report.standing_still);
     match out.format() {
         Output::Json | Output::Yaml => out.value(&report)?,
@@ -68,7 +73,7 @@ pub async fn run(args: Args, connect: &Connect, cluster: &Cluster, out: &mut Out
             tables.extend((!ailing.is_empty()).then(|| table(ailing)));
             tables.extend((!still.is_empty()).then(|| groups_table(still, false)));
             let mut lines = vec![report.verdict(&headlines)];
-            lines.extend(report.conditions.iter().map(ToString::to_string));
+            lines.extend(report.conditions.iter().chain(&report.holds).map(ToString::to_string));
             lines.extend(report.pods.iter().cloned());
             out.message(&(lines.join("\n") + if tables.is_empty() { "" } else { "\n" }))?;
             out.tables(&tables, usize::MAX)?;

@@ -37,6 +37,8 @@ mod log;
 mod metadata;
 mod num;
 pub mod producer;
+#[cfg(test)]
+mod race_tests;
 mod reader;
 mod segment;
 #[cfg(test)]

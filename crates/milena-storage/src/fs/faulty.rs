@@ -24,10 +24,17 @@ use disk::Verdict;
 
 thread_local! {
     static DISK: RefCell<Option<Disk>> = const { RefCell::new(None) };
+    static PAUSE: RefCell<Option<Box<dyn FnMut()>>> = const { RefCell::new(None) };
+}
+
+/// Makes this thread call `pause` before each file operation, and again after each one that changes a file.
+pub(crate) fn pause_with(pause: impl FnMut() + 'static) {
+    PAUSE.set(Some(Box::new(pause)));
 }
 
 /// Runs `action` on this thread's disk, if one is mounted.
 fn with<T>(action: impl FnOnce(&mut Disk) -> T) -> Option<T> {
+    PAUSE.with_borrow_mut(|pause| pause.iter_mut().for_each(|pause| pause()));
     DISK.with_borrow_mut(|disk| disk.as_mut().map(action))
 }
 

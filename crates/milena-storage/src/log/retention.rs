@@ -176,7 +176,7 @@ fn count_older(segments: &[Arc<Segment>], now_ms: i64, age_ms: i64) -> Result<us
     let is_older = |time: i64| deletion::may_expire(time, age_ms, now_ms);
     let mut count = 0;
     for (index, segment) in segments.iter().enumerate() {
-        if segment.size() == 0 && !segment.modified_ms().is_ok_and(is_older) {
+        if has_no_data(segment)? && !segment.modified_ms().is_ok_and(is_older) {
             // The file may stand in for a removed one, so its time means nothing. It goes with the next segment.
             continue;
         }
@@ -201,6 +201,20 @@ fn count_older(segments: &[Arc<Segment>], now_ms: i64, age_ms: i64) -> Result<us
         count = index.saturating_add(1);
     }
     Ok(count)
+}
+
+/// Returns whether a segment is empty, or has only the batches that replace records which a user has given up.
+fn has_no_data(segment: &Segment) -> Result<bool, StorageError> {
+    if segment.size() == 0 || segment.max_timestamp()?.timestamp != -1 || !segment.holes().is_empty() {
+        return Ok(segment.size() == 0);
+    }
+    let mut scan = segment.scan(0, segment.size())?;
+    while let Some(batch) = scan.next_header()? {
+        if batch.header.is_message() || (batch.header.record_count != 0 && !batch.header.is_control()) {
+            return Ok(false);
+        }
+    }
+    scan.finish().map(|()| true)
 }
 
 impl LogReader {

@@ -70,6 +70,7 @@ async fn restored_records_age_from_the_end_of_the_restore() {
 async fn new_records_are_compacted_while_restored_ones_are_held() {
     let mut policy = Policy { now_ms: RESTORED_MS, ..policy() };
     (policy.log.cleanup_compact, policy.log.delete_retention_ms) = (true, DAY_MS);
+    policy.log.min_cleanable_dirty_millionths = 0;
     let node = restored(policy.clone()).await;
     let mut keeper = node.lead(1);
     fill(&node, 3);

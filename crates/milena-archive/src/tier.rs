@@ -20,6 +20,7 @@ mod plan;
 mod quota;
 mod read;
 mod restored;
+mod salvage;
 mod search;
 mod state;
 mod takeover;

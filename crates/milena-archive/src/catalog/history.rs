@@ -181,6 +181,12 @@ impl History {
         self.segments.iter().filter(|entry| entry.until.is_none()).map(|entry| &entry.value)
     }
 
+    /// Returns this cluster's own objects that have `offset` in any restore point, newest first.
+    pub(crate) fn objects_with(&self, offset: i64) -> Vec<Segment> {
+        let segments = self.segments.iter().rev().map(|entry| entry.value);
+        segments.filter(|one| one.origin.is_none() && (one.start..one.end).contains(&offset)).collect()
+    }
+
     /// Returns the IDs of the bucket objects that restore points refer to, and that must therefore not be
     /// deleted. Omits objects that belong to a cluster from which this cluster was restored or copied.
     pub(crate) fn pinned_objects(&self) -> BTreeSet<ObjectId> {

@@ -5,7 +5,9 @@ mod cut_files;
 mod end;
 mod flush;
 mod flush_state;
+mod last_batch;
 mod open;
+mod placeholder;
 mod preallocation;
 mod recover;
 mod repair;
@@ -42,7 +44,7 @@ use crate::{
     metadata,
     producer::ProducerState,
     reader::LogReader,
-    segment::{Digest, Segment},
+    segment::Segment,
 };
 
 use cut_files::CutFiles;
@@ -58,8 +60,6 @@ pub struct Log {
     pub(crate) config: Arc<LogConfig>,
     topic_id: Option<Uuid>,
     active: Arc<Segment>,
-    /// Digest of the active segment's batches, if this process has appended all of them.
-    active_heads: Option<Digest>,
     /// Number of entries in the file of segment summaries.
     stored_summaries: usize,
     pub(crate) producers: ProducerState,
@@ -94,6 +94,13 @@ impl Log {
     /// Returns a reader for this log. Readers are cheap to clone.
     pub fn reader(&self) -> LogReader {
         LogReader::new(self.shared.clone())
+    }
+
+    /// Records the end of the log in the witness file (safety rule 3).
+    pub(crate) fn witness_end(&self) {
+        if let Some(dir) = self.shared.parent_dir().filter(|_| self.log_end_offset() > 0) {
+            dir.witness_end(self.log_end_offset(), self.active.active_summary().last);
+        }
     }
 
     /// Returns the log's directory.

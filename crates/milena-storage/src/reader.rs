@@ -136,7 +136,7 @@ impl LogReader {
         let above = segments.partition_point(|segment| segment.base_offset <= from).max(1);
         let later = segments.get(above.saturating_sub(1)..).unwrap_or_default();
         if let [last] = later
-            && last.aborted()?.is_empty()
+            && last.checked_aborted()?.is_empty()
         {
             return Ok(Vec::new());
         }

@@ -14,7 +14,7 @@ mod uncached;
 mod walk;
 
 pub use integrity::verification_requests;
-pub(crate) use integrity::{Digest, Span, Summary};
+pub(crate) use integrity::{ActiveSummary, Digest, LastBatch, Span, Summary, is_uncompacted};
 pub(crate) use names::{SUMMARIES_FILE, SegmentFile, file_name, parse_file_name};
 pub(crate) use open_files::OPEN_FILES;
 pub use open_files::limit_open_files;

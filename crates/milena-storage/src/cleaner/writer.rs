@@ -21,7 +21,7 @@ pub(super) struct Writer {
     base_offset: i64,
     index: IndexBuilder,
     /// Digest of the batches so far.
-    pub(super) heads: Digest,
+    pub(super) content: Digest,
     buffer: Vec<u8>,
     buffer_bytes: usize,
     written: u64,
@@ -43,7 +43,7 @@ impl Writer {
             path,
             base_offset,
             index,
-            heads: Digest::EMPTY,
+            content: Digest::EMPTY,
             buffer: Vec::new(),
             buffer_bytes,
             written: 0,
@@ -57,7 +57,7 @@ impl Writer {
             let reason = format!("offset {} is too far from the segment's base offset", header.last_offset());
             return Err(StorageError::Corrupt { path: self.path.clone(), position, reason });
         }
-        self.heads = self.heads.with_head(&header);
+        self.content = self.content.with_batch(&header);
         self.buffer.extend_from_slice(batch);
         if self.buffer.len() >= self.buffer_bytes { self.write(meter) } else { Ok(()) }
     }

@@ -1,4 +1,4 @@
-//! Compares a sealed segment's index files with its batches.
+//! Compares a segment's index files with its batches.
 
 use std::{collections::VecDeque, path::Path};
 
@@ -49,11 +49,15 @@ impl IndexCheck {
         self.max_timestamp = self.max_timestamp.max(timestamp);
     }
 
+    /// Returns whether all entries are correct.
+    pub(crate) fn is_confirmed(&self) -> bool {
+        self.offsets.is_empty() && self.times.is_empty()
+    }
+
     /// Returns whether all entries are correct, and none is missing at the end. `rebuilt` is an index of the
     /// same batches. Its entries may be different ones, because a restart resets the interval.
     pub(crate) fn is_intact(&self, rebuilt: &SegmentIndex) -> bool {
-        self.offsets.is_empty()
-            && self.times.is_empty()
+        self.is_confirmed()
             && self.indexed_timestamp == self.max_timestamp
             && (self.lengths.0 + 1 >= rebuilt.offsets.len()
                 || rebuilt.offsets.last().is_none_or(|last| last.position <= self.indexed_position))

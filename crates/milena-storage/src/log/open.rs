@@ -11,16 +11,17 @@ use uuid::Uuid;
 use super::{
     Log,
     cut_files::{CutFile, CutFileWriter, CutFiles},
+    last_batch::restore_header,
     preallocation::Preallocation,
     recover::{
         ConfirmedEpoch, Placement, SUSPECT_TAIL, ScanDepth, has_message_before, recover_segment,
         refuse_newer_format,
     },
-    replay::{Range, load_producers},
+    replay::{Range, load_producers, restore_aborted},
     roll::RollClock,
     shared::{Offsets, Shared},
     snapshots::Snapshots,
-    summaries::StoredSummaries,
+    summaries::{KAFKA_SENTINEL, StoredSummaries},
 };
 use crate::{
     cleaner::adopt_swaps,
@@ -30,7 +31,7 @@ use crate::{
     fs::{self, failed},
     metadata,
     producer::ProducerState,
-    segment::{SUMMARIES_FILE, Segment, SegmentFile, file_name, parse_file_name},
+    segment::{LastBatch, SUMMARIES_FILE, Segment, SegmentFile, file_name, parse_file_name},
 };
 
 /// How the previous broker process ended. This determines how much of a log is verified when it is opened.
@@ -144,7 +145,6 @@ impl Log {
             clock,
             preallocation: Preallocation::default(),
             epochs_due: 0,
-            active_heads: None,
             stored_summaries: 0,
             busy_at_ms: now_ms,
         })
@@ -161,19 +161,20 @@ impl Log {
         start: LogStart,
         now_ms: i64,
     ) -> Result<(Log, RecoveryReport), StorageError> {
-        Log::open_keeping(dir, config, start, i64::MIN, now_ms)
+        Log::open_keeping(dir, config, start, i64::MIN, None, now_ms)
     }
 
     /// Like [`Log::open`], but keeps damage that intact records follow, unless a power loss explains it (safety
-    /// rule 26).
+    /// rule 26). `witnessed` is the last batch that a crashed process has appended.
     pub(crate) fn open_for_repair(
         dir: &Path,
         config: Arc<LogConfig>,
         start: LogStart,
+        witnessed: Option<LastBatch>,
         now_ms: i64,
     ) -> Result<(Log, RecoveryReport), StorageError> {
         let complete_to = if start.mode == OpenMode::Recover { start.recovery_point } else { i64::MAX - 1 };
-        Log::open_keeping(dir, config, start, complete_to, now_ms)
+        Log::open_keeping(dir, config, start, complete_to, witnessed, now_ms)
     }
 
     /// Opens the log, and keeps the holes that end at or below the offset `complete_to`.
@@ -182,6 +183,7 @@ impl Log {
         config: Arc<LogConfig>,
         mut start: LogStart,
         complete_to: i64,
+        witnessed: Option<LastBatch>,
         now_ms: i64,
     ) -> Result<(Log, RecoveryReport), StorageError> {
         let dir: Arc<Path> = Arc::from(dir);
@@ -203,11 +205,16 @@ impl Log {
             .collect();
         segments.iter().for_each(|segment| listing.note_index_files(segment, start.mode));
         summaries.mark_missing(&segments);
+        let last_batch = witnessed.or(summaries.last_batch).filter(|_| complete_to > i64::MIN);
+        if let Some((segment, expected)) = segments.last().zip(last_batch) {
+            restore_header(segment, expected)?;
+        }
         let unfinished_from = (start.mode != OpenMode::Clean).then_some(start.recovery_point);
         let mut cut_writer = CutFileWriter::new(&dir, now_ms, unfinished_from);
         let (mut epochs, mut report) =
             recover(&dir, &mut segments, &config, &mut start, complete_to, &mut cut_writer)?;
-        summaries.apply(&segments, &epochs)?;
+        summaries.apply(&segments, &epochs, last_batch.filter(|last| last.end == report.log_end_offset))?;
+        listing.restore_deleted_indexes(&segments, start.mode)?;
         listing.cuts.append(&mut cut_writer.files);
         listing.remove_leftovers(&dir)?;
         let mut snapshots = Snapshots::new(listing.snapshots);
@@ -260,7 +267,7 @@ impl Log {
         let kept = (snapshots, CutFiles::new(listing.cuts));
         let mut log = Log::from_parts(shared, config, topic_id, producers, kept, now_ms)?;
         log.publish_producers();
-        log.adopt_summaries(&summaries)?;
+        log.adopt_summaries(&summaries, start)?;
         Ok((log, report))
     }
 }
@@ -464,6 +471,7 @@ impl Listing {
                     listing.aborted.insert(offset);
                 }
                 SegmentFile::Cut => listing.cuts.extend(CutFile::parse(dir, entry.name(), entry.size()?)),
+                SegmentFile::Garbage if entry.name() == KAFKA_SENTINEL => {}
                 SegmentFile::Garbage => listing.garbage.push(dir.join(entry.name())),
                 SegmentFile::Swap(offset) => listing.swaps.push(offset),
                 SegmentFile::Summaries => listing.has_summaries = true,
@@ -481,6 +489,25 @@ impl Listing {
             None => segment.note_no_index_files(),
             Some(files) => segment.note_complete_index(*files == 2 && mode == OpenMode::Clean),
         }
+    }
+
+    /// Rebuilds the transaction index of each segment that has no index file at all, as Apache Kafka does,
+    /// unless a digest would reveal the loss.
+    fn restore_deleted_indexes(&self, segments: &[Arc<Segment>], mode: OpenMode) -> Result<(), StorageError> {
+        for segment in
+            segments.iter().filter(|it| it.size() > 0 && !self.indexes.contains_key(&it.base_offset))
+        {
+            let is_unchecked = match segment.summary() {
+                Some(summary) => summary.aborted.is_none(),
+                // The active segment may not have had index files before a crash.
+                None => mode == OpenMode::Clean && segment.active_summary().aborted.is_none(),
+            };
+            if is_unchecked && !self.aborted.contains(&segment.base_offset) {
+                restore_aborted(segments, segment)?;
+                segment.close_file();
+            }
+        }
+        Ok(())
     }
 
     /// Removes the files left by an interrupted deletion, compaction or checkpoint write.

@@ -1,7 +1,10 @@
 //! Repairs a sealed segment with records from other copies of the partition (safety rule 26).
 //!
-//! [`LogReader::prepare_repair`] writes a new file from the segment's intact batches and the fetched ones,
-//! without the log's lock. [`Log::install_repair`] renames it over the old file.
+//! [`LogReader::prepare_repair`] plans and writes new files without the log's lock. [`Log::install_repair`]
+//! renames them over the old files.
+
+mod assemble;
+mod plan;
 
 use std::{
     ops::{ControlFlow, Range},
@@ -9,8 +12,12 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-use milena_records::{Batches, HEADER_LEN, MAX_LENGTH};
+use milena_records::MAX_LENGTH;
 
+use self::{
+    assemble::{Assembler, Draft},
+    plan::Plan,
+};
 use super::Log;
 use crate::{
     config::LogConfig,
@@ -39,23 +46,49 @@ pub trait RepairSource {
     /// # Errors
     /// The repair must be abandoned for now.
     fn fetch(&mut self, offsets: Range<i64>) -> Result<Chunk, StorageError>;
+
+    /// Returns the number of copies, which are numbered from 0.
+    fn copy_count(&self) -> usize {
+        1
+    }
+
+    /// Returns the first part of `offsets` as one copy has it.
+    ///
+    /// # Errors
+    /// Same as [`RepairSource::fetch`].
+    fn fetch_from(&mut self, _copy: usize, offsets: Range<i64>) -> Result<Chunk, StorageError> {
+        self.fetch(offsets)
+    }
+
+    /// Returns whether a copy is an in-sync replica.
+    fn is_in_sync(&self, _copy: usize) -> bool {
+        true
+    }
+
+    /// Returns whether every request got a response, so that waiting cannot reveal a better copy.
+    fn have_all_responded(&self) -> bool {
+        true
+    }
 }
 
 /// New segment files that are written but not installed yet. Dropping it removes them.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Repair {
-    /// The damaged segment is last, so that a crash during the installation repeats the repair.
+    plan: Plan,
     replacements: Vec<Replacement>,
-    /// Whether the files have another copy's compaction progress.
-    is_recopied: bool,
     rewrites: u64,
 }
 
 impl Repair {
-    /// Returns whether the damaged segment's new file has no holes left.
+    /// Returns whether the new files have no holes left.
     pub fn is_complete(&self) -> bool {
-        self.replacements.last().is_some_and(|new| new.survey.holes.is_empty())
+        !self.replacements.is_empty() && self.replacements.iter().all(|new| new.survey.holes.is_empty())
+    }
+
+    /// Returns whether the repair combines differently compacted copies, which can bring deleted keys back.
+    pub fn is_mixed(&self) -> bool {
+        self.plan.is_mixed
     }
 }
 
@@ -66,7 +99,8 @@ struct Replacement {
     indexes: [TemporaryFile; 2],
     survey: Survey,
     epochs: LeaderEpochs,
-    has_markers: bool,
+    /// The digest that the transaction index must have.
+    aborted: Option<Digest>,
 }
 
 #[derive(Debug)]
@@ -90,139 +124,72 @@ impl LogReader {
         source: &mut dyn RepairSource,
     ) -> Result<Option<Repair>, StorageError> {
         let (rewrites, segments) = (self.shared.rewrites(), self.shared.segments());
-        let first = first_readable(&segments, self.log_start_offset());
-        let sealed = || with_ends(&segments).skip(first).filter(|(_, end)| *end < i64::MAX);
-        let mut writer = Rewriter { reader: self, config, source, prefers_source: false };
-        for (damaged, end) in sealed() {
-            if !writer.can_improve(damaged)? {
+        let segments = segments.get(first_readable(&segments, self.log_start_offset())..).unwrap_or_default();
+        let mut assembler = Assembler { reader: self, source };
+        for (damaged, end) in with_ends(segments).filter(|(_, end)| *end < i64::MAX) {
+            if !assembler.can_improve(damaged)? {
                 continue;
             }
-            let repaired = writer.rewrite(damaged, end)?;
-            let is_identical = damaged.summary().is_some_and(|summary| summary.size == repaired.survey.size);
-            if is_identical || !config.cleanup_compact {
-                return Ok(Some(Repair { replacements: vec![repaired], is_recopied: false, rewrites }));
-            }
-            // The source has compacted more or less than this log. Mixing the two could keep a record without
-            // the tombstone or abort marker that cancels it, so take all sealed segments from the source.
-            drop(repaired);
-            writer.prefers_source = true;
-            let mut replacements = Vec::new();
-            for (other, end) in sealed().filter(|(other, _)| !Arc::ptr_eq(other, damaged)) {
-                let copy = writer.rewrite(other, end)?;
-                if copy.survey.size != other.size() || copy.has_markers {
-                    replacements.push(copy);
-                }
-            }
-            replacements.push(writer.rewrite(damaged, end)?);
-            return Ok(Some(Repair { replacements, is_recopied: true, rewrites }));
+            let plan = match assembler.plan_segment(damaged, end, config.cleanup_compact)? {
+                Some(draft) => Plan { drafts: vec![draft], ..Plan::default() },
+                None => assembler.plan_copy(segments)?,
+            };
+            let write = |draft| assembler.write(draft, plan.is_recopied, config);
+            let replacements = plan.drafts.iter().map(write).collect::<Result<_, _>>()?;
+            return Ok(Some(Repair { plan, replacements, rewrites }));
         }
         Ok(None)
     }
 }
 
-struct Rewriter<'a> {
-    reader: &'a LogReader,
-    config: &'a LogConfig,
-    source: &'a mut dyn RepairSource,
-    /// Whether undamaged parts are fetched too.
-    prefers_source: bool,
-}
-
-impl Rewriter<'_> {
-    /// Returns whether a rewrite would shrink or remove a hole.
-    fn can_improve(&mut self, segment: &Segment) -> Result<bool, StorageError> {
-        let start = self.reader.log_start_offset();
-        for hole in segment.holes().iter().filter(|hole| hole.offsets.end > start) {
-            let (mut offset, mut is_available) = (hole.offsets.start.max(start), true);
-            while offset < hole.offsets.end {
-                let chunk = self.fetch(offset..hole.offsets.end)?;
-                match chunk.batches {
-                    Some(batches) if !batches.is_empty() => return Ok(true),
-                    batches => is_available &= batches.is_some(),
-                }
-                offset = chunk.end;
-            }
-            if is_available {
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
-
-    fn fetch(&mut self, offsets: Range<i64>) -> Result<Chunk, StorageError> {
-        let chunk = self.source.fetch(offsets.clone())?;
-        if chunk.end <= offsets.start || chunk.end > offsets.end {
-            return Err(StorageError::UnexpectedOffset { expected: offsets.end, got: chunk.end });
-        }
-        Ok(chunk)
-    }
-
-    /// Returns the part of the new file that starts at `offset`.
-    fn next_chunk(&mut self, segment: &Segment, offset: i64, end: i64) -> Result<Chunk, StorageError> {
-        match segment.span_at(offset, end) {
-            Ok(span) if self.prefers_source => match self.fetch(offset..span.offsets.end)? {
-                Chunk { batches: None, end } => self.reader.read_chunk(offset..end),
-                fetched => Ok(fetched),
-            },
-            Ok(span) => self.reader.read_chunk(offset..span.offsets.end),
-            Err(hole) => {
-                let chunk = self.fetch(offset..hole.offsets.end)?;
-                if chunk.batches.is_none() {
-                    save_damaged_bytes(segment, &hole)?;
-                }
-                Ok(chunk)
-            }
-        }
-    }
-
-    fn rewrite(&mut self, old: &Arc<Segment>, end: i64) -> Result<Replacement, StorageError> {
+impl Assembler<'_> {
+    /// Writes a draft to a temporary file, and verifies that file.
+    fn write(
+        &mut self,
+        draft: &Draft,
+        is_recopied: bool,
+        config: &LogConfig,
+    ) -> Result<Replacement, StorageError> {
+        let (old, end, disk) = (&draft.segment, draft.end, self.reader.shared.disk.get());
         let temporary = TemporaryFile(old.dir().join(file_name(old.base_offset, "repair.tmp")));
         let path = &temporary.0;
         let invalid = |reason: &str| StorageError::BadFile { path: path.clone(), reason: reason.to_owned() };
-        let file = fs::open(path, Access::Replace).map_err(failed("create", path))?;
-        let (mut offset, mut size) = (old.base_offset.max(self.reader.log_start_offset()), 0u64);
-        let mut heads = Digest::EMPTY;
-        while offset < end {
-            self.reader.check_writable()?;
-            let chunk = self.next_chunk(old, offset, end)?;
-            for batch in Batches::new(chunk.batches.as_deref().unwrap_or_default()) {
-                heads = heads.with_head(&batch?.header);
-            }
-            // Zeros stand for records that no copy has, so that the file stays recognizably damaged.
-            let bytes = chunk.batches.as_deref().unwrap_or(&[0; HEADER_LEN]);
-            if let Some(disk) = self.reader.shared.disk.get() {
-                disk.check_space_for_follower(bytes.len())?;
-            }
-            fs::write_at(&file, size, bytes, &[]).map_err(failed("write", path))?;
-            (offset, size) = (chunk.end, size.saturating_add(to_u64(bytes.len())));
-            if size > to_u64(MAX_LENGTH) {
-                return Err(invalid(
-                    "the records do not fit into a segment until the source has compacted them",
-                ));
-            }
+        if draft.size > to_u64(MAX_LENGTH) {
+            return Err(invalid("the records do not fit into a segment until the source has compacted them"));
         }
+        draft.unfilled.iter().try_for_each(|hole| save_damaged_bytes(old, hole))?;
+        let file = fs::open(path, Access::Replace).map_err(failed("create", path))?;
+        self.assemble(old, end, draft.method, &mut |position, bytes| {
+            disk.map_or(Ok(()), |disk| disk.check_space_for_follower(bytes.len()))?;
+            fs::write_at(&file, position, bytes, &[]).map_err(failed("write", path))
+        })?;
         if let Ok(modified_ms) = old.modified_ms() {
             fs::set_modified(&file, modified_ms).map_err(failed("set the modification time of", path))?;
         }
         fs::sync_all(&file).map_err(failed("sync", path))?;
 
-        let (mut epochs, mut has_markers) = (LeaderEpochs::default(), false);
+        let mut epochs = LeaderEpochs::default();
         let visit = &mut |batch: &Scanned| {
             epochs.assign(batch.header.partition_leader_epoch, batch.header.base_offset);
-            has_markers |= batch.header.is_control();
             ControlFlow::Continue(())
         };
         let mut surveyor =
-            Surveyor { epochs: &LeaderEpochs::default(), interval: self.config.index_interval_bytes, visit };
+            Surveyor { epochs: &LeaderEpochs::default(), interval: config.index_interval_bytes, visit };
         let mut survey =
-            surveyor.read(path, Span { offsets: old.base_offset..end, bytes: 0..size }, false)?;
-        if survey.heads != heads || survey.size != size {
+            surveyor.read(path, Span { offsets: old.base_offset..end, bytes: 0..u64::MAX }, false)?;
+        if survey.content != draft.content || survey.size != draft.size {
             return Err(invalid("the repaired segment failed verification"));
         }
         let index_path = |suffix: &str| path.with_extension(format!("{suffix}.tmp"));
         let indexes = INDEXES.map(|suffix| TemporaryFile(index_path(suffix)));
         survey.index.complete_as(u64::MAX, index_path)?;
-        Ok(Replacement { old: old.clone(), file: temporary, indexes, survey, epochs, has_markers })
+        let keeps_index =
+            !is_recopied && (draft.is_exact() || !draft.has_fetched || !draft.unfilled.is_empty());
+        let aborted = match keeps_index {
+            true => old.summary().and_then(|summary| summary.aborted),
+            false => Some(if draft.has_markers { Digest::OUTDATED } else { Digest::EMPTY }),
+        };
+        Ok(Replacement { old: old.clone(), file: temporary, indexes, survey, epochs, aborted })
     }
 }
 
@@ -258,20 +225,24 @@ impl Log {
         {
             return Ok(None);
         }
+        let (Repair { plan, replacements, .. }, mut garbage) = (repair, Garbage::default());
+        if replacements.is_empty() {
+            return self.roll(now_ms).map(|()| Some(garbage));
+        }
         self.shared.count_rewrite();
-        let mut garbage = Garbage::default();
-        if repair.is_recopied {
+        if plan.is_recopied {
             // Superseded records may return, so compaction must start over.
             self.first_dirty = self.log_start_offset();
             self.shared.parent_dir().map_or(Ok(()), |dir| dir.lower_cleaner_offset(self.first_dirty))?;
             self.shared.cleaned.store(true, Ordering::Release);
-            let last = repair.replacements.iter().map(|new| new.old.base_offset).max();
-            self.forget_snapshots_within(last.unwrap_or(0), &mut garbage)?;
+            let changed = replacements.iter().map(|new| &new.old).chain(&plan.reindexed);
+            self.forget_snapshots_within(changed.map(|it| it.base_offset).max().unwrap_or(0), &mut garbage)?;
+            plan.reindexed.iter().for_each(|segment| segment.invalidate_aborted());
         }
-        for replacement in repair.replacements {
-            let replaced = self.replace_segment(replacement, repair.is_recopied, now_ms);
-            self.shared.guard(replaced)?;
-        }
+        let replaced = self
+            .record_repair(&replacements, now_ms)
+            .and_then(|()| self.replace_segments(replacements, now_ms));
+        self.shared.guard(replaced)?;
         self.complete_replay(now_ms)?;
         for segment in self.shared.segments().iter() {
             segment.integrity.lock().false_alarm_at = None;
@@ -279,52 +250,66 @@ impl Log {
         Ok(Some(garbage))
     }
 
-    fn replace_segment(
-        &mut self,
-        new: Replacement,
-        is_recopied: bool,
-        now_ms: i64,
-    ) -> Result<(), StorageError> {
-        let Replacement { old, file, indexes, survey, epochs, has_markers } = new;
-        let previous = old.summary();
-        let aborted = match is_recopied && (has_markers || !old.aborted()?.is_empty()) {
-            true => Some(Digest::OUTDATED),
-            false => previous.and_then(|summary| summary.aborted),
+    /// Stores the new files' summaries before any file is replaced. After a crash, the remaining old files
+    /// count as damaged, so that they are never served together with new ones.
+    fn record_repair(&mut self, replacements: &[Replacement], now_ms: i64) -> Result<(), StorageError> {
+        let record = |new: &Replacement| {
+            let is_replacing = replacements.len() > 1 || new.old.summary().is_some_and(|it| it.is_replacing);
+            new.old.integrity.lock().summary.replace(Summary { is_replacing, ..new.summary(now_ms) })
         };
-        let summary = Summary { size: survey.size, heads: Some(survey.heads), aborted, verified_ms: now_ms };
-        // A crash leaves the old or the new file. The stored summary must accept the new one, and reject the old
-        // one exactly if it is damaged.
-        let interim =
-            if old.holes().is_empty() { Summary { size: 0, heads: None, ..summary } } else { summary };
-        old.integrity.lock().summary = Some(interim);
+        replacements.iter().try_for_each(|new| new.old.sync_aborted())?;
+        let previous: Vec<_> = replacements.iter().map(record).collect();
         let stored = self.store_summaries();
-        old.integrity.lock().summary = previous;
-        stored?;
+        for (new, previous) in replacements.iter().zip(previous) {
+            new.old.integrity.lock().summary = previous;
+        }
+        stored
+    }
 
-        let segment = Arc::new(Segment::adopt(old.dir(), old.base_offset, survey.size, survey.index));
-        let mut state = segment.integrity.lock();
-        (state.summary, state.holes) = (Some(summary), survey.holes);
-        state.is_reported = true;
-        drop(state);
-        old.sync_aborted()?;
-        let removal = self.shared.removal.lock();
-        old.retire();
-        let swap = || {
-            clear_index_files(&segment)?;
-            fs::rename(&file.0, &segment.path())?;
-            let path = |suffix| segment.path().with_extension(suffix);
-            indexes.iter().zip(INDEXES).try_for_each(|(index, suffix)| fs::rename(&index.0, &path(suffix)))
-        };
-        self.shared.poison_on_any_error(swap())?;
-        let current = |own: &Arc<Segment>| if Arc::ptr_eq(own, &old) { segment.clone() } else { own.clone() };
-        self.shared.set_segments(self.shared.segments().iter().map(current).collect());
+    fn replace_segments(&mut self, replacements: Vec<Replacement>, now_ms: i64) -> Result<(), StorageError> {
+        let mut segments = self.shared.segments().to_vec();
+        let (removal, mut installed) = (self.shared.removal.lock(), Vec::new());
+        for new in replacements {
+            // Recovery cannot find a leader epoch that starts in a hole.
+            self.shared.epochs.write().merge(&new.epochs);
+            if let Some(slot) = segments.iter_mut().find(|own| Arc::ptr_eq(own, &new.old)) {
+                *slot = Arc::new(self.shared.poison_on_any_error(new.swap(now_ms))?);
+                installed.push(slot.clone());
+            }
+        }
+        self.shared.set_segments(segments);
         drop(removal);
-        self.shared.poison_on_any_error(fs::sync_dir(segment.dir()))?;
         // The verification rebuilds the transaction index if necessary.
-        segment.request_verification();
-        // Recovery cannot find a leader epoch that starts in a hole.
-        self.shared.epochs.write().merge(&epochs);
+        installed.iter().for_each(|segment| segment.request_verification());
+        self.shared.poison_on_any_error(fs::sync_dir(&self.shared.dir))?;
         self.shared.write_epochs(self.config.epoch_durability())?;
         self.store_summaries()
+    }
+}
+
+impl Replacement {
+    fn summary(&self, now_ms: i64) -> Summary {
+        Summary::new(self.survey.size, Some(self.survey.content), self.aborted, now_ms)
+    }
+
+    /// Renames the new files over the old ones, and returns the new segment.
+    fn swap(self, now_ms: i64) -> Result<Segment, StorageError> {
+        let mut summary = self.summary(now_ms);
+        let Replacement { old, file, indexes, survey, .. } = self;
+        if !survey.holes.is_empty() {
+            // The repair that fills the last hole is checked against the original digest.
+            summary.content = old.expected_content();
+        }
+        let segment = Segment::adopt(old.dir(), old.base_offset, survey.size, survey.index);
+        let mut state = segment.integrity.lock();
+        (state.summary, state.holes, state.is_reported) = (Some(summary), survey.holes, true);
+        drop(state);
+        old.retire();
+        clear_index_files(&segment)?;
+        fs::rename(&file.0, &segment.path())?;
+        for (index, suffix) in indexes.iter().zip(INDEXES) {
+            fs::rename(&index.0, &segment.path().with_extension(suffix))?;
+        }
+        Ok(segment)
     }
 }

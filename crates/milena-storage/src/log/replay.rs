@@ -6,7 +6,7 @@ use milena_records::Batch;
 
 use super::{
     Log,
-    snapshots::{self, ReplayGap, Snapshots},
+    snapshots::{self, INTERVAL_BYTES, ReplayGap, Snapshots},
 };
 use crate::{
     config::LogConfig,
@@ -27,6 +27,7 @@ pub(super) struct Range {
 }
 
 /// Returns the producer state at `range.log_end`. Removes corrupt snapshots and those past that offset.
+/// Also checks the active segment's transaction index.
 pub(super) fn load_producers(
     dir: &Path,
     segments: &[Arc<Segment>],
@@ -53,26 +54,80 @@ pub(super) fn load_producers(
         tracing::warn!(log = %dir.display(), offset, "producer snapshot is corrupt; using an older one");
         snapshots.remove_where(dir, |at| at == offset)?;
     }
+    let mut replayed = Vec::new();
     if from < range.log_end {
-        replay(segments, &mut state, snapshots, from)?;
+        replay(segments, &mut state, snapshots, from, &mut replayed)?;
         state.expire(now_ms, config.producer_id_expiration_ms);
+    }
+    if snapshots.gap.is_none() {
+        check_active_aborted(segments, &state, from, &replayed)?;
     }
     Ok(state)
 }
 
-/// Applies all intact batches at or after offset `from` to the producer state.
+/// Rebuilds the active segment's transaction index unless it consists of the entries that it had at the snapshot
+/// offset `from`, and the entries that were `replayed` since.
+fn check_active_aborted(
+    segments: &[Arc<Segment>],
+    state: &ProducerState,
+    from: i64,
+    replayed: &[AbortedTransaction],
+) -> Result<(), StorageError> {
+    let Some(active) = segments.last() else { return Ok(()) };
+    let before =
+        if from <= active.base_offset { Some(Digest::EMPTY) } else { active.active_summary().aborted };
+    let has_transactions = || state.active().any(|producer| producer.coordinator_epoch >= 0);
+    if before.is_none() && (active.size() > INTERVAL_BYTES || !has_transactions()) {
+        // Apache Kafka or an earlier release has left no digest. Reading every such segment would delay the
+        // startup, so the next verification checks the index.
+        return Ok(());
+    }
+    let is_intact =
+        before.map(|it| it.with_aborted(replayed)) == Some(Digest::of_aborted(&active.aborted()?));
+    if is_intact || restore_aborted(segments, active)? {
+        let digest = Digest::of_aborted_below(&active.aborted()?, from);
+        active.integrity.lock().active.aborted = Some(digest);
+    }
+    Ok(())
+}
+
+/// Derives a segment's transaction index from the log. Returns `false` if that must wait for a repair or for
+/// free space.
+pub(super) fn restore_aborted(segments: &[Arc<Segment>], segment: &Segment) -> Result<bool, StorageError> {
+    let restored = rebuild_aborted(segments, segment.base_offset).and_then(|entries| {
+        if entries == *segment.aborted()? {
+            return Ok(());
+        }
+        tracing::warn!(segment = %segment.path().display(), "the transaction index does not match the log; rebuilding it");
+        segment.restore_aborted(&entries)
+    });
+    match restored {
+        Err(
+            StorageError::Corrupt { .. } | StorageError::NewerFormat { .. } | StorageError::DiskFull { .. },
+        ) => {
+            segment.invalidate_aborted();
+            Ok(false)
+        }
+        restored => restored.map(|()| true),
+    }
+}
+
+/// Applies all intact batches at or after offset `from` to the producer state. Leaves the transactions that
+/// the last segment aborts in `aborted`.
 fn replay(
     segments: &[Arc<Segment>],
     state: &mut ProducerState,
     snapshots: &mut Snapshots,
     mut from: i64,
+    aborted: &mut Vec<AbortedTransaction>,
 ) -> Result<(), StorageError> {
     for (segment, end) in with_ends(segments).skip(first_readable(segments, from)) {
+        aborted.clear();
         let mut is_surveyed = false;
         while from < end {
             match segment
                 .span_at(from, end)
-                .map(|span| replay_span(segment, &span, state, snapshots, &mut from))
+                .map(|span| replay_span(segment, &span, state, snapshots, &mut from, aborted))
             {
                 Ok(Err(StorageError::Corrupt { .. })) if !is_surveyed => {
                     is_surveyed = true;
@@ -97,6 +152,7 @@ fn replay_span(
     state: &mut ProducerState,
     snapshots: &mut Snapshots,
     from: &mut i64,
+    aborted: &mut Vec<AbortedTransaction>,
 ) -> Result<(), StorageError> {
     let start = if span.offsets.start < *from { segment.position_before(*from)? } else { 0 };
     let mut scan = segment.scan(start.max(span.bytes.start), span.bytes.end)?;
@@ -105,8 +161,10 @@ fn replay_span(
             continue;
         }
         snapshots.written(crate::num::to_u64(batch.header.size_in_bytes()));
+        let entry = apply_batch(segment, &batch, state)?;
+        aborted.extend(entry);
         // Add an aborted transaction to the transaction index again, because a crash may have lost the entry.
-        match apply_batch(segment, &batch, state)?.map_or(Ok(()), |aborted| segment.add_aborted(aborted)) {
+        match entry.map_or(Ok(()), |entry| segment.add_aborted(entry)) {
             // The entry stays in memory, and no producer snapshot is taken until it is written.
             Err(StorageError::DiskFull { .. }) => {}
             added => added?,
@@ -138,11 +196,10 @@ pub(super) fn rebuild_aborted(
     base_offset: i64,
 ) -> Result<Vec<AbortedTransaction>, StorageError> {
     let segments = segments.get(..=first_readable(segments, base_offset)).unwrap_or_default();
-    let load = |(at, segment): (usize, &Arc<Segment>)| {
-        let bytes = fs::read_small(&snapshots::path(segment.dir(), segment.base_offset)).ok()??;
-        Some((at, ProducerState::from_snapshot(&bytes, 0, i64::MAX)?))
-    };
-    let (first, mut state) = segments.iter().enumerate().rev().find_map(load).unwrap_or_default();
+    if !segments.last().map_or(Ok(false), |last| may_have_markers(last))? {
+        return Ok(Vec::new());
+    }
+    let (first, mut state) = latest_snapshot(segments);
     let mut aborted = Vec::new();
     for segment in segments.iter().skip(first) {
         if let Some(hole) = segment.holes().first() {
@@ -156,6 +213,43 @@ pub(super) fn rebuild_aborted(
         scan.finish()?;
     }
     Ok(aborted)
+}
+
+fn may_have_markers(segment: &Segment) -> Result<bool, StorageError> {
+    let mut scan = segment.scan(0, segment.size())?;
+    while let Some(batch) = scan.next_header()? {
+        if batch.header.is_control() {
+            return Ok(true);
+        }
+    }
+    scan.finish().map(|()| !segment.holes().is_empty())
+}
+
+/// Returns the position of the last segment that has a producer snapshot at its start, and that snapshot.
+fn latest_snapshot(segments: &[Arc<Segment>]) -> (usize, ProducerState) {
+    let load = |(at, segment): (usize, &Arc<Segment>)| {
+        let bytes = fs::read_small(&snapshots::path(segment.dir(), segment.base_offset)).ok()??;
+        Some((at, ProducerState::from_snapshot(&bytes, 0, i64::MAX)?))
+    };
+    segments.iter().enumerate().rev().find_map(load).unwrap_or_default()
+}
+
+/// Returns the producer state after the intact batches before the hole at `offset`.
+pub(super) fn producers_before(
+    segments: &[Arc<Segment>],
+    offset: i64,
+) -> Result<ProducerState, StorageError> {
+    let segments = segments.get(..=first_readable(segments, offset)).unwrap_or_default();
+    let (first, mut state) = latest_snapshot(segments);
+    for (segment, end) in with_ends(segments).skip(first) {
+        for span in segment.intact_spans(end).iter().filter(|span| span.offsets.start < offset) {
+            let mut scan = segment.scan(span.bytes.start, span.bytes.end)?;
+            while let Some(batch) = scan.next_header()? {
+                apply_batch(segment, &batch, &mut state)?;
+            }
+        }
+    }
+    Ok(state)
 }
 
 impl Log {
@@ -184,11 +278,7 @@ impl Log {
         self.producers = loaded.inspect_err(|_| self.snapshots.gap = Some(gap))?;
         for segment in segments.iter().skip(first_readable(&segments, gap.offset)) {
             if !segment.aborted()?.is_empty() {
-                let mut state = segment.integrity.lock();
-                state.summary.iter_mut().for_each(|summary| summary.aborted = Some(Digest::OUTDATED));
-                state.is_aborted_checked = false;
-                drop(state);
-                segment.request_verification();
+                segment.invalidate_aborted();
             }
         }
         self.shared.count_rewrite();

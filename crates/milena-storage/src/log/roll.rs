@@ -7,7 +7,7 @@ use milena_records::BatchHeader;
 use super::Log;
 use crate::{
     error::StorageError,
-    segment::{Digest, Segment, Summary},
+    segment::{Segment, Summary},
 };
 
 /// State for time-based rolling of the active segment.
@@ -130,9 +130,9 @@ impl Log {
             // The active segment is empty, so the new one replaces it.
             segments.pop();
         } else {
-            let aborted = self.active.aborted().ok().map(|entries| Digest::of_aborted(&entries));
-            let summary =
-                Summary { size: self.active.size(), heads: self.active_heads, aborted, verified_ms: now_ms };
+            let (known, size) = (self.active.active_summary(), self.active.size());
+            let content = (known.size == size).then_some(known.content);
+            let summary = Summary::new(size, content, self.active.active_aborted_digest(), known.verified_ms);
             self.active.integrity.lock().summary = Some(summary);
         }
         segments.push(segment.clone());

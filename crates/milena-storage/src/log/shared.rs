@@ -362,7 +362,7 @@ impl Shared {
         let segments = self.segments();
         match with_ends(&segments).find(|(segment, _)| segment.base_offset == base) {
             // An I/O error in the active segment also threatens appends.
-            Some((segment, end)) if position.is_some() || end < i64::MAX => {
+            Some((segment, end)) if position.is_some() || end < i64::MAX || !path.exists() => {
                 if segment.holes().iter().all(|hole| Some(hole.bytes.start) != position) {
                     segment.suspect();
                 }

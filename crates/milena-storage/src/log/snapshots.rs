@@ -7,7 +7,7 @@ use super::Log;
 use crate::{error::StorageError, fs, garbage::Garbage, segment::file_name};
 
 /// Bytes appended between snapshots. This bounds the replay needed to rebuild producer state after a crash.
-const INTERVAL_BYTES: u64 = 64 << 20;
+pub(super) const INTERVAL_BYTES: u64 = 64 << 20;
 
 /// The offsets of a log's snapshot files.
 #[derive(Debug, Default)]
@@ -141,6 +141,9 @@ impl Log {
             return;
         }
         self.snapshots.offsets.insert(offset);
+        let (active, aborted) = (self.active.clone(), self.active.active_aborted_digest());
+        active.integrity.lock().active.aborted = aborted;
+        self.save_summary(&active);
         // Delete the older producer snapshots. Like Kafka, keep those at segment boundaries, because they are
         // needed to rebuild the producer state after a truncation.
         let segments = self.shared.segments();

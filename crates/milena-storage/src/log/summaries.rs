@@ -1,4 +1,4 @@
-//! Stores the [`Summary`] of each sealed segment. Without it, a missing or shortened segment file would look
+//! Stores the [`Summary`] of each segment. Without it, a missing or shortened segment file would look
 //! like a gap that compaction left.
 //!
 //! A segment's entry is removed before the segment is changed on purpose. Losing an entry is harmless, so the
@@ -14,11 +14,21 @@ use crate::{
     error::StorageError,
     fs::{self, Durability},
     num::to_u64,
-    segment::{Digest, SUMMARIES_FILE, Segment, Span, Summary, with_ends},
+    segment::{ActiveSummary, Digest, LastBatch, SUMMARIES_FILE, Segment, Span, Summary, with_ends},
 };
 
-/// Entry size in bytes: 7 fields and a CRC, of 8 bytes each.
-const ENTRY_LEN: usize = 64;
+/// An empty file in the logs that Apache Kafka may use again. Kafka deletes it when it opens the log, because of
+/// its suffix. While it exists, the summaries are therefore current.
+pub(super) const KAFKA_SENTINEL: &str = ".segment-summaries.deleted";
+
+/// The format number, which is the first field of an entry.
+const FORMAT: u64 = 2;
+/// Entry size in bytes: 9 fields and a CRC, of 8 bytes each.
+const ENTRY_LEN: usize = 80;
+/// Entry size in format 1, which has 7 fields and no format number.
+const FORMAT_1_ENTRY_LEN: usize = 64;
+/// Number of superseded entries that even a small log's file may have before it is rewritten.
+const SPARE_ENTRIES: usize = 32;
 
 /// An entry of the file. It supersedes earlier entries with the same base offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,46 +37,95 @@ struct Entry {
     summary: Summary,
     is_damaged: bool,
     is_requested: bool,
+    /// Whether the entry holds an [`ActiveSummary`].
+    is_active: bool,
+    last: Option<LastBatch>,
 }
 
 impl Entry {
-    fn of(segment: &Segment) -> Option<Entry> {
-        let state = segment.integrity.lock();
-        let (is_damaged, is_requested) = (!state.holes.is_empty(), state.is_requested);
-        Some(Entry { base_offset: segment.base_offset, summary: state.summary?, is_damaged, is_requested })
+    fn sealed(base_offset: i64, summary: Summary, is_damaged: bool, is_requested: bool) -> Entry {
+        Entry { base_offset, summary, is_damaged, is_requested, is_active: false, last: None }
     }
 
-    fn encode(&self) -> Vec<u8> {
-        let Summary { size, heads, aborted, verified_ms } = self.summary;
-        let [heads, aborted] = [heads, aborted].map(|digest| digest.map_or(0, |digest| digest.0));
-        let [base, verified] = [self.base_offset, verified_ms].map(i64::cast_unsigned);
-        let fields = [base, size, heads, aborted, verified, self.is_damaged.into(), self.is_requested.into()];
-        let mut bytes = fields.map(u64::to_be_bytes).concat();
-        bytes.extend(u64::from(crc32c(&bytes)).to_be_bytes());
+    fn of_sealed(segment: &Segment) -> Option<Entry> {
+        let state = segment.integrity.lock();
+        let summary = state.summary?;
+        let is_damaged = !state.holes.is_empty() || summary.is_replacing;
+        Some(Entry::sealed(segment.base_offset, summary, is_damaged, state.is_requested))
+    }
+
+    fn of_active(segment: &Segment) -> Option<Entry> {
+        let ActiveSummary { size, content, aborted, verified_ms, last } = segment.active_summary();
+        let entry = Entry::sealed(
+            segment.base_offset,
+            Summary::new(size, Some(content), aborted, verified_ms),
+            false,
+            false,
+        );
+        (segment.size() > 0).then_some(Entry { is_active: true, last, ..entry })
+    }
+
+    fn encode(&self, salt: u64) -> Vec<u8> {
+        let Summary { size, content, aborted, verified_ms, is_replacing } = self.summary;
+        let [content, aborted] = [content, aborted].map(|digest| digest.map_or(0, |digest| digest.0));
+        let (end, last) = self.last.map_or((0, 0), |last| (last.end, last.pack()));
+        let [base, verified, end] = [self.base_offset, verified_ms, end].map(i64::cast_unsigned);
+        let flags = [self.is_damaged, self.is_requested, self.is_active, is_replacing];
+        let flags = flags.into_iter().rfold(0, |bits, flag| bits << 1 | u64::from(flag));
+        let mut bytes =
+            [FORMAT, base, size, content, aborted, verified, flags, end, last].map(u64::to_be_bytes).concat();
+        bytes.extend((salt | u64::from(crc32c(&bytes))).to_be_bytes());
         bytes
     }
 
-    fn decode(bytes: &[u8]) -> Option<Entry> {
-        let (fields, crc) = bytes.split_last_chunk::<8>()?;
-        let [base, size, heads, aborted, verified, is_damaged, is_requested] =
-            <[[u8; 8]; 7]>::try_from(fields.as_chunks::<8>().0).ok()?.map(u64::from_be_bytes);
-        let [heads, aborted] = [heads, aborted].map(|digest| (digest != 0).then_some(Digest(digest)));
-        (u64::from(crc32c(fields)) == u64::from_be_bytes(*crc)).then_some(Entry {
-            base_offset: i64::try_from(base).ok()?,
-            summary: Summary { size, heads, aborted, verified_ms: verified.cast_signed() },
-            is_damaged: is_damaged != 0,
-            is_requested: is_requested != 0,
-        })
+    fn decode(bytes: &[u8], salt: u64) -> Option<Entry> {
+        let [FORMAT, base, size, content, aborted, verified, flags, end, last] = fields(bytes, salt)? else {
+            return None;
+        };
+        let [is_damaged, is_requested, is_active, is_replacing] = [1, 2, 4, 8].map(|bit| flags & bit != 0);
+        let (content, aborted) = (digest(content), digest(aborted));
+        let summary = Summary { size, content, aborted, verified_ms: verified.cast_signed(), is_replacing };
+        let (base_offset, last) = (i64::try_from(base).ok()?, LastBatch::unpack(end.cast_signed(), last));
+        Some(Entry { base_offset, summary, is_damaged, is_requested, is_active, last })
     }
+
+    /// Drops the digest of the batches, because it does not cover their content in format 1.
+    fn decode_format_1(bytes: &[u8]) -> Option<Entry> {
+        let [base, size, _, aborted, verified, is_damaged, is_requested] = fields(bytes, 0)?;
+        let summary = Summary::new(size, None, digest(aborted), verified.cast_signed());
+        Some(Entry::sealed(i64::try_from(base).ok()?, summary, is_damaged != 0, is_requested != 0))
+    }
+}
+
+/// Returns the fields of an entry if its checksum is valid.
+fn fields<const N: usize>(bytes: &[u8], salt: u64) -> Option<[u64; N]> {
+    let (fields, crc) = bytes.split_last_chunk::<8>()?;
+    let parsed = <[[u8; 8]; N]>::try_from(fields.as_chunks::<8>().0).ok()?.map(u64::from_be_bytes);
+    (salt | u64::from(crc32c(fields)) == u64::from_be_bytes(*crc)).then_some(parsed)
+}
+
+fn digest(field: u64) -> Option<Digest> {
+    (field != 0).then_some(Digest(field))
+}
+
+/// Returns the upper half of each checksum, which makes the entries of another partition invalid.
+fn salt(dir: &Path) -> u64 {
+    u64::from(crc32c(dir.file_name().unwrap_or_default().as_encoded_bytes())) << 32
 }
 
 /// The file's content at startup.
 #[derive(Debug, Default)]
 pub(super) struct StoredSummaries {
-    /// The entries that still apply, by base offset.
+    /// The entries of sealed segments that still apply, by base offset.
     entries: BTreeMap<i64, Entry>,
+    /// The entry of the active segment, if it still applies.
+    active: Option<Entry>,
+    /// The log's last batch, unless the log may have grown since the entry was written.
+    pub(super) last_batch: Option<LastBatch>,
     /// Number of entries in the file.
     count: usize,
+    /// Whether the file has entries that are invalid, in an old format, or no longer apply.
+    is_outdated: bool,
 }
 
 impl StoredSummaries {
@@ -77,31 +136,55 @@ impl StoredSummaries {
         start: LogStart,
     ) -> Result<Self, StorageError> {
         let bytes = fs::read_small(&dir.join(SUMMARIES_FILE))?.unwrap_or_default();
-        let stored: BTreeMap<_, _> = bytes
-            .chunks(ENTRY_LEN)
-            .filter_map(Entry::decode)
-            .map(|entry| (entry.base_offset, entry))
-            .collect();
-        let mut entries = BTreeMap::new();
-        for (base, mut entry) in stored.into_iter().rev() {
+        let (salt, count) = (salt(dir), bytes.len().div_ceil(ENTRY_LEN));
+        let mut all: Vec<_> =
+            bytes.chunks(ENTRY_LEN).filter_map(|entry| Entry::decode(entry, salt)).collect();
+        let may_have_changed = start.may_have_gaps && !dir.join(KAFKA_SENTINEL).exists();
+        let is_outdated = all.len() < count || may_have_changed;
+        if all.is_empty() {
+            all.extend(bytes.chunks(FORMAT_1_ENTRY_LEN).filter_map(Entry::decode_format_1));
+        }
+        let stored: BTreeMap<_, _> = all.into_iter().map(|entry| (entry.base_offset, entry)).collect();
+        let (last, size) = sizes.last_key_value().map_or((-1, 0), |(base, size)| (*base, *size));
+        let active = stored.get(&last).copied().filter(|entry| entry.is_active && !may_have_changed);
+        let last_batch = active
+            .filter(|it| start.mode == OpenMode::Clean || it.summary.size == size)
+            .and_then(|it| it.last);
+        let active = active.filter(|_| start.mode != OpenMode::Recover);
+        let (mut entries, distinct) = (BTreeMap::new(), stored.len());
+        for (base, mut entry) in stored.into_iter().rev().filter(|(_, entry)| !entry.is_active) {
             let Some((&end, _)) = sizes.range(base.saturating_add(1)..).next() else { continue };
             // A power loss can shorten an unsynced file, but cannot remove it while a later one remains.
             let is_missing = sizes.get(&base).is_none_or(|size| *size == 0 && entry.is_damaged);
             let may_be_torn = start.mode == OpenMode::Recover && end > start.recovery_point && !is_missing;
-            if may_be_torn || end <= start.log_start_offset {
+            if may_be_torn && !entry.summary.is_replacing || end <= start.log_start_offset {
                 continue;
             }
-            if start.may_have_gaps && !entry.is_damaged {
+            if may_have_changed && !entry.is_damaged {
                 // Apache Kafka may have changed the log, and does not know this file.
                 let Some(&size) = sizes.get(&base) else { continue };
-                entry.summary = Summary { size, heads: None, aborted: None, ..entry.summary };
+                entry.summary = Summary { size, content: None, aborted: None, ..entry.summary };
             }
             if let std::collections::btree_map::Entry::Vacant(missing) = sizes.entry(base) {
                 missing.insert(Segment::create(dir, base)?.size());
             }
             entries.insert(base, entry);
         }
-        Ok(StoredSummaries { entries, count: bytes.len().div_ceil(ENTRY_LEN) })
+        let is_outdated = is_outdated || entries.len() + usize::from(active.is_some()) < distinct;
+        Ok(StoredSummaries { entries, active, last_batch, count, is_outdated })
+    }
+
+    /// Returns the stored summary of the active segment, unless recovery has removed batches that it covers.
+    fn active_summary(&self, segment: &Segment) -> Option<ActiveSummary> {
+        let entry = self.active.filter(|entry| entry.base_offset == segment.base_offset)?;
+        let Summary { size, content, aborted, verified_ms, .. } = entry.summary;
+        (size <= segment.size()).then_some(ActiveSummary {
+            size,
+            content: content?,
+            aborted,
+            verified_ms,
+            last: None,
+        })
     }
 
     /// Marks the missing segments as holes, so that recovery keeps the segments after them.
@@ -114,14 +197,26 @@ impl StoredSummaries {
         }
     }
 
-    /// Gives each sealed segment its summary, and finds the holes of those that are known to be damaged.
-    pub(super) fn apply(&self, segments: &[Arc<Segment>], epochs: &LeaderEpochs) -> Result<(), StorageError> {
+    /// Gives each segment its summary, and finds the holes of those that are known to be damaged.
+    pub(super) fn apply(
+        &self,
+        segments: &[Arc<Segment>],
+        epochs: &LeaderEpochs,
+        last: Option<LastBatch>,
+    ) -> Result<(), StorageError> {
+        if let Some(active) = segments.last().filter(|active| active.size() > 0) {
+            let summary = self.active_summary(active).unwrap_or_else(|| {
+                let verified_ms = active.modified_ms().unwrap_or(0);
+                ActiveSummary { aborted: None, verified_ms, ..ActiveSummary::default() }
+            });
+            active.integrity.lock().active = ActiveSummary { last, ..summary };
+        }
         for (segment, end) in with_ends(segments).filter(|(_, end)| *end < i64::MAX) {
             let Some(entry) = self.entries.get(&segment.base_offset) else {
                 let verified_ms = segment.modified_ms().unwrap_or(0);
                 segment.close_file();
                 segment.integrity.lock().summary =
-                    Some(Summary { size: segment.size(), heads: None, aborted: None, verified_ms });
+                    Some(Summary::new(segment.size(), None, None, verified_ms));
                 continue;
             };
             let mut state = segment.integrity.lock();
@@ -137,21 +232,35 @@ impl StoredSummaries {
 
 impl Log {
     fn summary_entries(&self) -> Vec<Entry> {
-        self.shared.segments().iter().filter_map(|segment| Entry::of(segment)).collect()
+        self.shared.segments().iter().filter_map(|segment| self.summary_entry(segment)).collect()
+    }
+
+    fn summary_entry(&self, segment: &Arc<Segment>) -> Option<Entry> {
+        if Arc::ptr_eq(segment, &self.active) { Entry::of_active(segment) } else { Entry::of_sealed(segment) }
     }
 
     /// Brings the file up to date after the log was opened.
-    pub(super) fn adopt_summaries(&mut self, stored: &StoredSummaries) -> Result<(), StorageError> {
+    pub(super) fn adopt_summaries(
+        &mut self,
+        stored: &StoredSummaries,
+        start: LogStart,
+    ) -> Result<(), StorageError> {
         self.stored_summaries = stored.count;
         if stored.entries.values().any(|entry| entry.is_damaged) {
             // The process may have crashed before it made a repair durable.
             fs::sync_dir(&self.shared.dir)?;
         }
-        let entries = self.summary_entries();
-        if entries.len() == stored.count && entries.iter().eq(stored.entries.values()) {
-            return Ok(());
+        if stored.is_outdated
+            || stored.active.is_some() && stored.active_summary(&self.active).is_none()
+            || !self.summary_entries().iter().filter(|entry| !entry.is_active).eq(stored.entries.values())
+        {
+            self.store_summaries()?;
         }
-        self.store_summaries()
+        if start.may_have_gaps {
+            // If this fails, the next startup only distrusts the summaries.
+            let _ = fs::open_or_create(&self.shared.dir.join(KAFKA_SENTINEL));
+        }
+        Ok(())
     }
 
     /// Replaces the file, or removes it if that fails.
@@ -159,10 +268,12 @@ impl Log {
         let (path, entries) = (self.shared.dir.join(SUMMARIES_FILE), self.summary_entries());
         let is_damaged = entries.iter().any(|entry| entry.is_damaged);
         let durability = if is_damaged { Durability::Machine } else { Durability::Process };
-        let bytes: Vec<u8> = entries.iter().flat_map(Entry::encode).collect();
+        let salt = salt(&self.shared.dir);
+        let bytes: Vec<u8> = entries.iter().flat_map(|entry| entry.encode(salt)).collect();
         let written = (!entries.is_empty()).then(|| fs::write_atomic(&path, &bytes, durability));
         self.stored_summaries = match written {
             Some(Ok(())) => entries.len(),
+            Some(Err(error)) if entries.iter().any(|entry| entry.summary.is_replacing) => return Err(error),
             // The file may be the only evidence that a segment is missing.
             Some(Err(error)) if is_damaged && !matches!(error, StorageError::DiskFull { .. }) => {
                 return Err(error);
@@ -174,16 +285,18 @@ impl Log {
 
     /// Saves the entry of a segment whose content has not changed. Appending avoids a rename, which makes
     /// some file systems write to the disk.
-    pub(super) fn save_summary(&mut self, segment: &Segment) {
-        let Some(entry) = Entry::of(segment) else { return };
+    pub(super) fn save_summary(&mut self, segment: &Arc<Segment>) {
+        let Some(entry) = self.summary_entry(segment) else { return };
         let (path, segments) = (self.shared.dir.join(SUMMARIES_FILE), self.shared.segments().len());
-        let saved = if entry.is_damaged || !(segments / 4..segments * 4).contains(&self.stored_summaries) {
+        let saved = if entry.is_damaged
+            || !(segments / 4..segments * 4 + SPARE_ENTRIES).contains(&self.stored_summaries)
+        {
             self.store_summaries()
         } else {
             let position = to_u64(self.stored_summaries.saturating_mul(ENTRY_LEN));
             self.stored_summaries += 1;
             let written = fs::open_or_create(&path)
-                .and_then(|file| fs::write_at(&file, position, &entry.encode(), &[]));
+                .and_then(|file| fs::write_at(&file, position, &entry.encode(salt(&self.shared.dir)), &[]));
             written.map_err(fs::failed("write", &path))
         };
         if let Err(error) = saved {
@@ -194,7 +307,10 @@ impl Log {
     /// Removes the entries of segments that are about to be changed or deleted.
     pub(crate) fn forget_summaries(&mut self, segments: &[Arc<Segment>]) -> Result<(), StorageError> {
         for segment in segments {
-            segment.integrity.lock().summary = None;
+            let mut state = segment.integrity.lock();
+            let verified_ms = state.summary.take().map_or(state.active.verified_ms, |it| it.verified_ms);
+            state.active =
+                ActiveSummary { aborted: state.active.aborted, verified_ms, ..ActiveSummary::default() };
         }
         if self.stored_summaries == 0 { Ok(()) } else { self.store_summaries() }
     }

@@ -11,7 +11,10 @@ use crate::{
     index::IndexCheck,
     num::to_u64,
     reader::{LogReader, first_readable},
-    segment::{Digest, Scanned, Segment, Summary, Survey, Surveyor, indexed_batch, with_ends},
+    segment::{
+        ActiveSummary, Digest, Scanned, Segment, Span, Summary, Survey, Surveyor, indexed_batch,
+        is_uncompacted, with_ends,
+    },
     transactions::{self, AbortedTransaction},
 };
 
@@ -26,6 +29,8 @@ pub struct SegmentStatus {
     /// Time at which the segment was last written or verified, in milliseconds since the Unix epoch. `None`
     /// for the active segment.
     pub verified_ms: Option<i64>,
+    /// Like `verified_ms`, but also set for an active segment that has records.
+    pub unverified_since_ms: Option<i64>,
     /// Whether a read has failed since then.
     pub is_suspect: bool,
     /// Whether [`Log::request_verification`] was called since then.
@@ -50,6 +55,10 @@ pub struct Verification {
     is_sealed: bool,
     rewrites: u64,
     survey: Survey,
+    /// Whether the batches match the summary of the active segment.
+    matches_appends: bool,
+    /// Whether records are missing after the segment, although no batch around them is compacted.
+    precedes_gap: bool,
     is_index_intact: bool,
     aborted: TransactionIndex,
 }
@@ -57,8 +66,13 @@ pub struct Verification {
 #[derive(Debug)]
 enum TransactionIndex {
     Intact(Digest),
-    Rebuilt(Vec<AbortedTransaction>),
-    /// The index is damaged, and so are the records from which it would be rebuilt.
+    /// The active segment's entries in memory are correct.
+    IntactInMemory,
+    Rebuilt {
+        entries: Vec<AbortedTransaction>,
+        was_damaged: bool,
+    },
+    /// The index may be damaged, and can be rebuilt only after its segment is sealed and repaired.
     AwaitingRepair,
 }
 
@@ -68,10 +82,13 @@ impl LogReader {
         let segments = self.shared.segments();
         let status = |(segment, end): (&Arc<Segment>, i64)| {
             let state = segment.integrity.lock();
+            let verified_ms =
+                (end < i64::MAX).then(|| state.summary.map_or(0, |summary| summary.verified_ms));
             SegmentStatus {
                 base_offset: segment.base_offset,
                 bytes: segment.size(),
-                verified_ms: (end < i64::MAX).then(|| state.summary.map_or(0, |summary| summary.verified_ms)),
+                verified_ms,
+                unverified_since_ms: verified_ms.or((segment.size() > 0).then_some(state.active.verified_ms)),
                 is_suspect: state.is_suspect,
                 is_requested: state.is_requested,
             }
@@ -96,12 +113,21 @@ impl LogReader {
         else {
             return Ok(None);
         };
+        let (is_sealed, appended) = (end < i64::MAX, segment.active_summary());
+        let written_entries = if is_sealed { (0, 0) } else { written_index_entries(segment)? };
+        let (mut prefix, mut uncompacted_to) = (Digest::EMPTY, base_offset);
         let (mut check, mut is_canceled) = (IndexCheck::load(segment.dir(), base_offset), false);
         let visit = &mut |batch: &Scanned| {
             if let Some((check, batch)) =
                 check.as_mut().zip(indexed_batch(base_offset, &batch.header, batch.position))
             {
                 check.confirm(batch);
+            }
+            if batch.end() <= appended.size {
+                prefix = prefix.with_batch(&batch.header);
+            }
+            if is_uncompacted(&batch.header, uncompacted_to) {
+                uncompacted_to = batch.header.next_offset();
             }
             is_canceled = is_canceled || !pace.charge(to_u64(batch.header.size_in_bytes()));
             if is_canceled { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
@@ -111,15 +137,48 @@ impl LogReader {
         if is_canceled {
             return Ok(None);
         }
-        let is_index_intact = survey.size == 0
-            || check.is_some_and(|check| {
+        let is_index_intact = match is_sealed {
+            _ if survey.size == 0 => true,
+            true => check.is_some_and(|check| {
                 check.is_intact(&survey.index)
                     && segment.index_lengths().is_none_or(|loaded| loaded == check.lengths)
-            });
-        let aborted = check_transaction_index(&self.shared, segment, survey.holes.is_empty())?;
-        let (segment, is_sealed) = (segment.clone(), end < i64::MAX);
-        Ok(Some(Verification { segment, is_sealed, rewrites, survey, is_index_intact, aborted }))
+            }),
+            false => {
+                let (offsets, times) = written_entries;
+                let is_correct =
+                    |it: IndexCheck| it.is_confirmed() && it.lengths.0 >= offsets && it.lengths.1 >= times;
+                (times == 0 || check.is_some_and(is_correct))
+                    && segment.max_timestamp()?.timestamp >= survey.index.max_timestamp.timestamp
+            }
+        };
+        let precedes_gap = segment.expected_content().is_none()
+            && survey.holes.is_empty()
+            && survey.size > 0
+            && uncompacted_to == survey.next_offset
+            && (1..=i64::from(i32::MAX)).contains(&end.saturating_sub(survey.next_offset))
+            && self.is_uncompacted(end..end.saturating_add(1)).unwrap_or(true);
+        let aborted = match is_sealed {
+            true => check_transaction_index(&self.shared, segment, survey.holes.is_empty())?,
+            false => check_active_transaction_index(&self.shared, segment)?,
+        };
+        let (segment, matches_appends) = (segment.clone(), prefix == appended.content);
+        Ok(Some(Verification {
+            segment,
+            is_sealed,
+            rewrites,
+            survey,
+            matches_appends,
+            precedes_gap,
+            is_index_intact,
+            aborted,
+        }))
     }
+}
+
+/// Returns the number of entries that the files of the offset index and the time index must have.
+fn written_index_entries(segment: &Segment) -> Result<(usize, usize), StorageError> {
+    segment
+        .with_index(|it| Ok((it.offsets.len() - it.offsets.pending(), it.times.len() - it.times.pending())))
 }
 
 fn check_transaction_index(
@@ -128,17 +187,57 @@ fn check_transaction_index(
     is_whole: bool,
 ) -> Result<TransactionIndex, StorageError> {
     let expected = segment.summary().and_then(|summary| summary.aborted);
-    match transactions::read(segment.dir(), segment.base_offset).map(|entries| Digest::of_aborted(&entries)) {
-        Ok(actual) if expected.is_none_or(|expected| expected == actual) => {
-            Ok(TransactionIndex::Intact(actual))
-        }
-        Err(error) if !error.is_failed_disk() => Err(error),
-        _ if !is_whole => Ok(TransactionIndex::AwaitingRepair),
-        _ => match rebuild_aborted(&shared.segments(), segment.base_offset) {
-            Err(error) if shared.suspect_damage(&error) => Ok(TransactionIndex::AwaitingRepair),
-            rebuilt => rebuilt.map(TransactionIndex::Rebuilt),
-        },
+    let stored = match transactions::read(segment.dir(), segment.base_offset) {
+        Err(error) if !error.is_failed_disk() => return Err(error),
+        stored => stored.ok(),
+    };
+    let actual = stored.as_deref().map(Digest::of_aborted);
+    if let Some(digest) = actual.filter(|_| actual == expected) {
+        return Ok(TransactionIndex::Intact(digest));
     }
+    if !is_whole {
+        return Ok(TransactionIndex::AwaitingRepair);
+    }
+    let entries = match rebuild_aborted(&shared.segments(), segment.base_offset) {
+        Err(error) if shared.suspect_damage(&error) => return Ok(TransactionIndex::AwaitingRepair),
+        rebuilt => rebuilt?,
+    };
+    // An index that was written before a compaction may also list records that are gone.
+    let is_listed = |entry: &AbortedTransaction| {
+        let stored = stored.as_deref().unwrap_or_default();
+        let found = stored.get(stored.partition_point(|it| it.last_offset < entry.last_offset));
+        found.is_some_and(|it| {
+            (it.producer_id, it.last_offset) == (entry.producer_id, entry.last_offset)
+                && it.first_offset <= entry.first_offset
+        })
+    };
+    Ok(match stored.as_ref() == Some(&entries) {
+        true => TransactionIndex::Intact(Digest::of_aborted(&entries)),
+        false => {
+            let was_damaged = expected.is_some() || !entries.iter().all(is_listed);
+            TransactionIndex::Rebuilt { entries, was_damaged }
+        }
+    })
+}
+
+/// Checks the entries in memory, unless the startup has done so.
+fn check_active_transaction_index(
+    shared: &Shared,
+    segment: &Segment,
+) -> Result<TransactionIndex, StorageError> {
+    let is_intact = match segment.active_summary().aborted {
+        Some(digest) => digest != Digest::OUTDATED,
+        None => {
+            let end = shared.log_end_offset();
+            let is_old = |entry: &&AbortedTransaction| entry.last_offset < end;
+            match rebuild_aborted(&shared.segments(), segment.base_offset) {
+                Ok(rebuilt) => rebuilt.iter().filter(is_old).eq(segment.aborted()?.iter().filter(is_old)),
+                Err(error) if error.is_out_of_resources() => return Err(error),
+                Err(_) => false,
+            }
+        }
+    };
+    Ok(if is_intact { TransactionIndex::IntactInMemory } else { TransactionIndex::AwaitingRepair })
 }
 
 impl Log {
@@ -166,19 +265,35 @@ impl Log {
     ) -> Result<Findings, StorageError> {
         self.shared.check_writable()?;
         let segment = verification.segment.clone();
-        if verification.rewrites != self.shared.rewrites() || !self.contains(&segment) {
+        if verification.rewrites != self.shared.rewrites()
+            || !self.contains(&segment)
+            || verification.is_sealed == Arc::ptr_eq(&segment, &self.active)
+        {
             return Ok(Findings::default());
         }
         let was_suspect = segment.integrity.lock().is_suspect;
-        let mut findings = Findings::default();
-        if verification.is_sealed {
-            let applied = apply_to_sealed(verification, now_ms);
-            findings = self.shared.guard(applied)?;
-        } else if !verification.survey.holes.is_empty() {
+        if verification.precedes_gap && !self.config.cleanup_compact {
+            self.add_missing_segment(verification.survey.next_offset, now_ms)?;
+        }
+        let applied = if verification.is_sealed {
+            apply_to_sealed(verification, now_ms)
+        } else if verification.survey.holes.is_empty()
+            && verification.matches_appends
+            && verification.is_index_intact
+            && matches!(verification.aborted, TransactionIndex::IntactInMemory)
+        {
+            self.apply_to_active(&verification.survey, now_ms)
+        } else {
+            let is_foreign = verification.survey.holes.is_empty() && !verification.matches_appends;
             segment.integrity.lock().false_alarm_at = None;
             segment.suspect();
-            return self.roll(now_ms).map(|()| findings);
-        }
+            self.roll(now_ms)?;
+            if is_foreign && segment.expected_content().is_none() {
+                self.reject_segment_at(segment.base_offset, now_ms)?;
+            }
+            return Ok(Findings::default());
+        };
+        let findings = self.shared.guard(applied)?;
         if findings.damaged_records {
             self.shared.count_rewrite();
         }
@@ -196,6 +311,64 @@ impl Log {
         Ok(findings)
     }
 
+    /// Treats the whole segment that contains `offset` as damaged, although its checksums are valid.
+    ///
+    /// # Errors
+    /// The log is not writable.
+    pub fn reject_segment_at(&mut self, offset: i64, now_ms: i64) -> Result<(), StorageError> {
+        if offset >= self.active.base_offset {
+            self.roll(now_ms)?;
+        }
+        if let Some(segment) = self.shared.segments().iter().rfind(|segment| segment.base_offset <= offset) {
+            let mut state = segment.integrity.lock();
+            state.summary.iter_mut().for_each(|summary| summary.content = Some(Digest::OUTDATED));
+            state.false_alarm_at = None;
+            drop(state);
+            self.shared.count_rewrite();
+            segment.suspect();
+        }
+        Ok(())
+    }
+
+    /// Adds an empty file for a missing segment that no summary lists, so that it can be repaired.
+    fn add_missing_segment(&mut self, base_offset: i64, now_ms: i64) -> Result<(), StorageError> {
+        let mut segments = self.shared.segments().to_vec();
+        let Err(at) = segments.binary_search_by_key(&base_offset, |it| it.base_offset) else { return Ok(()) };
+        let end = segments.get(at).map_or(base_offset, |next| next.base_offset);
+        let missing = Arc::new(Segment::create(&self.shared.dir, base_offset)?);
+        let mut state = missing.integrity.lock();
+        // The size is unknown, but the file was not empty.
+        state.summary = Some(Summary::new(1, None, None, now_ms));
+        state.holes = vec![Span { offsets: base_offset..end, bytes: 0..0 }];
+        drop(state);
+        segments.insert(at, missing.clone());
+        self.shared.set_segments(segments);
+        self.shared.count_rewrite();
+        missing.suspect();
+        self.store_summaries()
+    }
+
+    /// Completes the summary of the intact active segment, and restores its transaction index file from memory.
+    fn apply_to_active(&self, survey: &Survey, now_ms: i64) -> Result<Findings, StorageError> {
+        let segment = &self.active;
+        let (mut summary, entries) = (segment.active_summary(), segment.aborted()?);
+        if summary.size < segment.size() {
+            (summary.size, summary.content) = (survey.size, survey.content);
+            let mut scan = segment.scan(survey.size, segment.size())?;
+            while let Some(batch) = scan.next_header()? {
+                summary.add(&batch.header, batch.position, now_ms);
+            }
+        }
+        summary.aborted = Some(Digest::of_aborted_below(&entries, self.snapshots.latest().unwrap_or(0)));
+        segment.integrity.lock().active = ActiveSummary { verified_ms: now_ms, ..summary };
+        segment.write_aborted()?;
+        let damaged_index = transactions::read(segment.dir(), segment.base_offset)? != *entries;
+        if damaged_index {
+            segment.restore_aborted(&entries)?;
+        }
+        Ok(Findings { damaged_records: false, damaged_index })
+    }
+
     pub(super) fn contains(&self, segment: &Arc<Segment>) -> bool {
         self.shared.segments().iter().any(|own| Arc::ptr_eq(own, segment))
     }
@@ -205,12 +378,7 @@ fn apply_to_sealed(verification: Verification, now_ms: i64) -> Result<Findings, 
     let Verification { segment, survey, is_index_intact, aborted, .. } = verification;
     let is_whole = survey.holes.is_empty();
     let mut state = segment.integrity.lock();
-    let mut summary = state.summary.unwrap_or(Summary {
-        size: segment.size(),
-        heads: None,
-        aborted: None,
-        verified_ms: now_ms,
-    });
+    let mut summary = state.summary.unwrap_or(Summary::new(segment.size(), None, None, now_ms));
     let has_changed = state.holes != survey.holes;
     let damaged_records = !is_whole && (has_changed || !state.is_reported);
     (state.holes, state.is_reported) = (survey.holes, true);
@@ -220,20 +388,21 @@ fn apply_to_sealed(verification: Verification, now_ms: i64) -> Result<Findings, 
         segment.close_file();
         segment.set_size(survey.size);
     }
-    let damaged_index = is_whole && !is_index_intact || matches!(aborted, TransactionIndex::Rebuilt(_));
+    let damaged_index = is_whole && !is_index_intact
+        || matches!(aborted, TransactionIndex::Rebuilt { was_damaged: true, .. });
     if !is_index_intact {
         segment.replace_index(survey.index)?;
     }
     match aborted {
         TransactionIndex::Intact(digest) => summary.aborted = Some(digest),
-        TransactionIndex::Rebuilt(entries) => {
+        TransactionIndex::Rebuilt { entries, .. } => {
             summary.aborted = Some(Digest::of_aborted(&entries));
             segment.restore_aborted(&entries)?;
         }
-        TransactionIndex::AwaitingRepair => {}
+        TransactionIndex::IntactInMemory | TransactionIndex::AwaitingRepair => {}
     }
     if is_whole {
-        (summary.size, summary.heads) = (survey.size, Some(survey.heads));
+        summary = Summary::new(survey.size, Some(survey.content), summary.aborted, now_ms);
     }
     segment.integrity.lock().summary = Some(Summary { verified_ms: now_ms, ..summary });
     Ok(Findings { damaged_records, damaged_index })

@@ -9,7 +9,7 @@ use super::{LogReader, first_readable};
 use crate::{
     error::StorageError,
     fs::failed,
-    segment::{Segment, with_ends},
+    segment::{Segment, is_uncompacted, with_ends},
 };
 
 /// Size of a [`Chunk`] in bytes, not counting its last batch.
@@ -112,7 +112,12 @@ impl LogReader {
         })
     }
 
-    fn read_chunk_of(&self, segment: &Segment, end: i64, offsets: Range<i64>) -> Result<Chunk, StorageError> {
+    pub(crate) fn read_chunk_of(
+        &self,
+        segment: &Segment,
+        end: i64,
+        offsets: Range<i64>,
+    ) -> Result<Chunk, StorageError> {
         let span = match segment.span_at(offsets.start, end) {
             Ok(span) => span,
             Err(hole) => return Ok(Chunk::new(None, hole.offsets.end.min(offsets.end))),
@@ -130,6 +135,30 @@ impl LogReader {
             return Err(segment.corrupt(part.bytes.start, "the file is shorter than expected"));
         }
         Ok(Chunk::new(Some(bytes.into()), part.offsets.end))
+    }
+
+    /// Returns whether the intact batches of the segments that start in `offsets` show no sign of compaction.
+    pub(crate) fn is_uncompacted(&self, offsets: Range<i64>) -> Result<bool, StorageError> {
+        self.with_retry(None, || {
+            let segments = self.shared.segments();
+            for (segment, end) in with_ends(&segments).filter(|(it, _)| offsets.contains(&it.base_offset)) {
+                for span in segment.intact_spans(end) {
+                    let (mut scan, mut offset) =
+                        (segment.scan(span.bytes.start, span.bytes.end)?, span.offsets.start);
+                    while let Some(batch) = scan.next_header()? {
+                        if !is_uncompacted(&batch.header, offset) {
+                            return Ok(false);
+                        }
+                        offset = batch.header.next_offset();
+                    }
+                    scan.finish()?;
+                    if offset < span.offsets.end && span.offsets.end < offsets.end {
+                        return Ok(false);
+                    }
+                }
+            }
+            Ok(true)
+        })
     }
 
     /// Returns a replacement for lost records that end at offset `end`. Its batch has no records, like one that

@@ -85,8 +85,13 @@ impl Segment {
     /// Replaces a damaged transaction index, without reading it.
     pub(crate) fn restore_aborted(&self, entries: &[AbortedTransaction]) -> Result<(), StorageError> {
         let mut slot = self.aborted.lock();
-        *slot = None;
-        transactions::replace(self.dir(), self.base_offset, entries)
+        transactions::replace(self.dir(), self.base_offset, entries)?;
+        *slot = Some(AbortedTable {
+            entries: Arc::new(entries.to_vec()),
+            in_file: entries.len(),
+            unsynced: false,
+        });
+        Ok(())
     }
 
     /// Removes the aborted transactions whose abort markers are at or after `offset` from the transaction
@@ -127,8 +132,11 @@ impl Segment {
     }
 
     /// Drops the cached transaction index to free memory, unless it has entries that are not written and
-    /// synced yet.
+    /// synced yet. The active segment's index stays, because it has no digest to check the file against.
     pub(super) fn evict_aborted_cache(&self) {
+        if self.summary().is_none() {
+            return;
+        }
         let mut slot = self.aborted.lock();
         if slot.as_ref().is_some_and(|table| table.in_file == table.entries.len() && !table.unsynced) {
             *slot = None;
@@ -206,22 +214,27 @@ mod tests {
 
     #[test]
     fn entries_that_a_full_disk_refused_are_written_once_there_is_space() {
-        for kept in [2, 1] {
+        for (end, kept) in [(4, 2), (2, 1)] {
             let root = tempfile::tempdir().unwrap();
             let (dir, disk) = (root.path().join("log"), mount(root.path(), 1));
-            let mut log = log_with_two_records(&dir);
-            let segment = log.shared.segments()[0].clone();
+            let mut log = Log::create(&dir, None, Arc::default(), 0).unwrap();
+            for id in [7, 8] {
+                append(&mut log, BatchBuilder::new(0).producer(id, 0, 0).transactional());
+                append(&mut log, BatchBuilder::new(0).producer(id, 0, -1).transactional().control());
+            }
+            let (segment, aborted) = (log.shared.segments()[0].clone(), transactions::read(&dir, 0).unwrap());
+            segment.truncate_aborted(0).unwrap();
             disk.disk(|disk| disk.plan(Plan { full: true, ..Plan::default() }));
-            for offset in 0..2 {
-                segment.add_aborted(aborted_at(offset)).unwrap_err();
+            for entry in &aborted {
+                segment.add_aborted(*entry).unwrap_err();
             }
             assert!(matches!(log.flush(), Err(StorageError::DiskFull { .. })));
             assert_eq!(log.recovery_point(), 0);
 
             disk.disk(|disk| disk.plan(Plan::default()));
-            log.truncate_to(kept, 0).unwrap();
-            assert_eq!(log.flush().unwrap(), kept);
-            assert_eq!(transactions::read(&dir, 0).unwrap(), Vec::from_iter((0..kept).map(aborted_at)));
+            log.truncate_to(end, 0).unwrap();
+            assert_eq!(log.flush().unwrap(), end);
+            assert_eq!(transactions::read(&dir, 0).unwrap(), aborted[..kept]);
         }
     }
 }

@@ -12,7 +12,11 @@ use std::{
 use milena_records::BatchHeader;
 
 use super::Segment;
-use crate::{error::StorageError, transactions::AbortedTransaction};
+use crate::{
+    error::StorageError,
+    num::{to_u32, to_u64},
+    transactions::AbortedTransaction,
+};
 
 /// Time for which failed reads do not trigger another verification, after one that found nothing new.
 const FALSE_ALARM_DELAY: Duration = Duration::from_secs(10);
@@ -41,26 +45,36 @@ pub(crate) struct Digest(pub(crate) u64);
 impl Digest {
     /// The digest of no data.
     pub(crate) const EMPTY: Digest = Digest(0xcbf2_9ce4_8422_2325);
-    /// A value that matches no data, for a transaction index that must be rebuilt.
+    /// A value that matches no data, for a file that must be replaced.
     pub(crate) const OUTDATED: Digest = Digest(1);
 
     fn with(self, value: i64) -> Digest {
         Digest((self.0 ^ value.cast_unsigned()).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29))
     }
 
-    /// Adds the fields of a batch that its CRC does not cover.
-    pub(crate) fn with_head(self, header: &BatchHeader) -> Digest {
-        self.with(header.last_offset()).with(header.partition_leader_epoch.into())
+    /// Adds a batch's CRC and the fields that the CRC does not cover.
+    pub(crate) fn with_batch(self, header: &BatchHeader) -> Digest {
+        self.with(header.last_offset()).with(header.partition_leader_epoch.into()).with(header.crc.into())
     }
 
     /// Returns the digest of a transaction index.
     pub(crate) fn of_aborted(entries: &[AbortedTransaction]) -> Digest {
+        Digest::EMPTY.with_aborted(entries)
+    }
+
+    /// Returns the digest that a transaction index had when the log ended at `offset`.
+    pub(crate) fn of_aborted_below(entries: &[AbortedTransaction], offset: i64) -> Digest {
+        Digest::of_aborted(entries.split_at(entries.partition_point(|entry| entry.last_offset < offset)).0)
+    }
+
+    /// Adds entries of a transaction index.
+    pub(crate) fn with_aborted(self, entries: &[AbortedTransaction]) -> Digest {
         entries
             .iter()
             .flat_map(|entry| {
                 [entry.producer_id, entry.first_offset, entry.last_offset, entry.last_stable_offset]
             })
-            .fold(Digest::EMPTY, Digest::with)
+            .fold(self, Digest::with)
     }
 }
 
@@ -69,18 +83,109 @@ impl Digest {
 pub(crate) struct Summary {
     /// Size of the `.log` file in bytes.
     pub(crate) size: u64,
-    /// Digest of the batches' offsets and leader epochs.
-    pub(crate) heads: Option<Digest>,
+    /// Digest of the batches.
+    pub(crate) content: Option<Digest>,
     /// Digest of the transaction index.
     pub(crate) aborted: Option<Digest>,
     /// Time at which the segment was last written or verified, in milliseconds since the Unix epoch.
     pub(crate) verified_ms: i64,
+    /// Whether a repair is replacing several segments. If this one has other content, none of it is served.
+    pub(crate) is_replacing: bool,
+}
+
+impl Summary {
+    pub(crate) fn new(
+        size: u64,
+        content: Option<Digest>,
+        aborted: Option<Digest>,
+        verified_ms: i64,
+    ) -> Summary {
+        Summary { size, content, aborted, verified_ms, is_replacing: false }
+    }
+}
+
+/// The expected content of the active segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ActiveSummary {
+    /// Number of leading bytes that `content` covers. After a crash or a truncation, it lags behind the segment's
+    /// size until the next verification.
+    pub(crate) size: u64,
+    /// Digest of the batches.
+    pub(crate) content: Digest,
+    /// Digest of the transaction index at the latest producer snapshot. `None` if the index was never checked.
+    pub(crate) aborted: Option<Digest>,
+    /// Time of the first append or the last verification, in milliseconds since the Unix epoch.
+    pub(crate) verified_ms: i64,
+    pub(crate) last: Option<LastBatch>,
+}
+
+impl Default for ActiveSummary {
+    fn default() -> ActiveSummary {
+        ActiveSummary {
+            size: 0,
+            content: Digest::EMPTY,
+            aborted: Some(Digest::EMPTY),
+            verified_ms: 0,
+            last: None,
+        }
+    }
+}
+
+impl ActiveSummary {
+    /// Adds the batch at `position`.
+    pub(crate) fn add(&mut self, header: &BatchHeader, position: u64, now_ms: i64) {
+        if position == 0 {
+            self.verified_ms = now_ms;
+        }
+        if position == self.size {
+            self.size = position.saturating_add(to_u64(header.size_in_bytes()));
+            self.content = self.content.with_batch(header);
+        }
+        self.last = Some(LastBatch::of(header));
+    }
+}
+
+/// The header fields of a log's last batch on which startup depends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LastBatch {
+    /// The offset after the batch.
+    pub(crate) end: i64,
+    pub(crate) epoch: i32,
+    /// Size in bytes.
+    pub(crate) len: u32,
+}
+
+impl LastBatch {
+    pub(crate) fn of(header: &BatchHeader) -> LastBatch {
+        let len = to_u32(to_u64(header.size_in_bytes()));
+        LastBatch { end: header.next_offset(), epoch: header.partition_leader_epoch, len }
+    }
+
+    /// Returns the epoch and the size as one number, which is never 0.
+    pub(crate) fn pack(self) -> u64 {
+        u64::from(self.epoch.cast_unsigned()) << 32 | u64::from(self.len)
+    }
+
+    /// Reverses [`LastBatch::pack`].
+    pub(crate) fn unpack(end: i64, packed: u64) -> Option<LastBatch> {
+        let (epoch, len) = (to_u32(packed >> 32).cast_signed(), to_u32(packed & u64::from(u32::MAX)));
+        (len > 0).then_some(LastBatch { end, epoch, len })
+    }
+}
+
+/// Returns whether compaction has neither changed a batch nor removed the records between `offset` and the batch.
+pub(crate) fn is_uncompacted(header: &BatchHeader, offset: i64) -> bool {
+    header.base_offset <= offset
+        && (header.is_message()
+            || header.record_count > header.last_offset_delta && header.delete_horizon().is_none())
 }
 
 /// The integrity state of a segment.
 #[derive(Debug, Default)]
 pub(crate) struct Integrity {
     pub(crate) summary: Option<Summary>,
+    /// Applies while the segment has no `summary`.
+    pub(crate) active: ActiveSummary,
     /// The damaged parts, in order. They are never served.
     pub(crate) holes: Vec<Span>,
     /// Whether a verification has reported the holes.
@@ -100,6 +205,32 @@ pub(crate) struct Integrity {
 impl Segment {
     pub(crate) fn summary(&self) -> Option<Summary> {
         self.integrity.lock().summary
+    }
+
+    /// Returns the digest that a sealed segment's batches must have, if it is known.
+    pub(crate) fn expected_content(&self) -> Option<Digest> {
+        self.summary()?.content
+    }
+
+    pub(crate) fn active_summary(&self) -> ActiveSummary {
+        self.integrity.lock().active
+    }
+
+    /// Returns the digest that the active segment's transaction index must have now, if it is known.
+    pub(crate) fn active_aborted_digest(&self) -> Option<Digest> {
+        match self.active_summary().aborted? {
+            Digest::OUTDATED => Some(Digest::OUTDATED),
+            _ => self.aborted().ok().map(|entries| Digest::of_aborted(&entries)),
+        }
+    }
+
+    /// Blocks reads of the transaction index until a verification has rebuilt it.
+    pub(crate) fn invalidate_aborted(&self) {
+        let mut state = self.integrity.lock();
+        state.summary.iter_mut().for_each(|summary| summary.aborted = Some(Digest::OUTDATED));
+        (state.active.aborted, state.is_aborted_checked) = (Some(Digest::OUTDATED), false);
+        drop(state);
+        self.request_verification();
     }
 
     /// Returns the known damaged parts.
@@ -140,6 +271,14 @@ impl Segment {
         Ok(span)
     }
 
+    /// Returns the parts between the holes. `end` is the base offset of the next segment.
+    pub(crate) fn intact_spans(&self, end: i64) -> Vec<Span> {
+        let mut starts = vec![self.base_offset];
+        starts.extend(self.holes().iter().map(|hole| hole.offsets.end).filter(|start| *start < end));
+        starts.dedup();
+        starts.into_iter().filter_map(|start| self.span_at(start, end).ok()).collect()
+    }
+
     /// Returns the error for a read of a hole.
     pub(crate) fn hole_error(&self, hole: &Span) -> StorageError {
         self.corrupt(hole.bytes.start, format!("the records at offset {} are damaged", hole.offsets.start))
@@ -150,7 +289,8 @@ impl Segment {
     pub(crate) fn checked_aborted(&self) -> Result<Arc<Vec<AbortedTransaction>>, StorageError> {
         let entries = self.aborted()?;
         let mut state = self.integrity.lock();
-        if let Some(expected) = state.summary.and_then(|summary| summary.aborted)
+        let outdated = state.active.aborted.filter(|digest| *digest == Digest::OUTDATED);
+        if let Some(expected) = state.summary.map_or(outdated, |summary| summary.aborted)
             && !state.is_aborted_checked
         {
             if Digest::of_aborted(&entries) != expected {

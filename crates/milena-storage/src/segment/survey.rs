@@ -18,11 +18,11 @@ pub(crate) struct Survey {
     pub(crate) size: u64,
     pub(crate) holes: Vec<Span>,
     /// Digest of the intact batches.
-    pub(crate) heads: Digest,
+    pub(crate) content: Digest,
     /// Indexes of the intact batches.
     pub(crate) index: SegmentIndex,
     /// The offset after the last intact batch.
-    next_offset: i64,
+    pub(crate) next_offset: i64,
 }
 
 /// How a file is surveyed.
@@ -46,7 +46,7 @@ impl Surveyor<'_> {
         span.bytes.end = span.bytes.end.min(file.len);
         let (size, mut next_offset) = (span.bytes.end, span.offsets.start);
         let mut index = IndexBuilder::new(next_offset, self.interval, SegmentIndex::new());
-        let (mut holes, mut heads) = (Vec::new(), Digest::EMPTY);
+        let (mut holes, mut content) = (Vec::new(), Digest::EMPTY);
         let walk =
             Walk { source: Arc::new(file), path: path.to_owned(), span, epochs: self.epochs, trusts_epochs };
         walk.run(|step| match step {
@@ -57,11 +57,11 @@ impl Surveyor<'_> {
             }
             Step::Batch(batch) => {
                 index.add(&batch);
-                (heads, next_offset) = (heads.with_head(&batch.header), batch.header.next_offset());
+                (content, next_offset) = (content.with_batch(&batch.header), batch.header.next_offset());
                 (self.visit)(&batch)
             }
         })?;
-        Ok(Survey { size, holes, heads, index: index.into_index(), next_offset })
+        Ok(Survey { size, holes, content, index: index.into_index(), next_offset })
     }
 }
 
@@ -73,9 +73,9 @@ impl Segment {
         let size = summary.map_or(self.size(), |summary| summary.size);
         let span =
             Span { offsets: self.base_offset..end, bytes: 0..if end == i64::MAX { size } else { u64::MAX } };
-        let heads = summary.and_then(|summary| summary.heads);
+        let content = summary.and_then(|summary| summary.content);
         let mut survey = surveyor.read(&self.path(), span.clone(), false)?;
-        let differs = heads.is_some_and(|heads| heads != survey.heads);
+        let differs = content.is_some_and(|content| content != survey.content);
         if differs {
             survey = surveyor.read(&self.path(), span.clone(), true)?;
         }
@@ -83,9 +83,9 @@ impl Segment {
             // The file is missing, or was truncated between two batches.
             survey.holes.push(Span { offsets: survey.next_offset..end, bytes: survey.size..survey.size });
         }
-        if differs && survey.holes.is_empty() {
-            // A base offset has moved within a gap that compaction left. It could be that of any batch.
-            survey.holes.push(Span { bytes: 0..survey.size, ..span });
+        if differs && (survey.holes.is_empty() || summary.is_some_and(|summary| summary.is_replacing)) {
+            // Any batch could be another log's, or have a base offset that has moved within a gap.
+            survey.holes = vec![Span { bytes: 0..survey.size, ..span }];
         }
         Ok(survey)
     }
@@ -108,8 +108,8 @@ impl Segment {
         max_bytes: u64,
         epochs: &LeaderEpochs,
     ) -> Result<Span, StorageError> {
-        let heads = self.summary().and_then(|summary| summary.heads);
-        let trusts_epochs = heads.is_some() && !self.integrity.lock().contradicts_epoch_cache;
+        let content = self.expected_content();
+        let trusts_epochs = content.is_some() && !self.integrity.lock().contradicts_epoch_cache;
         let span = self.narrow(span, offsets.start);
         let mut walk = Walk { source: self.source()?, path: self.path(), span, epochs, trusts_epochs };
         let verified = self.walk_offsets(&walk, &offsets, max_bytes);
@@ -121,9 +121,9 @@ impl Segment {
         let covered = self.walk_offsets(&walk, &offsets, max_bytes)?;
         let (mut scan, mut actual) = (self.scan(0, self.size())?, Digest::EMPTY);
         while let Some(batch) = scan.next_header()? {
-            actual = actual.with_head(&batch.header);
+            actual = actual.with_batch(&batch.header);
         }
-        if heads != Some(actual) {
+        if content != Some(actual) {
             return verified;
         }
         self.integrity.lock().contradicts_epoch_cache = true;

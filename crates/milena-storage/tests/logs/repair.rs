@@ -29,6 +29,29 @@ impl RepairSource for Peer {
     }
 }
 
+/// Several in-sync replicas. If none has some records, `skipping` gives them up.
+struct Peers {
+    all: Vec<LogReader>,
+    skipping: Option<LogReader>,
+}
+
+impl RepairSource for Peers {
+    fn fetch(&mut self, offsets: Range<i64>) -> Result<Chunk, StorageError> {
+        match &self.skipping {
+            Some(own) => own.placeholder_chunk(offsets, own.last_stable_offset(own.log_end_offset())),
+            None => self.fetch_from(0, offsets),
+        }
+    }
+
+    fn copy_count(&self) -> usize {
+        self.all.len()
+    }
+
+    fn fetch_from(&mut self, copy: usize, offsets: Range<i64>) -> Result<Chunk, StorageError> {
+        self.all[copy].read_chunk(offsets)
+    }
+}
+
 impl Replica {
     /// Creates a log in leader epoch 5 with `per_segment` single-record batches in each segment.
     fn new(batches: &[Bytes], per_segment: usize, cleanup_compact: bool) -> Replica {
@@ -65,6 +88,32 @@ impl Replica {
         Replica { log: dir.open_log(&TopicPartition::new("t", 0), config, NOW).unwrap().0, dir, folder }
     }
 
+    fn close(&mut self) {
+        self.log.close_clean().unwrap();
+        self.dir.mark_clean_shutdown(1).unwrap();
+    }
+
+    fn reconfigure(&mut self, change: impl FnOnce(&mut LogConfig)) {
+        let mut config = (**self.log.config()).clone();
+        change(&mut config);
+        self.log.set_config(Arc::new(config));
+    }
+
+    /// Removes tombstones and markers too, but keeps the segments apart.
+    fn compacted(mut self) -> Replica {
+        self.reconfigure(|config| config.segment_bytes = 1);
+        [1, 9, 19].into_iter().for_each(|later| self.compact(NOW + later));
+        self
+    }
+
+    fn has(&self, text: &str) -> bool {
+        self.content().windows(text.len()).any(|bytes| bytes == text.as_bytes())
+    }
+
+    fn summaries(&self) -> PathBuf {
+        self.log.dir().join(".segment-summaries.tmp")
+    }
+
     fn path(&self, base: i64, suffix: &str) -> PathBuf {
         self.log.dir().join(format!("{base:020}.{suffix}"))
     }
@@ -88,10 +137,12 @@ impl Replica {
     }
 
     fn repair_from(&mut self, peer: &Replica) {
+        self.repair(&mut Peer(peer.log.reader()));
+    }
+
+    fn repair(&mut self, source: &mut dyn RepairSource) {
         self.verify();
-        while let Some(repair) =
-            self.log.reader().prepare_repair(self.log.config(), &mut Peer(peer.log.reader())).unwrap()
-        {
+        while let Some(repair) = self.log.reader().prepare_repair(self.log.config(), source).unwrap() {
             self.log.install_repair(repair, NOW).unwrap().unwrap().remove().unwrap();
         }
         self.verify();
@@ -321,4 +372,217 @@ fn zeros_that_end_in_a_base_offset_damage_that_batch_too() {
     replica.change(0, "log", |bytes| bytes[..batch_len() + 8].fill(0));
     replica.verify();
     assert_eq!(replica.damage(), [(0, 1)]);
+}
+
+/// Returns a replica that has the key `deleted`, because it was down while the tombstone existed.
+fn without_tombstone() -> Replica {
+    let mut stale = Replica::new(&with_tombstone()[..2], 4, true);
+    for offset in [3, 4] {
+        stale.log.append_as_follower(&placed(&with_tombstone()[offset], offset as i64, 5), NOW).unwrap();
+    }
+    stale
+}
+
+#[test]
+fn replica_that_missed_a_tombstone_does_not_revive_the_key() {
+    let compacted = || Replica::new(&with_tombstone(), 4, true).compacted();
+    let (stale, right) = (without_tombstone(), compacted());
+    for (peers, has_digest) in
+        [(vec![&stale], true), (vec![&stale, &right], true), (vec![&stale, &right], false)]
+    {
+        let mut replica = compacted();
+        replica.change(0, "log", |bytes| if peers.len() == 1 { bytes[65] ^= 1 } else { bytes.fill(0) });
+        if !has_digest {
+            fs::remove_file(replica.summaries()).unwrap();
+            replica = replica.crash_and_restart();
+        }
+        replica.repair(&mut Peers { all: peers.iter().map(|it| it.log.reader()).collect(), skipping: None });
+        assert_eq!(replica.content(), right.content());
+    }
+}
+
+#[test]
+fn interrupted_copy_is_never_served_or_completed_from_another_state() {
+    let new = || Replica::new(&with_tombstone(), 2, true);
+    let (mut replica, behind, ahead) = (new().compacted(), new(), new().compacted());
+    fs::remove_file(replica.path(0, "log")).unwrap();
+    replica.verify();
+    let repair = replica.log.reader().prepare_repair(replica.log.config(), &mut Peer(behind.log.reader()));
+    // The installation stops after the value has returned, and before its tombstone has.
+    let obstacle = replica.path(2, "index");
+    fs::remove_file(&obstacle).and_then(|()| fs::create_dir(&obstacle)).unwrap();
+    replica.log.install_repair(repair.unwrap().unwrap(), NOW).unwrap_err();
+    fs::remove_dir(obstacle).unwrap();
+    let mut replica = replica.crash_and_restart();
+    assert_eq!(replica.damage(), [(2, 3)]);
+    replica.repair_from(&ahead);
+    assert_eq!(replica.content(), ahead.content());
+}
+
+#[test]
+fn batches_of_another_log_are_replaced() {
+    let (peer, other) = (Replica::plain(5), Replica::new(&vec![batch(NOW, &[b"other"]); 14], 10, false));
+    for (base, len) in
+        [(0, batch_len()), (0, 3 * batch_len() - 9), (10, batch_len()), (10, 3 * batch_len() - 9)]
+    {
+        let mut replica = Replica::plain(10);
+        replica.close();
+        let foreign = fs::read(other.path(base, "log")).unwrap();
+        replica.change(base, "log", |bytes| bytes[..len].copy_from_slice(&foreign[..len]));
+        let mut replica = replica.crash_and_restart();
+        replica.verify();
+        replica.repair_from(&peer);
+        assert_eq!(replica.content(), peer.content(), "{len} bytes of segment {base}");
+    }
+}
+
+#[test]
+fn aborted_record_stays_hidden_after_compaction_was_turned_off() {
+    let filler = |key| keyed(key, Some(b"value"));
+    let later = |sequence| in_transaction(7, sequence, &[b"later"]);
+    let batches = [
+        in_transaction(7, 0, &[b"aborted"]),
+        filler("a"),
+        abort(7),
+        filler("b"),
+        later(1),
+        commit(7),
+        filler("c"),
+    ];
+    let (mut replica, peer) = (Replica::new(&batches, 2, true).compacted(), Replica::new(&batches, 2, true));
+    replica.reconfigure(|config| config.cleanup_compact = false);
+    assert!(!replica.has("aborted"));
+    fs::remove_file(replica.path(0, "log")).unwrap();
+    replica.repair_from(&peer);
+    assert_eq!(replica.content(), peer.content());
+    assert_eq!(replica.log.reader().aborted(0, 7).unwrap(), peer.log.reader().aborted(0, 7).unwrap());
+}
+
+#[test]
+fn transaction_index_of_the_active_segment_is_rebuilt() {
+    for state in ["running", "killed", "stopped", "no summaries"] {
+        for byte in [None, Some(1), Some(9), Some(17), Some(24), Some(67)] {
+            let mut replica = Replica::new(&transactions(), 99, false);
+            let (path, aborted) = (replica.path(0, "txnindex"), replica.log.reader().aborted(0, 8).unwrap());
+            let original = fs::read(&path).unwrap();
+            if matches!(state, "stopped" | "no summaries") {
+                replica.close();
+            }
+            if state == "no summaries" {
+                fs::remove_file(replica.summaries()).unwrap();
+            }
+            match byte {
+                Some(at) => replica.change(0, "txnindex", |bytes| bytes[at] ^= 1),
+                None => fs::remove_file(&path).unwrap(),
+            }
+            if state == "running" {
+                replica.log.flush().unwrap();
+                (0..2).for_each(|_| replica.log.close_idle_files());
+            } else {
+                replica = replica.crash_and_restart();
+            }
+            assert_eq!(replica.log.reader().aborted(0, 8).unwrap(), aborted, "{state}, {byte:?}");
+            replica.verify();
+            assert_eq!(fs::read(&path).unwrap(), original, "{state}, {byte:?}");
+        }
+    }
+}
+
+#[test]
+fn header_of_the_last_batch_is_restored() {
+    // The base offset, the leader epoch, the magic byte and the last offset delta.
+    for byte in (0..8).chain(12..17).chain(23..27) {
+        for (bit, is_clean) in [(1, true), (1, false), (2, true), (0x80, false)] {
+            let mut replica = Replica::plain(4);
+            replica.dir.start_witness(false);
+            replica.log.append_as_follower(&placed(&batch(NOW, &[b"value"]), 14, 7), NOW).unwrap();
+            let (original, config) = (replica.content(), replica.log.config().clone());
+            // Dropping the log releases its witness, which a killed process does not do.
+            let id = replica.dir.directory_id();
+            let shared =
+                Some(PathBuf::from("/dev/shm")).filter(|it| it.is_dir()).unwrap_or_else(std::env::temp_dir);
+            let path = shared.join(format!("milena-witness-{id}"));
+            let witness = fs::read(&path).unwrap();
+            if is_clean {
+                replica.close();
+            }
+            replica.change(12, "log", |bytes| bytes[2 * batch_len() + byte] ^= bit);
+            drop((replica.log, replica.dir));
+            if !is_clean {
+                fs::write(&path, witness).unwrap();
+            }
+            let dir = LogDir::open(replica.folder.path(), OWNER).unwrap();
+            dir.remove_witness().unwrap();
+            let (log, _) = dir.open_log(&TopicPartition::new("t", 0), config, NOW).unwrap();
+            assert_eq!((log.log_end_offset(), log.latest_epoch().unwrap().epoch), (15, 7), "byte {byte}");
+            assert_eq!(read_all(&log, 0, 1 << 20), original, "byte {byte}");
+        }
+    }
+}
+
+#[test]
+fn skipped_marker_still_ends_its_transaction() {
+    let batches = transactions();
+    for lost in [1, 3, 5] {
+        let mut replica = Replica::new(&batches, 7, false);
+        let aborted = replica.log.reader().aborted(0, 8).unwrap();
+        replica.change(0, "log", |bytes| bytes[batches[..lost].concat().len() + 65] ^= 1);
+        replica.repair(&mut Peers { all: Vec::new(), skipping: Some(replica.log.reader()) });
+        // Like a consumer, a new follower depends on the markers.
+        let mut follower = Replica::new(&[], 1, false);
+        follower.log.append_as_follower(&replica.content(), NOW).unwrap();
+        assert_eq!(follower.log.reader().aborted(0, 8).unwrap(), aborted, "offset {lost}");
+    }
+}
+
+#[test]
+fn missing_segment_is_found_in_a_directory_of_kafka() {
+    for (is_compacted, was_opened) in [(false, false), (false, true), (true, true)] {
+        let mut replica = Replica::plain(4);
+        replica.reconfigure(|config| config.cleanup_compact = is_compacted);
+        fs::create_dir(replica.folder.path().join("__cluster_metadata-0")).unwrap();
+        fs::remove_file(replica.summaries()).unwrap();
+        if was_opened {
+            replica = replica.crash_and_restart();
+        }
+        fs::remove_file(replica.path(4, "log")).unwrap();
+        let (mut replica, peer) = (replica.crash_and_restart(), Replica::plain(5));
+        replica.verify();
+        assert_eq!(replica.damage(), [(4, 7)]);
+        replica.repair_from(&peer);
+        assert_eq!(replica.content(), peer.content());
+    }
+}
+
+#[test]
+fn intact_active_segment_stays_open_and_gets_a_digest_after_a_crash() {
+    let mut replica = Replica::plain(99).crash_and_restart();
+    let verification = replica.log.reader().verify_segment(0, 0, &()).unwrap().unwrap();
+    replica.log.append_as_follower(&placed(&batch(NOW, &[b"value"]), 14, 5), NOW).unwrap();
+    replica.log.apply_verification(verification, NOW + 7).unwrap();
+    let mut replica = replica.crash_and_restart();
+    assert_eq!(replica.log.reader().segment_statuses()[0].unverified_since_ms, Some(NOW + 7));
+    assert_eq!([replica.verify(), replica.verify()], [[Findings::default()]; 2]);
+    let foreign = placed(&batch(NOW, &[b"other"]), 0, 5);
+    replica.change(0, "log", |bytes| bytes[..batch_len()].copy_from_slice(&foreign));
+    replica.verify();
+    assert!(replica.log.reader().is_damaged());
+}
+
+#[test]
+fn summaries_in_format_1_are_migrated() {
+    // The previous release wrote this entry for a segment with one such batch.
+    let entry = [0, 0x49, 0x77a1_2fa9_bf7f_7927, 0xcbf2_9ce4_8422_2325, 0x1a2_caac_cdb7, 0, 0, 0xb64c_be61];
+    for is_missing in [false, true] {
+        let replica = Replica::plain(1);
+        fs::write(replica.summaries(), entry.map(u64::to_be_bytes).concat()).unwrap();
+        let replica = replica.crash_and_restart();
+        assert_eq!(replica.log.reader().segment_statuses()[0].verified_ms, Some(0x1a2_caac_cdb7));
+        if is_missing {
+            fs::remove_file(replica.path(0, "log")).unwrap();
+        }
+        let mut replica = replica.crash_and_restart();
+        replica.verify();
+        assert_eq!(replica.damage(), Vec::from_iter(is_missing.then_some((0, 0))));
+    }
 }

@@ -317,9 +317,9 @@ impl CleanTask {
         let mut writer =
             if sources.len() > 1 || self.intact_from(first) > 0 { Some(create()?) } else { None };
         for segment in &sources {
-            let (mut scan, mut heads) = (self.scan(segment, 0, limits)?, Digest::EMPTY);
+            let (mut scan, mut content) = (self.scan(segment, 0, limits)?, Digest::EMPTY);
             while let Some((scanned, bytes)) = scan.next_verified()? {
-                heads = heads.with_head(&scanned.header);
+                content = content.with_batch(&scanned.header);
                 meter.read(bytes.len())?;
                 if filter.aborted.is_none()
                     && (scanned.header.is_transactional() || scanned.header.is_control())
@@ -343,13 +343,13 @@ impl CleanTask {
                 }
             }
             scan.finish()?;
-            self.check_heads(segment, heads)?;
+            self.check_content(segment, content)?;
         }
         let Some(writer) = writer else { return Ok(None) };
-        let (heads, aborted) = (Some(writer.heads), aborted_at_markers(&sources, &filter.needed_markers)?);
+        let (content, aborted) =
+            (Some(writer.content), aborted_at_markers(&sources, &filter.needed_markers)?);
         let (size, index) = writer.finish(last.modified_ms()?, meter)?;
-        let summary =
-            Summary { size, heads, aborted: Some(Digest::of_aborted(&aborted)), verified_ms: self.now_ms };
+        let summary = Summary::new(size, content, Some(Digest::of_aborted(&aborted)), self.now_ms);
         // The log's first segment is kept even if empty, because compaction must not move the log start
         // offset.
         let is_first = self.sources.first().is_some_and(|first| first.base_offset == base_offset);
@@ -360,13 +360,13 @@ impl CleanTask {
         Ok(Some(Group { aborted, sources, replacement }))
     }
 
-    /// Verifies the offsets and leader epochs that were read from `segment`. In a new segment, damage to them could
+    /// Verifies the batches that were read from `segment`. In a new segment, damage to them could
     /// no longer be detected.
-    fn check_heads(&self, segment: &Segment, heads: Digest) -> Result<(), StorageError> {
+    fn check_content(&self, segment: &Segment, content: Digest) -> Result<(), StorageError> {
         let is_whole = self.intact_from(segment) == 0;
-        match segment.summary().and_then(|summary| summary.heads).filter(|_| is_whole) {
-            Some(expected) if expected == heads => Ok(()),
-            Some(_) => Err(segment.corrupt(0, "a base offset or leader epoch has changed")),
+        match segment.summary().and_then(|summary| summary.content).filter(|_| is_whole) {
+            Some(expected) if expected == content => Ok(()),
+            Some(_) => Err(segment.corrupt(0, "the batches differ from the ones that were written")),
             None => {
                 let next = self.sources.iter().find(|next| next.base_offset > segment.base_offset);
                 let end = next.map_or(self.sources_end, |next| next.base_offset);

@@ -4,7 +4,7 @@
 use std::{path::PathBuf, sync::Arc};
 
 use super::{TopicPartition, checkpoints::Checkpoints, sync_failed, witness::WitnessSlot};
-use crate::error::StorageError;
+use crate::{error::StorageError, segment::LastBatch};
 
 /// The data directory of a log.
 #[derive(Debug)]
@@ -32,8 +32,8 @@ impl ParentDir {
     /// Records the log end offset in the witness file. That file is in shared memory, so the next startup can
     /// use it to detect a volume that was rolled back to a snapshot. Call this after an append, before
     /// readers can see the new records.
-    pub(crate) fn witness_end(&self, offset: i64) {
-        self.witness.record(&self.tp, offset);
+    pub(crate) fn witness_end(&self, offset: i64, last: Option<LastBatch>) {
+        self.witness.record(&self.tp, offset, last);
     }
 
     /// Removes this log's end offset from the witness file, which is used to detect a rolled-back volume. The

@@ -161,11 +161,8 @@ impl LogDir {
     fn attach_log(&self, tp: &TopicPartition, log: Log) -> Log {
         // This cannot fail, because a newly opened log is not attached to any directory.
         let _ = log.shared.disk.set(self.disk.clone());
-        let parent = self.parent_dir(tp);
-        if log.log_end_offset() > 0 {
-            parent.witness_end(log.log_end_offset());
-        }
-        log.shared.set_parent_dir(parent);
+        log.shared.set_parent_dir(self.parent_dir(tp));
+        log.witness_end();
         log
     }
 
@@ -186,7 +183,8 @@ impl LogDir {
             start = LogStart { mode: OpenMode::Recover, ..self.log_start(tp) };
         }
         epochs::remove_if_damaged(&self.partition_path(tp), start.mode)?;
-        let (mut log, report) = Log::open_for_repair(&self.partition_path(tp), config, start, now_ms)
+        let last = self.witness.take_last_batch(tp);
+        let (mut log, report) = Log::open_for_repair(&self.partition_path(tp), config, start, last, now_ms)
             .inspect_err(|error| self.parent_dir(tp).note_if_sync_failed(error))?;
         // If the checkpointed recovery point or high watermark is past the log end, lower it. Otherwise,
         // records appended from now on would look synced or committed after the next restart.

@@ -11,9 +11,11 @@
 //! before such a change therefore has a number that does not match. Neither file is synced.
 //!
 //! Each slot is followed by one without a topic name, which earlier releases take for a free slot. It holds the
-//! log's high watermark, so that a follower still knows what is committed after a crash (safety rule 6).
+//! log's high watermark, so that a follower still knows what is committed after a crash (safety rule 6),
+//! and the leader epoch and size of the last batch (safety rule 26).
 
 use std::{
+    collections::HashMap,
     fs::{self, File, OpenOptions},
     io::{self, Read as _},
     os::unix::fs::{FileExt as _, OpenOptionsExt as _},
@@ -25,13 +27,14 @@ use std::{
 };
 
 use milena_system::SharedMemory;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use uuid::Uuid;
 
 use super::{LogDir, LogDirs, TopicPartition, short_logs};
 use crate::{
     log::{Log, OpenMode},
     num::to_u64,
+    segment::LastBatch,
 };
 
 /// Directory of the witness files. It is writable in every pod, even with a read-only root file system, and
@@ -44,6 +47,8 @@ const SEQUENCE_BYTES: usize = 8;
 const SLOT_BYTES: usize = 264;
 /// Size in bytes of a log's two slots.
 const PAIR_BYTES: usize = 2 * SLOT_BYTES;
+/// Position of the packed [`LastBatch`] in a pair. It follows a byte that makes the topic name invalid.
+const LAST_BATCH_AT: usize = SLOT_BYTES + 16;
 /// Maximum size of a witness file that startup reads, in bytes. That is enough for about a million logs.
 const MAX_BYTES: u64 = 512 << 20;
 /// Size in bytes of the witness file's mapping, which covers about 250,000 logs. Further logs use writes.
@@ -75,6 +80,8 @@ pub(super) struct Witness {
     /// write lock is taken only to change the sequence number. The lock is held only briefly, because the
     /// files are never synced.
     state: RwLock<State>,
+    /// The last batches that the previous process appended to the logs that are not open yet.
+    last_batches: Mutex<HashMap<TopicPartition, LastBatch>>,
 }
 
 #[derive(Debug, Default)]
@@ -134,7 +141,25 @@ impl Witness {
         let shared = Path::new(SHARED_MEMORY);
         let parent = if shared.is_dir() { shared.to_path_buf() } else { std::env::temp_dir() };
         let path = parent.join(format!("milena-witness-{directory_id}"));
-        Witness { dir: dir.to_path_buf(), path, state: RwLock::default() }
+        let witness = Witness {
+            dir: dir.to_path_buf(),
+            path,
+            state: RwLock::default(),
+            last_batches: Mutex::default(),
+        };
+        if let Some((sequence, slots)) = read(&witness.path).unwrap_or_default().split_first_chunk()
+            && witness
+                .stored_sequence()
+                .is_some_and(|stored| stored.wrapping_sub(u64::from_le_bytes(*sequence)) <= 1)
+        {
+            witness.last_batches.lock().extend(slots.chunks(PAIR_BYTES).filter_map(decode_last_batch));
+        }
+        witness
+    }
+
+    /// Returns the last batch that the previous process appended to a log, if it crashed.
+    pub(super) fn take_last_batch(&self, tp: &TopicPartition) -> Option<LastBatch> {
+        self.last_batches.lock().remove(tp)
     }
 
     fn stored_sequence(&self) -> Option<u64> {
@@ -224,10 +249,19 @@ fn read(path: &Path) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
-fn encode_slot(tp: &TopicPartition, end: i64) -> Vec<u8> {
+fn encode_slot(tp: &TopicPartition, end: i64, last: u64) -> Vec<u8> {
     let mut bytes = [&end.to_le_bytes()[..], &tp.partition().to_le_bytes(), tp.topic().as_bytes()].concat();
+    bytes.resize(LAST_BATCH_AT - 1, 0);
+    bytes.push(0xff);
+    bytes.extend(last.to_le_bytes());
     bytes.resize(PAIR_BYTES, 0);
     bytes
+}
+
+fn decode_last_batch(pair: &[u8]) -> Option<(TopicPartition, LastBatch)> {
+    let (tp, end) = decode_slot(pair.get(..SLOT_BYTES)?)?;
+    let packed = pair.get(LAST_BATCH_AT - 1..)?.strip_prefix(&[0xff])?.first_chunk()?;
+    Some((tp, LastBatch::unpack(end, u64::from_le_bytes(*packed))?))
 }
 
 /// Parses one log's partition and end offset from the witness file. Returns `None` for a free slot.
@@ -254,14 +288,18 @@ impl WitnessSlot {
     }
 
     /// Records the log end offset after an append.
-    pub(super) fn record(&self, tp: &TopicPartition, end: i64) {
+    pub(super) fn record(&self, tp: &TopicPartition, end: i64, last: Option<LastBatch>) {
         let state = self.witness.state.read();
         if state.files.is_none() {
             return;
         }
         let position = self.position.load(Ordering::Relaxed);
+        let last = last.map_or(0, LastBatch::pack);
         let result = if position > 0 {
-            let result = state.update_end(end, position);
+            // The end offset comes last, so that a crash in between leaves values that match no batch.
+            let result = state
+                .update_end(last.cast_signed(), position.saturating_add(to_u64(LAST_BATCH_AT)))
+                .and_then(|()| state.update_end(end, position));
             drop(state);
             result
         } else {
@@ -269,7 +307,7 @@ impl WitnessSlot {
             let mut state = self.witness.state.write();
             let position = state.take_slot();
             self.position.store(position, Ordering::Relaxed);
-            state.advance().and_then(|()| state.write(&encode_slot(tp, end), position))
+            state.advance().and_then(|()| state.write(&encode_slot(tp, end, last), position))
         };
         self.witness.remove_on_error(result);
     }
@@ -407,10 +445,10 @@ mod tests {
         let dir = open(folder.path());
         dir.start_witness(false);
         let slots: Vec<_> = (0..100).map(|_| WitnessSlot::new(dir.witness.clone())).collect();
-        slots.iter().for_each(|slot| slot.record(&partition(), 1));
+        slots.iter().for_each(|slot| slot.record(&partition(), 1, None));
         // A write to a read-only descriptor would fail and remove the witness.
         dir.witness.state.write().files.as_mut().unwrap().witness = File::open(&dir.witness.path).unwrap();
-        slots.iter().for_each(|slot| slot.record(&partition(), 2));
+        slots.iter().for_each(|slot| slot.record(&partition(), 2, None));
         let bytes = read(&dir.witness.path).unwrap();
         dir.remove_witness().unwrap();
         let ends = bytes[SEQUENCE_BYTES..].chunks(SLOT_BYTES).filter_map(decode_slot).map(|(_, end)| end);

@@ -9,7 +9,7 @@ use crate::{
     fs::{self, Durability},
     num::to_u64,
     producer::{Check, EndedTransaction, Origin},
-    segment::{Digest, indexed_batch},
+    segment::{LastBatch, indexed_batch},
 };
 
 /// Number of index entries buffered in memory before a write. After a crash, recovery rebuilds the lost ones
@@ -366,12 +366,11 @@ impl Log {
 
     /// Makes the batch visible to readers.
     fn publish(&mut self, header: &BatchHeader, position: u64) {
-        let heads = if position == 0 { Some(Digest::EMPTY) } else { self.active_heads };
-        self.active_heads = heads.map(|heads| heads.with_head(header));
         if let Some(dir) = self.shared.parent_dir() {
-            dir.witness_end(header.next_offset());
+            dir.witness_end(header.next_offset(), Some(LastBatch::of(header)));
         }
         self.active.set_size(position.saturating_add(to_u64(header.size_in_bytes())));
+        self.active.integrity.lock().active.add(header, position, self.busy_at_ms);
         self.shared.set_log_end_offset(header.next_offset());
         if let Some(disk) = self.shared.disk.get() {
             disk.grown(&self.shared, &self.active);

@@ -87,7 +87,7 @@ impl Log {
         }
         truncate_segment(&active, offset, position)?;
         active.truncate_aborted(end)?;
-        self.active_heads = None;
+        self.forget_summaries(std::slice::from_ref(&active))?;
         active.integrity.lock().holes.retain(|hole| hole.bytes.start < position);
         if !active.holes().is_empty() {
             active.suspect();

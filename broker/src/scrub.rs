@@ -1,9 +1,10 @@
 //! The scrubber, which finds damage in this broker's logs and repairs it (safety rule 26).
 //!
 //! It has two jobs, each of which uses a thread only while it has work. `scan` verifies the segments that are
-//! due, at a limited rate. `repair` verifies the segments in which a read has failed, and replaces damaged
-//! records with good `copies`.
+//! due and runs `compare`, at a limited rate. `repair` verifies the segments in which a read has failed, and
+//! replaces damaged records with good `copies`.
 
+mod compare;
 mod copies;
 mod metrics;
 mod repair;
@@ -22,6 +23,7 @@ use tokio::{
 };
 use tracing::{error, warn};
 
+pub use compare::request_comparison;
 pub use copies::serve;
 pub use metrics::ScrubMetrics;
 pub use report::{conditions, replica_status};
@@ -50,7 +52,7 @@ impl Scrubber {
     /// Runs `job` after the delay that it returns, and earlier if there may be new work.
     async fn repeat(self: &Arc<Self>, job: fn(&Scrubber) -> Duration, wake: &Notify) {
         let (views, mut stop) = (self.peers.node.view_changes(), self.stop.clone());
-        let changes = || (verification_requests(), *views.borrow());
+        let changes = || (verification_requests(), compare::requests(), *views.borrow());
         let (mut seen, mut due) = (changes(), Instant::now());
         loop {
             tokio::select! {

@@ -1,5 +1,6 @@
 """Damaged segments: brokers find them, never spread them, and repair them from replicas or the bucket."""
 
+import contextlib
 import functools
 import os
 import re
@@ -12,8 +13,10 @@ from pathlib import Path
 import pytest
 
 from harness import messages, mirror, operated, segment, wait, wire
+from harness.backups import next_restore_point
 from harness.broker import BINARY
 from harness.cli import milena
+from harness.records import Record
 
 pytestmark = pytest.mark.own_broker
 INTERVAL = "milena.log.scrub.interval.ms"
@@ -280,6 +283,112 @@ def test_bucket_gets_no_damage_and_repairs_the_replicas(cluster_of, tmp_path):
                 DAMAGE[kind](topic.segment(number, broker))
         cluster.milena("topics", "verify", topic.name)
         topic.wait_until_repaired()
+
+
+def test_restore_point_repairs_records_that_are_not_tiered_yet(cluster_of, tmp_path):
+    url = f"file://{tmp_path}"
+    cluster = cluster_of(2, arguments=["--object-storage", url], **{"milena.backup.interval.ms": 500})
+    topic = cluster.topic(**{"remote.storage.enable": "true", "local.retention.ms": "-1"})
+    next_restore_point(url)
+    for broker in range(2):
+        flip(500, batch=2)(topic.segment(3, broker))
+    assert cluster.milena("topics", "verify", "orders").stdout.count("repaired") == 2
+    assert topic.offsets() == list(range(35))
+
+
+def test_scan_repairs_the_open_segment(cluster_of):
+    topic = cluster_of(2, interval=1000).topic()
+    original = topic.segment(3).read_bytes()
+    flip(500, batch=2)(topic.segment(3))
+    wait.until(lambda: topic.segment(3).read_bytes() == original, "the repair", 0.3)
+
+
+@pytest.mark.parametrize("number", [1, 3], ids=["closed", "open"])
+def test_stuck_consumer_starts_a_repair(cluster_of, number):
+    topic = cluster_of(2).topic()
+    original = topic.segment(number).read_bytes()
+    flip(500, batch=2)(topic.segment(number))
+    partitions = [{"Partition": 0, "FetchOffset": number * 10 + 2, "PartitionMaxBytes": 1}]
+
+    def is_repaired():
+        with messages.Client(topic.admin.bootstrap.split(",")[0]) as client:
+            client.call("Fetch", 4, ReplicaId=-1, MaxBytes=1, Topics=[{"Topic": "orders", "Partitions": partitions}])
+        return topic.segment(number).read_bytes() == original
+
+    wait.until(is_repaired, "the repair", 0.5)
+
+
+@pytest.mark.parametrize("state", ["stopped", "killed"])
+def test_leader_accepts_writes_after_damage_to_its_last_header(cluster_of, state):
+    cluster = cluster_of(3)
+    topics = {byte: cluster.topic(f"byte-{byte}") for byte in (5, 14, 16, 25)}
+    cluster.process.kill() if state == "killed" else cluster.process.stop()
+    for byte, topic in topics.items():
+        flip(byte)(topic.segment(3))
+    cluster.process.start()
+    for topic in topics.values():
+        assert topic.offsets() == list(range(35))
+        cluster.admin.produce(topic.name, [Record(b"next")])
+        assert cluster.admin.read_all(topic.name)[-1].offset == 35
+
+
+@pytest.mark.parametrize("replicas", [2, 3])
+def test_verify_compares_the_replicas(cluster_of, replicas):
+    cluster = cluster_of(replicas)
+    topic = cluster.topic()
+    cluster.process.stop()
+    # The new batch is valid, and no digest is left to contradict it.
+    segment.overwrite(topic.segment(1), 16, batch_of(VALUES[0])[16:])
+    topic.segment(1).with_name(".segment-summaries.tmp").unlink()
+    cluster.process.start()
+    cluster.wait_for_health("Healthy")
+    done = cluster.milena("topics", "verify", "orders", check=replicas == 3)
+    if replicas == 3:
+        topic.wait_until_repaired()
+    else:
+        assert "brokers 0 and 1 have different records at offset 10 of orders-0" in done.stderr
+
+
+def test_follower_that_missed_a_tombstone_is_reported_and_not_copied(cluster_of):
+    cluster = cluster_of(3, **{"log.cleaner.backoff.ms": 100})
+    config = {"cleanup.policy": "compact", "segment.ms": "1", "delete.retention.ms": "0"}
+    config["min.cleanable.dirty.ratio"] = "0"
+    cluster.admin.call("create_topic", topic="users", partitions=1, assignment=[[0, 1, 2]], config=config)
+
+    def write(key, value):
+        cluster.admin.produce("users", [Record(value, key=key)])
+
+    def is_erased():
+        write(b"filler", b"value")
+        paths = [path for broker in (0, 2) for path in cluster.folders[broker].glob("users-0/*.log")]
+        with contextlib.suppress(FileNotFoundError):
+            return not any(b"erased" in path.read_bytes() for path in paths)
+
+    for key in (b"erased", b"kept", b"filler", b"filler"):
+        write(key, b"value")
+    cluster.milena("topics", "verify", "users")
+    cluster.control("stop", 1)
+    write(b"erased", None)
+    wait.until(is_erased, "the tombstone to be removed", 0.3)
+    cluster.control("start", 1)
+    cluster.wait_for_health("Healthy")
+    flip(65, batch=0)(min(cluster.folders[0].glob("users-0/*.log")))
+    done = cluster.milena("topics", "verify", "users", check=False)
+    assert "broker 1 has a record at offset 0 of users-0 that broker 0 has deleted or lost" in done.stderr
+    assert {record.key for record in cluster.admin.read_all("users")} == {b"kept", b"filler"}
+
+
+def test_skipped_abort_marker_hides_no_committed_record(cluster_of):
+    cluster = cluster_of(2, **{"transaction.state.log.num.partitions": 1})
+    cluster.admin.call("create_topic", topic="orders", partitions=1, assignment=[[0, 1]], config={})
+    for value in (b"aborted", b"committed"):
+        records, commit = [Record(value).wire()], value == b"committed"
+        cluster.admin.call("transaction", id="t", topic="orders", records=records, offsets=[], commit=commit)
+    for folder in cluster.folders:
+        flip(65, batch=1)(next(folder.glob("orders-0/*.log")))
+    cluster.milena(*skip_command(cluster.milena("topics", "verify", "orders", check=False).stderr))
+    cluster.milena("topics", "verify", "orders")
+    assert [record.value for record in cluster.admin.read_all("orders")] == [b"committed"]
 
 
 def last_tiered_offset(cluster, topic):

@@ -1,7 +1,7 @@
 //! Fetches good copies of damaged records from other replicas and from the bucket, and serves such requests.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     ops::Range,
     time::{Duration, Instant},
 };
@@ -11,11 +11,11 @@ use milena_archive::tier::{Located, ReadRequest, TierError};
 use milena_control::cluster::LOG_REPAIR;
 use milena_internal::repair::{Request, Response};
 use milena_node::node::Node;
-use milena_records::Batches;
+use milena_records::{Batches, crc32c};
 use milena_replicas::{Damage, Partition, RepairState};
 use milena_replication::Lineage;
 use milena_storage::{Chunk, RepairSource, StorageError};
-use tokio::runtime::Handle;
+use tokio::{runtime::Handle, time::timeout};
 
 use super::Scrubber;
 
@@ -39,6 +39,9 @@ pub fn serve(node: &Node, request: &Request) -> [Bytes; 2] {
             let may_recover = uses_bucket(&replica) && replica.damage().iter().any(is_pending);
             return (!may_recover).then(|| (Response::Missing(end), Bytes::new()));
         };
+        if request.known_crc.is_some_and(|crc| end == request.offsets.end && crc == crc32c(&batches)) {
+            return Some((Response::Same, Bytes::new()));
+        }
         let Lineage { written_in, committed_in, .. } = replica.lineage(end.saturating_sub(1));
         (reader.rewrites() == rewrites)
             .then_some((Response::Records { end, written_in, committed_in }, batches))
@@ -55,6 +58,7 @@ fn uses_bucket(replica: &Partition) -> bool {
 enum Source {
     Broker(i32),
     Bucket,
+    RestorePoints,
 }
 
 /// The other copies of a partition, during one repair.
@@ -63,11 +67,9 @@ pub(super) struct Copies<'a> {
     replica: &'a Partition,
     /// The sources in order of preference.
     sources: Vec<Source>,
-    /// The sources that have returned records.
-    used: BTreeSet<Source>,
     /// The sources that have failed, with the reason. They may still have good copies.
     failed: BTreeMap<Source, String>,
-    /// Whether lost records were replaced with an empty batch.
+    /// Whether lost records were replaced with placeholders.
     pub(super) has_skipped: bool,
 }
 
@@ -77,23 +79,16 @@ impl<'a> Copies<'a> {
         let mut brokers: Vec<i32> =
             state.replicas.iter().copied().filter(|id| *id != replica.member().broker).collect();
         brokers.sort_by_key(|id| state.in_isr(*id).is_none());
-        let sources =
-            brokers.into_iter().map(Source::Broker).chain(uses_bucket(replica).then_some(Source::Bucket));
-        Copies {
-            scrubber,
-            replica,
-            sources: sources.collect(),
-            used: BTreeSet::new(),
-            failed: BTreeMap::new(),
-            has_skipped: false,
-        }
+        let in_bucket = [Source::Bucket, Source::RestorePoints].into_iter().filter(|_| uses_bucket(replica));
+        let sources = brokers.into_iter().map(Source::Broker).chain(in_bucket);
+        Copies { scrubber, replica, sources: sources.collect(), failed: BTreeMap::new(), has_skipped: false }
     }
 
     /// Finds out whether any of the damaged records can be repaired, and which replica can serve them meanwhile.
-    pub(super) fn assess(&mut self, damage: &mut Damage) -> Result<(), StorageError> {
+    pub(super) fn assess(&mut self, damage: &mut Damage) {
         let (mut offsets, mut is_missing, mut found) = (damage.offsets.clone(), false, None);
         while !offsets.is_empty() && found.is_none() {
-            let (chunk, source) = self.search(offsets.clone())?;
+            let (chunk, source) = self.search(offsets.clone());
             is_missing |= source.is_none();
             found = source.filter(|_| chunk.batches.as_ref().is_some_and(|batches| !batches.is_empty()));
             offsets.start = chunk.end;
@@ -109,41 +104,44 @@ impl<'a> Copies<'a> {
             None => self.supports_repair(*id) == Some(false),
         };
         damage.served_by = self.replica.state().isr.iter().map(|member| member.broker).find(can_serve);
-        Ok(())
     }
 
     /// Returns the first part of `offsets`, and the source that has it.
-    fn search(&mut self, offsets: Range<i64>) -> Result<(Chunk, Option<Source>), StorageError> {
+    fn search(&mut self, offsets: Range<i64>) -> (Chunk, Option<Source>) {
         let mut end = offsets.end;
         for source in self.sources.clone() {
-            if self.failed.contains_key(&source) {
-                continue;
-            }
-            let result = match source {
-                Source::Broker(id) => {
-                    self.read_replica(id, offsets.start..end).map_err(|why| format!("broker {id} {why}"))
-                }
-                Source::Bucket => self
-                    .read_bucket(offsets.start..end)
-                    .map_err(|why| format!("cannot read the bucket: {why}")),
-            };
-            match result {
-                Ok(chunk) if chunk.batches.is_some() => {
-                    self.used.insert(source);
-                    return Ok((chunk, Some(source)));
-                }
-                Ok(chunk) => end = chunk.end,
-                // Start over instead of mixing copies whose compaction differs.
-                Err(reason) if self.used.contains(&source) => {
-                    return Err(StorageError::BadFile {
-                        path: self.replica.reader().dir().to_owned(),
-                        reason,
-                    });
-                }
-                Err(reason) => drop(self.failed.insert(source, reason)),
+            match self.read(source, offsets.start..end) {
+                chunk if chunk.batches.is_some() => return (chunk, Some(source)),
+                chunk => end = chunk.end,
             }
         }
-        Ok((Chunk::new(None, end), None))
+        (Chunk::new(None, end), None)
+    }
+
+    /// Returns the first part of `offsets`. A source that has failed lacks all of them.
+    fn read(&mut self, source: Source, offsets: Range<i64>) -> Chunk {
+        let missing = Chunk::new(None, offsets.end);
+        let result = match source {
+            _ if self.failed.contains_key(&source) => return missing,
+            Source::Broker(id) => {
+                self.read_replica(id, offsets, None).map_err(|why| format!("broker {id} {why}"))
+            }
+            Source::Bucket => {
+                self.read_bucket(offsets).map_err(|why| format!("cannot read the bucket: {why}"))
+            }
+            Source::RestorePoints => self
+                .read_restore_points(offsets)
+                .map_err(|why| format!("cannot read the restore points: {why}")),
+        };
+        result.map_err(|reason| self.failed.insert(source, reason)).unwrap_or(missing)
+    }
+
+    /// Returns the other in-sync replicas that can provide records.
+    pub(super) fn comparable_brokers(&self) -> impl Iterator<Item = i32> {
+        self.sources.iter().enumerate().filter_map(|(copy, source)| match *source {
+            Source::Broker(id) if self.is_in_sync(copy) && self.supports_repair(id) == Some(true) => Some(id),
+            _ => None,
+        })
     }
 
     /// Returns `None` if the broker is down.
@@ -157,12 +155,19 @@ impl<'a> Copies<'a> {
             .map(|broker| broker.features.level(LOG_REPAIR) > 0)
     }
 
-    fn read_replica(&self, id: i32, offsets: Range<i64>) -> Result<Chunk, &'static str> {
+    /// Reads the first part of `offsets` from a broker. If it has the `known` batches, they are not transferred.
+    pub(super) fn read_replica(
+        &self,
+        id: i32,
+        offsets: Range<i64>,
+        known: Option<&Bytes>,
+    ) -> Result<Chunk, &'static str> {
         if !self.supports_repair(id).ok_or("is down")? {
             return Err("must be upgraded before it can provide a copy");
         }
-        let request =
-            Bytes::from(Request::new(self.replica.topic_id, self.replica.index, offsets.clone()).encode());
+        let mut request = Request::new(self.replica.topic_id, self.replica.index, offsets.clone());
+        request.known_crc = known.map(|batches| crc32c(batches));
+        let request = Bytes::from(request.encode());
         let mut stop = self.scrubber.stop.clone();
         let exchange = async {
             tokio::select! {
@@ -172,10 +177,10 @@ impl<'a> Copies<'a> {
             }
         };
         let frame = Handle::current().block_on(exchange).ok_or("does not respond")?;
-        let is_within = |end: i64| offsets.start < end && end <= offsets.end;
         match Response::split(&frame) {
-            Ok((Response::Missing(end), _)) if is_within(end) => Ok(Chunk::new(None, end)),
-            Ok((Response::Records { end, written_in, committed_in }, batches)) if is_within(end) => {
+            Ok((Response::Same, _)) if known.is_some() => Ok(Chunk::new(known.cloned(), offsets.end)),
+            Ok((Response::Missing(end), _)) if end > offsets.start => Ok(Chunk::new(None, end)),
+            Ok((Response::Records { end, written_in, committed_in }, batches)) if end > offsets.start => {
                 match self.replica.lineage(end - 1).matches(Lineage::new(written_in, committed_in)) {
                     true => Ok(Chunk::new(Some(frame.slice_ref(batches)), end)),
                     false => Err("has different records at these offsets"),
@@ -183,6 +188,20 @@ impl<'a> Copies<'a> {
             }
             _ => Err("cannot provide a copy yet"),
         }
+    }
+
+    fn read_restore_points(&self, offsets: Range<i64>) -> Result<Chunk, String> {
+        let Some((archived, epoch)) =
+            self.replica.archived().zip(self.replica.reader().epoch_at(offsets.start))
+        else {
+            return Ok(Chunk::new(None, offsets.end));
+        };
+        let read = timeout(TIMEOUT, archived.read_from_restore_points(offsets.clone(), epoch));
+        let read = Handle::current().block_on(read).map_err(|_| "the download has timed out")?;
+        let batches = read.map_err(|error| error.to_string())?;
+        let last = Batches::new(batches.as_deref().unwrap_or_default()).map_while(Result::ok).last();
+        let end = last.map_or(offsets.end, |batch| batch.header.next_offset());
+        Ok(Chunk::new(batches, end))
     }
 
     fn read_bucket(&self, offsets: Range<i64>) -> Result<Chunk, String> {
@@ -240,12 +259,30 @@ impl<'a> Copies<'a> {
 
 impl RepairSource for Copies<'_> {
     fn fetch(&mut self, offsets: Range<i64>) -> Result<Chunk, StorageError> {
-        let (chunk, source) = self.search(offsets.clone())?;
+        let (chunk, source) = self.search(offsets.clone());
         let is_skipped = |damage: &Damage| damage.is_skipped && damage.offsets.contains(&offsets.start);
         if source.is_none() && self.failed.is_empty() && self.replica.damage().iter().any(is_skipped) {
             self.has_skipped = true;
-            return self.replica.reader().empty_chunk(chunk.end);
+            let reader = self.replica.reader();
+            let decided_to = reader.last_stable_offset(self.replica.high_watermark());
+            return reader.placeholder_chunk(offsets.start..chunk.end, decided_to);
         }
         Ok(chunk)
+    }
+
+    fn copy_count(&self) -> usize {
+        self.sources.len()
+    }
+
+    fn fetch_from(&mut self, copy: usize, offsets: Range<i64>) -> Result<Chunk, StorageError> {
+        Ok(self.sources.get(copy).copied().map_or(Chunk::new(None, offsets.end), |it| self.read(it, offsets)))
+    }
+
+    fn is_in_sync(&self, copy: usize) -> bool {
+        matches!(self.sources.get(copy), Some(Source::Broker(id)) if self.replica.state().in_isr(*id).is_some())
+    }
+
+    fn have_all_responded(&self) -> bool {
+        self.failed.is_empty()
     }
 }

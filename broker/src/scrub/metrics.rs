@@ -36,7 +36,7 @@ impl ScrubMetrics {
         ] {
             registry.register(name, help, counter.clone());
         }
-        let help = "Longest time since a closed segment was written or verified";
+        let help = "Longest time since a segment was written or verified";
         registry.register("scrub_oldest_unverified_age_seconds", help, metrics.oldest_unverified.clone());
         let help = "Number of offsets in a damaged range that has no good copy";
         registry.register("unrepairable_offsets", help, metrics.unrepairable.clone());
@@ -46,7 +46,7 @@ impl ScrubMetrics {
     /// Updates the gauges for a scrape.
     pub fn refresh(&self, hosted: &Hosted) {
         let segments = hosted.replicas().flat_map(|replica| replica.reader().segment_statuses());
-        let oldest_ms = segments.filter_map(|segment| segment.verified_ms).min();
+        let oldest_ms = segments.filter_map(|segment| segment.unverified_since_ms).min();
         self.oldest_unverified
             .set(oldest_ms.map_or(0, |time| clock::now_ms().saturating_sub(time).max(0) / 1000));
         self.unrepairable.clear();

@@ -48,24 +48,30 @@ pub(super) fn run(scrubber: &Scrubber) -> Duration {
 
 fn repair(scrubber: &Scrubber, replica: &Partition) -> Result<(), StorageError> {
     let reader = replica.reader();
-    for segment in reader.segment_statuses().iter().filter(|segment| segment.is_suspect) {
-        scrubber.verify(replica, segment.base_offset, scrubber)?;
+    // A damaged active segment is sealed in the first round.
+    for _ in 0..2 {
+        for segment in reader.segment_statuses().iter().filter(|segment| segment.is_suspect) {
+            scrubber.verify(replica, segment.base_offset, scrubber)?;
+        }
     }
     // Each round repairs one segment.
     for _ in reader.damaged_offsets() {
         let (mut copies, mut damage) = (Copies::new(scrubber, replica), replica.damage());
-        damage.iter_mut().try_for_each(|damage| copies.assess(damage))?;
+        damage.iter_mut().for_each(|damage| copies.assess(damage));
         replica.set_damage(damage.clone());
         if !damage.iter().any(|damage: &Damage| damage.state == RepairState::Repairing || damage.is_skipped) {
             break;
         }
         let Some(repair) = reader.prepare_repair(&replica.config().log, &mut copies)? else { break };
-        let is_complete = repair.is_complete();
+        let (is_complete, is_mixed) = (repair.is_complete(), repair.is_mixed());
         let installed = replica.with_log(|log| log.install_repair(repair, clock::now_ms()));
         let Some(garbage) = installed.transpose()?.flatten() else { break };
         remove_later(garbage);
         if copies.has_skipped {
             warn!(partition = %replica.name(), "DATA LOSS: skipped damaged records as requested");
+        } else if is_mixed {
+            warn!(partition = %replica.name(), "DAMAGE: combined differently compacted copies, because no in-sync replica has all records; deleted keys may have returned");
+            replica.count_repair();
         } else if is_complete {
             info!(partition = %replica.name(), "repaired a damaged segment");
             scrubber.metrics.repaired.inc();

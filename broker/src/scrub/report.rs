@@ -54,6 +54,8 @@ pub fn conditions(node: &Node) -> Vec<BrokerCondition> {
 pub fn replica_status(replica: &Partition) -> ReplicaIntegrity {
     let mut status = ReplicaIntegrity::default();
     (status.broker, status.partition) = (replica.member().broker, replica.index);
+    let differences = replica.differences();
+    (status.comparing, status.differences) = (differences.is_none(), differences.unwrap_or_default());
     for segment in replica.reader().segment_statuses() {
         status.bytes += segment.bytes;
         if segment.is_requested || segment.is_suspect {

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use kafka_protocol::{
+    ResponseError,
     messages::{
         IncrementalAlterConfigsRequest,
         incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
@@ -36,6 +37,12 @@ pub struct ReplicaIntegrity {
     pub repairs: u64,
     /// The damage that is not repaired yet.
     pub damage: Vec<DamagedRange>,
+    /// Whether a requested comparison with the other replicas is pending.
+    #[serde(default)]
+    pub comparing: bool,
+    /// The differences that the last comparison has found.
+    #[serde(default)]
+    pub differences: Vec<String>,
 }
 
 impl ReplicaIntegrity {
@@ -99,6 +106,18 @@ impl Cluster {
     /// Fails like [`Cluster::integrity`], or if the user may not alter the topic's configs.
     pub async fn start_verification(&self, broker: i32, topic: &str) -> Result<()> {
         self.set_integrity(broker, topic, "verify".to_owned()).await
+    }
+
+    /// Makes a broker compare its replicas of a topic with the other in-sync replicas, without waiting for the
+    /// result. Returns `false` if the broker is too old for that.
+    ///
+    /// # Errors
+    /// Fails like [`Cluster::start_verification`].
+    pub async fn start_comparison(&self, broker: i32, topic: &str) -> Result<bool> {
+        match self.set_integrity(broker, topic, "compare".to_owned()).await {
+            Err(error) if error.kafka().is_some_and(|it| it.is(ResponseError::InvalidConfig)) => Ok(false),
+            started => started.map(|()| true),
+        }
     }
 
     /// Gives up damaged records, without waiting for the result. The other replicas follow `replica`.

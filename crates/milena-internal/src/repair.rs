@@ -21,6 +21,9 @@ pub struct Request {
     pub partition: i32,
     /// The requested offsets.
     pub offsets: Range<i64>,
+    /// The CRC-32C of the requester's own batches, if it only compares them. Earlier releases ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub known_crc: Option<u32>,
 }
 
 /// The header of a response. The response's frame contains this frame, followed by record batches.
@@ -41,13 +44,15 @@ pub enum Response {
     Missing(i64),
     /// The replica cannot tell yet.
     Retry,
+    /// The batches have the CRC that the request names.
+    Same,
 }
 
 impl Request {
     /// Creates a request.
     #[must_use]
     pub fn new(topic_id: Uuid, partition: i32, offsets: Range<i64>) -> Request {
-        Request { topic_id, partition, offsets }
+        Request { topic_id, partition, offsets, known_crc: None }
     }
 }
 

@@ -1,12 +1,17 @@
 //! How a replica behaves while its log is damaged (safety rule 26). The broker's scrubber does the repair.
 
+mod repeats;
+
 use std::ops::Range;
 
 use kafka_protocol::ResponseError;
 use milena_replication::Lineage;
 use milena_storage::StorageError;
 
-use crate::{Partition, PartitionError, stalls::watched};
+use self::repeats::RepeatedReads;
+use crate::{Partition, PartitionError, clock, stalls::watched};
+
+static READS: RepeatedReads = RepeatedReads::new();
 
 /// Whether damaged records can be repaired.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,6 +43,8 @@ pub struct Damage {
 pub(crate) struct Repairs {
     damage: Vec<Damage>,
     completed: u64,
+    is_comparing: bool,
+    differences: Vec<String>,
 }
 
 impl Partition {
@@ -88,6 +95,19 @@ impl Partition {
         self.repairs.lock().completed
     }
 
+    /// Returns what the last comparison with the other replicas has found, or `None` while one is pending.
+    pub fn differences(&self) -> Option<Vec<String>> {
+        let repairs = self.repairs.lock();
+        (!repairs.is_comparing).then(|| repairs.differences.clone())
+    }
+
+    /// Sets the value of [`Partition::differences`].
+    pub fn set_differences(&self, differences: Option<Vec<String>>) {
+        let mut repairs = self.repairs.lock();
+        (repairs.is_comparing, repairs.differences) =
+            (differences.is_none(), differences.unwrap_or_default());
+    }
+
     /// Returns what this replica knows about the history of its log up to `offset`.
     pub fn lineage(&self, offset: i64) -> Lineage {
         let _log = self.log.lock();
@@ -120,6 +140,15 @@ impl Partition {
             Err(StorageError::OffsetOutOfRange { .. }) => Ok(()),
             verified => verified.map_err(|error| self.storage_error(&error)),
         }
+    }
+
+    /// Verifies the `len` bytes at `offsets` if a consumer may be stuck on them.
+    pub(crate) fn verify_repeated_read(&self, offsets: Range<i64>, len: usize) -> Result<(), PartitionError> {
+        let second = u32::try_from(clock::steady_ms() / 1000).unwrap_or(0);
+        if !READS.should_verify((std::ptr::from_ref(self), offsets.start), len, second) {
+            return Ok(());
+        }
+        self.reader().verify(offsets).map_err(|error| self.storage_error(&error))
     }
 
     /// Returns the error for a read of damaged records. Clients retry it as long as a repair may succeed.

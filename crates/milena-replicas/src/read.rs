@@ -203,6 +203,7 @@ impl Partition {
         let Some(slice) = located.map_err(|error| self.storage_error(&error))? else {
             return Ok(Records::NONE);
         };
+        self.verify_repeated_read(offset..slice.next_offset, slice.len)?;
         if slice.len > limits.in_memory.max(ALWAYS_IN_MEMORY) {
             return Ok(file_backed_records(slice));
         }

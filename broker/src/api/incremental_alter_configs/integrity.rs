@@ -1,5 +1,5 @@
-//! Setting the virtual config `milena.log.integrity` verifies this broker's replicas of a topic, or skips records
-//! that have no good copy. The value is not stored.
+//! Setting the virtual config `milena.log.integrity` verifies or compares this broker's replicas of a topic, or
+//! skips records that have no good copy. The value is not stored.
 
 use std::ops::Range;
 
@@ -33,10 +33,10 @@ pub async fn start(call: &Call, topic: &str, command: &str, validate_only: bool)
             format!("There is no topic '{topic}'."),
         ));
     };
-    if skip.is_none() && command != "verify" {
+    if skip.is_none() && !["verify", "compare"].contains(&command) {
         return Err(Refusal::new(
             ResponseError::InvalidConfig,
-            "The value must be verify or skip:PARTITION:FIRST-LAST.",
+            "The value must be verify, compare or skip:PARTITION:FIRST-LAST.",
         ));
     }
     if validate_only {
@@ -49,6 +49,10 @@ pub async fn start(call: &Call, topic: &str, command: &str, validate_only: bool)
         }
     } else {
         for replica in view.hosted.topic(id).into_iter().flat_map(|hosted| hosted.open.values()) {
+            if command == "compare" {
+                crate::scrub::request_comparison(replica);
+                continue;
+            }
             let requested = aside(true, || replica.with_log(Log::request_verification)).transpose();
             requested.map_err(|error| Refusal::new(ResponseError::KafkaStorageError, error.to_string()))?;
         }

@@ -19,6 +19,8 @@ use crate::{
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Number of polls for which `verify` waits for a blocked repair. Its source may be busy with its own repair.
 const MAX_BLOCKED_POLLS: usize = 20;
+/// Maximum number of comparisons. Each can repair one segment per replica.
+const MAX_COMPARISONS: usize = 10;
 /// Number of polls for which `skip-damaged` waits.
 const MAX_SKIP_POLLS: usize = 600;
 
@@ -29,7 +31,8 @@ pub fn offset_range(text: &str) -> Result<(i64, i64), String> {
     range.ok_or_else(|| "expected FIRST-LAST, such as 1200-1219".to_owned())
 }
 
-/// Verifies all replicas of a topic, and waits for their repairs. Fails if one stays damaged or unverified.
+/// Verifies and compares all replicas of a topic, and waits for their repairs. Fails if one stays damaged,
+/// different or unverified.
 pub async fn verify(topic: &str, cluster: &Cluster, out: &mut Out) -> CommandResult {
     let partitions = cluster.topic(topic).await?.partitions;
     let all = || partitions.iter().flat_map(|partition| partition.replicas.iter().copied());
@@ -49,7 +52,12 @@ pub async fn verify(topic: &str, cluster: &Cluster, out: &mut Out) -> CommandRes
             }
         }
     }
-    let mut replicas = wait_for_verification(topic, &brokers, cluster).await?;
+    let mut replicas = wait_for_verification(topic, &brokers, cluster, true).await?;
+    if replicas.len() > partitions.len() && replicas.iter().all(|replica| replica.damage.is_empty()) {
+        replicas = compare(topic, &brokers, cluster, replicas).await?;
+    } else {
+        replicas.iter_mut().for_each(|replica| replica.differences.clear());
+    }
     let key = |replica: &ReplicaIntegrity| (replica.partition, replica.broker);
     replicas.sort_by_key(key);
     for old in before.iter().filter(|old| old.repairs > 0) {
@@ -59,8 +67,9 @@ pub async fn verify(topic: &str, cluster: &Cluster, out: &mut Out) -> CommandRes
     }
     out.show(&replicas, |replica| format!("{topic}-{}", replica.partition), |replicas, _| table(replicas))?;
     out.flush()?;
-    let damage: BTreeSet<_> =
+    let mut damage: BTreeSet<_> =
         replicas.iter().flat_map(|replica| &replica.damage).map(|range| &range.message).collect();
+    damage.extend(replicas.iter().flat_map(|replica| &replica.differences));
     damage.iter().for_each(|message| eprintln!("{}", escape::line(message)));
     match all().count() {
         total if replicas.len() < total => {
@@ -69,6 +78,30 @@ pub async fn verify(topic: &str, cluster: &Cluster, out: &mut Out) -> CommandRes
         _ if damage.is_empty() => Ok(()),
         _ => Err(CommandError::CheckFailed),
     }
+}
+
+/// Compares the replicas, and repeats that as long as it leads to repairs.
+async fn compare(
+    topic: &str,
+    brokers: &[i32],
+    cluster: &Cluster,
+    mut replicas: Vec<ReplicaIntegrity>,
+) -> Result<Vec<ReplicaIntegrity>, CommandError> {
+    let repairs = |replicas: &[ReplicaIntegrity]| replicas.iter().map(|replica| replica.repairs).sum::<u64>();
+    for _ in 0..MAX_COMPARISONS {
+        eprintln!("comparing the replicas");
+        for &broker in brokers {
+            if !cluster.start_comparison(broker, topic).await? {
+                eprintln!("warning: broker {broker} must be upgraded before it can compare replicas");
+            }
+        }
+        let before = repairs(&replicas);
+        replicas = wait_for_verification(topic, brokers, cluster, false).await?;
+        if repairs(&replicas) == before {
+            break;
+        }
+    }
+    Ok(replicas)
 }
 
 async fn poll(
@@ -87,9 +120,10 @@ async fn wait_for_verification(
     topic: &str,
     brokers: &[i32],
     cluster: &Cluster,
+    shows_progress: bool,
 ) -> Result<Vec<ReplicaIntegrity>, CommandError> {
     let mut blocked_polls = 0;
-    let (mut progress, mut printed) = (Progress::new(true), None);
+    let (mut progress, mut printed) = (Progress::new(shows_progress), None);
     loop {
         let replicas = poll(topic, brokers, cluster).await?;
         let total: u64 = replicas.iter().map(|replica| replica.bytes).sum();
@@ -97,14 +131,14 @@ async fn wait_for_verification(
         let percent = done.saturating_mul(100).checked_div(total).unwrap_or(100);
         let line = || format!("{} of {} verified ({percent}%)", size(done), size(total));
         progress.update(line);
-        if !stderr().is_terminal() && printed.replace(percent / 10) != Some(percent / 10) {
+        if shows_progress && !stderr().is_terminal() && printed.replace(percent / 10) != Some(percent / 10) {
             eprintln!("{}", line());
         }
         let has = |reason: &str| {
             replicas.iter().flat_map(|replica| &replica.damage).any(|range| range.reason == reason)
         };
-        let is_busy =
-            has(DamagedRange::REPAIRING) || replicas.iter().any(|replica| replica.pending_segments > 0);
+        let is_busy = has(DamagedRange::REPAIRING)
+            || replicas.iter().any(|replica| replica.pending_segments > 0 || replica.comparing);
         blocked_polls = if is_busy { 0 } else { blocked_polls + 1 };
         if !is_busy && (!has(DamagedRange::BLOCKED) || blocked_polls > MAX_BLOCKED_POLLS) {
             return Ok(replicas);
@@ -124,6 +158,7 @@ fn table(replicas: &[ReplicaIntegrity]) -> Table {
             replica.damage.iter().map(|range| format!("{}-{}", range.first, range.last)).collect();
         let state = match replica.repairs {
             _ if !ranges.is_empty() => Cell::styled(format!("damaged at {}", ranges.join(", ")), Style::Bad),
+            _ if !replica.differences.is_empty() => Cell::styled("differs", Style::Bad),
             0 => Cell::styled("ok", Style::Good),
             _ => Cell::styled("repaired", Style::Warn),
         };

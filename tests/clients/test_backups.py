@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from harness import clients, released, wait
-from harness.backups import TIERED, list_restore_points, milena, next_restore_point, refusal, wait_in_bucket
+from harness.backups import OPEN_SEGMENTS, TIERED, list_restore_points, milena, next_restore_point, refusal, wait_in_bucket
 from harness.records import Record, contents, numbered
 
 pytestmark = pytest.mark.own_broker
@@ -259,8 +259,7 @@ def test_restore_points_under_load_have_whole_transactions_and_their_offsets(
 
 
 def test_a_restore_point_has_open_segments_but_no_open_transaction(start_broker, admin_of, urls, restore):
-    config = {"log.remote.storage.enable": "true", "milena.backup.interval.ms": 200}
-    main = start_broker(config=config, arguments=["--object-storage", urls("main")])
+    main = start_broker(config=OPEN_SEGMENTS, arguments=["--object-storage", urls("main")])
     admin = admin_of(main)
     admin.create("orders")
     transact = {"topic": "orders", "offsets": []}
@@ -320,7 +319,10 @@ def test_a_restore_names_the_topics_whose_objects_are_missing(start_broker, admi
     admin = admin_of(main)
     for topic in ("damaged", "whole"):
         admin.produce(admin.create(topic), numbered(3, topic))
+        wait_in_bucket(main, topic, 3)
     assert main.stop() == 0
+    # No earlier restore point is complete either.
+    shutil.rmtree(tmp_path / "main/packs", ignore_errors=True)
     for path, content in files(tmp_path / "main/topics").items():
         if b"damaged" in content:
             path.unlink()
@@ -334,6 +336,47 @@ def test_a_restore_names_the_topics_whose_objects_are_missing(start_broker, admi
     new.restart()
     next_restore_point(urls("new"))
     wait.until(lambda: milena("-b", new.bootstrap, "health"), "a healthy cluster")
+
+
+@pytest.mark.parametrize("late", ["packs/*/*.pack", "topics/*/3/restore-points.json"])
+def test_lagging_bucket_replica_restores_its_newest_complete_point(start_broker, admin_of, urls, restore, tmp_path, late):
+    main = start_broker(config=OPEN_SEGMENTS, arguments=["--brokers", "2", "--object-storage", urls("main")])
+    admin = admin_of(main)
+    admin.produce(admin.create("orders", 4), [Record(b"early", partition=number % 3) for number in range(400)])
+    next_restore_point(urls("main"))
+    arrived = set((tmp_path / "main").glob(late))
+    admin.produce("orders", [Record(b"late", partition=3)])
+    next_restore_point(urls("main"))
+    main.kill()
+    for path in set((tmp_path / "main").glob(late)) - arrived:
+        path.unlink()
+
+    listed = milena("backup", "list", urls("main"), check=False)
+    assert listed.stdout.split()[-1] == "no" and "lacks objects of these topics: orders" in listed.stderr
+    complete = [point["moment"] for point in list_restore_points(urls("main")) if point["sequence"]]
+    new = restore("new")
+    new.wait_for_output(f"using the newest complete restore point, {complete[-1]}")
+    assert [record.value for record in admin_of(new).read_all("orders", range(4))] == [b"early"] * 400
+
+
+def test_damaged_record_does_not_stop_restore_points(start_broker, admin_of, urls, restore):
+    main = start_broker(config={"milena.backup.interval.ms": 200}, arguments=["--object-storage", urls("main")])
+    admin = admin_of(main)
+    admin.create("damaged")
+    for value in (b"before", b"victim", b"after"):
+        admin.produce("damaged", [Record(value)])
+    with main.segments("damaged")[0].open("r+b") as segment:
+        segment.seek(segment.read(4096).index(b"victim"))
+        segment.write(b"V")
+    admin.call("alter_config", topic="damaged", changes={"remote.storage.enable": "true"})
+    admin.produce(admin.create("whole", remote_storage_enable="true"), numbered(3))
+    assert next_restore_point(urls("main"))["damaged"] == ["damaged"]
+    assert milena("backup", "list", urls("main")).strip().endswith("yes, except damaged")
+    main.kill()
+
+    new = restore("new")
+    new.wait_for_output("only up to a damaged record: damaged", "RestoreIncomplete")
+    assert [values(admin_of(new), topic) for topic in ("damaged", "whole")] == [[(0, b"before")], expected(numbered(3))]
 
 
 def test_restore_points_of_the_previous_release_restore_with_a_warning(admin_of, urls, restore, tmp_path):

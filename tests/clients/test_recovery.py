@@ -193,16 +193,16 @@ def test_removed_objects_are_uploaded_again(uploaded, start_broker, admin_of, ol
 
 
 @pytest.mark.long
-def test_restore_points_of_idle_partitions_are_repaired(start_broker, admin_of, old, restoring, tmp_path):
+@pytest.mark.parametrize("folder", ["topics", "packs"])
+def test_restore_points_of_idle_partitions_are_repaired(start_broker, admin_of, old, restoring, tmp_path, folder):
     broker = start_broker(config={**ON_DISK, "milena.remote.segment.ms": DAY_MS}, arguments=[f"--object-storage={old}"])
     admin = admin_of(broker)
     for topic in ("orders", "payments"):
         admin.produce(admin.create(topic, retention_ms=-1), RECORDS)
     next_restore_point(old)
-    (tmp_path / "old/topics").rename(tmp_path / "removed")
+    (tmp_path / "old" / folder).rename(tmp_path / "removed")
     wait_for_advice(broker, "ObjectsMissing")
-    wait.until(lambda: len(list(tmp_path.glob("old/topics/*/0/*.tail"))) == 2, "the uploads")
-    next_restore_point(old)
+    wait.until(lambda: next_restore_point(old)["sequence"], "a complete restore point")
     admin = admin_of(start_broker(arguments=restoring))
     assert [len(admin.read_all(topic)) for topic in ("orders", "payments")] == [5, 5]
 

@@ -313,11 +313,12 @@ def test_try_another_restore_point(stopped, start_broker, restore, bucket):
     earlier, before = backups.list_restore_points(f"file://{bucket}")[-1], set(bucket.glob("topics/*/0/*"))
     stopped.start()
     assert_recovers(stopped)
-    next_restore_point(f"file://{bucket}")
+    named = next_restore_point(f"file://{bucket}")["moment"]
     stopped.kill()
     for later in set(bucket.glob("topics/*/0/*")) - before:
         later.unlink()
-    incomplete = start_broker(arguments=[f"--object-storage=file://{bucket}-first", f"--restore-from=file://{bucket}"])
+    urls = [f"--object-storage=file://{bucket}-first", f"--restore-from=file://{bucket}"]
+    incomplete = start_broker(arguments=[*urls, f"--restore-point={named}"])
     origin = re.search(r"(--restore-from) to ([^\s;]+)", wait_for_advice(incomplete, "To try another restore point"))
     assert_recovers(restore(*origin.groups(), f"--restore-point={earlier['moment']}"))
 

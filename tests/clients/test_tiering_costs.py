@@ -1,4 +1,4 @@
-"""Counts the uploaded bytes and the page faults of a busy partition."""
+"""Counts the uploaded bytes and the page faults of a busy partition, and the requests of slow partitions."""
 
 import mmap
 import os
@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from harness import wait, wire
-from harness.backups import TIERED, metric, next_restore_point, wait_in_bucket
+from harness.backups import OPEN_SEGMENTS, TIERED, metric, next_restore_point, refusal, wait_in_bucket
+from harness.records import Record, numbered
 
 pytestmark = pytest.mark.own_broker
 RELEASED = os.environ.get("MILENA_RELEASED_BIN")
@@ -67,6 +68,57 @@ def test_previous_release_restores_and_continues_the_partition(busy, start_broke
     wait_in_bucket(busy.broker, "busy", 24)
     for admin in (busy.admin, admin_of(restored)):
         assert [record.value == VALUE for record in admin.consume("busy", count=24)] == [True] * 24
+
+
+@pytest.mark.parametrize("counts", [(5, 50), pytest.param((100, 1000), marks=pytest.mark.long)])
+def test_requests_do_not_grow_with_slow_partitions(start_broker, admin_of, tmp_path, counts):
+    def requests_per_restore_point(partitions):
+        bucket, http = tmp_path / str(partitions), wait.free_ports()
+        arguments = [f"--object-storage=file://{bucket}", f"--http-listen=127.0.0.1:{http}"]
+        broker = start_broker(config=OPEN_SEGMENTS, arguments=arguments)
+        admin, samples = admin_of(broker), []
+        admin.create("slow", partitions)
+        for _ in range(4):
+            admin.produce("slow", [Record(b"x" * 100, partition=number) for number in range(partitions)])
+            next_restore_point(f"file://{bucket}")
+            samples.append((metric(http, "milena_bucket_requests_total"), len(list(bucket.glob("catalog/*.json")))))
+        broker.kill()
+        requests, points = (last - first for first, last in zip(samples[0], samples[-1], strict=True))
+        return requests / points
+
+    few, many = map(requests_per_restore_point, counts)
+    print(f"requests per restore point for {counts} partitions: {few:.1f} and {many:.1f}")
+    assert many <= 2 * few
+
+
+@pytest.mark.skipif(not RELEASED, reason="MILENA_RELEASED_BIN has no released broker")
+def test_rollback_keeps_packed_records(start_broker, admin_of, tmp_path, monkeypatch):
+    def restore(prefix, point):
+        return [f"--object-storage={url}-{prefix}", f"--restore-from={url}", f"--restore-point={point['moment']}"]
+
+    url = f"file://{tmp_path}/bucket"
+    broker = start_broker(config=TIERED, arguments=[f"--object-storage={url}"])
+    admin = admin_of(broker)
+    admin.produce(admin.create("slow"), numbered(3))
+    wait_in_bucket(broker, "slow", 3)
+    broker.config = OPEN_SEGMENTS
+    broker.restart()
+    admin.produce("slow", numbered(2))
+    packed = next_restore_point(url)
+
+    with monkeypatch.context() as patch:
+        patch.setattr("harness.broker.BINARY", Path(RELEASED) / "milena-broker")
+        broker.restart()
+        admin.produce("slow", numbered(1))
+        assert len(admin.read_all("slow")) == 6
+        rolled_back = next_restore_point(url)
+        if rolled_back["format"] < packed["format"]:
+            assert "restore with that release" in refusal(*restore("refused", packed))
+
+    broker.restart()
+    admin.produce("slow", numbered(1))
+    for count, point in [(5, packed), (6, rolled_back), (7, next_restore_point(url))]:
+        assert len(admin_of(start_broker(arguments=restore(count, point))).read_all("slow")) == count
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from harness import control_plane, messages, shares, wait, wire
+from harness.backups import next_restore_point
 from harness.broker import BINARY, REPOSITORY
 
 RELEASED = os.environ.get("MILENA_RELEASED_BIN")
@@ -35,6 +36,7 @@ spec:
   listeners: [{name: apps, port: PORT}]
   objectStorage: {url: "s3://records/demo"}
   config:
+    milena.backup.interval.ms: 500
     milena.remote.segment.ms: 1000
     remote.log.manager.task.interval.ms: 200
     offsets.topic.num.partitions: 1
@@ -145,11 +147,12 @@ class Cluster:
         return value
 
     def check(self, step):
-        """Checks that each broker, as a leader, tiers a new record and serves all earlier ones."""
+        """Checks that each broker, as a leader, tiers a new record, serves all earlier ones, and backs them up."""
         self.lead_by_preferred_replicas()
         for partition, acknowledged in enumerate(self.acknowledged):
             self.tier(partition, f"{step}, partition {partition}".encode())
             assert {offset: self.read(partition, offset) for offset in acknowledged} == acknowledged
+        assert next_restore_point(f"file://{self.plane.root}/bucket")["sequence"], step
 
 
 def test_brokers_of_two_releases_tier_side_by_side(tmp_path):

@@ -6,8 +6,8 @@
 use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use milena_archive_io::answer_restore_point;
-use milena_internal::{Member, Request, lag, repair, restore_points, schemas};
+use milena_archive_io::{answer_restore_point, save_packed};
+use milena_internal::{Member, Request, lag, packs, repair, restore_points, schemas};
 use milena_net::{Connection, ConnectionLimits, Connections, FairShare, Listener, Slot};
 use milena_node::{
     auth::Requester,
@@ -170,6 +170,11 @@ async fn serve_member(
                 let question = restore_points::Request::decode(&frame).map_err(invalid)?;
                 let reply = Box::pin(answer_restore_point(&broker.archive_services(), &question)).await;
                 connection.write_all(&mut [io::IoSlice::new(&reply.encode())]).await?;
+            }
+            Member::Broker(_) if packs::is_request(&frame) => {
+                let request = packs::Request::decode(&frame).map_err(invalid)?;
+                let response = save_packed(&broker.node, request).await;
+                connection.write_all(&mut [io::IoSlice::new(&response.encode())]).await?;
             }
             Member::Broker(_) => handle_broker_request(&connection, frame, &broker).await?,
             Member::Operator if lag::is_request(&frame) => {

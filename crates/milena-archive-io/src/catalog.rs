@@ -16,13 +16,16 @@ use milena_crds::{
     partition::PartitionKey,
     settings::{effective, topic_setting},
 };
-use milena_internal::restore_points::{Request, Response};
+use milena_internal::{
+    packs,
+    restore_points::{Request, Response},
+};
 use milena_node::coordinators::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use milena_storage::clock::expiry_now_ms;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
 
-use super::{RETRY_DELAYS, Storage, answer_restore_point, now_ms, offsets, runs_cluster_tasks};
+use super::{RETRY_DELAYS, Storage, answer_restore_point, now_ms, offsets, runs_cluster_tasks, save_packed};
 use crate::Services;
 
 /// Interval between checks for metadata changes that call for a new restore point, and between attempts after
@@ -39,6 +42,8 @@ const SAVE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 /// The lowest level of the [`OBJECT_STORAGE`] feature at which a broker supports consistent restore points,
 /// which capture all partitions and offsets at the same instant.
 const CONSISTENT_FEATURE_LEVEL: i16 = 2;
+/// The lowest level of the [`OBJECT_STORAGE`] feature at which a broker supports packs.
+const PACKS_FEATURE_LEVEL: i16 = 4;
 
 /// Takes and expires restore points while this broker has the lowest ID among the live brokers.
 pub(super) async fn maintain_restore_points(storage: &Storage, broker: &Services) {
@@ -100,7 +105,11 @@ pub(super) async fn write(storage: &Storage, broker: &Services) -> Result<(), St
         return write_without_cut(storage, broker).await;
     }
     let mut points = storage.restore_points.lock().await;
-    points.take(&Brokers(broker)).await.map(drop).map_err(|error| error.to_string())
+    let taken = points.take(&Brokers(broker)).await;
+    if let Some((archive, folder)) = storage.archive.get().zip(points.take_missing_packs()) {
+        archive.report_missing_object(&folder);
+    }
+    taken.map(drop).map_err(|error| error.to_string())
 }
 
 fn detect_teardown(storage: &Storage, image: &ClusterImage) -> bool {
@@ -144,6 +153,22 @@ fn live_brokers(image: &ClusterImage) -> Vec<i32> {
 /// Gives the broker that takes a restore point access to the cluster's metadata, brokers and group offsets.
 struct Brokers<'a>(&'a Services);
 
+impl Brokers<'_> {
+    /// Sends a frame with its length prefix to another broker, and returns the response.
+    async fn exchange(&self, broker: i32, frame: Vec<u8>, timeout: Duration) -> Result<Bytes, String> {
+        let frame = Bytes::from(frame).split_off(size_of::<u32>());
+        tokio::select! {
+            response = self.0.peers.ask_frame(broker, frame, timeout) => response.map_err(|error| error.to_string()),
+            // Stop waiting once the metadata image shows the other broker as down. If its machine fails
+            // without closing the connection, the request would otherwise delay restore points for the whole
+            // timeout.
+            Some(()) = self.0.node.wait_for(timeout, |view| view.image.live_broker(broker).is_none().then_some(())) => {
+                Err("it is down".to_owned())
+            }
+        }
+    }
+}
+
 impl Cluster for Brokers<'_> {
     fn metadata(&self) -> Result<ClusterMetadata, String> {
         let image = self.0.node.view().image.clone();
@@ -178,19 +203,24 @@ impl Cluster for Brokers<'_> {
             return answer_restore_point(self.0, question).await;
         }
         let timeout = if matches!(question, Request::Save(_)) { SAVE_TIMEOUT } else { STEP_TIMEOUT };
-        let frame = Bytes::from(question.encode()).split_off(size_of::<u32>());
-        let response = tokio::select! {
-            response = self.0.peers.ask_frame(broker, frame, timeout) => response.map_err(|error| error.to_string()),
-            // Stop waiting once the metadata image shows the other broker as down. If its machine fails
-            // without closing the connection, the request would otherwise delay restore points for the whole
-            // timeout.
-            Some(()) = self.0.node.wait_for(timeout, |view| view.image.live_broker(broker).is_none().then_some(())) => {
-                Err("it is down".to_owned())
-            }
-        };
-        response
+        self.exchange(broker, question.encode(), timeout)
+            .await
             .and_then(|frame| Response::decode(&frame).map_err(|error| error.to_string()))
             .unwrap_or_else(Response::Failed)
+    }
+
+    fn supports_packs(&self) -> bool {
+        self.0.node.view().image.features().level(OBJECT_STORAGE) >= PACKS_FEATURE_LEVEL
+    }
+
+    async fn save_packed(&self, broker: i32, request: &packs::Request) -> packs::Response {
+        if broker == self.0.node.id {
+            return save_packed(&self.0.node, request.clone()).await;
+        }
+        self.exchange(broker, request.encode(), SAVE_TIMEOUT)
+            .await
+            .and_then(|frame| packs::Response::decode(&frame).map_err(|error| error.to_string()))
+            .unwrap_or_else(packs::Response::Failed)
     }
 
     async fn group_offsets(&self) -> Result<BTreeMap<String, GroupOffsets>, String> {

@@ -241,7 +241,7 @@ async fn plan_restore(storage: &Storage, node: &Node) -> Result<Option<RestorePl
         topics,
         ..RestorePlan::default()
     };
-    beginning.verify(&catalog, &origin).await?;
+    beginning.verify_or_fall_back(&catalog, &origin, filter).await?;
     Ok(Some(beginning))
 }
 

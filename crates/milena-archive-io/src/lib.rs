@@ -37,7 +37,7 @@ use milena_admin::BrokerCondition;
 use milena_archive::{
     bucket::{Bucket, BucketError, Gate, Ownership, Renewal, Scheme},
     catalog::{Claim, RestorePoints, delete_copy},
-    tier::Archive,
+    tier::{Archive, Packer},
 };
 use milena_control::cluster::ClusterImage;
 use milena_node::{
@@ -49,14 +49,14 @@ use parking_lot::Mutex;
 use tokio::{
     join,
     sync::watch,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 use tracing::{info, warn};
 use uuid::Uuid;
 
 pub use args::ObjectStorageArgs;
 pub use claimant::Claimant;
-pub use marks::answer_restore_point;
+pub use marks::{answer_restore_point, save_packed};
 pub use metrics::metrics_text;
 pub use milena_node::node::OriginTopic;
 pub use tokens::is_copy_of_bucket_owner;
@@ -119,6 +119,10 @@ pub struct Storage {
     restore_points: tokio::sync::Mutex<RestorePoints>,
     /// This broker's progress in the cluster's latest attempt to take a restore point.
     attempt: Mutex<marks::Attempt>,
+    /// This broker's writer of packs. Locked while records are saved, so that attempts do not overlap.
+    packer: Arc<tokio::sync::Mutex<Packer>>,
+    /// When this broker last learned that a restore point with packs was written.
+    packed_at: Mutex<Option<Instant>>,
     /// Whether a topic deletion was recorded in the bucket after the last check for expired restore points.
     has_deleted_topics: AtomicBool,
     /// IDs of deleted topics that no restore point contains any more. Their objects can be deleted from the
@@ -312,6 +316,8 @@ pub async fn open_with_sibling(
         let storage = Storage {
             restore_points: RestorePoints::new(bucket.clone()).into(),
             attempt: Mutex::default(),
+            packer: Arc::new(Packer::new(node.id).into()),
+            packed_at: Mutex::default(),
             teardown: Mutex::default(),
             unreferenced_topics: Mutex::default(),
             has_deleted_topics: AtomicBool::new(false),

@@ -11,7 +11,10 @@ use milena_archive::{
     tier::{Bounds, Mark, Scope},
 };
 use milena_crds::mirror::ReadyPartition;
-use milena_internal::restore_points::{LedPartition, Request, Response};
+use milena_internal::{
+    packs,
+    restore_points::{LedPartition, Request, Response},
+};
 use milena_node::{coordinators::Coordinators, node::Node};
 use milena_replicas::{Partition, Reach};
 use tokio::{
@@ -45,6 +48,8 @@ pub(super) struct Attempt {
     /// when the end offsets are noted. Reset to `None` when the upload starts, or when the attempt is
     /// canceled or expires.
     marks: Option<Vec<(String, Mark)>>,
+    /// Whether the records are saved with packs.
+    uses_packs: bool,
 }
 
 /// Handles a request from the broker that coordinates a restore point. Each request is one step of taking the
@@ -91,7 +96,9 @@ fn prepare(broker: &Services) -> Result<(), CutError> {
             return Err(not_ready(replica));
         }
         let backlog = replica.backlog();
-        if backlog.waited_ms > 0 && backlog.segments > 1 && backlog.bytes > MAX_BACKLOG_BYTES {
+        let is_behind = backlog.waited_ms > 0 && backlog.segments > 1 && backlog.bytes > MAX_BACKLOG_BYTES;
+        // The backlog of a damaged log lasts until its repair, and is saved only up to the damage.
+        if is_behind && !replica.reader().is_damaged() {
             return Err(CutError::Failed(format!(
                 "partition {} has too large a backlog of segments to upload",
                 replica.name()
@@ -132,7 +139,7 @@ async fn pause(
         if sequence <= attempt.sequence {
             return Err(CutError::Superseded(attempt.sequence));
         }
-        *attempt = Attempt { sequence, marks: None };
+        *attempt = Attempt { sequence, ..Attempt::default() };
     }
     let partitions = coordinator_partitions(coordinators)?;
     coordinators.transactions.act_on_each(&mut |coordinator, now_ms, effects| {
@@ -228,26 +235,52 @@ fn take_marks(storage: &Storage, sequence: u64) -> Option<Vec<(String, Mark)>> {
     if attempt.sequence == sequence { attempt.marks.take() } else { None }
 }
 
-async fn save(storage: &Storage, sequence: u64) -> Result<(), CutError> {
-    let interrupted = || CutError::Failed("the restore point's records were not uploaded in time".to_owned());
-    let marks = take_marks(storage, sequence).ok_or_else(interrupted)?;
+fn interrupted() -> CutError {
+    CutError::Failed("the restore point's records were not uploaded in time".to_owned())
+}
+
+/// Runs a save to its end on the bucket's threads, even if the requesting broker stops waiting.
+async fn spawn_save<T: Send + 'static>(
+    save: impl Future<Output = Result<T, CutError>> + Send + 'static,
+) -> Result<T, CutError> {
     let (sender, outcome) = oneshot::channel();
-    threads::spawn(async move {
-        let saves: Vec<_> =
-            marks.into_iter().map(|(name, mark)| save_partition(name, mark, sequence)).collect();
-        let _ = sender.send(stream::iter(saves).buffer_unordered(CONCURRENCY).try_collect::<()>().await);
-    });
+    threads::spawn(async move { drop(sender.send(save.await)) });
     outcome.await.map_err(|_| interrupted())?
 }
 
-async fn save_partition(name: String, mark: Mark, sequence: u64) -> Result<(), CutError> {
-    Box::pin(mark.save(sequence, now_ms())).await.map_err(|error| match error {
-        CutError::Failed(reason) => CutError::Failed(format!("failed to save {name}: {reason}")),
-        superseded => superseded,
+/// Saves each partition in objects of its own, because some broker does not support packs.
+async fn save(storage: &Storage, sequence: u64) -> Result<(), CutError> {
+    let (marks, packer) = (take_marks(storage, sequence).ok_or_else(interrupted)?, storage.packer.clone());
+    spawn_save(async move {
+        let _turn = packer.lock().await;
+        let saves: Vec<_> =
+            marks.into_iter().map(|(name, mark)| save_partition(name, mark, sequence)).collect();
+        stream::iter(saves).buffer_unordered(CONCURRENCY).try_collect().await
     })
+    .await
+}
+
+async fn save_partition(name: String, mark: Mark, sequence: u64) -> Result<(), CutError> {
+    Box::pin(mark.save(sequence, now_ms())).await.map_err(|error| error.of_partition(&name))
+}
+
+/// Handles the request to save the marked records, with those of slow partitions in packs.
+pub async fn save_packed(node: &Node, request: packs::Request) -> packs::Response {
+    let marked =
+        Storage::of(node).and_then(|storage| Some((storage, take_marks(storage, request.sequence)?)));
+    let Some((storage, marks)) = marked else { return interrupted().into() };
+    storage.attempt.lock().uses_packs = true;
+    let (packer, retention_ms) = (storage.packer.clone(), node.config().backup_retention_ms);
+    let save = async move { packer.lock().await.save(&request, marks, now_ms(), retention_ms).await };
+    spawn_save(save).await.map_or_else(Into::into, packs::Response::Done)
 }
 
 fn retain(storage: &Storage, node: &Node, sequences: &[u64]) {
+    let mut attempt = storage.attempt.lock();
+    if sequences.last() == Some(&attempt.sequence) && std::mem::take(&mut attempt.uses_packs) {
+        *storage.packed_at.lock() = Some(Instant::now());
+    }
+    drop(attempt);
     let Some(archive) = storage.archive.get() else { return };
     archive.set_retained(sequences);
     for archived in node.view().hosted.replicas().filter_map(|replica| replica.archived()) {

@@ -125,12 +125,14 @@ async fn restore(storage: &Storage, broker: &Services) -> Result<(), String> {
 pub(super) fn incomplete_topics(storage: &Storage) -> Option<String> {
     let origin = storage.args.restore_from.as_ref()?;
     let claimed = storage.claimed.borrow().clone()?;
-    let names: Vec<&str> = claimed.claim.beginning.as_ref()?.incomplete.iter().map(String::as_str).collect();
+    let plan = claimed.claim.beginning.as_ref()?;
+    let names: Vec<&str> = plan.incomplete.iter().map(String::as_str).collect();
     (!names.is_empty()).then(|| {
         format!(
-            "the restore point lacks records of these topics: {}. To accept the result, remove restoreFrom \
-            (--restore-from). To try another restore point, {}",
+            "the restore point lacks records of these topics: {}. It was taken at {}. To accept the result, \
+            remove restoreFrom (--restore-from). To try another restore point, {}",
             names.join(", "),
+            show_time(plan.catalog_ms),
             storage.replacement_steps(&origin.to_string())
         )
     })

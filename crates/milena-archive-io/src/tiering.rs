@@ -5,6 +5,7 @@ mod deleted;
 mod keepers;
 mod metrics;
 mod prefix;
+mod roll;
 mod state;
 
 use std::sync::Arc;

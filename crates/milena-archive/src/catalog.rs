@@ -3,9 +3,11 @@
 //!
 //! Under a cluster's prefix in the bucket, `cluster.json` identifies the cluster ([`Claim`]). Each
 //! `catalog/<time>.json` is one restore point, with a summary on the first line and the full [`Catalog`] on
-//! the second. A partition's [`History`] lists the objects that hold its records.
+//! the second. A partition's [`History`] lists the objects that hold its records, apart from those
+//! in the [packs](crate::pack) that the restore point names.
 
 mod claim;
+mod complete;
 mod cut;
 mod history;
 mod plan;
@@ -24,11 +26,13 @@ use uuid::Uuid;
 #[allow(deprecated)]
 pub use crate::deprecated::{delete_old_moments, find_moment, list_moments};
 pub use claim::{Claim, RestorePlan, RestoredTopic, delete_copy};
+pub use complete::{CheckedSummary, check_restore_points};
 pub use cut::{Cluster, ClusterMetadata, CutError};
 pub use history::History;
 pub(crate) use history::is_needed;
 pub use plan::{Filter, Target, matches};
 pub use points::{RestorePoints, forget_topic_deletion, record_topic_deletion};
+pub(crate) use store::{HOUR_MS, RestorePoint};
 pub use store::{
     Summary, delete_expired_restore_points, find_restore_point, list_restore_points, read_summary, show_time,
 };

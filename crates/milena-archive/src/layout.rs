@@ -23,7 +23,7 @@ pub fn topic_folder(topic_id: Uuid) -> String {
 }
 
 /// The folder with the objects of one partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct PartitionFolder {
     /// Topic ID.
     pub topic_id: Uuid,

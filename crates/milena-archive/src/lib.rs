@@ -4,6 +4,7 @@
 //! - [`layout`] and [`manifest`]: the names of a partition's objects, and the index of its segments.
 //! - [`tier`]: uploads, retention, compaction and reads of tiered segments.
 //! - [`catalog`]: restore points, from which a new cluster can be created.
+//! - [`pack`]: the objects in which restore points save many slow partitions together.
 //!
 //! # Invariants
 //!
@@ -20,5 +21,6 @@ pub mod catalog;
 mod deprecated;
 pub mod layout;
 pub mod manifest;
+pub mod pack;
 pub mod threads;
 pub mod tier;

@@ -170,18 +170,23 @@ impl Manifest {
         if manifest.format > FORMAT {
             return Err(format!("its format version {} needs a later release of Milena", manifest.format));
         }
+        manifest.validate().map(|()| manifest)
+    }
+
+    /// Checks the offsets and origins of a manifest that comes from the bucket.
+    pub(crate) fn validate(&self) -> Result<(), String> {
         let mut end = 0;
-        for segment in &manifest.segments {
-            let has_place = segment.origin.is_none_or(|origin| usize::from(origin) < manifest.origins.len());
-            if segment.start < end || segment.end <= segment.start.max(manifest.start) || !has_place {
+        for segment in &self.segments {
+            let has_place = segment.origin.is_none_or(|origin| usize::from(origin) < self.origins.len());
+            if segment.start < end || segment.end <= segment.start.max(self.start) || !has_place {
                 return Err(format!("segment {} has an invalid offset range or origin", segment.id));
             }
             end = segment.end;
         }
-        if manifest.start < 0 {
-            return Err(format!("its log start offset {} is negative", manifest.start));
+        if self.start < 0 {
+            return Err(format!("its log start offset {} is negative", self.start));
         }
-        Ok(manifest)
+        Ok(())
     }
 
     /// Serializes the manifest as it is stored in the bucket.

@@ -15,6 +15,8 @@ mod keeper;
 mod log;
 mod mark;
 mod object;
+mod origin;
+mod packer;
 mod pins;
 mod plan;
 mod quota;
@@ -26,15 +28,18 @@ mod state;
 mod takeover;
 #[cfg(test)]
 mod tests;
+mod unpack;
 mod upload;
 
 pub use archive::{Archive, Counters, Limits, Transfers};
+pub(crate) use audit::is_listed_in_full;
 pub use error::TierError;
 pub use holds::RestoreHold;
 pub use keeper::{Keeper, LocalLog};
 pub use log::{ArchivedLog, Origin};
-pub use mark::{Bounds, Mark, Scope};
+pub use mark::{Bounds, MAX_PACKED_BYTES, Mark, Scope};
 pub use object::CHUNK_BYTES;
+pub use packer::Packer;
 pub use plan::{Backlog, Policy};
 pub use read::{Located, ReadRequest};
 pub use state::{RemoteTracker, discards_remote_data};

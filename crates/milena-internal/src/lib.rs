@@ -18,6 +18,7 @@ pub mod known_states;
 pub mod lag;
 pub mod log_ends;
 pub mod mirrors;
+pub mod packs;
 pub mod repair;
 pub mod restore_points;
 pub mod schemas;

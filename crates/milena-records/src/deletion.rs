@@ -36,6 +36,12 @@ pub fn may_delete_tail(object_epoch: i32, leader_epoch: i32, in_restore_point: b
     object_epoch <= leader_epoch && !in_restore_point
 }
 
+/// Returns whether a pack may be deleted. A restore point in progress may extend a chain of packs that the
+/// newest restore point names, or that began after it (rule 23).
+pub fn may_delete_pack(chain_may_grow: bool, in_restore_point: bool) -> bool {
+    !chain_may_grow && !in_restore_point
+}
+
 /// Returns whether a topic's objects may be deleted, once the bucket records its deletion and no restore point
 /// includes it. Restored resources may have brought the topic back.
 pub fn may_delete_topic_objects(deletion_is_recorded: bool, exists: bool) -> bool {

@@ -880,8 +880,8 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "milena.remote.segment.ms",
         long(1),
         "600000",
-        "A tiered topic's segment is rolled this long after its first record, which bounds how far the bucket \
-         lags.",
+        "A tiered topic's segment is rolled this long after its first record. Unless this is set, a slow partition's \
+         segment stays open for up to a day while restore points save its records.",
     ),
     setting(
         "milena.replica.silence.max.ms",

@@ -1,4 +1,8 @@
-"""Counts the bucket requests of slow partitions: tests/bench/run --module harness.tiering_requests"""
+"""Counts the bucket requests of slow partitions: tests/bench/run --module harness.tiering_requests
+
+The run ends before a segment closes. The test `cost_follows_neither_partitions_nor_history` in milena-archive simulates
+weeks, and includes the requests for segments.
+"""
 
 import argparse
 import tempfile
@@ -10,11 +14,11 @@ from . import servers
 from .tiering import PRICES, backups, requests, wait
 
 MINUTES_PER_MONTH = 730 * 60
-# The requests repeat with each segment, which lasts 10 minutes. The first is deleted by the end of the warm-up.
-WARM_UP_MINUTES, MEASURED_MINUTES = 16, 10
-# Retention is short, so that expiry is counted. The intervals of restore points and segments are the defaults.
-CONFIG = {"milena.backup.retention.ms": 120_000, "milena.remote.delete.delay.ms": 60_000}
-TOPIC = {"remote_storage_enable": "true", "local_retention_ms": 60_000, "retention_ms": 180_000}
+# The measurement spans the default of milena.remote.segment.ms, at which slow segments must stay open.
+WARM_UP_MINUTES, MEASURED_MINUTES = 4, 10
+# Restore points expire soon, so that their deletion is counted.
+CONFIG = {"milena.backup.retention.ms": 120_000}
+TOPIC = {"remote_storage_enable": "true", "local_retention_ms": 60_000}
 
 
 def trickle(producer, topic, partitions, minutes):

@@ -18,6 +18,8 @@ TIERED = {
     "milena.backup.interval.ms": 200,
     "offsets.topic.num.partitions": 3,
 }
+# Segments stay open, so only restore points upload records.
+OPEN_SEGMENTS = {"log.remote.storage.enable": "true", "milena.backup.interval.ms": 200}
 
 
 def milena(*arguments, env=None, check=True):

@@ -1,4 +1,4 @@
-//! Fuzz targets for the JSON objects in a bucket, and for the file in a data directory with the tokens that
+//! Fuzz targets for the objects in a bucket, and for the file in a data directory with the tokens that
 //! prove a cluster's ownership of its bucket prefix.
 
 #![allow(clippy::expect_used)]
@@ -8,8 +8,9 @@ use futures::future::BoxFuture;
 use milena_archive::{
     bucket::{Bucket, DataDirectory, Ownership, Renewal, Standing, Token, TokenFile, TokenStore},
     catalog::{Catalog, CatalogTopic, Claim, Filter, History, RestorePlan, read_summary},
-    layout::ObjectId,
+    layout::{ObjectId, PartitionFolder},
     manifest::{Manifest, OriginLocation, Segment},
+    pack::Directory,
 };
 use uuid::Uuid;
 
@@ -49,6 +50,21 @@ pub fn history(input: &[u8]) {
     }
     history.prune(&[2, 4]);
     History::decode(&history.encode()).expect("a history that was written cannot be read");
+}
+
+/// Checks that the directory at the end of a pack round-trips.
+pub fn pack(input: &[u8]) {
+    let Ok(directory) = Directory::decode(input) else { return };
+    assert!(input.ends_with(&directory.encode()));
+}
+
+/// Returns the directory of a pack with 2 partitions.
+pub fn packs() -> Vec<Vec<u8>> {
+    let mut directory = Directory::default();
+    for partition in 0..2 {
+        directory.push(PartitionFolder { topic_id: Uuid::from_u128(7), partition }, 5..7, 140, 36);
+    }
+    vec![directory.encode()]
 }
 
 /// Reads a bucket's `owner.json` and a data directory's file of ownership tokens.

@@ -48,7 +48,7 @@ const SITES: &[(&str, usize, Grounds)] = &[
     ("broker/src/temporary.rs", 1, Follows("a test broker's directory")),
     ("crates/milena-archive-io/src/tiering/deleted.rs", 1, Asks(&["may_delete_topic_objects"])),
     ("crates/milena-archive/src/catalog/claim.rs", 3, Asks(&["may_delete_prefix"])),
-    ("crates/milena-archive/src/catalog/points.rs", 3, Asks(&["may_expire"])),
+    ("crates/milena-archive/src/catalog/points.rs", 4, Asks(&["may_expire", "may_delete_pack"])),
     ("crates/milena-archive/src/catalog/store.rs", 1, Asks(&["may_expire"])),
     ("crates/milena-archive/src/tier/archive.rs", 1, Follows("its callers")),
     (

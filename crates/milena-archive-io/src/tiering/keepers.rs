@@ -21,7 +21,7 @@ use tokio::{
 };
 use tracing::{debug, info, warn};
 
-use super::{COPY_BYTES, Storage, find_origin, fit_to_memory};
+use super::{COPY_BYTES, Storage, find_origin, fit_to_memory, roll};
 
 /// Interval between checks of whether the changed replicas have a segment to roll or upload.
 const TICK: Duration = Duration::from_millis(500);
@@ -99,11 +99,13 @@ pub(super) async fn run(node: &Arc<Node>, storage: &Storage, archive: &Arc<Archi
         if checks_retention || !is_tick {
             scanner.reset();
         }
+        let postpones_rolls = roll::may_postpone(&config, storage.packed_at.lock().map(|at| at.elapsed()))
+            && !node.dirs.in_service().any(|dir| dir.is_low_on_space());
         block_in_place(|| match is_tick {
             true => scanner.scan(&node.view(), Instant::now(), |replica| {
                 let watched = follow_replica(node, storage, &mut all, replica)?;
-                watched.maintain(&config, checks_retention);
-                watched.roll_deadline(&config)
+                watched.maintain(&config, checks_retention, postpones_rolls);
+                watched.roll_deadline(&config, postpones_rolls)
             }),
             false => follow_view(node, storage, &mut all),
         });
@@ -209,7 +211,7 @@ impl WatchedReplica {
 
     /// Rolls the active segment if it is due, deletes segments below the log start offset, and wakes the
     /// partition's tiering task if there is something to upload or the config changed.
-    fn maintain(&mut self, broker: &BrokerConfig, checks_retention: bool) {
+    fn maintain(&mut self, broker: &BrokerConfig, checks_retention: bool, postpones_rolls: bool) {
         let (replica, config) = (self.replica.clone(), self.replica.config());
         if !Arc::ptr_eq(&std::mem::replace(&mut self.config, config.clone()), &config) {
             self.archived.wake_keeper();
@@ -217,7 +219,7 @@ impl WatchedReplica {
         if !replica.is_tiered() && !replica.remote().is_present() {
             return;
         }
-        self.seal_idle_segment(broker, checks_retention);
+        self.seal_idle_segment(broker, checks_retention, postpones_rolls);
         let reader = replica.reader();
         if reader.has_segment_below_start() {
             retention::retain(&replica);
@@ -238,16 +240,17 @@ impl WatchedReplica {
     }
 
     /// Returns when the leader must roll the active segment so that its records are uploaded.
-    fn roll_deadline(&self, broker: &BrokerConfig) -> Option<Instant> {
+    fn roll_deadline(&self, broker: &BrokerConfig, postpones_rolls: bool) -> Option<Instant> {
         let (_, since) =
             self.filled.filter(|_| self.replica.is_leader() && self.replica.copies_to_bucket())?;
-        let longest_ms = broker.remote_segment_ms.min(self.config.log.segment_ms);
-        since.checked_add(Duration::from_millis(u64::try_from(longest_ms).unwrap_or(0)))
+        let slow_bytes = (postpones_rolls && self.archived.is_slow())
+            .then(|| self.replica.reader().active_segment().bytes);
+        since.checked_add(roll::open_time(broker, &self.config, self.replica.key(), slow_bytes))
     }
 
     /// Rolls the active segment if it has held records for too long or local retention requires it. Only
     /// sealed segments can be uploaded or deleted from disk.
-    fn seal_idle_segment(&mut self, broker: &BrokerConfig, checks_retention: bool) {
+    fn seal_idle_segment(&mut self, broker: &BrokerConfig, checks_retention: bool, postpones_rolls: bool) {
         let (reader, tier) = (self.replica.reader(), &self.config.tier);
         let active = reader.active_segment();
         let filled = self.filled.take().filter(|(base_offset, _)| *base_offset == active.base_offset);
@@ -255,7 +258,8 @@ impl WatchedReplica {
             return;
         }
         self.filled = Some(filled.unwrap_or((active.base_offset, Instant::now())));
-        let is_idle = self.roll_deadline(broker).is_some_and(|deadline| deadline <= Instant::now());
+        let is_idle =
+            self.roll_deadline(broker, postpones_rolls).is_some_and(|deadline| deadline <= Instant::now());
         let is_beyond_retention = || {
             let is_old = |newest_ms: i64| {
                 trusted_now_ms(clock::now_ms()).saturating_sub(newest_ms) > tier.local_retention_ms

@@ -13,7 +13,7 @@ use crate::bucket::{Bucket, BucketError, OWNER_OBJECT, Version};
 
 const NAME: &str = "cluster.json";
 /// The folders that a cluster writes to, relative to its bucket prefix.
-const FOLDERS: [&str; 2] = ["topics", store::FOLDER];
+const FOLDERS: [&str; 3] = ["topics", store::FOLDER, crate::pack::FOLDER];
 const MAX_CONCURRENT_DELETIONS: usize = 16;
 
 /// The content of `cluster.json`, which names the cluster that owns a bucket prefix. The first claim written

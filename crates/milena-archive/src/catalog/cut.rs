@@ -8,11 +8,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
-use milena_internal::restore_points::{LedPartition, Request, Response};
+use milena_internal::{
+    packs,
+    restore_points::{LedPartition, Request, Response},
+};
 use uuid::Uuid;
 
-use super::{Catalog, GroupOffsets};
-use crate::bucket::BucketError;
+use super::{Catalog, GroupOffsets, RestorePoint, store::Records};
+use crate::{bucket::BucketError, tier::TierError};
 
 /// The cluster as seen by the broker that takes the restore point.
 pub trait Cluster {
@@ -27,6 +30,14 @@ pub trait Cluster {
     fn group_offsets(&self) -> impl Future<Output = Result<BTreeMap<String, GroupOffsets>, String>>;
     /// Returns the time in milliseconds since the Unix epoch.
     fn now_ms(&self) -> i64;
+    /// Returns whether every broker supports [`Cluster::save_packed`].
+    fn supports_packs(&self) -> bool {
+        false
+    }
+    /// Asks a broker to save its records with a [`Packer`](crate::tier::Packer).
+    fn save_packed(&self, _broker: i32, _request: &packs::Request) -> impl Future<Output = packs::Response> {
+        std::future::ready(packs::Response::Failed("packs are not supported".to_owned()))
+    }
 }
 
 /// The cluster metadata that the brokers' responses are checked against while a restore point is taken.
@@ -61,26 +72,52 @@ impl From<BucketError> for CutError {
     }
 }
 
-/// Takes a consistent cut of the cluster and saves its records to the bucket. Returns the restore point's
-/// metadata and a time that is later than all of its records.
-pub(super) async fn take(cluster: &impl Cluster, sequence: u64) -> Result<(Catalog, i64), CutError> {
+impl From<TierError> for CutError {
+    fn from(error: TierError) -> CutError {
+        CutError::Failed(error.to_string())
+    }
+}
+
+impl From<CutError> for packs::Response {
+    fn from(error: CutError) -> packs::Response {
+        match error {
+            CutError::Superseded(sequence) => packs::Response::Superseded(sequence),
+            CutError::Failed(reason) => packs::Response::Failed(reason),
+        }
+    }
+}
+
+impl CutError {
+    /// Adds the name of the partition that could not be saved.
+    #[must_use]
+    pub fn of_partition(self, name: &str) -> CutError {
+        match self {
+            CutError::Failed(reason) => CutError::Failed(format!("failed to save {name}: {reason}")),
+            superseded => superseded,
+        }
+    }
+}
+
+/// Takes a consistent cut of the cluster and saves its records to the bucket. Returns the restore point to
+/// write, whose time is later than all of its records.
+pub(super) async fn take(cluster: &impl Cluster, save: &packs::Request) -> Result<RestorePoint, CutError> {
     let before = cluster.metadata().map_err(CutError::Failed)?;
     broadcast(cluster, &before.brokers, Request::Prepare).await?;
-    let taken = mark_and_save(cluster, sequence, &before).await;
+    let taken = mark_and_save(cluster, save, &before).await;
     if taken.is_err() {
         // Errors are ignored, because a broker that misses this request drops its state for the restore point
         // after a timeout.
-        let _ = broadcast(cluster, &before.brokers, Request::Cancel(sequence)).await;
+        let _ = broadcast(cluster, &before.brokers, Request::Cancel(save.sequence)).await;
     }
     taken
 }
 
 async fn mark_and_save(
     cluster: &impl Cluster,
-    sequence: u64,
+    save: &packs::Request,
     before: &ClusterMetadata,
-) -> Result<(Catalog, i64), CutError> {
-    let brokers = &before.brokers;
+) -> Result<RestorePoint, CutError> {
+    let (brokers, sequence) = (&before.brokers, save.sequence);
     let while_paused = async {
         let paused = broadcast(cluster, brokers, Request::Pause(sequence)).await?;
         let groups = cluster.group_offsets().await.map_err(CutError::Failed)?;
@@ -99,8 +136,35 @@ async fn mark_and_save(
     }
     let mut catalog = Catalog { groups, sequence: Some(sequence), ..after.catalog };
     set_ends(&mut catalog, &marked, &after.unplaced).map_err(CutError::Failed)?;
-    broadcast(cluster, brokers, Request::Save(sequence)).await?;
-    Ok((catalog, time_ms))
+    let mut point = RestorePoint { time_ms, catalog, records: Records::default() };
+    if !cluster.supports_packs() {
+        return broadcast(cluster, brokers, Request::Save(sequence)).await.map(|_| point);
+    }
+    let requests: Vec<_> = brokers.iter().map(|broker| cluster.save_packed(*broker, save)).collect();
+    for (broker, response) in brokers.iter().zip(join_all(requests).await) {
+        match response {
+            packs::Response::Done(saved) => add_saved(&mut point, saved),
+            packs::Response::Superseded(sequence) => return Err(CutError::Superseded(sequence)),
+            packs::Response::Failed(reason) => {
+                return Err(CutError::Failed(format!("broker {broker}: {reason}")));
+            }
+            other => return Err(CutError::Failed(format!("broker {broker}: unexpected response {other:?}"))),
+        }
+    }
+    Ok(point)
+}
+
+/// Adds a broker's packs to a restore point, and lowers the end offsets of its damaged partitions.
+fn add_saved(point: &mut RestorePoint, saved: packs::Saved) {
+    point.records.chains.extend(saved.chain);
+    for (topic_id, partition, saved_end) in saved.damaged {
+        if let Some((name, topic)) = point.catalog.topics.iter_mut().find(|(_, topic)| topic.id == topic_id)
+            && let Some(end) = usize::try_from(partition).ok().and_then(|index| topic.ends.get_mut(index))
+        {
+            (*end, topic.inconsistent) = (saved_end, true);
+            point.records.damaged.insert(name.clone());
+        }
+    }
 }
 
 fn key(led: &LedPartition) -> (Uuid, i32) {

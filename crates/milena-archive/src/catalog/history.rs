@@ -114,7 +114,8 @@ impl History {
         serde_json::to_vec(&History { format: FORMAT, ..self.clone() }).unwrap_or_default()
     }
 
-    /// Returns the partition's contents at a restore point, or None if they are unknown or invalid.
+    /// Returns the partition's contents at a restore point, without the records in packs. Returns `None` if they
+    /// are unknown or invalid.
     pub fn at(&self, sequence: u64) -> Option<Manifest> {
         let state = self.states.iter().find(|entry| entry.applies_to(sequence))?.value;
         let segments = self.segments.iter().filter(|entry| entry.applies_to(sequence));
@@ -123,8 +124,12 @@ impl History {
         manifest.origins.clone_from(&self.origins);
         manifest.segments = segments.map(|entry| entry.value).collect();
         manifest.segments.sort_by_key(|segment| segment.start);
-        // Validate the manifest by encoding and decoding it, because it was built from data in the bucket.
-        Manifest::decode(&manifest.encode()).ok()
+        manifest.validate().is_ok().then_some(manifest)
+    }
+
+    /// Returns the sequence number of the last change at or before a restore point.
+    pub(crate) fn unchanged_since(&self, sequence: u64) -> Option<u64> {
+        self.states.iter().find(|entry| entry.applies_to(sequence)).map(|entry| entry.since)
     }
 
     /// Records that the partition has these `contents` at the restore point numbered `sequence`, and at later

@@ -7,20 +7,30 @@ use std::{
 };
 
 use bytes::Bytes;
-use milena_internal::restore_points::Request;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use milena_internal::{
+    packs::{self, Chain, ChainId},
+    restore_points::Request,
+};
+use milena_records::deletion;
 use uuid::Uuid;
 
 use super::{
-    Catalog,
+    Catalog, RestorePoint,
     cut::{self, Cluster, CutError},
     store::{self, FOLDER},
 };
-use crate::bucket::{Bucket, BucketError};
+use crate::{
+    bucket::{Bucket, BucketError},
+    pack::{self, Listing},
+};
 
 /// Bucket folder with one empty marker object for each deleted topic whose data is still in the bucket. The
 /// markers are needed because restore points can keep that data for longer than the control plane remembers
 /// the deletion.
 const DELETED_TOPICS: &str = "catalog/deleted-topics/";
+/// Maximum number of packs that are deleted concurrently.
+const CONCURRENT_DELETIONS: usize = 16;
 
 /// The restore points of one cluster, as known to the broker that takes them.
 pub struct RestorePoints {
@@ -30,6 +40,10 @@ pub struct RestorePoints {
     deleted_topics: Vec<Uuid>,
     /// The highest restore point sequence number that is known to have been used.
     last_sequence: u64,
+    /// The packs in the bucket before the last attempt to take a restore point.
+    packs: Listing,
+    /// The folder of a chain of the then newest restore point that lacked packs.
+    broken_chain: Option<String>,
 }
 
 struct Point {
@@ -39,6 +53,15 @@ struct Point {
     /// IDs of the restore point's tiered topics. They are loaded only when needed to decide whether a deleted
     /// topic's objects can be removed.
     topics: Option<Arc<BTreeSet<Uuid>>>,
+    /// The restore point's chains of packs, without their `tails`.
+    chains: Vec<Chain>,
+}
+
+impl Point {
+    fn new(sequence: Option<u64>, mut chains: Vec<Chain>) -> Point {
+        chains.iter_mut().for_each(|chain| chain.tails.clear());
+        Point { sequence, topics: None, chains }
+    }
 }
 
 /// Records that a topic's objects are to be deleted once no restore point contains the topic.
@@ -60,7 +83,34 @@ pub async fn forget_topic_deletion(bucket: &Bucket, topic_id: Uuid) -> Result<()
 impl RestorePoints {
     /// Creates an empty list of restore points, without reading the bucket.
     pub fn new(bucket: Bucket) -> RestorePoints {
-        RestorePoints { bucket, points: BTreeMap::new(), deleted_topics: Vec::new(), last_sequence: 0 }
+        RestorePoints {
+            bucket,
+            points: BTreeMap::new(),
+            deleted_topics: Vec::new(),
+            last_sequence: 0,
+            packs: Listing::default(),
+            broken_chain: None,
+        }
+    }
+
+    /// Returns a folder from which packs have disappeared, if [`RestorePoints::take`] has found one since the
+    /// last call. Their records are uploaded again.
+    pub fn take_missing_packs(&mut self) -> Option<String> {
+        self.broken_chain.take()
+    }
+
+    /// Returns the sequence number and the chains of the newest consistent restore point.
+    fn newest(&self) -> (u64, &[Chain]) {
+        let consistent = self.points.values().filter_map(|point| Some((point.sequence?, &*point.chains)));
+        consistent.max_by_key(|(sequence, _)| *sequence).unwrap_or_default()
+    }
+
+    fn save_request(&mut self, sequence: u64) -> packs::Request {
+        let (newest, chains) = self.newest();
+        let (intact, broken): (Vec<_>, Vec<_>) = chains.iter().partition(|chain| self.packs.has_all(chain));
+        let request = packs::Request::new(sequence, newest, intact.iter().map(|chain| chain.id).collect());
+        self.broken_chain = broken.first().map(|chain| pack::folder_of(chain.id));
+        request
     }
 
     async fn refresh(&mut self) -> Result<(), BucketError> {
@@ -75,9 +125,9 @@ impl RestorePoints {
             if self.points.contains_key(&time_ms) {
                 continue;
             }
-            let sequence = store::read_sequence(&self.bucket, time_ms).await?;
+            let (sequence, chains) = store::read_references(&self.bucket, time_ms).await?;
             self.last_sequence = self.last_sequence.max(sequence.unwrap_or(0));
-            self.points.insert(time_ms, Point { sequence, topics: None });
+            self.points.insert(time_ms, Point::new(sequence, chains));
         }
         Ok(())
     }
@@ -89,18 +139,20 @@ impl RestorePoints {
     /// The reason why there is no new restore point. Earlier ones are not affected.
     pub async fn take(&mut self, cluster: &impl Cluster) -> Result<Catalog, CutError> {
         self.refresh().await?;
+        self.packs = Listing::read(&self.bucket, pack::FOLDER).await?;
         // The sequence number must exceed those of other brokers' failed attempts, which are not recorded in
         // the bucket. Using the current time in milliseconds as a lower bound achieves that. If the clock is
         // wrong, the only effect is one rejected attempt.
         let sequence = self.last_sequence.saturating_add(1).max(u64::try_from(cluster.now_ms()).unwrap_or(0));
         self.last_sequence = sequence;
-        let taken = cut::take(cluster, sequence).await;
+        let taken = cut::take(cluster, &self.save_request(sequence)).await;
         if let Err(CutError::Superseded(newer)) = &taken {
             self.last_sequence = sequence.max(*newer);
         }
-        let (catalog, time_ms) = taken?;
-        catalog.write(&self.bucket, time_ms).await?;
-        self.points.insert(time_ms, Point { sequence: Some(sequence), topics: None });
+        let point = taken?;
+        point.write(&self.bucket).await?;
+        let RestorePoint { time_ms, catalog, records } = point;
+        self.points.insert(time_ms, Point::new(Some(sequence), records.chains));
         self.refresh().await?;
         // If another broker has meanwhile written a restore point with a higher sequence number, delete this
         // broker's new restore point. It may be incomplete, because partition leaders may have concluded that
@@ -112,7 +164,7 @@ impl RestorePoints {
         Ok(catalog)
     }
 
-    /// Deletes expired restore points, and tells the brokers which ones remain.
+    /// Deletes expired restore points and their packs, and tells the brokers which restore points remain.
     ///
     /// # Errors
     /// The bucket or a broker failed. The next call finishes the work.
@@ -125,13 +177,37 @@ impl RestorePoints {
     ) -> Result<(), CutError> {
         self.refresh().await?;
         let times: Vec<i64> = self.points.keys().copied().collect();
+        let last_consistent =
+            self.points.iter().rfind(|(_, point)| point.sequence.is_some()).map(|(time_ms, _)| *time_ms);
         for time_ms in store::expired_restore_points(&times, now_ms, retention_ms) {
+            // Later restore points that are not consistent cuts rely on its packs.
+            if Some(time_ms) == last_consistent && !deletion::may_expire(time_ms, retention_ms, now_ms) {
+                continue;
+            }
             self.bucket.delete(&store::name_of(time_ms)).await?;
             self.points.remove(&time_ms);
         }
         let mut retained: Vec<u64> = self.points.values().filter_map(|point| point.sequence).collect();
         retained.sort_unstable();
-        cut::broadcast(cluster, brokers, Request::Retain(retained)).await.map(drop)
+        cut::broadcast(cluster, brokers, Request::Retain(retained)).await?;
+        Ok(self.delete_unused_packs().await?)
+    }
+
+    async fn delete_unused_packs(&mut self) -> Result<(), BucketError> {
+        let mut needed = BTreeMap::<ChainId, u32>::new();
+        for chain in self.points.values().flat_map(|point| &point.chains) {
+            let count = needed.entry(chain.id).or_default();
+            *count = chain.packs.max(*count);
+        }
+        let listed = std::mem::take(&mut self.packs);
+        let (bucket, (newest, open)) = (&self.bucket, self.newest());
+        let unused = listed.0.into_keys().filter(|(id, number)| {
+            let may_grow = id.0 > newest || open.iter().any(|chain| chain.id == *id);
+            deletion::may_delete_pack(may_grow, needed.get(id).is_some_and(|count| number < count))
+        });
+        let names: Vec<String> = unused.map(|(id, number)| pack::name_of(id, number)).collect();
+        let deletions = stream::iter(names).map(|name| async move { bucket.delete(&name).await });
+        deletions.buffer_unordered(CONCURRENT_DELETIONS).try_collect().await
     }
 
     /// Returns the deleted topics that no restore point contains, as of the last call to

@@ -4,20 +4,26 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
+use milena_internal::packs::{Chain, Tail};
 use milena_records::deletion;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::Catalog;
-use crate::bucket::{Bucket, BucketError};
+use crate::{
+    bucket::{Bucket, BucketError},
+    layout::PartitionFolder,
+};
 
 pub(super) const FOLDER: &str = "catalog";
 /// The object name format. It sorts by time and has no colon, which some file systems reject.
 const NAME: &str = "catalog/%Y%m%dT%H%M%S%.3fZ.json";
 /// Format version. A release rejects higher versions. Adding fields does not raise it.
-const FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
+/// Format version of a restore point without packs, which earlier releases can restore.
+const FORMAT_WITHOUT_PACKS: u32 = 1;
 /// Upper bound for the length of the summary line, in bytes.
 const MAX_SUMMARY: u64 = 1024;
-const HOUR_MS: i64 = 60 * 60 * 1000;
+pub(crate) const HOUR_MS: i64 = 60 * 60 * 1000;
 
 /// The summary of a restore point, for listings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,20 +77,7 @@ impl Catalog {
     /// # Errors
     /// See [`BucketError`].
     pub async fn write(&self, bucket: &Bucket, time_ms: i64) -> Result<(), BucketError> {
-        let summary = Summary {
-            moment: show_time(time_ms),
-            topics: self.topics.len(),
-            tiered_topics: self.topics.values().filter(|topic| topic.tiered).count(),
-            partitions: self.topics.values().map(|topic| i64::from(topic.partitions)).sum(),
-            groups: self.groups.len(),
-            users: self.users.len(),
-            sequence: self.sequence,
-            format: FORMAT,
-        };
-        let lines =
-            serde_json::to_string(&summary).and_then(|first| Ok((first, serde_json::to_string(self)?)));
-        let (first, second) = lines.map_err(|error| BucketError::Denied(error.to_string()))?;
-        bucket.put(&name_of(time_ms), Bytes::from(format!("{first}\n{second}\n"))).await.map(drop)
+        RestorePoint { time_ms, catalog: self.clone(), records: Records::default() }.write(bucket).await
     }
 
     /// Reads the restore point with exactly this time.
@@ -92,14 +85,114 @@ impl Catalog {
     /// # Errors
     /// See [`BucketError`]. [`BucketError::Denied`] if it is damaged or has a later format.
     pub async fn read(bucket: &Bucket, time_ms: i64) -> Result<Catalog, BucketError> {
-        let (bytes, _) = bucket.get(&name_of(time_ms)).await?;
-        if parse_line::<Summary>(&bytes, 0, time_ms)?.format > FORMAT {
+        Ok(RestorePoint::read(bucket, time_ms).await?.catalog)
+    }
+}
+
+/// The whole content of a restore point's object.
+#[derive(Serialize)]
+pub(crate) struct RestorePoint {
+    #[serde(skip)]
+    pub time_ms: i64,
+    #[serde(flatten)]
+    pub catalog: Catalog,
+    #[serde(flatten)]
+    pub records: Records,
+}
+
+/// How the brokers saved a restore point's records.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Records {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub chains: Vec<Chain>,
+    /// The topics with a partition that was saved only up to a damaged record.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub damaged: BTreeSet<String>,
+}
+
+impl Records {
+    /// Returns the chain with a partition's packed records, if it has any.
+    pub(crate) fn tail_of(&self, folder: PartitionFolder) -> Option<(&Chain, Tail)> {
+        self.chains
+            .iter()
+            .find_map(|chain| Some((chain, *chain.tails.get(&folder.topic_id)?.get(&folder.partition)?)))
+    }
+}
+
+impl RestorePoint {
+    /// Returns a partition's end offset, or 0 if the restore point has none of its records.
+    pub(crate) fn end_of(&self, folder: PartitionFolder) -> i64 {
+        let topic = self.catalog.topics.values().find(|topic| topic.id == folder.topic_id);
+        topic.and_then(|topic| topic.ends.get(usize::try_from(folder.partition).ok()?)).map_or(0, |end| *end)
+    }
+
+    pub(super) fn summary(&self) -> Summary {
+        let Catalog { topics, groups, users, sequence, .. } = &self.catalog;
+        Summary {
+            moment: show_time(self.time_ms),
+            topics: topics.len(),
+            tiered_topics: topics.values().filter(|topic| topic.tiered).count(),
+            partitions: topics.values().map(|topic| i64::from(topic.partitions)).sum(),
+            groups: groups.len(),
+            users: users.len(),
+            sequence: *sequence,
+            format: if self.records.chains.is_empty() { FORMAT_WITHOUT_PACKS } else { FORMAT },
+        }
+    }
+
+    pub(super) async fn write(&self, bucket: &Bucket) -> Result<(), BucketError> {
+        let lines = serde_json::to_string(&self.summary())
+            .and_then(|first| Ok((first, serde_json::to_string(self)?)));
+        let (first, second) = lines.map_err(|error| BucketError::Denied(error.to_string()))?;
+        bucket.put(&name_of(self.time_ms), Bytes::from(format!("{first}\n{second}\n"))).await.map(drop)
+    }
+
+    pub(crate) async fn read(bucket: &Bucket, time_ms: i64) -> Result<RestorePoint, BucketError> {
+        RestorePoint::decode(&bucket.get(&name_of(time_ms)).await?.0, time_ms)
+    }
+
+    fn decode(bytes: &[u8], time_ms: i64) -> Result<RestorePoint, BucketError> {
+        if parse_line::<Summary>(bytes, 0, time_ms)?.format > FORMAT {
             return Err(BucketError::Denied(format!(
                 "restore point {} was written by a later release of Milena: restore with that release",
                 name_of(time_ms)
             )));
         }
-        parse_line(&bytes, 1, time_ms)
+        // The line is parsed twice, because serde cannot read maps with numeric keys into flattened fields.
+        Ok(RestorePoint {
+            time_ms,
+            catalog: parse_line(bytes, 1, time_ms)?,
+            records: parse_line(bytes, 1, time_ms)?,
+        })
+    }
+
+    /// Reads a restore point, unless it has expired, is damaged or is not a consistent cut.
+    pub(crate) async fn read_if_consistent(
+        bucket: &Bucket,
+        time_ms: i64,
+    ) -> Result<Option<RestorePoint>, BucketError> {
+        match bucket.get(&name_of(time_ms)).await {
+            Err(BucketError::NotFound) => Ok(None),
+            got => Ok(RestorePoint::decode(&got?.0, time_ms)
+                .ok()
+                .filter(|point| point.catalog.sequence.is_some())),
+        }
+    }
+
+    /// Reads the last consistent restore point at or before `until_ms`.
+    pub(crate) async fn newest_consistent(
+        bucket: &Bucket,
+        until_ms: Option<i64>,
+    ) -> Result<Option<RestorePoint>, BucketError> {
+        for time_ms in list_restore_points(bucket).await?.into_iter().rev() {
+            if until_ms.is_none_or(|until_ms| time_ms <= until_ms)
+                && let Some(point) = RestorePoint::read_if_consistent(bucket, time_ms).await?
+            {
+                return Ok(Some(point));
+            }
+        }
+        Ok(None)
     }
 }
 
@@ -111,12 +204,15 @@ pub async fn read_summary(bucket: &Bucket, time_ms: i64) -> Result<Summary, Buck
     parse_line(&bucket.get_range(&name_of(time_ms), 0..MAX_SUMMARY).await?, 0, time_ms)
 }
 
-/// Reads the sequence number of a restore point. Returns None if it has none, or is too damaged to be restored.
-pub(super) async fn read_sequence(bucket: &Bucket, time_ms: i64) -> Result<Option<u64>, BucketError> {
-    // Only the summary line is needed, but read the whole object. A damaged object may be empty, and object
-    // stores reject a range read of an empty object.
+/// Reads what keeps a restore point's objects in the bucket: its sequence number and its chains. Omits what
+/// is too damaged to be restored.
+pub(super) async fn read_references(
+    bucket: &Bucket,
+    time_ms: i64,
+) -> Result<(Option<u64>, Vec<Chain>), BucketError> {
     let (bytes, _) = bucket.get(&name_of(time_ms)).await?;
-    Ok(parse_line::<Summary>(&bytes, 0, time_ms).ok().and_then(|summary| summary.sequence))
+    let sequence = parse_line::<Summary>(&bytes, 0, time_ms).ok().and_then(|summary| summary.sequence);
+    Ok((sequence, parse_line::<Records>(&bytes, 1, time_ms).unwrap_or_default().chains))
 }
 
 /// Returns the times of all restore points, oldest first.

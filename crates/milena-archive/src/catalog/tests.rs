@@ -45,7 +45,7 @@ async fn the_last_restore_point_at_or_before_a_time_is_found() {
         (summary.moment.as_str(), summary.partitions, summary.groups),
         ("2026-03-01T12:01:00.007Z", 6, 1)
     );
-    for (bytes, says) in [("{\"format\":2}\n{}", "later release"), ("{\"format\":1}\n{\"top", "damaged")] {
+    for (bytes, says) in [("{\"format\":3}\n{}", "later release"), ("{\"format\":1}\n{\"top", "damaged")] {
         bucket.put("catalog/20260301T120000.000Z.json", bytes.into()).await.unwrap();
         assert!(Catalog::read(&bucket, early).await.unwrap_err().to_string().contains(says));
     }

@@ -4,7 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
-use super::{Catalog, History, RestorePlan, plan::SCHEMAS_TOPIC, show_time};
+use super::{
+    Catalog, Filter, HOUR_MS, RestorePlan, RestorePoint,
+    complete::{CONCURRENCY, CONCURRENT_READS, Check, Gaps, Objects},
+    list_restore_points,
+    plan::SCHEMAS_TOPIC,
+    show_time,
+    store::Records,
+};
 use crate::{
     bucket::{Bucket, BucketError},
     layout::PartitionFolder,
@@ -12,18 +19,20 @@ use crate::{
     tier::TierError,
 };
 
-/// Maximum number of partitions that are checked concurrently.
-const CONCURRENCY: usize = 16;
+/// Number of earlier restore points that are checked together in the search for a complete one.
+const POINTS_PER_SEARCH: usize = 64;
 
 /// A reason why a topic cannot be restored exactly as it was at the restore point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Shortfall {
+pub(super) enum Shortfall {
     NotTiered,
     NoSchemas,
     Inconsistent,
     NoManifest,
     NoHistory,
     MissingObjects,
+    MissingPacks,
+    Damaged,
     CompactedSince,
     DeletedSince,
 }
@@ -49,6 +58,11 @@ impl Shortfall {
                  their current manifests and are not part of the consistent cut"
             }
             Self::MissingObjects => "these topics lack records because objects are missing from the bucket",
+            Self::MissingPacks => {
+                "these topics may lack records and are not part of the consistent cut, because objects are missing \
+                 from the bucket"
+            }
+            Self::Damaged => "these topics have partitions that were saved only up to a damaged record",
             Self::CompactedSince => {
                 "these topics were compacted after the restore point, so they contain later records and lack the values \
                  that those replaced"
@@ -59,7 +73,12 @@ impl Shortfall {
 
     /// Returns whether this shortfall needs an administrator's attention.
     fn is_damage(self) -> bool {
-        matches!(self, Self::NoSchemas | Self::NoHistory | Self::MissingObjects | Self::CompactedSince)
+        self.is_missing() || matches!(self, Self::NoSchemas | Self::Damaged | Self::CompactedSince)
+    }
+
+    /// Returns whether the bucket lacks an object that was once written.
+    fn is_missing(self) -> bool {
+        matches!(self, Self::NoHistory | Self::MissingObjects | Self::MissingPacks)
     }
 }
 
@@ -70,62 +89,114 @@ impl RestorePlan {
     /// # Errors
     /// The bucket of the cluster to restore from does not respond.
     pub async fn verify(&mut self, catalog: &Catalog, origin: &Bucket) -> Result<(), BucketError> {
-        if catalog.sequence.is_some() {
-            self.until_ms = Some(self.catalog_ms);
+        self.check(catalog, origin).await.map(drop)
+    }
+
+    /// Like [`RestorePlan::verify`], but switches to the newest earlier restore point that is complete if
+    /// objects are missing. Keeps a restore point that was requested by its exact time.
+    ///
+    /// # Errors
+    /// As [`RestorePlan::verify`].
+    pub async fn verify_or_fall_back(
+        &mut self,
+        catalog: &Catalog,
+        origin: &Bucket,
+        filter: Filter<'_>,
+    ) -> Result<(), BucketError> {
+        let requested = self.clone();
+        let missing = self.check(catalog, origin).await?;
+        if missing.is_empty() || requested.until_ms == Some(requested.catalog_ms) {
+            return Ok(());
         }
-        let (mut found, mut partitions) = (BTreeMap::<Shortfall, BTreeSet<String>>::new(), Vec::new());
+        let Some(catalog_ms) = find_complete(origin, requested.catalog_ms, filter).await? else {
+            return Ok(());
+        };
+        let (skipped_ms, catalog) = (requested.catalog_ms, Catalog::read(origin, catalog_ms).await?);
+        let topics = catalog.choose(filter).map_err(BucketError::Denied)?;
+        *self = RestorePlan { catalog_ms, topics, ..requested };
+        self.warnings.push(format!(
+            "using the newest complete restore point, {}, because the bucket lacks objects of these topics at {}: {}",
+            show_time(catalog_ms),
+            show_time(skipped_ms),
+            list(&missing)
+        ));
+        // Replication usually lags by minutes. A user must decide whether to accept a larger loss.
+        if skipped_ms.saturating_sub(catalog_ms) > HOUR_MS {
+            self.incomplete.extend(self.topics.keys().cloned().chain(missing));
+        }
+        self.verify(&catalog, origin).await
+    }
+
+    /// Implements [`RestorePlan::verify`], and returns the topics whose objects are missing.
+    async fn check(&mut self, catalog: &Catalog, origin: &Bucket) -> Result<BTreeSet<String>, BucketError> {
+        let consistent = RestorePoint::newest_consistent(origin, Some(self.catalog_ms)).await?;
+        let records = consistent.map(|point| point.records).unwrap_or_default();
+        let point = RestorePoint { time_ms: self.catalog_ms, catalog: catalog.clone(), records };
+        let mut gaps = match catalog.sequence {
+            Some(sequence) => {
+                self.until_ms = Some(self.catalog_ms);
+                let mut check = Check::new(origin).await?;
+                check.add(&point, |name| self.topics.contains_key(name));
+                check.run().await.remove(&sequence).unwrap_or_default()
+            }
+            None => self.check_manifests(catalog, &point.records, origin).await?,
+        };
+        gaps.error.take().map_or(Ok(()), Err)?;
         for (name, topic) in &catalog.topics {
-            let Some(borrowed) = self.topics.get_mut(name) else { continue };
+            let Some(restored) = self.topics.get_mut(name) else { continue };
             if !topic.tiered {
-                let shortfall =
-                    if name == SCHEMAS_TOPIC { Shortfall::NoSchemas } else { Shortfall::NotTiered };
-                found.entry(shortfall).or_default().insert(name.clone());
+                gaps.add(
+                    if name == SCHEMAS_TOPIC { Shortfall::NoSchemas } else { Shortfall::NotTiered },
+                    name,
+                );
                 continue;
             }
             if topic.inconsistent {
-                found.entry(Shortfall::Inconsistent).or_default().insert(name.clone());
+                let is_damaged = point.records.damaged.contains(name);
+                gaps.add(if is_damaged { Shortfall::Damaged } else { Shortfall::Inconsistent }, name);
             }
-            borrowed.sequence = catalog.sequence;
-            let mut ends = topic.ends.iter().copied();
-            for partition in 0..topic.partitions {
-                match catalog.sequence.zip(ends.next()) {
-                    Some((_, 0)) => borrowed.empty.push(partition),
-                    cut => partitions.push((
-                        name.clone(),
-                        PartitionFolder { topic_id: topic.id, partition },
-                        cut,
-                    )),
-                }
-            }
+            let has = |shortfall| gaps.topics.get(&shortfall).is_some_and(|names| names.contains(name));
+            restored.sequence =
+                catalog.sequence.filter(|_| !has(Shortfall::NoHistory) && !has(Shortfall::MissingPacks));
+            restored.empty =
+                (0..).zip(&topic.ends).filter(|(_, end)| **end == 0).map(|(index, _)| index).collect();
         }
-        let until_ms = self.until_ms;
-        let checks = stream::iter(partitions).map(|(name, folder, cut)| async move {
-            let checked = match cut {
-                Some((sequence, end)) => check_cut(origin, folder, sequence, end).await,
-                None => check_manifest(origin, folder, until_ms).await,
-            };
-            match checked {
-                Ok(shortfall) => Ok((name, shortfall)),
+        self.report(catalog, &gaps.topics);
+        gaps.topics.retain(|shortfall, _| shortfall.is_missing());
+        Ok(gaps.names())
+    }
+
+    /// Checks a restore point that is not a consistent cut. `earlier` is from the last one that is.
+    async fn check_manifests(
+        &self,
+        catalog: &Catalog,
+        earlier: &Records,
+        origin: &Bucket,
+    ) -> Result<Gaps, BucketError> {
+        let mut partitions = Vec::new();
+        for (name, topic) in
+            catalog.topics.iter().filter(|(name, topic)| topic.tiered && self.topics.contains_key(*name))
+        {
+            partitions.extend(
+                (0..topic.partitions)
+                    .map(|partition| (name.clone(), PartitionFolder { topic_id: topic.id, partition })),
+            );
+        }
+        let checks = stream::iter(partitions).map(|(name, folder)| async move {
+            match check_manifest(origin, folder, self.until_ms).await {
+                Ok(Some(Shortfall::NoManifest)) if earlier.tail_of(folder).is_some() => Ok((name, None)),
                 Err(TierError::Bucket(error)) => Err(error),
-                Err(_) if cut.is_some() => Ok((name, Some(Shortfall::NoHistory))),
-                Err(_) => Ok((name, Some(Shortfall::MissingObjects))),
+                checked => Ok((name, checked.unwrap_or(Some(Shortfall::MissingObjects)))),
             }
         });
-        let checked: Vec<(String, Option<Shortfall>)> =
-            checks.buffer_unordered(CONCURRENCY).try_collect().await?;
-        for (name, shortfall) in checked {
-            let Some(shortfall) = shortfall else { continue };
-            if let Some(borrowed) = self.topics.get_mut(&name).filter(|_| shortfall == Shortfall::NoHistory) {
-                borrowed.sequence = None;
-            }
-            found.entry(shortfall).or_default().insert(name);
+        let (mut checks, mut gaps) = (checks.buffer_unordered(CONCURRENCY), Gaps::default());
+        while let Some((name, shortfall)) = checks.try_next().await? {
+            shortfall.into_iter().for_each(|shortfall| gaps.add(shortfall, &name));
         }
-        self.report(catalog, &found);
-        Ok(())
+        Ok(gaps)
     }
 
     fn report(&mut self, catalog: &Catalog, found: &BTreeMap<Shortfall, BTreeSet<String>>) {
-        let list = |names: &BTreeSet<String>| names.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
         let tiered = self.topics.iter().filter(|(_, topic)| topic.tiered);
         let tiered: BTreeSet<String> = tiered.map(|(name, _)| name.clone()).collect();
         if catalog.sequence.is_none() && !tiered.is_empty() {
@@ -145,17 +216,40 @@ impl RestorePlan {
     }
 }
 
-async fn check_cut(
+fn list(names: &BTreeSet<String>) -> String {
+    names.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
+}
+
+/// Returns the time of the newest complete restore point before `before_ms`. Skips restore points without
+/// records of the chosen topics, because an incomplete restore point has more.
+async fn find_complete(
     origin: &Bucket,
-    folder: PartitionFolder,
-    sequence: u64,
-    end: i64,
-) -> Result<Option<Shortfall>, TierError> {
-    let (history, _) = History::read(origin, folder).await?;
-    let Some(contents) = history.at(sequence).filter(|contents| contents.end() == end) else {
-        return Ok(Some(Shortfall::NoHistory));
-    };
-    Ok((!has_all_objects(origin, folder, &contents, end).await?).then_some(Shortfall::MissingObjects))
+    before_ms: i64,
+    filter: Filter<'_>,
+) -> Result<Option<i64>, BucketError> {
+    let mut times = list_restore_points(origin).await?;
+    times.retain(|time_ms| *time_ms < before_ms);
+    for times in times.rchunks(POINTS_PER_SEARCH) {
+        let (mut check, mut candidates) = (Check::new(origin).await?, Vec::new());
+        let reads =
+            stream::iter(times.to_vec()).map(|time_ms| RestorePoint::read_if_consistent(origin, time_ms));
+        let mut reads = reads.buffered(CONCURRENT_READS);
+        while let Some(read) = reads.try_next().await? {
+            if let Some(point) = read
+                && let Ok(chosen) = point.catalog.choose(filter)
+                && check.add(&point, |name| chosen.contains_key(name))
+            {
+                candidates.extend(point.catalog.sequence.map(|sequence| (point.time_ms, sequence)));
+            }
+        }
+        let mut all_gaps = check.run().await;
+        for (time_ms, sequence) in candidates.into_iter().rev() {
+            let Some(gaps) = all_gaps.remove(&sequence) else { return Ok(Some(time_ms)) };
+            // A failed request does not show that an object is missing.
+            gaps.error.map_or(Ok(()), Err)?;
+        }
+    }
+    Ok(None)
 }
 
 /// Checks a partition's current tiered storage manifest, and returns the reason if the partition cannot be
@@ -172,40 +266,12 @@ async fn check_manifest(
     let time_ms = until_ms.unwrap_or(i64::MAX);
     let copied = manifest.segments.iter().take_while(|segment| segment.copied_ms <= time_ms);
     let copied_end = copied.last().map_or(manifest.start, |last| last.end);
-    Ok(if !has_all_objects(origin, folder, &manifest, manifest.end_at(time_ms)).await? {
-        Some(Shortfall::MissingObjects)
+    let missing = Objects::new(origin, folder).check(&manifest, manifest.end_at(time_ms)).await?;
+    Ok(if missing.is_some() {
+        missing
     } else if manifest.cleaned_to > copied_end {
         Some(Shortfall::CompactedSince)
     } else {
         (until_ms.is_some() && manifest.start > 0).then_some(Shortfall::DeletedSince)
     })
-}
-
-/// Returns whether all segment objects with records below offset `end` exist. If the cluster to restore was
-/// itself restored or copied, some of them are under the prefix of that earlier cluster, and are checked
-/// there.
-async fn has_all_objects(
-    origin: &Bucket,
-    folder: PartitionFolder,
-    manifest: &Manifest,
-    end: i64,
-) -> Result<bool, BucketError> {
-    let sources: BTreeSet<Option<u16>> = manifest.segments.iter().map(|segment| segment.origin).collect();
-    for source in sources {
-        let (bucket, folder) = match source.and_then(|index| manifest.origins.get(usize::from(index))) {
-            Some(place) => {
-                let bucket = place.url.parse().and_then(|location| origin.at(&location));
-                (bucket.map_err(BucketError::Denied)?, PartitionFolder { topic_id: place.topic_id, ..folder })
-            }
-            None => (origin.clone(), folder),
-        };
-        let listed = bucket.list(&folder.to_string()).await?;
-        let names: BTreeSet<String> = listed.into_iter().map(|entry| entry.name).collect();
-        let mut needed =
-            manifest.segments.iter().filter(|segment| segment.origin == source && segment.start < end);
-        if !needed.all(|segment| names.contains(&folder.segment(segment.id))) {
-            return Ok(false);
-        }
-    }
-    Ok(true)
 }

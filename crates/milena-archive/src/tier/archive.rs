@@ -20,6 +20,7 @@ use super::{
     TierError,
     cache::{CachedChunk, Slots},
     object::{self, Chunk, Index},
+    origin::SharedSource,
     quota::Quota,
     run_blocking, to_u64,
 };
@@ -32,7 +33,7 @@ use crate::{
 
 /// Maximum number of concurrent manifest requests, which bounds the connections of a new leader of thousands
 /// of partitions.
-const MAX_MANIFEST_REQUESTS: usize = 32;
+pub(super) const MAX_MANIFEST_REQUESTS: usize = 64;
 /// Limits of the index cache: its size in bytes and its number of entries.
 const INDEX_CACHE_LIMITS: (u64, usize) = (4 << 20, 2048);
 /// Maximum number of cached chunks. Each is an open file.
@@ -94,6 +95,7 @@ pub struct Archive {
     pub(super) limits: Limits,
     /// Other clusters' buckets, by URL.
     origins: Mutex<Vec<(String, Bucket)>>,
+    pub(super) source: SharedSource,
     pub(super) manifests: Semaphore,
     pub(super) copiers: Semaphore,
     /// Total number of permits in `copiers`.
@@ -137,6 +139,7 @@ impl Archive {
         Arc::new(Archive {
             bucket,
             origins: Mutex::default(),
+            source: SharedSource::default(),
             manifests: permits(MAX_MANIFEST_REQUESTS),
             copiers: permits(limits.copiers),
             copier_count: Mutex::new(limits.copiers.clamp(1, Semaphore::MAX_PERMITS)),
@@ -220,6 +223,7 @@ impl Archive {
     pub fn close_idle(&self) {
         self.indexes.close_idle();
         self.chunks.close_idle();
+        self.source.close_idle();
         crate::buffers::release_if_idle();
     }
 

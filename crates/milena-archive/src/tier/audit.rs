@@ -36,6 +36,15 @@ impl AuditState {
 }
 
 impl Archive {
+    /// Reports that an object has disappeared from the bucket while its records are still on disk.
+    pub fn report_missing_object(&self, name: &str) {
+        error!(
+            object = name,
+            "an object is missing from the bucket; its records stay on disk until they are uploaded again"
+        );
+        *self.last_missing.lock() = Some((name.to_owned(), Instant::now()));
+    }
+
     /// Returns the name of an object that went missing within `period`, and whose records were still on disk.
     pub fn recently_missing_object(&self, period: Duration) -> Option<String> {
         self.last_missing.lock().clone().filter(|(_, at)| at.elapsed() < period).map(|(name, _)| name)
@@ -67,16 +76,22 @@ fn listed_bytes(listed: &[Entry], name: &str) -> Option<u64> {
     listed.get(index).map(|entry| entry.size)
 }
 
+/// Returns whether a listing of `folder` has a segment's object with its full size.
+pub(crate) fn is_listed_in_full(folder: PartitionFolder, segment: &Segment, listed: &[Entry]) -> bool {
+    deletion::may_drop_uploaded(object_bytes(segment), listed_bytes(listed, &folder.segment(segment.id)))
+}
+
 /// Returns this cluster's own segments whose objects are missing or truncated in a listing of `folder`.
 pub(super) fn missing_segments(
     folder: PartitionFolder,
     segments: &[Segment],
     listed: &[Entry],
 ) -> Vec<Segment> {
-    let is_stored = |segment: &Segment| {
-        deletion::may_drop_uploaded(object_bytes(segment), listed_bytes(listed, &folder.segment(segment.id)))
-    };
-    segments.iter().filter(|segment| segment.origin.is_none() && !is_stored(segment)).copied().collect()
+    segments
+        .iter()
+        .filter(|segment| segment.origin.is_none() && !is_listed_in_full(folder, segment, listed))
+        .copied()
+        .collect()
 }
 
 impl Keeper {
@@ -141,7 +156,7 @@ impl Keeper {
             }
         }
         if let Some(name) = of_restore_point {
-            self.report_missing_object(&name);
+            log.archive.report_missing_object(&name);
             *log.pins.saved.lock() = None;
         }
         let repaired = self.repair(&segments, policy).await?;
@@ -160,7 +175,7 @@ impl Keeper {
             self.log.wake_readers();
         }
         let Some(first) = missing.iter().find(|segment| segment.end > local_start) else { return Ok(false) };
-        self.report_missing_object(&self.log.folder.segment(first.id));
+        self.log.archive.report_missing_object(&self.log.folder.segment(first.id));
         if !policy.tier.copies() {
             return Ok(false);
         }
@@ -195,13 +210,5 @@ impl Keeper {
                 .list(&folder.to_string())
                 .await
                 .is_ok_and(|listed| !listed.iter().any(is_tiered))
-    }
-
-    pub(super) fn report_missing_object(&self, name: &str) {
-        error!(
-            object = name,
-            "an object is missing from the bucket; its records stay on disk until they are uploaded again"
-        );
-        *self.log.archive.last_missing.lock() = Some((name.to_owned(), Instant::now()));
     }
 }

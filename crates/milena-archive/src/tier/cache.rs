@@ -260,13 +260,7 @@ impl CachedChunk {
     /// Writes `batches`, which must be complete, to a new cache file. Tries the directories in `dirs` in
     /// order until a write succeeds.
     pub(super) fn write(dirs: &[PathBuf], batches: &[u8]) -> io::Result<CachedChunk> {
-        let mut written = Err(io::Error::other("no directory is configured for cache files"));
-        for dir in dirs {
-            written = write_unnamed(dir.join(format!("cache-{:016x}.tmp", rand::random::<u64>())), batches);
-            if written.is_ok() {
-                break;
-            }
-        }
+        let file = Arc::new(write_temporary(dirs, batches)?);
         let mut runs: Vec<Run> = Vec::new();
         for batch in each_batch(batches, 0) {
             match runs.last_mut() {
@@ -277,7 +271,7 @@ impl CachedChunk {
                 _ => runs.push(batch),
             }
         }
-        Ok(CachedChunk { file: Arc::new(written?), runs })
+        Ok(CachedChunk { file, runs })
     }
 
     /// Locates whole batches within `offsets` and `max_bytes`, starting with the one that contains
@@ -332,6 +326,18 @@ fn write_unnamed(path: PathBuf, bytes: &[u8]) -> io::Result<File> {
     fs::remove_file(&path)?;
     file.write_all(bytes)?;
     Ok(file)
+}
+
+/// Writes an unnamed file in the first of `dirs` that accepts it.
+pub(super) fn write_temporary(dirs: &[PathBuf], bytes: &[u8]) -> io::Result<File> {
+    let mut written = Err(io::Error::other("no directory is configured for cache files"));
+    for dir in dirs {
+        written = write_unnamed(dir.join(format!("cache-{:016x}.tmp", rand::random::<u64>())), bytes);
+        if written.is_ok() {
+            break;
+        }
+    }
+    written
 }
 
 #[cfg(test)]

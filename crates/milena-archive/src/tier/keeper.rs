@@ -31,7 +31,7 @@ use super::{
 use crate::{
     bucket::{BucketError, Version},
     layout::PartitionFolder,
-    manifest::{Manifest, OriginLocation, Segment},
+    manifest::{Manifest, Segment},
 };
 
 /// Time for which segment objects are kept in the bucket after their records were found to differ from the
@@ -358,7 +358,7 @@ impl Keeper {
             if !self.can_rebuild_folder(policy).await {
                 return Err(TierError::ManifestMissing(self.manifest_url()));
             }
-            self.report_missing_object(&self.log.folder.manifest());
+            self.log.archive.report_missing_object(&self.log.folder.manifest());
             return Ok(());
         }
         if !(self.must_verify(policy) || (remote.is_unverified() && self.local.is_held())) {
@@ -390,16 +390,10 @@ impl Keeper {
         }
         self.confirm_no_manifest(policy).await?;
         let reader = self.local.reader();
-        if let Some(origin) = origin.get().filter(|_| reader.log_end_offset() == 0) {
-            let place = OriginLocation { url: archive.add_origin(&origin.bucket), topic_id: origin.topic_id };
-            let theirs = PartitionFolder { topic_id: origin.topic_id, ..*folder };
-            if let Some(sequence) = origin.sequence {
-                return Ok((super::restored::first_manifest(origin, theirs, &place, sequence).await?, None));
-            }
-            if let Some((theirs, _)) = Manifest::read(&origin.bucket, theirs).await? {
-                let end = theirs.end_at(origin.moment_ms.unwrap_or(i64::MAX));
-                return Ok((Manifest::borrowed(&theirs, &place, end), None));
-            }
+        if let Some(origin) = origin.get().filter(|_| reader.log_end_offset() == 0)
+            && let Some(manifest) = Box::pin(self.first_manifest(origin)).await?
+        {
+            return Ok((manifest, None));
         }
         Ok((Manifest::empty(reader.log_start_offset()), None))
     }

@@ -4,7 +4,10 @@
 //! The records that the manifest does not have yet are uploaded as *tail* objects. Batches of transactions
 //! that were open at the mark are uploaded without their records, so a restored partition has no open
 //! transaction. Later restore points reuse the tail objects. A busy partition uploads its decided records as
-//! segment objects instead, which the manifest [adopts](super::adopt) later.
+//! segment objects instead, which the manifest [adopts](super::adopt) later. A slow partition
+//! uploads no object of its own, because its records are [packed](packing) with those of other partitions.
+
+mod packing;
 
 use std::{
     collections::BTreeSet,
@@ -14,15 +17,20 @@ use std::{
 
 use bytes::Bytes;
 use milena_crds::partition::RemoteState;
+use milena_internal::packs::Tail;
 use milena_records::Batches;
-use milena_storage::{AbortedTransaction, Log};
+use milena_storage::{AbortedTransaction, Log, LogReader};
+use tracing::warn;
+
+pub use packing::MAX_PACKED_BYTES;
+pub(super) use packing::Packed;
 
 use super::{
     ArchivedLog, LocalLog, TierError, run_blocking,
-    upload::{Writer, upload_segment},
+    upload::{Writer, damaged_records, upload_segment},
 };
 use crate::{
-    catalog::{CutError, History},
+    catalog::CutError,
     manifest::{Manifest, Segment},
 };
 
@@ -79,6 +87,29 @@ struct Position {
     bounds: Bounds,
 }
 
+impl Position {
+    fn is_same_log(&self, other: &Position) -> bool {
+        (self.leader_epoch, self.truncations) == (other.leader_epoch, other.truncations)
+    }
+
+    /// Returns whether both positions have the same log start offset and the same tiered segments.
+    fn has_same_manifest(&self, other: &Position) -> bool {
+        let key = |one: &Position| (one.manifest_sequence, one.scope, one.bounds.offsets.start);
+        self.is_same_log(other) && key(self) == key(other)
+    }
+}
+
+/// Selects the records that a restore point uploads to a partition's own folder.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Uploads {
+    /// All records that the folder lacks.
+    All,
+    /// The same, but only up to the first damaged record.
+    UpToDamage,
+    /// None, because packs have the records from this offset on.
+    PackedFrom(i64),
+}
+
 /// What was saved for the partition's last restore point.
 pub(super) struct Saved {
     position: Position,
@@ -89,17 +120,26 @@ pub(super) struct Saved {
     emptied: BTreeSet<(i64, i64)>,
     /// The objects with the records that the manifest lacked, in offset order.
     tails: Vec<Segment>,
-    /// Whether `restore-points.json` has an entry for the restore point.
-    has_history: bool,
+    /// The first sequence number of the restore point's entry in `restore-points.json`, if it has an entry.
+    since: Option<u64>,
+    /// Whether packs have the records that follow `tails`.
+    is_packed: bool,
+    /// Whether the partition was saved only up to a damaged record.
+    is_damaged: bool,
 }
 
 impl ArchivedLog {
+    /// Returns whether the last restore point needed no object of the partition's own beyond its manifest.
+    pub fn is_slow(&self) -> bool {
+        self.pins.saved.lock().as_ref().is_none_or(|saved| saved.tails.is_empty())
+    }
+
     /// Returns the objects that the last restore point has beyond its manifest, and whether `restore-points.json`
     /// lists it. Ignores a save in an earlier epoch, because another leader may have pruned it since.
     pub(super) fn saved_objects(&self, leader_epoch: i32) -> Option<(Vec<Segment>, bool)> {
         let saved = self.pins.saved.lock();
         let saved = saved.as_ref().filter(|saved| saved.position.leader_epoch == leader_epoch)?;
-        Some((saved.tails.clone(), saved.has_history))
+        Some((saved.tails.clone(), saved.since.is_some()))
     }
 
     /// Returns the segment objects that the last restore point has beyond its manifest, if they still match
@@ -143,6 +183,12 @@ pub struct Mark {
     /// The offsets that are not tiered yet, whose records must be uploaded from the local log for the restore
     /// point.
     tail: Range<i64>,
+    /// The transactions within `tail` that were aborted at the mark. Set by [`Mark::read_transactions`].
+    aborted: Vec<AbortedTransaction>,
+    /// The transactions that were open at the mark. Set by [`Mark::read_transactions`].
+    open: OpenTransactions,
+    /// Whether `tail` was shortened to end before a damaged record.
+    is_damaged: bool,
 }
 
 impl Mark {
@@ -171,7 +217,25 @@ impl Mark {
         let tail = from..if scope == Scope::Committed { bounds.offsets.end } else { from };
         let position =
             Position { leader_epoch, truncations, manifest_sequence: manifest.sequence, scope, bounds };
-        Some(Mark { hold, local, manifest, position, tail })
+        Some(Mark {
+            hold,
+            local,
+            manifest,
+            position,
+            tail,
+            aborted: Vec::new(),
+            open: BTreeSet::new(),
+            is_damaged: false,
+        })
+    }
+
+    pub(super) fn log(&self) -> &ArchivedLog {
+        &self.hold.log
+    }
+
+    /// Returns the partition's end offset in the restore point, if a damaged record has lowered it.
+    pub(super) fn damaged_at(&self) -> Option<i64> {
+        self.is_damaged.then(|| self.end())
     }
 
     /// Returns the leader epoch in which the partition's end was noted for the restore point.
@@ -191,10 +255,13 @@ impl Mark {
         self.end() >= self.position.bounds.offsets.end
     }
 
-    /// Returns whether the partition is unchanged since the last restore point. If so, saving it again needs
-    /// no bucket request.
+    /// Returns whether the partition is unchanged since the last restore point, and its own objects have all
+    /// its records. If so, it need not be saved again.
     pub fn is_saved(&self) -> bool {
-        self.hold.log.pins.saved.lock().as_ref().is_some_and(|saved| saved.position == self.position)
+        let saved = self.hold.log.pins.saved.lock();
+        saved
+            .as_ref()
+            .is_some_and(|saved| saved.position == self.position && !saved.is_packed && !saved.is_damaged)
     }
 
     /// Uploads the records that are not tiered yet, and stores what the restore point with the number
@@ -203,54 +270,144 @@ impl Mark {
     /// # Errors
     /// A bucket request failed, or the partition's log or leader changed after this `Mark` was created.
     pub async fn save(mut self, sequence: u64, now_ms: i64) -> Result<(), CutError> {
+        self.save_own_objects(Uploads::All, sequence, now_ms).await.map(drop)
+    }
+
+    /// Updates the objects in the partition's folder. Returns where packs continue them, if they do.
+    pub(super) async fn save_own_objects(
+        &mut self,
+        uploads: Uploads,
+        sequence: u64,
+        now_ms: i64,
+    ) -> Result<Option<Tail>, CutError> {
         let log = self.hold.log.clone();
-        let failed = |error: TierError| CutError::Failed(error.to_string());
         // Wait for the keeper's current upload. It starts no other while this mark exists.
         drop(log.pins.copying.acquire().await);
         // Clear the cached result of the previous save until this save succeeds. After a failure it may be
         // unknown whether `restore-points.json` was changed, so the next restore point must not reuse any
         // uploaded object.
         let previous = log.pins.saved.lock().take();
-        let (aborted, emptied) = self.transactions().map_err(failed)?;
-        let decided_end = emptied.iter().map(|(_, first)| *first).fold(self.tail.end, i64::min);
-        self.use_current_manifest(decided_end);
-        let remote = self.local.remote().recorded();
-        let previous =
-            previous.filter(|saved| saved.remote == remote || saved.tails.iter().all(|one| one.id.is_tail));
-        let reused = previous.map(|saved| self.reusable_tails(&saved, &emptied)).unwrap_or_default();
-        let mut tails = reused.clone();
-        let from = tails.last().map_or(self.tail.start, |last| last.end);
-        self.hold.may_leave_orphan = from < self.tail.end;
-        tails.extend(self.upload_segments(from..decided_end, now_ms).await.map_err(failed)?);
-        let from = tails.last().map_or(self.tail.start, |last| last.end);
-        if from < self.tail.end {
-            tails.push(self.upload_tail(from, aborted, &emptied, now_ms).await.map_err(failed)?);
+        let (previous, remote) = (previous.as_deref(), self.local.remote().recorded());
+        let (reused, uploaded) = self.collect_objects(uploads, previous, now_ms).await?;
+        let tails = [reused.as_slice(), &uploaded].concat();
+        let (start, is_damaged) = (self.end_of(&tails), self.is_damaged);
+        let is_packed = start < self.tail.end;
+        let unchanged =
+            previous.filter(|saved| saved.position.has_same_manifest(&self.position) && saved.tails == tails);
+        let since = match unchanged.and_then(|saved| saved.since) {
+            Some(since) if is_packed && self.is_current() => Some(since),
+            _ => self.record_history(sequence, &tails, &reused).await?,
+        };
+        if is_damaged && previous.is_none_or(|saved| !saved.is_damaged) {
+            warn!(
+                partition = %log.folder, offset = self.end(),
+                "the log is damaged; restore points lack its records from this offset on until it is repaired"
+            );
         }
-        let (contents, leader_epoch) = (self.contents(&tails), self.position.leader_epoch);
+        self.hold.may_leave_orphan = false;
+        let (position, emptied) = (self.position.clone(), self.open.clone());
+        *log.pins.saved.lock() =
+            Some(Arc::new(Saved { position, remote, emptied, tails, since, is_packed, is_damaged }));
+        Ok(since.filter(|_| is_packed).map(|since| Tail::new(start, since)))
+    }
+
+    /// Returns the objects that follow the manifest: first the reused ones, and then the uploaded ones.
+    async fn collect_objects(
+        &mut self,
+        uploads: Uploads,
+        previous: Option<&Saved>,
+        now_ms: i64,
+    ) -> Result<(Vec<Segment>, Vec<Segment>), TierError> {
+        if let Uploads::PackedFrom(start) = uploads {
+            // An audit may have found an object missing while the packs were written.
+            let reused = Some(self.reusable_objects(previous)).filter(|reused| self.end_of(reused) == start);
+            return Ok((reused.ok_or(TierError::Changed)?, Vec::new()));
+        }
+        let tolerates_damage = uploads == Uploads::UpToDamage;
+        match run_blocking(|| self.read_transactions()) {
+            Err(TierError::Local(_)) if tolerates_damage => self.stop_at(self.tail.start),
+            read => read?,
+        }
+        self.use_current_manifest(self.decided_end());
+        let reused = self.reusable_objects(previous);
+        let from = self.end_of(&reused);
+        self.hold.may_leave_orphan = from < self.tail.end;
+        let uploaded = match self.upload(from, now_ms).await {
+            Err(TierError::Local(_)) if tolerates_damage => {
+                self.hold.log.pins.has_orphans.store(true, Ordering::SeqCst);
+                run_blocking(|| self.stop_at_damage(from));
+                self.upload(from, now_ms).await?
+            }
+            uploaded => uploaded?,
+        };
+        Ok((reused, uploaded))
+    }
+
+    async fn upload(&self, from: i64, now_ms: i64) -> Result<Vec<Segment>, TierError> {
+        let mut objects = self.upload_segments(from..self.decided_end(), now_ms).await?;
+        let from = objects.last().map_or(from, |last| last.end);
+        if from < self.tail.end {
+            objects.push(self.upload_tail(from, now_ms).await?);
+        }
+        Ok(objects)
+    }
+
+    /// Lists the manifest's segments and `tails` in `restore-points.json`, which must still list the `reused`
+    /// objects. Returns the first sequence number of the entry, if the partition has anything to restore.
+    async fn record_history(
+        &self,
+        sequence: u64,
+        tails: &[Segment],
+        reused: &[Segment],
+    ) -> Result<Option<u64>, CutError> {
+        let (log, contents, leader_epoch) = (self.log(), self.contents(tails), self.position.leader_epoch);
         for _ in 0..WRITE_ATTEMPTS {
-            let (found, version) = log.read_history(leader_epoch).await.map_err(failed)?;
-            if !self.is_valid(&found, &reused) {
+            let (found, version) = log.read_history(leader_epoch).await?;
+            let listed: BTreeSet<_> = found.current_segments().map(|segment| segment.id).collect();
+            if !self.is_current() || reused.iter().any(|object| !listed.contains(&object.id)) {
                 break;
             }
             let mut history = found.clone();
             history.record(sequence, contents.as_ref()).map_err(CutError::Superseded)?;
+            let since = history.unchanged_since(sequence);
             if history != found || (version.is_some() && found.leader_epoch < leader_epoch) {
                 match log.write_history(history, version.as_ref(), leader_epoch).await {
                     Err(TierError::Changed) => continue,
-                    written => written.map_err(failed)?,
+                    written => written?,
                 }
             }
-            self.hold.may_leave_orphan = false;
-            *log.pins.saved.lock() = Some(Box::new(Saved {
-                position: self.position.clone(),
-                remote,
-                emptied,
-                tails,
-                has_history: contents.is_some(),
-            }));
-            return Ok(());
+            return Ok(since);
         }
-        Err(failed(TierError::Changed))
+        Err(TierError::Changed.into())
+    }
+
+    /// Returns the offset after `objects`, which follow the manifest.
+    fn end_of(&self, objects: &[Segment]) -> i64 {
+        objects.last().map_or(self.tail.start, |last| last.end)
+    }
+
+    /// Returns the first offset that was not committed and decided at the mark.
+    fn decided_end(&self) -> i64 {
+        self.open.iter().map(|(_, first)| *first).fold(self.tail.end, i64::min)
+    }
+
+    /// Ends the marked records before the first damaged batch at or after `from`, if there is one.
+    fn stop_at_damage(&mut self, from: i64) {
+        let reader = self.local.reader();
+        // A damaged header fails a whole read, so the search ends with single batches.
+        let end = [READ_BYTES, 1]
+            .into_iter()
+            .fold(from, |from, bytes| intact_end(&reader, from..self.tail.end, bytes));
+        if end < self.tail.end {
+            // A failed verification starts the repair (safety rule 26).
+            let _ = reader.verify(end..self.tail.end);
+            self.stop_at(end);
+        }
+    }
+
+    fn stop_at(&mut self, end: i64) {
+        (self.tail.end, self.is_damaged) = (end, true);
+        self.reopen_later_aborts();
     }
 
     /// Switches to the current manifest if it has gained records since the mark, and has lost none. It must
@@ -293,45 +450,50 @@ impl Mark {
         Ok(segments)
     }
 
-    /// Returns whether the partition can still be saved for the restore point. The log must have had no
-    /// leader change or truncation since its end offset was noted. `history` must still list the objects in
-    /// `reused`, which were uploaded for earlier restore points.
-    fn is_valid(&self, history: &History, reused: &[Segment]) -> bool {
-        let current: BTreeSet<_> = history.current_segments().map(|segment| segment.id).collect();
+    /// Returns whether the log has had no leader change or truncation since the mark.
+    fn is_current(&self) -> bool {
         self.local.leads_in(self.position.leader_epoch)
             && self.local.reader().truncations() == self.position.truncations
-            && reused.iter().all(|tail| current.contains(&tail.id))
     }
 
-    /// Returns the aborted transactions and the open transactions among the records to upload, both as of the
-    /// time when the restore point was taken.
-    fn transactions(&self) -> Result<(Vec<AbortedTransaction>, OpenTransactions), TierError> {
-        let mut open = self.position.bounds.open.clone();
-        if self.tail.is_empty() {
-            return Ok((Vec::new(), open));
+    /// Finds the transactions that were aborted or open at the mark.
+    fn read_transactions(&mut self) -> Result<(), TierError> {
+        self.open.clone_from(&self.position.bounds.open);
+        if !self.tail.is_empty() {
+            self.aborted = self.local.reader().aborted(self.tail.start, self.tail.end)?;
+            self.reopen_later_aborts();
         }
-        let all = run_blocking(|| self.local.reader().aborted(self.tail.start, self.tail.end))?;
-        let (aborted, later): (Vec<_>, Vec<_>) =
-            all.into_iter().partition(|one| one.last_offset < self.tail.end);
-        // If a transaction's abort marker is beyond the restore point's end offset, the transaction is still
-        // open in the restore point, although the log's producer state already shows it as ended.
-        open.extend(later.iter().map(|one| (one.producer_id, one.first_offset)));
-        Ok((aborted, open))
+        Ok(())
+    }
+
+    /// Treats a transaction as open if its abort marker is beyond the restore point's end offset, although the
+    /// log's producer state already shows it as ended.
+    fn reopen_later_aborts(&mut self) {
+        let later = self.aborted.extract_if(.., |one| one.last_offset >= self.tail.end);
+        self.open.extend(later.map(|one| (one.producer_id, one.first_offset)));
+    }
+
+    fn aborted_from(&self, offset: i64) -> Vec<AbortedTransaction> {
+        self.aborted.iter().filter(|one| one.last_offset >= offset).copied().collect()
+    }
+
+    /// Returns the offset up to which an earlier upload can be reused that omitted the records of the `emptied`
+    /// transactions. If such a transaction has ended since, this restore point needs its records.
+    fn reusable_end(&self, emptied: &OpenTransactions) -> i64 {
+        emptied.difference(&self.open).map(|(_, first)| *first).fold(self.tail.end, i64::min)
     }
 
     /// Returns the objects that were uploaded for earlier restore points and that this restore point can
     /// reuse.
-    ///
-    /// The objects omit the records of transactions that were open when they were uploaded. If such a
-    /// transaction has ended since, this restore point needs its records. The objects are then reused only up
-    /// to the transaction's first offset.
-    fn reusable_tails(&self, saved: &Saved, open: &OpenTransactions) -> Vec<Segment> {
-        let (before, now) = (&saved.position, &self.position);
-        let is_same_log = (before.leader_epoch, before.truncations) == (now.leader_epoch, now.truncations);
-        if !is_same_log || saved.tails.first().is_none_or(|first| first.start > self.tail.start) {
-            return Vec::new();
-        }
-        let end = saved.emptied.difference(open).map(|(_, first)| *first).fold(self.tail.end, i64::min);
+    fn reusable_objects(&self, previous: Option<&Saved>) -> Vec<Segment> {
+        let is_reusable = |saved: &&Saved| {
+            saved.position.is_same_log(&self.position)
+                && saved.tails.first().is_some_and(|first| first.start <= self.tail.start)
+                && (saved.remote == self.local.remote().recorded()
+                    || saved.tails.iter().all(|one| one.id.is_tail))
+        };
+        let Some(saved) = previous.filter(is_reusable) else { return Vec::new() };
+        let end = self.reusable_end(&saved.emptied);
         let clip = |tail: &Segment| Segment {
             start: tail.start.max(self.tail.start),
             end: tail.end.min(end),
@@ -340,26 +502,19 @@ impl Mark {
         saved.tails.iter().map(clip).filter(|tail| tail.start < tail.end).collect()
     }
 
-    async fn upload_tail(
-        &self,
-        from: i64,
-        mut aborted: Vec<AbortedTransaction>,
-        open: &OpenTransactions,
-        now_ms: i64,
-    ) -> Result<Segment, TierError> {
+    async fn upload_tail(&self, from: i64, now_ms: i64) -> Result<Segment, TierError> {
         let (log, reader, end) = (&*self.hold.log, self.local.reader(), self.tail.end);
         let _turn = log.archive.copiers.acquire().await;
         let mut writer = Writer::for_tail(log, from, self.position.leader_epoch);
-        let mut offset = open.iter().map(|(_, first)| *first).fold(end, i64::min).max(from);
+        let mut offset = self.decided_end().max(from);
         writer.add_from(&reader, from..offset).await?;
         while offset < end {
             let read = run_blocking(|| reader.read(offset, READ_BYTES, end, true))?;
-            let Some((batches, next)) = empty_open_batches(&read.bytes, open)? else { break };
+            let Some((batches, next)) = empty_open_batches(&read.bytes, &self.open)? else { break };
             writer.add(batches).await?;
             offset = next;
         }
-        aborted.retain(|one| one.last_offset >= from);
-        writer.index.aborted = aborted;
+        writer.index.aborted = self.aborted_from(from);
         writer.finish(end, &[], now_ms).await
     }
 
@@ -380,15 +535,30 @@ impl Mark {
 /// Producer id and first offset of each transaction.
 type OpenTransactions = BTreeSet<(i64, i64)>;
 
+/// Returns the offset up to which `offsets` can be read and verified, in reads of `max_bytes`.
+fn intact_end(reader: &LogReader, mut offsets: Range<i64>, max_bytes: usize) -> i64 {
+    while let Ok(read) = reader.read(offsets.start, max_bytes, offsets.end, true) {
+        if read.bytes.is_empty() {
+            return offsets.end;
+        }
+        let batches = Batches::new(&read.bytes).map_while(Result::ok);
+        let Some(last) = batches.take_while(|batch| batch.verify_crc().is_ok()).last() else { break };
+        offsets.start = last.header.next_offset();
+    }
+    offsets.start
+}
+
 /// Replaces each batch of an open transaction with its header, as compaction does, so that consumers advance past its offsets.
 /// Returns the batches and the next offset, or None if there are no batches.
 fn empty_open_batches(batches: &[u8], open: &OpenTransactions) -> Result<Option<(Bytes, i64)>, TierError> {
     let (mut kept, mut next) = (Vec::with_capacity(batches.len()), None);
     for batch in Batches::new(batches) {
-        let batch = batch.map_err(|error| TierError::Local(format!("the log is damaged: {error}")))?;
+        let batch = batch.map_err(damaged_records)?;
         let header = &batch.header;
         let begun = (header.producer_id, i64::MIN)..=(header.producer_id, header.last_offset());
         if header.is_transactional() && open.range(begun).next().is_some() {
+            // The new checksum must not hide a damaged header.
+            batch.verify_crc().map_err(damaged_records)?;
             kept.extend_from_slice(&header.emptied().to_bytes());
         } else {
             kept.extend_from_slice(batch.bytes);

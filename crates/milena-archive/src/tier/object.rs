@@ -103,9 +103,8 @@ impl Index {
         }
     }
 
-    /// Encodes everything that follows the batches. Also returns the size of the index within it.
-    pub(super) fn encode_with(&self, producers: &[u8]) -> (Vec<u8>, u32) {
-        let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
+    /// Encodes the index with its checksum.
+    pub(super) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         out.put_u32(count(self.chunks.len()));
         for chunk in &self.chunks {
@@ -125,6 +124,12 @@ impl Index {
             }
         }
         out.put_u32(crc32c(&out));
+        out
+    }
+
+    /// Encodes everything that follows the batches. Also returns the size of the index within it.
+    pub(super) fn encode_with(&self, producers: &[u8]) -> (Vec<u8>, u32) {
+        let mut out = self.encode();
         let index_bytes = count(out.len());
         out.put_slice(producers);
         out.put_u32(index_bytes);
@@ -168,6 +173,10 @@ impl Index {
         }
         Ok(index)
     }
+}
+
+fn count(count: usize) -> u32 {
+    u32::try_from(count).unwrap_or(u32::MAX)
 }
 
 /// Returns the byte range of a segment's index.

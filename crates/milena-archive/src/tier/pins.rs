@@ -4,7 +4,7 @@ use std::{
     collections::BTreeSet,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering},
     },
 };
 
@@ -30,7 +30,9 @@ pub(super) struct Pins {
     pub(super) keeper_waits: AtomicBool,
     /// Whether a failed restore point may have uploaded an object that `restore-points.json` does not list.
     pub(super) has_orphans: AtomicBool,
-    pub(super) saved: Mutex<Option<Box<Saved>>>,
+    pub(super) saved: Mutex<Option<Arc<Saved>>>,
+    /// The end offset at the last attempt to take a restore point. Later records count as new.
+    pub(super) marked_end: AtomicI64,
     seen: Mutex<Option<Box<SeenHistory>>>,
     /// Has one permit, which the tiering task holds while it adds records to the manifest.
     pub(super) copying: Semaphore,
@@ -40,8 +42,17 @@ pub(super) struct Pins {
 
 impl Default for Pins {
     fn default() -> Pins {
-        let (holds, keeper_waits, has_orphans, saved, seen, busy_bytes) = Default::default();
-        Pins { holds, keeper_waits, has_orphans, saved, seen, copying: Semaphore::new(1), busy_bytes }
+        let (holds, keeper_waits, has_orphans, saved, marked_end, seen, busy_bytes) = Default::default();
+        Pins {
+            holds,
+            keeper_waits,
+            has_orphans,
+            saved,
+            marked_end,
+            seen,
+            copying: Semaphore::new(1),
+            busy_bytes,
+        }
     }
 }
 

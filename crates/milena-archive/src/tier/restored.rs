@@ -4,32 +4,8 @@
 
 use tracing::{error, info};
 
-use super::{Keeper, Origin, Policy, TierError, keeper::delete_at_ms};
-use crate::{
-    catalog::History,
-    layout::PartitionFolder,
-    manifest::{Manifest, OriginLocation, RestoredRecords, Segment},
-};
-
-/// Builds the first manifest of a restored partition. The manifest lists the segments that the partition had
-/// in the original cluster (`origin`) when restore point number `sequence` was taken.
-pub(super) async fn first_manifest(
-    origin: &Origin,
-    folder: PartitionFolder,
-    place: &OriginLocation,
-    sequence: u64,
-) -> Result<Manifest, TierError> {
-    let (history, _) = History::read(&origin.bucket, folder).await?;
-    let contents = history.at(sequence).ok_or_else(|| {
-        TierError::Local(format!(
-            "{}/{} no longer lists this cluster's restore point; restore again from a restore point that \
-             `milena backup list` shows",
-            place.url,
-            folder.history()
-        ))
-    })?;
-    Ok(Manifest::borrowed(&contents, place, contents.end()))
-}
+use super::{Keeper, Policy, TierError, keeper::delete_at_ms};
+use crate::manifest::{RestoredRecords, Segment};
 
 impl Keeper {
     /// Starts the retention period of the restored records. The policy has neither retention nor compaction

@@ -1,13 +1,13 @@
 //! Reads a partition's records from its restore points, to repair a damaged log (safety rule 26).
 
-use std::ops::Range;
+use std::{collections::BTreeSet, ops::Range};
 
 use bytes::Bytes;
 use milena_records::Batches;
 
-use super::{ArchivedLog, TierError, object::batches_within};
+use super::{ArchivedLog, TierError, object::batches_within, unpack::ChainReader};
 use crate::{
-    catalog::History,
+    catalog::{History, RestorePoint, list_restore_points},
     manifest::{Manifest, Segment},
 };
 
@@ -23,7 +23,10 @@ impl ArchivedLog {
         offsets: Range<i64>,
         leader_epoch: i32,
     ) -> Result<Option<Bytes>, TierError> {
-        let found = self.salvage_from_objects(&offsets, leader_epoch).await?;
+        let mut found = self.salvage_from_objects(&offsets, leader_epoch).await?;
+        if found.is_none() {
+            found = self.salvage_from_packs(&offsets, leader_epoch).await?;
+        }
         // A clone of this cluster can have other records with the same offsets and epoch (safety rule 22).
         self.archive.bucket.verify_owner().await?;
         Ok(found)
@@ -39,6 +42,34 @@ impl ArchivedLog {
             let batches = if_readable(self.read_object_from(&segment, offsets.start).await)?;
             if let Some(copy) = batches.and_then(|batches| exact_copy(&batches, offsets, leader_epoch)) {
                 return Ok(Some(copy));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn salvage_from_packs(
+        &self,
+        offsets: &Range<i64>,
+        leader_epoch: i32,
+    ) -> Result<Option<Bytes>, TierError> {
+        let (bucket, mut tried) = (&self.archive.bucket, BTreeSet::new());
+        for time_ms in list_restore_points(bucket).await?.into_iter().rev() {
+            let Some(point) = RestorePoint::read_if_consistent(bucket, time_ms).await? else { continue };
+            let end = point.end_of(self.folder);
+            if end <= offsets.start && point.records.damaged.is_empty() {
+                // The records are newer than this and all earlier restore points.
+                break;
+            }
+            if let Some((chain, tail)) = point.records.tail_of(self.folder)
+                && (tail.start..end).contains(&offsets.start)
+                && tried.insert(chain.id)
+            {
+                let read = ChainReader::open(bucket, chain, &[]).await?.read(self.folder, offsets).await;
+                if let Some(copy) =
+                    if_readable(read)?.and_then(|read| exact_copy(&read.batches, offsets, leader_epoch))
+                {
+                    return Ok(Some(copy));
+                }
             }
         }
         Ok(None)

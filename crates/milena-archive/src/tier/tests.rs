@@ -6,6 +6,7 @@ mod cases;
 mod deletions;
 mod mistakes;
 mod node;
+mod packs;
 mod restores;
 mod simulation;
 mod takeover;

@@ -3,6 +3,7 @@
 use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
+use milena_records::RecordsError;
 use milena_storage::{EpochEntry, LogReader};
 
 use super::{
@@ -39,6 +40,10 @@ pub(super) fn epochs_within(epochs: &[EpochEntry], offsets: Range<i64>) -> Vec<(
     let begun = epochs.iter().take_while(|one| one.start_offset <= offsets.start).count();
     let within = epochs.iter().skip(begun.saturating_sub(1)).take_while(|one| one.start_offset < offsets.end);
     within.map(|one| (one.epoch, one.start_offset.max(offsets.start))).collect()
+}
+
+pub(super) fn damaged_records(error: RecordsError) -> TierError {
+    TierError::Local(format!("cannot upload damaged records: {error}"))
 }
 
 /// An object that is being uploaded and is not in any manifest yet.
@@ -80,8 +85,7 @@ impl<'a> Writer<'a> {
     /// Verifies whole batches and adds them to the index. Returns the offset after them, or `None` if there
     /// are none.
     fn index_batches(&mut self, batches: &[u8]) -> Result<Option<i64>, TierError> {
-        let end = self.index.add_batches(batches);
-        end.map_err(|error| TierError::Local(format!("cannot upload damaged records: {error}")))
+        self.index.add_batches(batches).map_err(damaged_records)
     }
 
     async fn send(&mut self, batches: Bytes) -> Result<(), TierError> {

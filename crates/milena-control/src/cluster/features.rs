@@ -36,6 +36,7 @@ pub const LOG_REPAIR: &str = "milena.log.repair.version";
 /// - Level 2: the broker also takes part in creating consistent restore points, and keeps the objects that
 ///   restore points need (safety rule 23).
 /// - Level 3: the broker also supports `milena.replication.transport=object-storage`.
+/// - Level 4: the broker also saves slow partitions in packs for restore points.
 pub const OBJECT_STORAGE: &str = "milena.object.storage.version";
 static HAS_OBJECT_STORAGE: AtomicBool = AtomicBool::new(false);
 
@@ -46,7 +47,7 @@ pub struct Features(Vec<(String, i16)>);
 impl Features {
     /// Returns the features of this broker.
     pub fn own() -> Features {
-        let bucket = HAS_OBJECT_STORAGE.load(Ordering::Relaxed).then_some(&(OBJECT_STORAGE, 3));
+        let bucket = HAS_OBJECT_STORAGE.load(Ordering::Relaxed).then_some(&(OBJECT_STORAGE, 4));
         Features(OWN.iter().chain(bucket).map(|(name, level)| ((*name).to_owned(), *level)).collect())
     }
 

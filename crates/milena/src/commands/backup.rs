@@ -1,11 +1,10 @@
 //! `milena backup`. Reads the bucket directly, because the cluster may no longer exist.
 
-use std::io::Write as _;
+use std::{collections::BTreeSet, io::Write as _};
 
-use futures::{StreamExt as _, stream};
 use milena_archive::{
-    bucket::{Bucket, BucketError, Location, Options},
-    catalog::{Claim, Summary, delete_copy, list_restore_points, read_summary},
+    bucket::{Bucket, Location, Options},
+    catalog::{CheckedSummary, Claim, check_restore_points, delete_copy, list_restore_points},
 };
 
 use crate::{
@@ -27,8 +26,6 @@ Examples:
 Credentials come from the environment, as for the cloud provider's tools (AWS_ACCESS_KEY_ID and so
 on). In a broker pod, the cluster's URL and credentials are already set:
   kubectl exec demo-0 -- milena backup list";
-
-const CONCURRENT_READS: usize = 16;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -128,24 +125,24 @@ async fn list(bucket: &Bucket, out: &mut Out) -> CommandResult {
         };
         return Err(CommandError::new_with_advice(format!("there is no restore point in {url}"), advice));
     }
-    let mut reads =
-        stream::iter(times).map(|time_ms| read_summary(bucket, time_ms)).buffered(CONCURRENT_READS);
-    let mut moments = Vec::new();
-    while let Some(read) = reads.next().await {
-        match read {
-            Ok(summary) => moments.push(summary),
-            // The cluster deleted this restore point after it was listed.
-            Err(BucketError::NotFound) => {}
-            Err(error @ BucketError::Denied(_)) => {
-                eprintln!("warning: {}", crate::output::escape::line(&error.to_string()))
-            }
-            Err(error) => return Err(CommandError::new(error).context(url)),
-        }
+    let (moments, mut warnings) =
+        check_restore_points(bucket, &times).await.map_err(|error| CommandError::new(error).context(url))?;
+    if let Some(CheckedSummary { summary, incomplete, .. }) =
+        moments.iter().rfind(|one| !one.incomplete.is_empty())
+    {
+        warnings.insert(format!(
+            "restore point {} lacks objects of these topics: {}",
+            summary.moment,
+            join(incomplete)
+        ));
+    }
+    for warning in warnings {
+        eprintln!("warning: {}", crate::output::escape::line(&warning));
     }
     if moments.is_empty() {
         return Err(CommandError::new(format!("no restore point in {url} can be read")));
     }
-    let table = |moments: &[Summary], _| {
+    let table = |moments: &[CheckedSummary], _| {
         let mut table = Table::new(&[
             "RESTORE POINT",
             ">TOPICS",
@@ -155,16 +152,25 @@ async fn list(bucket: &Bucket, out: &mut Out) -> CommandResult {
             ">USERS",
             "CONSISTENT",
         ]);
-        for one in moments {
+        for CheckedSummary { summary: one, damaged, .. } in moments {
+            let consistent = match one.sequence {
+                None => "no".to_owned(),
+                Some(_) if damaged.is_empty() => "yes".to_owned(),
+                Some(_) => format!("yes, except {}", join(damaged)),
+            };
             let counts = [one.topics.to_string(), one.tiered_topics.to_string(), one.partitions.to_string()];
             let cells = [one.moment.clone()]
                 .into_iter()
                 .chain(counts)
                 .chain([one.groups.to_string(), one.users.to_string()])
-                .chain([if one.sequence.is_some() { "yes" } else { "no" }.to_owned()]);
+                .chain([consistent]);
             table.row(cells.map(Into::into));
         }
         table
     };
-    Ok(out.show(&moments, |one| one.moment.clone(), table)?)
+    Ok(out.show(&moments, |one| one.summary.moment.clone(), table)?)
+}
+
+fn join(topics: &BTreeSet<String>) -> String {
+    topics.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
 }

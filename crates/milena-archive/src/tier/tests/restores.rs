@@ -1,7 +1,8 @@
 //! Simulates restore points under load (safety rule 23). Three exactly-once pipelines read one topic and
 //! write three others, while leaders and coordinators move, the bucket fails, logs are compacted, and records
-//! and topics are deleted. These events also happen between the steps of taking a restore point. The
-//! simulation also restores from the retained restore points.
+//! and topics are deleted. These events also happen between the steps of taking a restore point. Brokers
+//! restart, and switch between releases with and without packs. The simulation also restores
+//! from the retained restore points.
 //!
 //! The logs, the tiered storage tasks and the restore point protocol are the real code; the coordinators are
 //! a model. `MILENA_SEEDS=17..18` repeats a run.
@@ -14,7 +15,10 @@ use std::{
     },
 };
 
-use milena_internal::restore_points::{LedPartition, Request, Response};
+use milena_internal::{
+    packs,
+    restore_points::{LedPartition, Request, Response},
+};
 use milena_storage::Pace;
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
 use tokio::sync::Mutex;
@@ -24,11 +28,13 @@ use super::node::{FOLLOWS, Node, Record, batch, marker, policy, settle};
 use crate::{
     bucket::{Bucket, Faults},
     catalog::{
-        Catalog, CatalogTopic, Cluster, ClusterMetadata, Committed, CutError, Filter, GroupOffsets, History,
-        RestorePlan, RestorePoints, forget_topic_deletion, list_restore_points, record_topic_deletion,
+        Catalog, CatalogTopic, Cluster, ClusterMetadata, Committed, CutError, Filter, GroupOffsets, HOUR_MS,
+        History, RestorePlan, RestorePoint, RestorePoints, forget_topic_deletion, list_restore_points,
+        record_topic_deletion,
     },
     layout::{PartitionFolder, topic_folder},
-    tier::{ArchivedLog, Bounds, Keeper, LocalLog as _, Mark, Origin, Policy, Scope, plan::DAY_MS},
+    pack,
+    tier::{ArchivedLog, Bounds, Keeper, LocalLog as _, Mark, Origin, Packer, Policy, Scope, plan::DAY_MS},
 };
 
 const ROUNDS: usize = 40;
@@ -51,7 +57,8 @@ fn topic_policy(topic: usize, now_ms: i64) -> Policy {
     let mut policy = Policy { now_ms, ..policy() };
     (policy.log.cleanup_compact, policy.log.cleanup_delete) = (topic == STATE, topic != STATE);
     (policy.log.min_cleanable_dirty_millionths, policy.log.delete_retention_ms) = (0, 5);
-    policy.log.segment_bytes = 1500;
+    // With small segments, a few records make a partition busy.
+    policy.log.segment_bytes = if now_ms / 700 % 2 == 0 { 1500 } else { 15_000 };
     policy.log.index_interval_bytes = 1;
     policy
 }
@@ -117,6 +124,8 @@ struct World {
     coordinator_epoch: i32,
     pause: Option<u64>,
     marks: Vec<(i32, Mark)>,
+    packers: BTreeMap<i32, Packer>,
+    supports_packs: bool,
     /// The time at which each record of the `input` topic was written.
     inputs: Vec<i64>,
     input_start: i64,
@@ -350,6 +359,7 @@ impl World {
 struct Simulation {
     world: Mutex<World>,
     clock: Arc<AtomicI64>,
+    retention_ms: i64,
 }
 
 impl Cluster for Simulation {
@@ -374,6 +384,26 @@ impl Cluster for Simulation {
         let mut world = self.world.lock().await;
         world.run(6).await;
         world.respond(broker, question).await
+    }
+
+    fn supports_packs(&self) -> bool {
+        self.world.try_lock().unwrap().supports_packs
+    }
+
+    async fn save_packed(&self, broker: i32, request: &packs::Request) -> packs::Response {
+        let mut world = self.world.lock().await;
+        world.run(6).await;
+        let marks = world
+            .marks
+            .extract_if(.., |(of, _)| *of == broker)
+            .map(|(_, mark)| (String::new(), mark))
+            .collect();
+        let restarts = world.random.random_ratio(1, 15);
+        let mut packer = world.packers.remove(&broker).filter(|_| !restarts).unwrap_or(Packer::new(broker));
+        let (saved, ()) =
+            tokio::join!(packer.save(request, marks, self.now_ms(), self.retention_ms), world.run(8));
+        world.packers.insert(broker, packer);
+        saved.map_or_else(Into::into, packs::Response::Done)
     }
 
     async fn group_offsets(&self) -> Result<BTreeMap<String, GroupOffsets>, String> {
@@ -468,10 +498,12 @@ impl Restored {
 }
 
 impl Simulation {
-    fn new(seed: u64) -> Simulation {
+    fn new(seed: u64, retention_ms: i64) -> Simulation {
         let (root, faults) = Bucket::faulty(seed, FAILING_PERCENT);
-        let (bucket, clock) =
-            (root.at(&"s3://memory/main".parse().unwrap()).unwrap(), Arc::new(AtomicI64::new(1000)));
+        let (bucket, clock) = (
+            root.at(&"s3://memory/main".parse().unwrap()).unwrap(),
+            Arc::new(AtomicI64::new(HOUR_MS - 1000)),
+        );
         let lead = |topic: usize| {
             let node = new_node(&bucket, topic);
             (topic, Leader { keeper: node.lead(0), node, broker: topic as i32 % 2 })
@@ -487,11 +519,13 @@ impl Simulation {
             coordinator_epoch: 0,
             pause: None,
             marks: Vec::new(),
+            packers: BTreeMap::new(),
+            supports_packs: true,
             inputs: Vec::new(),
             input_start: 0,
             counts: BTreeMap::new(),
         };
-        Simulation { world: world.into(), clock }
+        Simulation { world: world.into(), clock, retention_ms }
     }
 
     async fn expire(&self, points: &mut RestorePoints, retention_ms: i64) -> Result<(), CutError> {
@@ -506,7 +540,7 @@ impl Simulation {
         Ok(())
     }
 
-    async fn run(&self, retention_ms: i64) {
+    async fn run(&self) {
         let bucket = self.world.lock().await.bucket.clone();
         let (mut points, mut floors) = (RestorePoints::new(bucket.clone()), BTreeMap::new());
         let mut survivor = None;
@@ -521,13 +555,14 @@ impl Simulation {
                 // restore points.
                 points = RestorePoints::new(bucket.clone());
             }
+            world.supports_packs = world.random.random_ratio(7, 8);
             drop(world);
             // An attempt that fails may still have written its restore point.
             let _ = points.take(self).await;
             let input_start = self.world.lock().await.input_start;
             floors.insert(began_ms, Floor { input_end, committed, input_start });
             self.clock.fetch_add(1, SeqCst);
-            let _ = self.expire(&mut points, retention_ms).await;
+            let _ = self.expire(&mut points, self.retention_ms).await;
 
             let mut world = self.world.lock().await;
             world.faults.set_percent(0);
@@ -539,6 +574,10 @@ impl Simulation {
             let restored = Restored::new(&bucket, time_ms, survivor.is_none()).await;
             restored.check(floors.range(..=time_ms).next_back().unwrap().1, &world.inputs).await;
             world.count("a restore");
+            let chains = RestorePoint::read(&bucket, time_ms).await.unwrap().records.chains;
+            if chains.iter().any(|chain| chain.packs > 1) {
+                world.count("a restore from several packs");
+            }
             if restored.nodes.len() > world.leaders.len() {
                 world.count("a deleted topic was restored");
             }
@@ -567,7 +606,9 @@ impl Simulation {
         let [time_ms] = list_restore_points(&bucket).await.unwrap()[..] else {
             panic!("restore points remain")
         };
-        let last = Catalog::read(&bucket, time_ms).await.unwrap();
+        let RestorePoint { catalog: last, records, .. } = RestorePoint::read(&bucket, time_ms).await.unwrap();
+        let needed_packs: u32 = records.chains.iter().map(|chain| chain.packs).sum();
+        assert_eq!(bucket.list(pack::FOLDER).await.unwrap().len(), needed_packs as usize);
         if !last.topics.contains_key("doomed") {
             assert_eq!(bucket.list(&topic_folder(folder(DOOMED).topic_id)).await.unwrap(), []);
         }
@@ -600,12 +641,12 @@ async fn every_retained_restore_point_is_a_consistent_cut() {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for seed in first.parse().unwrap()..end.parse().unwrap() {
         println!("seed {seed}");
-        let simulation = Simulation::new(seed);
-        simulation.run([300, 1000, 100_000][seed as usize % 3]).await;
+        let simulation = Simulation::new(seed, [300, 1000, 100_000][seed as usize % 3]);
+        simulation.run().await;
         for (what, count) in simulation.world.into_inner().counts {
             *counts.entry(what).or_default() += count;
         }
     }
     println!("{counts:#?}");
-    assert!(counts.len() == 6 || std::env::var_os("MILENA_SEEDS").is_some(), "some events never occurred");
+    assert!(counts.len() == 7 || std::env::var_os("MILENA_SEEDS").is_some(), "some events never occurred");
 }

@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// The size of a record that makes a partition busy, in bytes.
-const LARGE: usize = 300_000;
+pub const LARGE: usize = 300_000;
 
 struct Leader {
     bucket: Bucket,
@@ -78,7 +78,7 @@ impl Leader {
     }
 }
 
-fn mark(node: &Arc<Node>) -> Mark {
+pub fn mark(node: &Arc<Node>) -> Mark {
     let offsets = node.start()..node.high_watermark.load(SeqCst);
     let bounds = || Some(Bounds::of(&node.log.lock(), offsets));
     Mark::new(&node.archived, node.clone(), Scope::Committed, bounds).unwrap()
@@ -219,7 +219,7 @@ async fn truncated_records_are_not_adopted() {
 }
 
 #[tokio::test]
-async fn slow_partition_takes_two_writes_per_restore_point_and_per_segment() {
+async fn slow_partition_without_packs_takes_two_writes_per_restore_point_and_per_segment() {
     let mut leader = Leader::new(10).await;
     leader.tier().await;
     let before = leader.bucket.counters().requests(Request::Put);

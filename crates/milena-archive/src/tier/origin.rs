@@ -1,0 +1,134 @@
+//! Builds the first manifest of a partition that is restored or copied from another cluster.
+//!
+//! The manifest refers to that cluster's segments in place. No manifest names a pack, so the partition's
+//! packed records are first copied to a segment in this cluster's prefix.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use milena_internal::packs::ChainId;
+use tokio::sync::{Mutex, OnceCell, Semaphore};
+
+use super::{Keeper, Origin, TierError, object::with_leader_epoch, unpack::ChainReader, upload::Writer};
+use crate::{
+    catalog::{History, RestorePoint},
+    layout::PartitionFolder,
+    manifest::{BORROWED_EPOCH, Manifest, OriginLocation, Segment},
+};
+
+/// Maximum size of the packed records that a broker copies at a time, in bytes.
+const MAX_COPYING_BYTES: u32 = 16 << 20;
+
+/// The restore point from which a broker's partitions are being restored. They share one copy.
+#[derive(Default)]
+pub(super) struct SharedSource(Mutex<Option<Arc<Source>>>);
+
+struct Source {
+    /// The origin's URL and [`Origin::moment_ms`].
+    key: (String, Option<i64>),
+    /// The newest consistent restore point at that time.
+    point: Option<RestorePoint>,
+    chains: BTreeMap<ChainId, OnceCell<ChainReader>>,
+    /// Has one permit per byte of [`MAX_COPYING_BYTES`].
+    memory: Semaphore,
+}
+
+impl SharedSource {
+    async fn get(&self, origin: &Origin) -> Result<Arc<Source>, TierError> {
+        let (key, mut shared) =
+            ((origin.bucket.location().to_string(), origin.moment_ms), self.0.lock().await);
+        if let Some(source) = shared.as_ref().filter(|source| source.key == key) {
+            return Ok(source.clone());
+        }
+        let point = RestorePoint::newest_consistent(&origin.bucket, origin.moment_ms).await?;
+        let chains = point.iter().flat_map(|point| &point.records.chains);
+        let chains = chains.map(|chain| (chain.id, OnceCell::new())).collect();
+        let memory = Semaphore::new(MAX_COPYING_BYTES as usize);
+        Ok(shared.insert(Arc::new(Source { key, point, chains, memory })).clone())
+    }
+
+    /// Frees the memory and the downloaded packs, unless a partition is being restored.
+    pub(super) fn close_idle(&self) {
+        if let Ok(mut shared) = self.0.try_lock() {
+            shared.take_if(|source| Arc::strong_count(source) == 1);
+        }
+    }
+}
+
+impl Keeper {
+    /// Returns the first manifest, or `None` if the origin has nothing of this partition.
+    pub(super) async fn first_manifest(&self, origin: &Origin) -> Result<Option<Manifest>, TierError> {
+        let archive = &self.log.archive;
+        let place = OriginLocation { url: archive.add_origin(&origin.bucket), topic_id: origin.topic_id };
+        let folder = PartitionFolder { topic_id: origin.topic_id, ..self.log.folder };
+        let source = archive.source.get(origin).await?;
+        let tail =
+            source.point.as_ref().and_then(|point| point.records.tail_of(folder)).map(|(_, tail)| tail);
+        let mut manifest = if let Some(sequence) = origin.sequence {
+            let (history, _) = History::read(&origin.bucket, folder).await?;
+            let found = source.point.as_ref().and_then(|point| point.catalog.sequence);
+            let is_listed = (found == Some(sequence) || (origin.moment_ms.is_none() && tail.is_none()))
+                && tail.is_none_or(|tail| history.unchanged_since(sequence) == Some(tail.since));
+            let contents = history.at(sequence).filter(|_| is_listed).ok_or_else(|| {
+                TierError::Local(format!(
+                    "{}/{} no longer lists this cluster's restore point; restore again from a restore point that \
+                     `milena backup list` shows",
+                    place.url,
+                    folder.history()
+                ))
+            })?;
+            Manifest::borrowed(&contents, &place, contents.end())
+        } else {
+            // Without a consistent cut, restore as much as the current manifest and the last packs have.
+            let theirs = Manifest::read(&origin.bucket, folder).await?.map(|(theirs, _)| theirs);
+            let Some(theirs) = theirs.or(tail.map(|tail| Manifest::empty(tail.start))) else {
+                return Ok(None);
+            };
+            Manifest::borrowed(&theirs, &place, theirs.end_at(origin.moment_ms.unwrap_or(i64::MAX)))
+        };
+        if let Some(segment) = self.copy_packed(origin, &source, folder, manifest.end()).await? {
+            manifest.push(segment, &[(BORROWED_EPOCH, segment.start)]);
+            manifest.restored.iter_mut().for_each(|restored| restored.end = segment.end);
+        }
+        Ok(Some(manifest))
+    }
+
+    /// Copies the packed records from offset `from` on to a new segment object.
+    async fn copy_packed(
+        &self,
+        origin: &Origin,
+        source: &Source,
+        folder: PartitionFolder,
+        from: i64,
+    ) -> Result<Option<Segment>, TierError> {
+        let Some(point) = &source.point else { return Ok(None) };
+        let Some((chain, tail)) = point.records.tail_of(folder) else { return Ok(None) };
+        let is_exact = origin.sequence.is_some();
+        let offsets = if is_exact { from.max(tail.start) } else { from }..point.end_of(folder);
+        let Some(reader) = source.chains.get(&chain.id).filter(|_| !offsets.is_empty()) else {
+            return Ok(None);
+        };
+        let open = || ChainReader::open(&origin.bucket, chain, &self.log.archive.limits.cache_dirs);
+        let reader = reader.get_or_try_init(open).await?;
+        let _memory = source.memory.acquire_many(reader.bytes(folder, &offsets).min(MAX_COPYING_BYTES)).await;
+        let unpacked = match reader.read(folder, &offsets).await {
+            Ok(unpacked) if !is_exact || (unpacked.end == offsets.end && reader.damage.is_none()) => unpacked,
+            Err(error @ TierError::Bucket(_)) => return Err(error),
+            read => {
+                let cause = read.err().or_else(|| reader.damage.clone());
+                return Err(TierError::Local(format!(
+                    "cannot read this cluster's restore point in {}: {}; restore again from an earlier restore point",
+                    origin.bucket.location(),
+                    cause.map_or_else(|| "its packs lack records".to_owned(), |cause| cause.to_string())
+                )));
+            }
+        };
+        if unpacked.end == offsets.start {
+            return Ok(None);
+        }
+        let mut writer = Writer::new(&self.log, offsets.start, self.leader_epoch);
+        (writer.index.aborted, writer.index.epochs) =
+            (unpacked.aborted, vec![(BORROWED_EPOCH, offsets.start)]);
+        writer.add(with_leader_epoch(unpacked.batches, BORROWED_EPOCH)).await?;
+        writer.finish(unpacked.end, &[], point.time_ms).await.map(Some)
+    }
+}

@@ -1,0 +1,101 @@
+//! The step that saves a restore point's records once every broker supports packs. It replaces
+//! [`Save`](crate::restore_points::Request::Save).
+//!
+//! A *pack* is one object with the newest records of all slow partitions that a broker leads (safety rule 23).
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::frame;
+
+/// API key of the request, far above Kafka's range.
+const KEY: i16 = 0x4d71;
+
+/// The sequence number of the attempt that began a [`Chain`], and the ID of the broker that writes it.
+pub type ChainId = (u64, i32);
+
+/// Asks a broker to upload the records that it has marked.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Request {
+    /// The attempt's sequence number.
+    pub sequence: u64,
+    /// The sequence number of the newest restore point, or 0.
+    pub newest: u64,
+    /// The chains of that restore point whose packs are all in the bucket.
+    pub intact: Vec<ChainId>,
+}
+
+impl Request {
+    /// Creates a request from its fields.
+    #[must_use]
+    pub fn new(sequence: u64, newest: u64, intact: Vec<ChainId>) -> Request {
+        Request { sequence, newest, intact }
+    }
+}
+
+/// Consecutive packs of one broker. They begin with all records that the partitions' own objects lack, and
+/// each later restore point adds the new records. A restore point stores this type as JSON.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Chain {
+    /// The ID, which names the folder of the packs.
+    pub id: ChainId,
+    /// Number of packs. They are numbered from 0.
+    pub packs: u32,
+    /// Total size of the packs, in bytes.
+    pub bytes: u64,
+    /// The partitions that have records in the packs, by topic ID and partition number.
+    pub tails: BTreeMap<Uuid, BTreeMap<i32, Tail>>,
+}
+
+/// The point at which a partition's own objects end and its records continue in packs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Tail {
+    /// The first offset that is read from packs.
+    pub start: i64,
+    /// The sequence number since which the partition's `restore-points.json` has listed the same objects.
+    pub since: u64,
+}
+
+impl Tail {
+    /// Creates a tail from its fields.
+    #[must_use]
+    pub fn new(start: i64, since: u64) -> Tail {
+        Tail { start, since }
+    }
+}
+
+/// What one broker has saved.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Saved {
+    /// The packs that the restore point needs from this broker, if any.
+    pub chain: Option<Chain>,
+    /// Topic ID, partition number and end offset of each partition that was saved only up to a damaged record.
+    pub damaged: Vec<(Uuid, i32, i64)>,
+}
+
+/// A broker's response.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub enum Response {
+    /// The records are in the bucket.
+    Done(Saved),
+    /// The step failed for this reason.
+    Failed(String),
+    /// The broker has taken part in an attempt with this higher sequence number.
+    Superseded(u64),
+}
+
+/// Returns whether a frame without its length prefix is a [`Request`].
+#[must_use]
+pub fn is_request(frame: &[u8]) -> bool {
+    frame::api_key(frame) == Some(KEY)
+}
+
+frame::plain_frames!(KEY, Request, Response);

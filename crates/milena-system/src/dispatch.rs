@@ -116,4 +116,11 @@ impl Thread {
             Thread::Portable(thread) => thread.is_waiting(),
         }
     }
+
+    pub fn is_waiting_for_io(&self) -> bool {
+        match self {
+            Thread::Linux(thread) => thread.is_waiting_for_io(),
+            Thread::Portable(thread) => thread.is_waiting_for_io(),
+        }
+    }
 }

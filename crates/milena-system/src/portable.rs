@@ -247,4 +247,9 @@ impl Thread {
     pub fn is_waiting(&self) -> bool {
         true
     }
+
+    /// Always returns false, because there is no portable way to query a thread's state.
+    pub fn is_waiting_for_io(&self) -> bool {
+        false
+    }
 }

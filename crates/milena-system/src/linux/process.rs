@@ -94,10 +94,17 @@ impl Thread {
     /// Returns whether the thread is blocked. A runnable thread that is waiting for a CPU does not count as
     /// blocked.
     pub fn is_waiting(&self) -> bool {
-        let stat = read_to_string(&self.stat).unwrap_or_default();
-        // In the `stat` file, the thread's state follows its name in parentheses. `R` means running or
-        // runnable.
-        stat.rsplit(") ").next().is_some_and(|rest| !rest.starts_with('R'))
+        self.state() != Some('R')
+    }
+
+    /// Returns whether the thread is blocked in the kernel, as for a disk, and not on a lock or a socket.
+    pub fn is_waiting_for_io(&self) -> bool {
+        self.state() == Some('D')
+    }
+
+    fn state(&self) -> Option<char> {
+        // In the `stat` file, the thread's state follows its name in parentheses.
+        read_to_string(&self.stat).ok()?.rsplit(") ").next()?.chars().next()
     }
 }
 

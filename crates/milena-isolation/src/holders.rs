@@ -1,0 +1,194 @@
+//! Decides who is refused when a budget for long-lived state is full.
+//!
+//! A full budget has a reserve. A holder may use it while it holds less than what is free. The largest holder
+//! is therefore refused first, and no holder takes more than half of what the others have left.
+//!
+//! Clients choose their own names, so the reserve has three parts. The first is shared by workloads, the second
+//! by applications, and the third by principals. A client that keeps changing its names uses up only the first
+//! two parts.
+
+use std::collections::HashMap;
+
+/// Number of scopes: workload, application and principal.
+const SCOPES: usize = 3;
+/// Maximum number of holders tracked per scope. At the limit, the smaller half is forgotten.
+const MAX_HOLDERS: usize = 256;
+/// Number of leading characters of a name that identify a holder.
+const MAX_NAME_CHARS: usize = 128;
+/// Minimum length of a hexadecimal word that counts as generated, such as a part of a UUID.
+const MIN_HEX_CHARS: usize = 4;
+
+/// The creator of some state, with its name in each scope.
+#[derive(Debug)]
+pub struct Holder([String; SCOPES]);
+
+impl Holder {
+    /// Identifies a client that creates state for `resource`, which is a topic, group or transactional ID.
+    /// `principal` is `None` for an unauthenticated client, whose address then stands in for it.
+    pub fn new(
+        principal: Option<&str>,
+        address: std::net::IpAddr,
+        client_id: &str,
+        resource: &str,
+    ) -> Holder {
+        let user = format!("user {:.MAX_NAME_CHARS$}", principal.unwrap_or("ANONYMOUS"));
+        let application = format!("client {:?} of {user}", pattern(client_id));
+        let workload = format!("{application}, for {:?}", pattern(resource));
+        Holder([workload, application, if principal.is_some() { user } else { format!("address {address}") }])
+    }
+}
+
+/// Replaces the numbers and UUIDs in a name with `*`, because frameworks generate a name for each instance.
+fn pattern(name: &str) -> String {
+    let (name, mut pattern) = (format!("{name:.MAX_NAME_CHARS$}"), String::new());
+    for word in name.split_inclusive(|c: char| !c.is_alphanumeric()) {
+        let letters = word.trim_end_matches(|c: char| !c.is_alphanumeric());
+        let is_hex = letters.len() >= MIN_HEX_CHARS && letters.chars().all(|c| c.is_ascii_hexdigit());
+        for c in word.chars() {
+            if !(c.is_ascii_digit() || is_hex && c.is_ascii_hexdigit()) {
+                pattern.push(c);
+            } else if !pattern.ends_with('*') {
+                pattern.push('*');
+            }
+        }
+    }
+    pattern
+}
+
+/// The state of a budget, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct Usage {
+    used: usize,
+    budget: usize,
+    reserve: usize,
+}
+
+impl Usage {
+    /// Describes a `budget` that small holders may exceed by `reserve`.
+    pub fn new(used: usize, budget: usize, reserve: usize) -> Usage {
+        Usage { used, budget, reserve }
+    }
+}
+
+/// Estimates of the bytes that each holder has in one budget.
+///
+/// Stored state does not record its creator. State that was loaded or replicated therefore has no holder, and
+/// freed memory is credited to all holders in proportion.
+#[derive(Debug, Default)]
+pub struct Holders {
+    scopes: [HashMap<String, usize>; SCOPES],
+    total: usize,
+}
+
+impl Holders {
+    /// Returns whether `holder` may create more state.
+    pub fn admits(&self, holder: &Holder, usage: Usage) -> bool {
+        let Some(excess) = usage.used.checked_sub(usage.budget) else { return true };
+        let part = (usage.reserve / SCOPES).max(1);
+        let scope = self.scopes.iter().zip(&holder.0).nth(excess / part);
+        scope.is_some_and(|(holders, name)| holders.get(name).is_none_or(|held| *held < part - excess % part))
+    }
+
+    /// Records that `holder` adds `bytes` to the budget.
+    pub fn charge(&mut self, holder: Holder, bytes: usize, usage: Usage) {
+        while self.total / 8 > usage.used / 7 {
+            self.total -= self.total.div_ceil(8);
+            for holders in &mut self.scopes {
+                holders.values_mut().for_each(|held| *held -= held.div_ceil(8));
+            }
+        }
+        self.total += bytes;
+        for (holders, name) in self.scopes.iter_mut().zip(holder.0) {
+            if holders.len() >= MAX_HOLDERS {
+                let mut all: Vec<_> = holders.drain().collect();
+                all.sort_unstable_by_key(|(_, held)| *held);
+                holders.extend(all.into_iter().skip(MAX_HOLDERS / 2));
+            }
+            *holders.entry(name).or_default() += bytes;
+        }
+    }
+
+    /// Describes the largest holder, in the narrowest scope in which one has a tenth of the state.
+    pub fn largest(&self, usage: Usage) -> Option<&str> {
+        let mut largest =
+            self.scopes.iter().filter_map(|holders| holders.iter().max_by_key(|(_, held)| **held));
+        largest.find(|(_, held)| **held >= usage.used / 10).map(|(name, _)| name.as_str())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BUDGET: usize = 600_000;
+    const PART: usize = 100_000;
+
+    #[derive(Default)]
+    struct Budget {
+        holders: Holders,
+        used: usize,
+    }
+
+    impl Budget {
+        fn usage(&self) -> Usage {
+            Usage::new(self.used, BUDGET, SCOPES * PART)
+        }
+
+        fn add(&mut self, user: &str, client_id: &str, resource: &str) -> bool {
+            let holder = Holder::new(Some(user), [10, 0, 0, 1].into(), client_id, resource);
+            let admits = self.holders.admits(&holder, self.usage());
+            if admits {
+                self.holders.charge(holder, 100, self.usage());
+                self.used += 100;
+            }
+            admits
+        }
+
+        /// Returns a name whose pattern has not been used before.
+        fn new_name(&self) -> String {
+            self.used.to_string().bytes().map(|digit| char::from(digit - b'0' + b'm')).collect()
+        }
+    }
+
+    #[test]
+    fn generated_parts_of_names_are_ignored() {
+        assert_eq!(pattern("producer-sink-15-1873"), "producer-sink-*-*");
+        assert_eq!(pattern("job7_0b9e6f3a-face-4c1d-a2b3-9f8e7d6c5b4a"), "job*_*-*-*-*-*");
+    }
+
+    #[test]
+    fn largest_holder_is_refused_until_its_state_expires() {
+        let mut budget = Budget::default();
+        while budget.add("app", &format!("flink-{}", budget.used), "sink") {}
+        assert_eq!(budget.used, BUDGET);
+        assert_eq!(
+            budget.holders.largest(budget.usage()),
+            Some(r#"client "flink-*" of user app, for "sink""#)
+        );
+        assert!(budget.add("app", "orders", "sink"));
+
+        budget.used = 0;
+        while budget.add("app", "orders", "sink") {}
+        assert!(budget.add("app", "flink-1", "sink"));
+    }
+
+    #[test]
+    fn loaded_state_leaves_room_for_small_holders() {
+        let mut budget = Budget { used: BUDGET, ..Budget::default() };
+        while budget.add("app", "flink", "sink") {}
+        assert_eq!(budget.used, BUDGET + PART / 2);
+        assert!(budget.add("app", "orders", "sink"));
+    }
+
+    #[test]
+    fn changing_names_does_not_lock_out_other_clients_or_principals() {
+        let mut budget = Budget::default();
+        while budget.add("app", "job", &budget.new_name()) {}
+        assert!(budget.add("app", "orders", "sink"));
+        while budget.add("app", &budget.new_name(), "sink") {}
+        assert!(budget.add("other", "job", "sink"));
+        while budget.add(&budget.new_name(), "job", "sink") {}
+        assert_eq!(budget.used, BUDGET + SCOPES * PART);
+        assert!(budget.holders.scopes.iter().all(|holders| holders.len() <= MAX_HOLDERS));
+    }
+}

@@ -1,0 +1,25 @@
+//! Keeps a broker's clients, background jobs and disks from delaying unrelated work. The concurrency page of
+//! the docs describes the model, which has four rules:
+//!
+//! 1. **Control work** never waits behind bulk work. Each request has a class of [`Work`].
+//! 2. **Request threads** do bounded work and do not wait for the disk. Code that may wait runs through
+//!    [`watched`], code that is known to wait through [`aside`], and long computations through [`compute`].
+//! 3. **Background work** runs elsewhere, as a [`Job`], and calls [`yield_to_clients`] between pieces.
+//! 4. **Overload** slows or refuses its cause, which [`Holders`] finds and [`Overloads`] reports.
+
+mod background;
+mod holders;
+mod overloads;
+mod threads;
+mod watchdog;
+mod work;
+
+pub use background::{Job, yield_to_clients};
+pub use holders::{Holder, Holders, Usage};
+pub use overloads::Overloads;
+pub use threads::{DiskMutex, aside, compute, start_runtime, watched};
+pub use watchdog::{blocked_times, disk_overload, is_disk_slow, watch_threads};
+pub use work::Work;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,115 @@
+//! Each test blocks one kind of work, and asserts that the others make progress.
+
+use std::{
+    io::{Read as _, Write as _},
+    net::TcpStream,
+    sync::{LazyLock, atomic::Ordering},
+    time::{Duration, Instant},
+};
+
+use parking_lot::{Mutex, MutexGuard, RwLock};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::TcpListener,
+    runtime::Runtime,
+};
+
+use super::{threads::ASIDE_THREADS, *};
+
+const TEST_TIMEOUT: Duration = Duration::from_secs(240);
+const BLOCKING_THREADS: usize = 16;
+
+/// Blocks [`blocked_work`] while a test holds the write lock.
+static GATE: RwLock<()> = RwLock::new(());
+
+fn blocked_work() {
+    drop(GATE.read());
+}
+
+fn until(what: &str, holds: impl Fn() -> bool) {
+    let deadline = Instant::now() + TEST_TIMEOUT;
+    while !holds() {
+        assert!(Instant::now() < deadline, "never: {what}");
+        std::thread::sleep(Duration::from_millis(5));
+    }
+}
+
+/// Locks the runtime of a broker with one core, whose disk is fast.
+fn runtime() -> MutexGuard<'static, Runtime> {
+    static RUNTIME: LazyLock<Mutex<Runtime>> =
+        LazyLock::new(|| Mutex::new(start_runtime(Some((1, BLOCKING_THREADS))).unwrap()));
+    let runtime = RUNTIME.lock();
+    until("the disk is fast", || !is_disk_slow());
+    runtime
+}
+
+/// Sends a request to a new server, which runs `work` in `class` and then responds.
+fn send(runtime: &Runtime, class: Work, work: fn()) -> TcpStream {
+    let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
+    let mut client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+    runtime.spawn(async move {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        let byte = stream.read_u8().await.unwrap();
+        class.call(work).await;
+        stream.write_u8(byte).await.unwrap();
+    });
+    client.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
+    client.write_all(&[0]).unwrap();
+    client
+}
+
+fn assert_responds(mut client: TcpStream) {
+    client.read_exact(&mut [0]).expect("no response");
+}
+
+/// Blocks more requests than the runtime has threads, until `gate` is dropped.
+fn assert_isolated(runtime: &Runtime, gate: impl Sized, class: Work, work: fn(), bystander: Work) {
+    let blocked: Vec<_> = (0..4 * BLOCKING_THREADS).map(|_| send(runtime, class, work)).collect();
+    until("requests are blocked", || ASIDE_THREADS.load(Ordering::Relaxed) > 1);
+    (0..20).for_each(|_| assert_responds(send(runtime, bystander, || ())));
+    drop(gate);
+    blocked.into_iter().for_each(assert_responds);
+}
+
+#[test]
+fn control_work_continues_when_the_disk_stalls_without_warning() {
+    assert_isolated(&runtime(), GATE.write(), Work::Data, || watched(blocked_work), Work::Control);
+}
+
+#[test]
+fn control_work_continues_while_requests_wait_for_a_log() {
+    static LOG: DiskMutex<()> = DiskMutex::new(());
+    assert_isolated(&runtime(), LOG.lock(), Work::Data, || drop(LOG.lock()), Work::Control);
+}
+
+#[test]
+fn control_work_continues_during_long_computations() {
+    assert_isolated(&runtime(), GATE.write(), Work::Data, || compute(true, blocked_work), Work::Control);
+}
+
+#[test]
+fn data_work_continues_during_bulk_work() {
+    assert_isolated(&runtime(), GATE.write(), Work::Bulk, blocked_work, Work::Data);
+}
+
+#[test]
+fn blocked_time_is_counted_by_cause() {
+    for (index, work) in [|| watched(blocked_work), blocked_work as fn()].into_iter().enumerate() {
+        let (runtime, gate, before) = (runtime(), GATE.write(), blocked_times()[index]);
+        let blocked = send(&runtime, Work::Data, work);
+        until(before.0, || blocked_times()[index] > before);
+        assert_responds(send(&runtime, Work::Control, || ()));
+        drop(gate);
+        assert_responds(blocked);
+    }
+}
+
+#[test]
+fn job_runs_once_at_a_time_without_blocking_its_caller() {
+    let (runtime, gate, mut job) = (runtime(), GATE.write(), Job::default());
+    let _entered = runtime.enter();
+    assert!(job.start(blocked_work) && !job.start(|| ()));
+    drop(gate);
+    job.wait();
+    assert!(job.start(|| ()));
+}

@@ -1,0 +1,61 @@
+//! Classes of work, and the turns that limit the threads of each class.
+
+use std::{
+    future::poll_fn,
+    pin::Pin,
+    sync::{LazyLock, atomic::Ordering},
+    task::Poll,
+};
+
+use tokio::sync::Semaphore;
+
+use crate::threads::{ASIDE_THREADS, aside, sizes};
+
+/// Handing over a thread's tasks takes a blocking thread. If none were left, no request would be served.
+static DATA_TURNS: LazyLock<Semaphore> =
+    LazyLock::new(|| Semaphore::new(sizes().blocking_threads.div_ceil(2)));
+static BULK_TURNS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(sizes().cores.max(2)));
+
+/// A class of work, which determines where it runs and what it can wait behind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Work {
+    /// Short work on which availability depends. It runs at once.
+    Control,
+    /// Work that may use the disk. It runs at once, unless other such work occupies half the blocking threads.
+    Data,
+    /// Work that grows with the broker's state. It runs off the request threads, on one thread per core.
+    Bulk,
+}
+
+impl Work {
+    /// Runs `future` in this class. It holds a turn only while it is polled, not while it waits for an event.
+    pub async fn run<F: Future + Unpin>(self, mut future: F) -> F::Output {
+        loop {
+            let turn = match self.turns() {
+                Some(turns) => turns.acquire().await.ok(),
+                None => None,
+            };
+            let polled =
+                poll_fn(|cx| Poll::Ready(aside(self == Work::Bulk, || Pin::new(&mut future).poll(cx))));
+            if let Poll::Ready(output) = polled.await {
+                return output;
+            }
+            drop(turn);
+            futures::pending!();
+        }
+    }
+
+    /// Runs a function in this class.
+    pub async fn call<T>(self, work: impl FnOnce() -> T) -> T {
+        self.run(futures::future::lazy(|_| work())).await
+    }
+
+    fn turns(self) -> Option<&'static Semaphore> {
+        match self {
+            Work::Control => None,
+            Work::Data => (ASIDE_THREADS.load(Ordering::Relaxed) > 0).then(|| &*DATA_TURNS),
+            Work::Bulk => Some(&BULK_TURNS),
+        }
+    }
+}

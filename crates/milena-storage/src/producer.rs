@@ -13,7 +13,7 @@ use milena_records::BatchHeader;
 use crate::transactions::AbortedTransaction;
 
 use entry::{BatchMetadata, ProducerEntry};
-pub use memory::memory_bytes;
+pub use memory::{NEW_PRODUCER_BYTES, memory_bytes};
 
 /// Kafka's `NO_PRODUCER_EPOCH`.
 const NO_PRODUCER_EPOCH: i16 = -1;
@@ -300,6 +300,17 @@ impl ProducerState {
             entry.current_txn_first_offset.is_some()
                 || now_ms.saturating_sub(entry.last_timestamp) < expiration_ms
         });
+        self.shrink();
+    }
+
+    /// Drops the producers whose last transaction in this log ended before `before_ms`.
+    pub(crate) fn expire_finished_transactions(&mut self, before_ms: i64) {
+        self.producers
+            .retain(|_, entry| !entry.has_finished_transaction() || entry.last_timestamp >= before_ms);
+        self.shrink();
+    }
+
+    fn shrink(&mut self) {
         if self.producers.len() <= self.producers.capacity() / 4 {
             self.producers.shrink_to_fit();
         }

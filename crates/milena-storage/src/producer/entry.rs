@@ -2,10 +2,7 @@
 
 use milena_records::{BatchChecksum, BatchHeader};
 
-use super::{NO_PRODUCER_EPOCH, ProducerError, memory::Counted};
-
-/// Number of batches tracked per producer. An idempotent client has at most 5 requests in flight.
-const BATCHES_TO_RETAIN: usize = 5;
+use super::{NO_PRODUCER_EPOCH, ProducerError, memory::RecentBatches};
 
 /// Metadata of a batch that a producer wrote.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -60,10 +57,7 @@ pub(super) struct ProducerEntry {
     /// Offset of the producer's last transaction marker, if one was appended or replayed since the log was
     /// opened.
     pub(super) last_marker: Option<i64>,
-    /// The latest batches, oldest first. Only the first `kept` are valid.
-    recent: [BatchMetadata; BATCHES_TO_RETAIN],
-    kept: usize,
-    _counted: Counted,
+    recent: RecentBatches,
 }
 
 impl Default for ProducerEntry {
@@ -75,8 +69,6 @@ impl Default for ProducerEntry {
             current_txn_first_offset: None,
             last_marker: None,
             recent: Default::default(),
-            kept: 0,
-            _counted: Counted::default(),
         }
     }
 }
@@ -84,7 +76,7 @@ impl Default for ProducerEntry {
 impl ProducerEntry {
     /// Returns the tracked batches, oldest first.
     pub(super) fn batches(&self) -> &[BatchMetadata] {
-        self.recent.get(..self.kept).unwrap_or_default()
+        &self.recent
     }
 
     /// Returns the newest batch.
@@ -95,6 +87,13 @@ impl ProducerEntry {
     /// Returns the sequence number of the newest record, or -1 if there is none.
     pub(super) fn last_sequence(&self) -> i32 {
         self.last().map_or(-1, |batch| batch.last_sequence)
+    }
+
+    /// Returns whether the producer's last write was a transaction marker.
+    pub(super) fn has_finished_transaction(&self) -> bool {
+        let has_later_batch =
+            self.last_marker.zip(self.last()).is_some_and(|(marker, last)| last.last_offset > marker);
+        self.coordinator_epoch >= 0 && self.current_txn_first_offset.is_none() && !has_later_batch
     }
 
     /// Returns the tracked batch with the same epoch and sequence range as `batch`.
@@ -154,20 +153,13 @@ impl ProducerEntry {
     pub(super) fn set_epoch(&mut self, epoch: i16) {
         if self.epoch != epoch {
             self.epoch = epoch;
-            self.kept = 0;
+            self.recent.clear();
         }
     }
 
     pub(super) fn add(&mut self, epoch: i16, batch: BatchMetadata) {
         self.set_epoch(epoch);
-        if self.kept == BATCHES_TO_RETAIN {
-            self.recent.rotate_left(1);
-            self.kept = BATCHES_TO_RETAIN.saturating_sub(1);
-        }
-        if let Some(slot) = self.recent.get_mut(self.kept) {
-            *slot = batch;
-            self.kept = self.kept.saturating_add(1);
-        }
+        self.recent.push(batch);
         self.last_timestamp = batch.timestamp;
     }
 
@@ -179,7 +171,7 @@ impl ProducerEntry {
         }
         let own = self.clone();
         let first = own.batches().first().map_or(i64::MAX, BatchMetadata::first_offset);
-        self.kept = 0;
+        self.recent.clear();
         for batch in before.batches().iter().filter(|batch| batch.last_offset < first).chain(own.batches()) {
             self.add(own.epoch, *batch);
         }

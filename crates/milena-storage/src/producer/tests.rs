@@ -243,3 +243,24 @@ proptest! {
         prop_assert!(ProducerState::from_snapshot(&bytes, 0, 1000).is_none());
     }
 }
+
+#[test]
+fn only_long_finished_transactions_expire_early() {
+    let (mut idempotent, mut state) = (written(&[(0, 0, 1)]), ProducerState::default());
+    idempotent.expire_finished_transactions(i64::MAX);
+    assert!(idempotent.knows(ID), "the batch may be retried");
+    for sequence in 0..2 {
+        let (batch, offset) = (transactional(header(0, sequence, 1)), i64::from(sequence) * 2);
+        state.update(&batch, offset);
+        state.expire_finished_transactions(i64::MAX);
+        assert!(state.has_open_transaction(ID, 0));
+        let marker = BatchHeader { base_offset: offset + 1, max_timestamp: 5000, ..batch };
+        state.end_txn(&marker, EndTxnMarker { commit: true, coordinator_epoch: 0 });
+    }
+    for mut state in [ProducerState::from_snapshot(&state.to_snapshot(), 0, i64::MAX).unwrap(), state] {
+        state.expire_finished_transactions(5000);
+        assert!(state.knows(ID));
+        state.expire_finished_transactions(5001);
+        assert!(state.is_empty());
+    }
+}

@@ -366,9 +366,7 @@ impl Partition {
         if from.reach != Reach::LastStableOffset || found.records.is_empty() {
             return Ok(Vec::new());
         }
-        let aborted = self
-            .reader()
-            .aborted_in_read(from.offset, found.records.len(), found.end)
+        let aborted = watched(|| self.reader().aborted_in_read(from.offset, found.records.len(), found.end))
             .map_err(|error| self.storage_error(&error))?;
         Ok(aborted.iter().map(|aborted| (aborted.producer_id, aborted.first_offset)).collect())
     }

@@ -168,6 +168,12 @@ impl Log {
         self.producers.expire(crate::clock::trusted_now_ms(now_ms), self.config.producer_id_expiration_ms);
     }
 
+    /// Drops the state of producers whose last transaction ended more than `age_ms` ago.
+    pub fn expire_finished_transactions(&mut self, now_ms: i64, age_ms: i64) {
+        self.producers
+            .expire_finished_transactions(crate::clock::trusted_now_ms(now_ms).saturating_sub(age_ms));
+    }
+
     /// Returns the latest leader epoch of the log.
     pub fn latest_epoch(&self) -> Option<EpochEntry> {
         self.shared.epochs.read().latest()

@@ -798,8 +798,8 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "milena.login.max.connections",
         int(1),
         "1000",
-        "Maximum number of unauthenticated connections per broker. At the limit, a new connection closes the \
-         oldest one.",
+        "Number of unauthenticated connections per broker above which those that are silent for 5 seconds are \
+         closed. Logins that make progress are not interrupted.",
     ),
     setting(
         "milena.login.timeout.ms",
@@ -851,8 +851,8 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "milena.queued.max.response.bytes",
         long(1),
         "67108864",
-        "Maximum bytes of unsent responses in a broker's memory. At the limit, no new response is started, and \
-         clients that read nothing are disconnected. Fetched records stay on disk and do not count.",
+        "Bytes of unread responses in a broker's memory. At the limit, fetches are sent from disk, and large \
+         responses wait. Heartbeats and Metadata for up to 2,000 partitions never wait.",
     )
     .restart(),
     setting(
@@ -1279,11 +1279,10 @@ pub const BROKER_SETTINGS: &[Setting] = &[
     setting(
         "socket.listen.backlog.size",
         int(1),
-        "50",
-        "Maximum number of pending connections on a listening socket.",
+        "4096",
+        "Length of a client listener's accept queue. The kernel caps it at net.core.somaxconn. Kafka's default is 50.",
     )
-    .restart()
-    .without_effect("the operating system's default is used"),
+    .restart(),
     setting(
         "socket.receive.buffer.bytes",
         int(-1),

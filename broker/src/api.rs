@@ -34,6 +34,7 @@ mod api_versions;
 mod broker_identity;
 mod broker_loggers;
 mod change_share_group_offsets;
+mod classes;
 mod config_changes;
 mod connection_state;
 mod consumer_group_describe;
@@ -100,6 +101,8 @@ mod txn_offset_commit;
 mod update_features;
 mod write_txn_markers;
 
+pub use classes::may_be_large;
+pub(crate) use classes::{response_budget, work_of};
 pub use produce::{Appended, Outcomes};
 pub(crate) use produce::{IngressLink, IngressRequest, SequenceGaps};
 pub use table::{TABLE, names};
@@ -324,48 +327,10 @@ impl Call {
     }
 }
 
-/// APIs whose responses need little memory, because they are small or are sent from files. Each API is listed
-/// with the first version for which that is true.
-const SMALL_RESPONSES: &[(ApiKey, i16)] = &[
-    (ApiKey::Produce, 0),
-    (ApiKey::Fetch, fetch::UNCONVERTED_VERSION),
-    (ApiKey::ListOffsets, 0),
-    (ApiKey::ApiVersions, 0),
-    (ApiKey::SaslHandshake, 0),
-    (ApiKey::SaslAuthenticate, 0),
-    (ApiKey::FindCoordinator, 0),
-    (ApiKey::OffsetCommit, 0),
-    (ApiKey::JoinGroup, 0),
-    (ApiKey::SyncGroup, 0),
-    (ApiKey::Heartbeat, 0),
-    (ApiKey::LeaveGroup, 0),
-    (ApiKey::InitProducerId, 0),
-    (ApiKey::AddPartitionsToTxn, 0),
-    (ApiKey::AddOffsetsToTxn, 0),
-    (ApiKey::EndTxn, 0),
-    (ApiKey::WriteTxnMarkers, 0),
-    (ApiKey::TxnOffsetCommit, 0),
-    (ApiKey::ShareAcknowledge, 0),
-    (ApiKey::WriteShareGroupState, 0),
-];
-
-/// Request size in bytes above which the response is assumed to need a lot of memory, even for an API in
-/// `SMALL_RESPONSES`, because the request can list many entries. Fetch is exempt.
-const LARGE_REQUEST_BYTES: usize = 16 << 10;
-
 /// Returns whether a frame is a Produce request. Produce has its own code path ([`begin_produce`]), which
 /// appends the records first and lets the caller await the response later.
 pub fn is_produce(frame: &[u8]) -> bool {
     frame.starts_with(&(ApiKey::Produce as i16).to_be_bytes())
-}
-
-/// Returns whether the response to a frame may need a lot of memory.
-pub fn may_be_large(frame: &[u8]) -> bool {
-    let Some([key @ .., _, _]) = frame.first_chunk::<4>() else { return false };
-    let Some([_, _, version @ ..]) = frame.first_chunk::<4>() else { return false };
-    let (key, version) = (i16::from_be_bytes(*key), i16::from_be_bytes(*version));
-    (frame.len() > LARGE_REQUEST_BYTES && key != ApiKey::Fetch as i16)
-        || !SMALL_RESPONSES.iter().any(|(small, from)| *small as i16 == key && version >= *from)
 }
 
 /// Upper limit for a request's timeout, because a waiting request holds memory.

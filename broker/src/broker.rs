@@ -105,7 +105,7 @@ impl Broker {
         let (metrics, view) = (&self.node.metrics, self.node.view());
         let count = |number: usize| i64::try_from(number).unwrap_or(i64::MAX);
         metrics.connections.set(count(self.node.limits.connections.open()));
-        metrics.queued_response_bytes.set(count(self.node.limits.responses.bytes()));
+        metrics.queued_response_bytes.set(count(self.node.limits.queued_response_bytes()));
         let rollback = self.node.control.rollback_report();
         metrics.missing_topics.set(count(rollback.missing.len() + rollback.shrunk.len()));
         metrics.unaccepted_restore.set(i64::from(rollback.number > 0));

@@ -9,6 +9,7 @@ use hyper::{
     header::CONTENT_TYPE,
 };
 use milena_http::ServerConfig;
+use milena_isolation::Work;
 use milena_net::{Listener, PendingConnections};
 use milena_node::memory::{self, HTTP_RESPONSES};
 use milena_page::Page;
@@ -74,7 +75,7 @@ pub async fn serve(listener: Listener, process: Arc<dyn BrokerProcess>) {
 
 impl Site {
     async fn respond(&self, request: Request<Incoming>) -> Response<Full<Bytes>> {
-        if let Some(response) = probe_response(self, &request) {
+        if let Some(response) = probe_response(self, request.method(), request.uri().path()).await {
             return response;
         }
         let (head, body) = request.into_parts();
@@ -108,12 +109,10 @@ impl Site {
 }
 
 /// Handles probes, metrics and `/traffic`. Returns `None` for paths that belong to the console.
-fn probe_response(site: &Site, request: &Request<Incoming>) -> Option<Response<Full<Bytes>>> {
+async fn probe_response(site: &Site, method: &Method, path: &str) -> Option<Response<Full<Bytes>>> {
     let process = &site.process;
-    let response = match request.uri().path() {
-        "/livez" | "/readyz" | "/metrics" | "/traffic"
-            if request.method() != Method::GET && request.method() != Method::HEAD =>
-        {
+    let response = match path {
+        "/livez" | "/readyz" | "/metrics" | "/traffic" if method != Method::GET && method != Method::HEAD => {
             text(StatusCode::METHOD_NOT_ALLOWED, "only GET is supported\n".to_owned())
         }
         "/livez" => text(StatusCode::OK, "ok\n".to_owned()),
@@ -122,7 +121,7 @@ fn probe_response(site: &Site, request: &Request<Incoming>) -> Option<Response<F
             Some(reason) => text(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
         },
         "/metrics" => {
-            let mut response = text(StatusCode::OK, process.metrics());
+            let mut response = text(StatusCode::OK, Work::Bulk.call(|| process.metrics()).await);
             let openmetrics = "application/openmetrics-text; version=1.0.0; charset=utf-8";
             response.headers_mut().insert(CONTENT_TYPE, hyper::header::HeaderValue::from_static(openmetrics));
             response

@@ -91,7 +91,7 @@ def test_free_memory_budget(start_broker, state, remedy):
             for transactional_id in ids:
                 Transaction(broker, transactional_id)
         else:
-            for producer in range(20_000):
+            for producer in range(25_000):
                 assert client.produce("orders", 0, wire.batch([b""], producer, 0, 0))[0] == 0
     broker.arguments = ["--memory-limit=32Mi"]
     broker.restart()

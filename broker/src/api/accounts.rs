@@ -6,7 +6,7 @@ use milena_replicas::Partition;
 use super::Call;
 
 /// Kafka's principal name for unauthenticated clients.
-const ANONYMOUS: &str = "ANONYMOUS";
+pub(super) const ANONYMOUS: &str = "ANONYMOUS";
 /// Application name for a client that is unauthenticated and has no client ID.
 const UNNAMED: &str = "(unnamed)";
 

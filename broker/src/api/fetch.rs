@@ -29,6 +29,10 @@ const RACKS: i16 = 11;
 
 /// Maximum record bytes that a response reads into memory while the memory budget for responses is full.
 const LOW_MEMORY_RESPONSE_BYTES: usize = 16 * 1024;
+/// The consumers' default `max.partition.fetch.bytes`. The first partition of a response is always read.
+const USUAL_PARTITION_BYTES: usize = 1 << 20;
+/// A converted response ends once it has the free part of its budget divided by this number.
+const CONVERSION_DIVISOR: usize = 8;
 
 /// Handles Fetch.
 pub async fn handle(
@@ -107,24 +111,28 @@ async fn respond_by_deadline(
 }
 
 /// Reserves memory for a fetch response before its records are read, because one append can wake thousands of
-/// fetches at once. Does nothing unless the broker has a memory limit.
+/// fetches at once.
 ///
-/// If the memory budget for responses is full, a fetch whose records must be converted to an old format waits
-/// for memory. Any other fetch proceeds, and sends its records directly from the log files.
+/// Records that must be converted to an old format get smaller responses as their budget fills up, and then
+/// wait. Any other fetch proceeds, and sends its records directly from the log files if its budget is full.
 async fn reserve_memory<'a>(limits: &'a Limits, params: &mut FetchParams) -> Option<QueuedResponse<'a>> {
     let budgets = memory::budgets();
-    budgets.limit()?;
-    let mut reserved = limits.responses.waiting();
-    if params.version < UNCONVERTED_VERSION {
-        limits.responses.room().await;
-        // Reserve memory for two copies of the records: one as read from the log, and one after conversion to
-        // the old message format.
-        reserved.holds(params.max_bytes.saturating_mul(2));
+    let (budget, bytes) = if params.version < UNCONVERTED_VERSION {
+        limits.conversions.room().await;
+        // Older clients do not rotate their partitions, so short responses would starve the last ones.
+        if params.version >= LIMITED {
+            params.memory_bytes =
+                LOW_MEMORY_RESPONSE_BYTES.max(limits.conversions.free_bytes() / CONVERSION_DIVISOR);
+        }
+        (&limits.conversions, params.max_bytes.min(params.memory_bytes.max(USUAL_PARTITION_BYTES)))
     } else {
         params.memory_bytes =
-            if limits.responses.is_full() { LOW_MEMORY_RESPONSE_BYTES } else { budgets.answer_bytes() };
-        reserved.holds(params.memory_bytes.min(MOST_IN_MEMORY));
-    }
+            if limits.fetches.is_full() { LOW_MEMORY_RESPONSE_BYTES } else { budgets.answer_bytes() };
+        budgets.limit()?;
+        (&limits.fetches, params.memory_bytes.min(MOST_IN_MEMORY))
+    };
+    let mut reserved = budget.waiting();
+    reserved.holds(bytes);
     Some(reserved)
 }
 

@@ -8,10 +8,7 @@ use kafka_protocol::{
 use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 use milena_coordinators::transactions::{Init, Producer};
 use milena_mirror_io::{Mirrors, coordinators::proxied_response};
-use milena_node::{
-    coordinators::{Coordinators, new_producer_id},
-    memory::ClientState,
-};
+use milena_node::coordinators::{Coordinators, new_producer_id};
 
 use super::{Call, transactions::code};
 
@@ -67,12 +64,10 @@ pub async fn handle(
         return response;
     }
     let id = init.id.clone();
-    if let Some(full) =
-        [ClientState::Producers, ClientState::Transactions].into_iter().find(|state| state.is_full())
-        && coordinators.transactions.with(&id, |here, _, _| here.describe(&id).is_none()).await == Ok(true)
-    {
-        call.record_state_full(full);
-        return reply(nobody, ResponseError::CoordinatorNotAvailable.code());
+    match coordinators.transactions.with(&id, |here, _, _| call.admit_transactional_id(here, &id)).await {
+        Ok(true) => {}
+        Ok(false) => return reply(nobody, ResponseError::CoordinatorNotAvailable.code()),
+        Err(error) => return reply(nobody, code(call, error.code(), KNOWS_FENCED)),
     }
     let pending = coordinators.transactions.ask(&id, |coordinator, token, now_ms, effects| {
         coordinator.init(init, token, now_ms, effects);

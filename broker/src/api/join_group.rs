@@ -51,6 +51,7 @@ pub async fn handle(
         .groups
         .ask(&group_id, |coordinator, token, now_ms, effects| {
             show_topics(coordinator, &call.node);
+            call.admit_group(coordinator, &group_id);
             coordinator.join(request, token, now_ms, effects);
         })
         .await;

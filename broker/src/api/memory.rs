@@ -4,10 +4,16 @@ use std::pin::Pin;
 
 use futures::future::{JoinAll, join_all};
 use kafka_protocol::ResponseError;
-use milena_node::memory::{ClientState, MemoryError, REQUEST_BUDGET};
+use milena_isolation::Holder;
+use milena_node::{
+    coordinators::{GroupCoordinator, HostedMachine, TransactionCoordinator},
+    memory::{ClientState, MemoryError, REQUEST_BUDGET, process_budgets},
+};
+use milena_records::BatchHeader;
 use milena_replicas::{Partition, PartitionError};
+use milena_storage::producer::NEW_PRODUCER_BYTES;
 
-use super::{Call, CallError, table};
+use super::{Call, CallError, accounts::ANONYMOUS, table};
 
 /// Estimated bytes for a small structure of a response: the structure, its allocations, and its encoding.
 pub const ENTRY_BYTES: usize = 256;
@@ -45,28 +51,78 @@ impl Call {
         error.into()
     }
 
-    /// Logs and counts a request that is rejected because the memory budget for this kind of client state is
-    /// full. Returns the error message.
-    pub(super) fn record_state_full(&self, state: ClientState) -> String {
-        let reason = state.explain_refusal();
-        self.record_refusal(state.name(), &reason);
-        reason
+    /// Returns whether this client may create about `bytes` of state for a topic, group or transactional ID.
+    fn admit(&self, state: ClientState, resource: &str, bytes: usize) -> bool {
+        let principal = self.peer().principal.load();
+        let user = Some(principal.name()).filter(|name| *name != ANONYMOUS);
+        state.admit(Holder::new(user, self.peer().remote.ip(), self.client(), resource), bytes)
     }
 
-    /// Refuses a producer that would add state to the partition while the budget for producer state is full.
+    /// Like [`Call::admit`], and logs and counts a refusal.
+    fn admit_or_record(&self, state: ClientState, resource: &str, bytes: usize) -> bool {
+        let admits = self.admit(state, resource, bytes);
+        if !admits {
+            self.record_refusal(state.name(), &state.explain_to_administrator());
+        }
+        admits
+    }
+
+    /// Tells the coordinator whether this request may create the group.
+    pub(super) fn admit_group(&self, coordinator: &mut GroupCoordinator, group_id: &str) {
+        if has_state_budgets() && coordinator.kind_of(group_id).is_none() {
+            let admits = self.admit(ClientState::Groups, group_id, average_bytes(coordinator));
+            coordinator.refuse_new_groups(!admits);
+        }
+    }
+
+    /// Returns whether the transactional ID exists, or this client may create it.
+    pub(super) fn admit_transactional_id(&self, coordinator: &TransactionCoordinator, id: &str) -> bool {
+        !has_state_budgets()
+            || coordinator.describe(id).is_some()
+            || self.admit_or_record(ClientState::Transactions, id, average_bytes(coordinator))
+    }
+
+    /// Returns whether the producer may add the partition to its transaction. The transaction's marker creates
+    /// producer state even if no batch does.
+    pub(super) fn admit_to_transaction(&self, replica: &Partition, producer_id: i64) -> bool {
+        // A broker that adds a partition for a producer has already decided.
+        !ClientState::Producers.is_full()
+            || (self.peer().is_broker() && self.forwarded.is_none())
+            || self.admit_producer(replica, producer_id)
+    }
+
+    /// Checks that this client may create the producer state that `records` need.
     ///
     /// # Errors
     /// NOT_ENOUGH_REPLICAS, which all producers retry.
-    pub(super) fn admit_producer(&self, replica: &Partition, producer_id: i64) -> Result<(), PartitionError> {
-        if ClientState::Producers.is_full() && replica.is_new_producer(producer_id) {
-            let reason = self.record_state_full(ClientState::Producers);
+    pub(super) fn admit_batch(&self, replica: &Partition, records: &[u8]) -> Result<(), PartitionError> {
+        if has_state_budgets()
+            && let Ok(header) = BatchHeader::parse(records)
+            && (header.base_sequence == 0 || ClientState::Producers.is_full())
+            && !self.admit_producer(replica, header.producer_id)
+        {
+            let reason = ClientState::Producers.explain_refusal();
             return Err(PartitionError::new(replica.index, ResponseError::NotEnoughReplicas, reason));
         }
         Ok(())
+    }
+
+    fn admit_producer(&self, replica: &Partition, producer_id: i64) -> bool {
+        !replica.is_new_producer(producer_id)
+            || self.admit_or_record(ClientState::Producers, &replica.topic, NEW_PRODUCER_BYTES)
     }
 
     fn record_refusal(&self, budget: &'static str, reason: &str) {
         let api = table::find(self.head.api_key).map_or("", |row| row.name);
         self.node.metrics.memory.record_refusal(budget, api, self.peer().remote, reason);
     }
+}
+
+fn has_state_budgets() -> bool {
+    process_budgets().state_bytes().is_some()
+}
+
+/// Estimates the size that a new group or transactional ID will reach, from those that exist.
+fn average_bytes(coordinator: &impl HostedMachine) -> usize {
+    coordinator.state_bytes().checked_div(coordinator.count()).unwrap_or(ENTRY_BYTES)
 }

@@ -2,6 +2,7 @@
 
 use std::{
     collections::HashSet,
+    pin::pin,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -18,6 +19,7 @@ use kafka_protocol::{
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::cluster::{ClusterImage, Topic};
 use milena_crds::partition::{PartitionKey, PartitionState};
+use milena_isolation::Work;
 use milena_mirror_io::{Mirrors, TopicProxy};
 use milena_node::{
     peers::{Peers, transport::ingress_in_zone, wait_for_next_leader},
@@ -31,6 +33,8 @@ use super::{Call, endpoint, operations};
 /// Maximum time that a Metadata request for an unknown topic waits for a refresh from the control plane. It
 /// is short because the client may also need the leaders of other topics in the same request.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+/// Number of partitions above which building a response is bulk work.
+const MAX_CONTROL_PARTITIONS: usize = 2_000;
 
 /// Handles Metadata.
 pub async fn handle(
@@ -48,20 +52,28 @@ pub async fn handle(
         refused = create_missing(call, mirrors, topics).await;
     }
     wait_for_next_leader(peers, |image, broker| is_led(image, &names, broker)).await;
-    let image = &peers.shown_image();
-    let mut topics: Vec<_> = match names {
-        RequestedTopics::All => {
-            let all = image.topics.values().filter(|topic| is_visible(call, &topic.name));
-            all.map(|topic| described(call, image, topic)).collect()
+    let work = work_of(&call.node.view().image, &names);
+    let describe = pin!(async {
+        if work == Work::Bulk {
+            call.node.limits.responses.room().await;
         }
-        RequestedTopics::Topics(requested) => requested
-            .into_iter()
-            .map(|(name, id)| {
-                let failed = refused.iter().find(|(topic, _)| *topic == name).map(|(_, code)| *code);
-                topic_response(call, image, name, id, failed.or(unconfirmed))
-            })
-            .collect(),
-    };
+        let image = peers.shown_image();
+        let topics: Vec<_> = match names {
+            RequestedTopics::All => {
+                let all = image.topics.values().filter(|topic| is_visible(call, &topic.name));
+                all.map(|topic| described(call, &image, topic)).collect()
+            }
+            RequestedTopics::Topics(requested) => requested
+                .into_iter()
+                .map(|(name, id)| {
+                    let failed = refused.iter().find(|(topic, _)| *topic == name).map(|(_, code)| *code);
+                    topic_response(call, &image, name, id, failed.or(unconfirmed))
+                })
+                .collect(),
+        };
+        (image, topics)
+    });
+    let (ref image, mut topics) = work.run(describe).await;
     if request.include_topic_authorized_operations {
         let unauthorized = ResponseError::TopicAuthorizationFailed.code();
         for topic in topics.iter_mut().filter(|topic| topic.error_code != unauthorized) {
@@ -82,6 +94,21 @@ pub async fn handle(
 enum RequestedTopics {
     All,
     Topics(Vec<(Option<TopicName>, Uuid)>),
+}
+
+fn work_of(image: &ClusterImage, requested: &RequestedTopics) -> Work {
+    let mut partitions = 0;
+    let exceeds = |topic: &Arc<Topic>| {
+        partitions += topic.partitions.len();
+        partitions > MAX_CONTROL_PARTITIONS
+    };
+    let is_large = match requested {
+        RequestedTopics::All => image.topics.values().any(exceeds),
+        RequestedTopics::Topics(topics) => {
+            topics.iter().filter_map(|(name, id)| find(image, name.as_ref(), *id)).any(exceeds)
+        }
+    };
+    if is_large { Work::Bulk } else { Work::Control }
 }
 
 /// Returns the requested topics. Version 0 requests all topics with an empty list, later versions with null.

@@ -71,7 +71,7 @@ pub async fn handle(
         topics,
     };
     if !commit.topics.is_empty() && !fill_proxied(&mut responses, mirrors.relay.commit(&commit, None).await) {
-        fill(&mut responses, commit_to(coordinators, commit).await);
+        fill(&mut responses, commit_to(call, coordinators, commit).await);
     }
     if caught_up.is_err() {
         retry_unknown(&mut responses);
@@ -102,11 +102,16 @@ pub fn retry_unknown(responses: &mut [OffsetCommitResponseTopic]) {
     }
 }
 
-async fn commit_to(coordinators: &Coordinators, commit: CommitRequest) -> Result<Vec<CommittedTopic>, Error> {
+async fn commit_to(
+    call: &Call,
+    coordinators: &Coordinators,
+    commit: CommitRequest,
+) -> Result<Vec<CommittedTopic>, Error> {
     let group_id = commit.group_id.clone();
     let committed = coordinators
         .groups
         .ask(&group_id, |coordinator, token, now_ms, effects| {
+            call.admit_group(coordinator, &group_id);
             coordinator.commit(commit, token, now_ms, effects);
         })
         .await?;

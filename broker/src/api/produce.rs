@@ -30,11 +30,9 @@ use milena_net::LazyTimer;
 use milena_node::{
     auth::quotas::percent_seconds,
     coordinators::{Codes, Coordinators, Membership, join},
-    memory::ClientState,
     transport_state::PendingResults,
 };
 use milena_protocol::{ProduceRequest, ProducedTopic};
-use milena_records::BatchHeader;
 use milena_replicas::{Acks, Partition, PartitionError, ProduceVersion, Produced, Waiter};
 use tokio::time::Instant;
 
@@ -269,11 +267,7 @@ fn append_batch(
     guard: Guard,
     registry: Freshness,
 ) -> Result<Produced, PartitionError> {
-    if ClientState::Producers.is_full()
-        && let Ok(header) = BatchHeader::parse(records)
-    {
-        call.admit_producer(replica, header.producer_id)?;
-    }
+    call.admit_batch(replica, records)?;
     let version = ProduceVersion(call.head.api_version);
     let source = call.forwarded.as_ref().and_then(|forwarded| forwarded.source.as_ref());
     // Brokers themselves produce only the dead-letter records of share groups, which need no schema.

@@ -162,7 +162,7 @@ async fn fetch(
         let look = {
             let permissions = call.current_permissions();
             let max_bytes =
-                if call.node.limits.responses.is_full() { most.min(LOW_MEMORY_RESPONSE_BYTES) } else { most };
+                most.min(LOW_MEMORY_RESPONSE_BYTES.max(call.node.limits.share_fetches.free_bytes() / 2));
             let params = FetchParams {
                 wish: limits,
                 min_bytes: size(request.min_bytes).min(max_bytes),

@@ -64,6 +64,7 @@ async fn process_heartbeat(
     // expire.
     let heard = coordinators.groups.with(&group_id, |coordinator, now_ms, effects| {
         show_topics(coordinator, &call.node);
+        call.admit_group(coordinator, &group_id);
         coordinator.share_heartbeat(member, token, now_ms, effects);
     });
     heard.await?;

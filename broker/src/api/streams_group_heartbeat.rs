@@ -129,6 +129,7 @@ async fn process_heartbeat(
     // Heartbeats must be processed even then, or the members' sessions would expire.
     let heard = coordinators.groups.with(&group_id, |coordinator, now_ms, effects| {
         show_topics(coordinator, &call.node);
+        call.admit_group(coordinator, &group_id);
         coordinator.streams_heartbeat(request, token, now_ms, effects);
     });
     heard.await?;

@@ -159,7 +159,7 @@ async fn add_to_one(
     // writes to it, because the commit or abort marker creates producer state there.
     let admits = |(topic, indexes): (&Arc<str>, &BTreeSet<i32>)| {
         let mut replicas = indexes.iter().filter_map(|index| call.node.partition(topic, *index));
-        replicas.all(|replica| call.admit_producer(&replica, producer.id).is_ok())
+        replicas.all(|replica| call.admit_to_transaction(&replica, producer.id))
     };
     if ClientState::Producers.is_full() && !partitions.iter().all(admits) {
         return build_response(&transaction.topics, |_, _| Error::CoordinatorNotAvailable.code());

@@ -116,7 +116,7 @@ pub async fn handle(
         Ok(guard) => {
             let transaction = InTransaction { id, producer, guard, version };
             if !fill_proxied(&mut responses, mirrors.relay.commit(&commit, Some(transaction)).await) {
-                fill(&mut responses, commit_for(coordinators, commit, producer, guard).await);
+                fill(&mut responses, commit_for(call, coordinators, commit, producer, guard).await);
             }
         }
         Err(code) => _ = fill_proxied(&mut responses, Err(NotProxied::Failed(code))),
@@ -185,6 +185,7 @@ fn compatible_code(code: i16, version: i16) -> i16 {
 }
 
 async fn commit_for(
+    call: &Call,
     coordinators: &Coordinators,
     commit: CommitRequest,
     producer: Producer,
@@ -201,6 +202,7 @@ async fn commit_for(
         return Err(Error::InvalidProducerEpoch);
     }
     let committed = groups.ask(&group_id, |coordinator, token, now_ms, effects| {
+        call.admit_group(coordinator, &group_id);
         coordinator.commit_in_transaction(commit, producer, guard, token, now_ms, effects);
     });
     match committed.await? {

@@ -7,6 +7,7 @@ use std::{io, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
+use milena_isolation::Work;
 use milena_mirror_io::ProduceProxy;
 use milena_net::{Connection, FairShare, Frame, FrameLimits, FrameReader, LazyTimer};
 use milena_node::{
@@ -14,7 +15,7 @@ use milena_node::{
     memory,
     metrics::{RequestStage, RequestTimer},
     peers,
-    write::{idle, write_bytes, write_frame},
+    write::{idle, write_bytes, write_frame_within},
 };
 use milena_protocol::{ProduceRequest, RequestHead};
 use milena_replicas::clock::now_ms;
@@ -192,9 +193,10 @@ impl Client {
             let metrics = &self.broker.node.metrics.requests;
             metrics.end_stage(&mut timer, RequestStage::Queue);
             let (bytes, mut memory) = (frame.bytes.len().max(MIN_FORWARDED_BYTES), frame.memory);
+            let (node, outcomes) = (&self.broker.node, self.pipeline.outcomes());
             let request =
-                api::begin_produce(&self.broker.node, &self.requester, frame.bytes, self.pipeline.outcomes());
-            let mut request = request.map_err(invalid)?;
+                Work::Data.call(|| api::begin_produce(node, &self.requester, frame.bytes, outcomes));
+            let mut request = request.await.map_err(invalid)?;
             if !request.is_dispatched() {
                 Box::pin(self.dispatch(&mut request, bytes, &mut memory)).await?;
             }
@@ -226,7 +228,7 @@ impl Client {
     ) -> io::Result<()> {
         let (broker, mut relay) = (self.broker.clone(), self.relay.take());
         self.respond_during(async {
-            request.dispatch(&broker, &mut relay).await;
+            Work::Data.run(pin!(request.dispatch(&broker, &mut relay))).await;
             // Small requests are normally not counted, but thousands of forwarded requests can be pending.
             if request.is_forwarded() && memory.is_none() {
                 *memory = broker.node.limits.request(bytes).await;
@@ -331,30 +333,37 @@ impl Client {
     /// Answers one request.
     async fn handle_request(&mut self, mut frame: Frame, mut timer: RequestTimer) -> io::Result<()> {
         let blocks_others = is_long_poll(&frame.bytes) && !park(&mut frame.memory, frame.bytes.len());
-        if api::may_be_large(&frame.bytes) {
-            // Do not build another large response while queued responses exhaust their memory budget.
-            self.broker.node.limits.responses.room().await;
-        }
-        let metrics = &self.broker.node.metrics.requests;
-        metrics.end_stage(&mut timer, RequestStage::Queue);
-        let mut response = Timed::new(api::answer(&self.broker, &self.requester, frame.bytes));
-        let (response, worked) = loop {
-            tokio::select! {
-                biased;
-                response = &mut response => break response,
-                () = self.disconnect_check.sleep(DISCONNECT_CHECK_INTERVAL) => self.connection.check_open()?,
-            }
-            if blocks_others && self.broker.node.limits.has_waiting_requests() {
-                return Err(io::Error::other(
-                    "other requests need the memory that this waiting request holds",
-                ));
+        let node = &self.broker.node;
+        let (work, budget) = (api::work_of(&frame.bytes), api::response_budget(&node.limits, &frame.bytes));
+        let metrics = &node.metrics.requests;
+        let (response, worked) = {
+            let handler = pin!(async {
+                if api::may_be_large(&frame.bytes) {
+                    budget.room().await;
+                }
+                metrics.end_stage(&mut timer, RequestStage::Queue);
+                Timed::new(api::answer(&self.broker, &self.requester, frame.bytes)).await
+            });
+            let mut response = pin!(work.run(handler));
+            loop {
+                tokio::select! {
+                    biased;
+                    response = &mut response => break response,
+                    () = self.disconnect_check.sleep(DISCONNECT_CHECK_INTERVAL) => self.connection.check_open()?,
+                }
+                if blocks_others && node.limits.has_waiting_requests() {
+                    return Err(io::Error::other(
+                        "other requests need the memory that this waiting request holds",
+                    ));
+                }
             }
         };
         // A client that does not read its response must not hold memory that other requests wait for.
         drop(frame.memory);
         metrics.add_stage(&mut timer, RequestStage::Log, worked);
         metrics.end_stage(&mut timer, RequestStage::Wait);
-        write_frame(&self.connection, response.map_err(invalid)?, &self.broker.node, &mut self.share).await?;
+        write_frame_within(&self.connection, response.map_err(invalid)?, node, budget, &mut self.share)
+            .await?;
         metrics.end_request(timer);
         Ok(())
     }
@@ -376,8 +385,12 @@ mod tests {
     };
 
     use milena_net::Listener;
+    use milena_node::coordinators::{
+        Lags,
+        testing::{install, partition, start},
+    };
     use milena_replicas::testing::TEST_TIMEOUT;
-    use tokio::{task::spawn_blocking, time::sleep};
+    use tokio::{runtime::Builder, task::spawn_blocking, time::sleep};
 
     use super::*;
     use crate::testing;
@@ -390,6 +403,36 @@ mod tests {
         let mut length = [0; 4];
         stream.read_exact(&mut length).unwrap();
         stream.read_exact(&mut vec![0; usize::try_from(u32::from_be_bytes(length)).unwrap()]).unwrap();
+    }
+
+    #[test]
+    fn listing_groups_and_their_lag_does_not_block_other_clients() {
+        const LIST_GROUPS: [u8; 14] = [0, 0, 0, 10, 0, 16, 0, 0, 0, 0, 0, 7, 255, 255];
+        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+        let _entered = runtime.enter();
+        let (dir, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let (broker, stop) = (testing::broker(folder.path()), watch::Sender::new(false));
+        // The shard's own task also takes its lock, so it gets a runtime that never runs.
+        let idle = Builder::new_current_thread().enable_all().build().unwrap();
+        let shard = idle.block_on(start(&partition(&dir)));
+        install(&broker.coordinators, shard.clone());
+        let listener = runtime.block_on(Listener::bind(([127, 0, 0, 1], 0).into(), "")).unwrap();
+        let [mut lister, mut bystander] = [(); 2].map(|()| {
+            let stream = TcpStream::connect(listener.address()).unwrap();
+            stream.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
+            runtime.spawn(serve(
+                runtime.block_on(listener.accept()).unwrap(),
+                broker.clone(),
+                stop.subscribe(),
+            ));
+            stream
+        });
+        shard.look(|_| {
+            lister.write_all(&LIST_GROUPS).unwrap();
+            Arc::new(Lags::default()).refresh(&broker.coordinators);
+            (0..100).for_each(|_| exchange(&mut bystander));
+        });
+        lister.read_exact(&mut [0; 4]).unwrap();
     }
 
     #[tokio::test]

@@ -3,7 +3,7 @@
 use std::{io, sync::Arc, time::Duration};
 
 use milena_auth::Denied;
-use milena_net::{Connection, FairShare, Frame, FrameLimits, FrameReader, Limits};
+use milena_net::{Connection, FairShare, Frame, FrameLimits, FrameReader, Limits, Peer};
 use milena_node::{auth::Requester, write::write_frame};
 use milena_protocol::FrameError;
 use tokio::{
@@ -16,6 +16,11 @@ use crate::{
     broker::Broker,
     login::{Login, silent, token_endpoint},
 };
+
+/// Time for which a client may be silent while more than `milena.login.max.connections` are authenticating.
+const MAX_SILENCE: Duration = Duration::from_secs(5);
+/// Interval between checks on a silent client. It replaces [`MAX_SILENCE`] if connections are about to run out.
+const SILENCE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Authenticates a new connection if its listener requires that. Returns `None` if the client disconnected or
 /// only requested an OAuth token over HTTP, which the broker serves on the same port.
@@ -42,22 +47,39 @@ pub async fn authenticate(
             return Err(refused(reason));
         }
     };
-    let place = broker.logins.pending.enter(config.max_pending_logins, connection.peer().remote.ip());
+    // A new login evicts no other, because in a storm none would finish. `until_evicted` applies the limit.
+    let _pending = broker.logins.pending.enter(usize::MAX, connection.peer().remote.ip());
     let entered = async {
         match exchange(&mut connection, reader, broker, &mut login, None).await {
             Ok(true) => Ok(Some((connection, login))),
             Ok(false) => Ok(None),
             Err(error) if is_http(&error) && login.takes_tokens() => {
-                serve_token_endpoint(connection, reader, broker).await.map(|()| None)
+                let peer = connection.peer().clone();
+                tokio::select! {
+                    served = serve_token_endpoint(connection, reader, broker) => served.map(|()| None),
+                    error = until_evicted(broker, &peer) => Err(error),
+                }
             }
             Err(error) => Err(error),
         }
     };
-    tokio::select! {
-        entered = timeout(config.login_time, entered) => entered.unwrap_or_else(|_| Err(timed_out(&config.login_time))),
-        () = place.lost() => {
-            let message = "too many connections are waiting to authenticate (milena.login.max.connections)";
-            Err(io::Error::new(io::ErrorKind::ConnectionAborted, message))
+    timeout(config.login_time, entered).await.unwrap_or_else(|_| Err(timed_out(&config.login_time)))
+}
+
+/// Completes when a client that stays silent from now on must make room for other logins.
+async fn until_evicted(broker: &Broker, peer: &Peer) -> io::Error {
+    const MESSAGE: &str = "too many connections are waiting to authenticate (milena.login.max.connections)";
+    let (limits, since) = (&broker.node.limits, Instant::now());
+    loop {
+        sleep(SILENCE_CHECK_INTERVAL).await;
+        let config = broker.node.config();
+        if broker.logins.pending.count() > config.max_pending_logins
+            && (since.elapsed() >= MAX_SILENCE || limits.connections.is_nearly_full(config.max_connections))
+        {
+            limits.overloads.report("StalledLogins", Instant::now().into_std(), || {
+                format!("{MESSAGE}, so silent ones are closed; check the clients at {}", peer.remote.ip())
+            });
+            return io::Error::new(io::ErrorKind::ConnectionAborted, MESSAGE);
         }
     }
 }
@@ -92,14 +114,17 @@ async fn exchange(
     // Use a separate memory budget, so that unauthenticated clients cannot starve authenticated clients.
     let memory: &Limits = broker.logins.memory();
     let (peer, mut share) = (connection.peer().clone(), FairShare::default());
+    let is_new = first.is_none();
     loop {
         let frame = match first.take() {
-            Some(first) => first,
-            None => match reader.next(connection, memory, may).await? {
-                Some(frame) => frame,
-                None => return Ok(false),
+            None => tokio::select! {
+                biased;
+                frame = reader.next(connection, memory, may) => frame?,
+                error = until_evicted(broker, &peer), if is_new => return Err(error),
             },
+            first => first,
         };
+        let Some(frame) = frame else { return Ok(false) };
         let started = Instant::now();
         let receiver = match login.lets_through(&frame.bytes) {
             true => api::answer(broker, &Requester::new(peer.clone()), frame.bytes).await.map_err(silent),

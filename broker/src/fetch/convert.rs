@@ -1,6 +1,7 @@
 //! Conversions for old clients. Fetch before version 4 needs legacy message sets.
 
 use bytes::Bytes;
+use milena_isolation::compute;
 use milena_protocol::Records;
 use milena_records::{Batches, MessageFormat, down_convert};
 use milena_replicas::{FetchFrom, Fetched, Partition, PartitionError, ReadLimits};
@@ -11,6 +12,8 @@ const MAGIC_1: i16 = 2;
 const MAGIC_2: i16 = 4;
 /// Maximum decompressed size of the batches in one conversion.
 const MAX_DECOMPRESSED_BYTES: usize = 100 * 1024 * 1024;
+/// Size of the batches, in bytes, above which a conversion takes too long for a request thread.
+const LONG_CONVERSION_BYTES: usize = 16 << 10;
 
 /// Reads records in the format that `version` supports.
 ///
@@ -36,7 +39,8 @@ pub fn fetch(
         if batches.is_empty() {
             return Ok(fetched);
         }
-        let converted = down_convert(&batches, format, from.offset, MAX_DECOMPRESSED_BYTES)
+        let convert = || down_convert(&batches, format, from.offset, MAX_DECOMPRESSED_BYTES);
+        let converted = compute(batches.len() > LONG_CONVERSION_BYTES, convert)
             .map_err(|error| PartitionError::records(index, &error))?;
         if !converted.is_empty() {
             fetched.records = Records::Memory(converted);

@@ -1,8 +1,10 @@
 //! The gauges behind the alerts for blocked writes and for disks that are filling up.
 
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use milena_node::{metrics::escape_label, peers::Peers};
 use prometheus_client::{
-    metrics::{family::Family, gauge::Gauge},
+    metrics::{counter::Counter, family::Family, gauge::Gauge},
     registry::Registry,
 };
 
@@ -12,6 +14,7 @@ type ByDirectory = Family<[(&'static str, String); 1], Gauge>;
 #[derive(Default)]
 pub struct HealthMetrics {
     blocked_partitions: Gauge,
+    blocked_seconds: Family<[(&'static str, &'static str); 1], Counter<f64, AtomicU64>>,
     size_bytes: ByDirectory,
     available_bytes: ByDirectory,
     inodes: ByDirectory,
@@ -25,6 +28,8 @@ impl HealthMetrics {
         let help =
             "Partitions led here that cannot acknowledge writes, for a cause other than min.insync.replicas";
         registry.register("blocked_partitions", help, metrics.blocked_partitions.clone());
+        let help = "Sampled time for which request threads could not serve other requests";
+        registry.register("request_thread_blocked_seconds", help, metrics.blocked_seconds.clone());
         let help = "Size of a log directory's file system";
         registry.register("log_directory_size_bytes", help, metrics.size_bytes.clone());
         let help = "Free space of a log directory, without the reserved space";
@@ -40,6 +45,10 @@ impl HealthMetrics {
     pub fn refresh(&self, peers: &Peers) {
         let blocked: usize = super::blocked_partitions(peers).values().map(|blocked| blocked.count).sum();
         self.blocked_partitions.set(i64::try_from(blocked).unwrap_or(i64::MAX));
+        for (cause, time) in milena_isolation::blocked_times() {
+            let counter = self.blocked_seconds.get_or_create(&[("cause", cause)]);
+            counter.inner().fetch_max(time.as_secs_f64().to_bits(), Ordering::Relaxed);
+        }
         let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
         for dir in peers.node.dirs.in_service() {
             let Ok(space) = dir.space() else { continue };

@@ -45,10 +45,15 @@ impl Passwords {
         decoys: Decoys,
     ) -> bool {
         let mark = credentials.as_ref().map(|credentials| self.mark(credentials, &login));
-        if mark.is_some_and(|mark| self.right.lock().contains(&mark)) {
+        let is_cached = || mark.is_some_and(|mark| self.right.lock().contains(&mark));
+        if is_cached() {
             return true;
         }
         let Ok(_turn) = self.at_a_time.acquire().await else { return false };
+        // After a restart, all connections of a user arrive at once, and only the first needs the check.
+        if is_cached() {
+            return true;
+        }
         let check = move || is_password(credentials.as_deref(), &login.user, &login.password, &decoys);
         let is_right = spawn_blocking(check).await.unwrap_or(false);
         if let Some(mark) = mark.filter(|_| is_right) {

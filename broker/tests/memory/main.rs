@@ -14,11 +14,12 @@ use std::{
 
 use kafka_protocol::{
     messages::{
-        ConsumerGroupHeartbeatRequest, FetchRequest, FindCoordinatorRequest, GroupId, MetadataRequest,
-        OffsetCommitRequest, fetch_request::*, offset_commit_request::*,
+        ConsumerGroupHeartbeatRequest, DescribeClusterRequest, FetchRequest, FindCoordinatorRequest, GroupId,
+        ListGroupsRequest, MetadataRequest, OffsetCommitRequest, fetch_request::*, offset_commit_request::*,
     },
     protocol::StrBytes,
 };
+use milena_admin::CONDITIONS_TAG;
 use milena_test_support::{
     skip::skip_without,
     wire::{Client, Process, batch, create, frame, name, produce, until, wait_for},
@@ -193,6 +194,36 @@ fn queued_responses_have_a_memory_budget() {
     assert!(read_response(&mut next).is_ok());
     assert!(read_response(&mut unread).is_err(), "the stalled client must be disconnected first");
     until("the memory is free again", || broker.metric("milena_queued_response_bytes") == 0);
+}
+
+#[test]
+fn paused_consumers_stay_connected_and_block_nobody() {
+    let broker = Process::start(&["--memory-limit", "128Mi", "--config", "socket.send.buffer.bytes=4096"]);
+    let mut client = broker.connect();
+    let (large, small) = (create(&mut client, "t", 1), create(&mut client, "small", 1));
+    fill(&mut client, large, 1);
+    produce(&mut client, small, 0, batch(250_000));
+    let requests = [vec![frame(16, 1, &everything(small, None)); 40], vec![legacy_fetch(); 2]].concat();
+    let pause = |request: &Vec<u8>| {
+        let stream = send_without_reading(&broker, request);
+        begins_to_arrive(&stream);
+        stream
+    };
+    let mut paused: Vec<TcpStream> = requests.iter().map(pause).collect();
+    until("the broker names the cause", || conditions(&mut client).contains("SlowReaders"));
+
+    client.ask(12, &MetadataRequest::default().with_topics(None));
+    client.ask(4, &ListGroupsRequest::default());
+    pass_through(&mut client, "bystander");
+    assert!(read_response(&mut pause(&requests[0])).unwrap() > 250_000);
+    paused.iter_mut().for_each(|stream| assert!(read_response(stream).unwrap() > 250_000));
+}
+
+/// Returns the conditions that `milena health` shows, as JSON.
+fn conditions(client: &mut Client) -> String {
+    let request =
+        DescribeClusterRequest::default().with_unknown_tagged_field(CONDITIONS_TAG, Default::default());
+    String::from_utf8(client.ask(0, &request).unknown_tagged_fields[&CONDITIONS_TAG].to_vec()).unwrap()
 }
 
 /// Builds a Fetch v3 for the whole log by hand, because `kafka-protocol` no longer has that version.

@@ -1,5 +1,5 @@
 //! Producer, transaction and group state each have a memory budget. When a budget is full, new producers,
-//! transactional IDs or groups are refused, and existing ones keep working.
+//! transactional IDs or groups are refused to the client that holds the most, and existing ones keep working.
 
 use kafka_protocol::{
     ResponseError,
@@ -15,6 +15,7 @@ use milena_test_support::{
 };
 
 use super::{
+    conditions,
     limit::{LIMIT_KIB, peak_kib},
     responses::text,
 };
@@ -26,6 +27,12 @@ const BUDGET: u64 = 4 << 20;
 fn start(args: &[&str]) -> Process {
     let args = [&["--config", "transaction.state.log.num.partitions=2"], args].concat();
     Process::start_with(&args, &[("MILENA_MEMORY_LIMIT", "32Mi")])
+}
+
+fn bystander(broker: &Process) -> Client {
+    let mut client = broker.connect();
+    client.client_id = "bystander";
+    client
 }
 
 fn used(broker: &Process, budget: &str) -> u64 {
@@ -97,6 +104,7 @@ fn new_transactional_ids_are_refused_and_known_ones_keep_working() {
     assert_eq!(init(&mut client, accepted).error_code, ResponseError::CoordinatorNotAvailable.code());
     assert_eq!(broker.metric("milena_memory_refusals_total{budget=\"transaction_state\"}"), 1);
     assert_eq!(write(&mut client, 0..1, 0)[0].error_code, 0, "idempotent producers have their own budget");
+    assert_eq!(init(&mut bystander(&broker), 1_000).error_code, 0);
 
     broker.kill_and_restart();
     let mut client = broker.connect();
@@ -104,7 +112,11 @@ fn new_transactional_ids_are_refused_and_known_ones_keep_working() {
     until("all ids are loaded", || used(&broker, "transaction_state") >= BUDGET);
     assert_eq!((again.producer_id, again.producer_epoch), (first.producer_id, first.producer_epoch + 1));
     assert_eq!(add_partition(&mut client, &again), 0);
-    assert_eq!(init(&mut client, accepted).error_code, ResponseError::CoordinatorNotAvailable.code());
+    assert!(
+        (accepted..accepted + 50).any(|index| init(&mut client, index).error_code != 0),
+        "it is found again"
+    );
+    wait_for_init(&mut bystander(&broker), 1_001);
 }
 
 #[test]
@@ -116,20 +128,23 @@ fn expired_transactional_ids_free_their_memory() {
 
 #[test]
 fn new_producers_are_refused_and_known_ones_stay_deduplicated() {
-    const PRODUCERS: i64 = 12_000;
+    const PRODUCERS: i64 = 30_000;
     let mut broker = start(&[]);
     let mut client = broker.connect();
     let topic = create(&mut client, "t", 1);
     let transactional = wait_for_init(&mut client, 0);
-    let responses = write(&mut client, 0..PRODUCERS, 0);
+    let responses: Vec<_> =
+        (0..PRODUCERS).step_by(5_000).flat_map(|id| write(&mut client, id..id + 5_000, 0)).collect();
     let accepted = responses.iter().take_while(|response| response.error_code == 0).count();
-    assert!(accepted > 5_000, "{accepted}");
+    assert!(accepted > 20_000, "{accepted}");
     assert_eq!(responses[accepted].error_code, ResponseError::NotEnoughReplicas.code());
     assert!(responses[accepted].error_message.as_ref().unwrap().contains("4 MiB"));
     assert!((BUDGET..BUDGET + 1024).contains(&used(&broker, "producer_state")));
     let retriable = ResponseError::CoordinatorNotAvailable.code();
     assert_eq!(add_partition(&mut client, &transactional), retriable, "its marker would add a producer");
     produce(&mut client, topic, 0, batch(10));
+    assert_eq!(write(&mut bystander(&broker), 90_000..90_001, 0)[0].error_code, 0);
+    assert!(conditions(&mut client).contains(r#"The largest holder is client \"test\""#));
 
     broker.kill_and_restart();
     let mut client = broker.connect();
@@ -137,9 +152,10 @@ fn new_producers_are_refused_and_known_ones_stay_deduplicated() {
     assert_eq!(write(&mut client, 7..8, 0)[0].base_offset, 7, "a retry is recognized");
     assert_eq!(write(&mut client, 7..8, 1)[0].error_code, 0);
     assert_eq!(
-        write(&mut client, PRODUCERS..PRODUCERS + 1, 0)[0].error_code,
+        write(&mut client, PRODUCERS..PRODUCERS + 3_000, 0)[2_999].error_code,
         ResponseError::NotEnoughReplicas.code()
     );
+    assert_eq!(write(&mut bystander(&broker), 90_001..90_002, 0)[0].error_code, 0);
 }
 
 /// Commits offsets with 4,000 bytes of metadata for 10 partitions, and returns the error code.
@@ -187,6 +203,7 @@ fn new_groups_are_refused_and_existing_groups_keep_working() {
     let refused = ResponseError::CoordinatorNotAvailable.code();
     assert_eq!((commit(&mut client, groups), join(&mut client, groups)), (refused, refused));
     assert_eq!(broker.metric("milena_memory_refusals_total{budget=\"group_state\"}"), 2);
+    assert_eq!(commit(&mut bystander(&broker), 1_000), 0);
     let full = used(&broker, "group_state");
     assert_eq!((commit(&mut client, 0), used(&broker, "group_state")), (0, full));
     wait_for_init(&mut client, 0);
@@ -196,8 +213,9 @@ fn new_groups_are_refused_and_existing_groups_keep_working() {
     until("the groups are loaded", || used(&broker, "group_state") == full);
     until("a member joins an existing group", || join(&mut client, 0) == 0);
     assert!(used(&broker, "group_state") > full, "members are not counted");
-    client.ask(2, &DeleteGroupsRequest::default().with_groups_names(vec![group_id(1), group_id(2)]));
-    assert_eq!(commit(&mut client, groups), 0, "deleted groups free their memory");
+    client.ask(2, &DeleteGroupsRequest::default().with_groups_names((1..4).map(group_id).collect()));
+    assert!(used(&broker, "group_state") < BUDGET, "deleted groups free their memory");
+    assert_eq!(commit(&mut client, groups), 0);
 }
 
 /// A transactional ID with an open transaction takes several times the memory of an idle ID.

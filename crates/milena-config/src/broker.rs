@@ -281,6 +281,11 @@ impl BrokerConfig {
             .filter(|interval| !interval.is_zero())
     }
 
+    /// Returns the length of a client listener's accept queue.
+    pub fn listen_backlog(&self) -> i32 {
+        i32::read(self.values.text("socket.listen.backlog.size"))
+    }
+
     /// Returns the maximum rate at which segments are verified.
     pub fn scrub_bytes_per_second(&self) -> u64 {
         i64::read(self.values.text("milena.log.scrub.max.bytes.per.second")).unsigned_abs()

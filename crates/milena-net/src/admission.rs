@@ -102,6 +102,12 @@ impl Connections {
         Ok(Slot { connections: self.clone(), ip, _descriptor: descriptor })
     }
 
+    /// Returns whether 7/8 of `max_connections` or of the file descriptors for connections are in use.
+    pub fn is_nearly_full(&self, max_connections: usize) -> bool {
+        self.open() >= max_connections - max_connections / 8
+            || self.descriptors.available_permits() <= self.most / 8
+    }
+
     /// Returns the number of open connections.
     pub fn open(&self) -> usize {
         self.counts.lock().all

@@ -7,7 +7,7 @@ use std::{io, pin::pin, task::Poll, time::Duration};
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use futures::poll;
-use milena_protocol::{frame::LENGTH_BYTES, split_frame};
+use milena_protocol::{ApiKey, frame::LENGTH_BYTES, split_frame};
 use tokio::{
     io::AsyncReadExt as _,
     sync::OwnedSemaphorePermit,
@@ -107,7 +107,11 @@ impl FrameReader {
             // Release the smaller memory reservation first. Requests that hold memory while they wait for
             // more could deadlock.
             self.memory = None;
-            self.memory = limits.request(whole).await;
+            let key = self.buffer.get(LENGTH_BYTES..).and_then(<[u8]>::first_chunk);
+            self.memory = match key.is_none_or(|key| i16::from_be_bytes(*key) == ApiKey::Produce as i16) {
+                true => limits.request(whole).await,
+                false => limits.request_without_records(whole).await,
+            };
             self.counted = whole;
         }
     }
@@ -208,10 +212,10 @@ mod tests {
     use std::io::IoSlice;
 
     use futures::FutureExt as _;
-    use tokio::time::{advance, pause};
+    use tokio::time::{advance, pause, timeout};
 
     use super::*;
-    use crate::testing::pair;
+    use crate::testing::{TEST_TIMEOUT, pair};
 
     #[tokio::test]
     async fn stalled_request_does_not_keep_memory_from_others() {
@@ -232,6 +236,17 @@ mod tests {
         assert!(poll!(&mut waiting).is_pending());
         assert!(reader.next(&mut server, &limits, frame_limits).await.is_err());
         assert!(began.elapsed() < frame_limits.progress / 2);
+    }
+
+    #[tokio::test]
+    async fn metadata_request_is_read_while_producers_fill_the_budget() {
+        let (client, mut server) = pair().await;
+        let (limits, mut reader) = (Limits::new(1 << 20, 1), FrameReader::default());
+        let _producers = limits.request(1 << 20).await;
+        let request = [&20_000_u32.to_be_bytes()[..], &[0, 3], &[0; 19_998]].concat();
+        client.write_all(&mut [IoSlice::new(&request)]).await.unwrap();
+        let next = reader.next(&mut server, &limits, FrameLimits { bytes: 1 << 20, progress: TEST_TIMEOUT });
+        assert!(timeout(TEST_TIMEOUT, next).await.unwrap().unwrap().is_some());
     }
 
     /// Adds `arrived` bytes of a 1 MB request to `reader`, and returns the time until the next deadline.

@@ -5,6 +5,7 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering},
 };
 
+use milena_isolation::Overloads;
 use rustix::process::{Resource, getrlimit};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
@@ -15,6 +16,11 @@ const UNIT: usize = 1024;
 
 /// The default request memory budget is the process's available memory divided by this number.
 const REQUEST_MEMORY_DIVISOR: usize = 4;
+
+/// While the request budget is full, requests without records may use its size divided by this number in addition.
+const REQUEST_RESERVE_DIVISOR: usize = 32;
+/// Responses that never wait may exceed their budget by this factor before stalled clients are disconnected.
+const MAX_OVERDRAFT: usize = 16;
 
 /// The share of the open file limit that is left to the connections of all brokers in this process.
 static PROCESS_CONNECTIONS: LazyLock<Connections> = LazyLock::new(|| Connections::new(open_file_limit()));
@@ -29,11 +35,20 @@ pub struct Limits {
     /// Rate limiter for logging clients that use the wrong protocol.
     pub misunderstood: LogLimiter,
     request_memory: Arc<Semaphore>,
+    request_reserve: Arc<Semaphore>,
     request_units: usize,
     /// Has one more reference for each request that waits for memory.
     request_waiters: Arc<()>,
-    /// The memory budget for responses that clients have not read yet.
+    /// The memory budget for unread responses without records. Consumers cannot fill it.
     pub responses: Responses,
+    /// The memory budget for unread Fetch responses. When it is full, records are sent from their files.
+    pub fetches: Responses,
+    /// The memory budget for unread responses with records that were converted for old consumers.
+    pub conversions: Responses,
+    /// The memory budget for unread responses to share consumers.
+    pub share_fetches: Responses,
+    /// The limits that clients have recently exceeded.
+    pub overloads: Overloads,
 }
 
 impl Limits {
@@ -55,10 +70,20 @@ impl Limits {
             handshakes: Arc::default(),
             misunderstood: LogLimiter::default(),
             request_memory: Arc::new(Semaphore::new(request_units)),
+            request_reserve: Arc::new(Semaphore::new(request_units / REQUEST_RESERVE_DIVISOR)),
             request_units,
             request_waiters: Arc::default(),
-            responses: Responses::new(response_bytes),
+            responses: Responses::new(response_bytes.div_ceil(4)),
+            fetches: Responses::new(response_bytes.div_ceil(4)),
+            conversions: Responses::new(response_bytes.div_ceil(4)),
+            share_fetches: Responses::new(response_bytes.div_ceil(4)),
+            overloads: Overloads::default(),
         }
+    }
+
+    /// Returns the bytes in all budgets for unread responses.
+    pub fn queued_response_bytes(&self) -> usize {
+        self.responses.bytes() + self.fetches.bytes() + self.conversions.bytes() + self.share_fetches.bytes()
     }
 
     /// Returns whether more than half of the request budget is in use.
@@ -81,6 +106,16 @@ impl Limits {
         let _waiting = self.request_waiters.clone();
         self.request_memory.clone().acquire_many_owned(units).await.ok()
     }
+
+    /// Like [`Limits::request`], but uses a reserve that producers cannot fill instead of waiting behind them.
+    pub(crate) async fn request_without_records(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        let units = u32::try_from(bytes.div_ceil(UNIT)).unwrap_or(u32::MAX);
+        let take = |budget: &Arc<Semaphore>| budget.clone().try_acquire_many_owned(units).ok();
+        match take(&self.request_memory).or_else(|| take(&self.request_reserve)) {
+            None => self.request(bytes).await,
+            permit => permit,
+        }
+    }
 }
 
 /// Returns the open file limit of this process.
@@ -95,6 +130,8 @@ pub struct Responses {
     limit: usize,
     waiting: AtomicUsize,
     room: Notify,
+    /// Has one more reference for each request that waits for room.
+    waiters: Arc<()>,
 }
 
 /// One response's share of the response budget, which is released on drop.
@@ -106,7 +143,7 @@ pub struct QueuedResponse<'a> {
 
 impl Responses {
     fn new(limit: usize) -> Responses {
-        Responses { limit, waiting: AtomicUsize::new(0), room: Notify::new() }
+        Responses { limit, waiting: AtomicUsize::new(0), room: Notify::new(), waiters: Arc::default() }
     }
 
     /// Returns the total size of the responses that wait to be sent, in bytes.
@@ -119,10 +156,20 @@ impl Responses {
         self.bytes() >= self.limit
     }
 
+    /// Returns the unused part of the budget, in bytes.
+    pub fn free_bytes(&self) -> usize {
+        self.limit.saturating_sub(self.bytes())
+    }
+
+    /// Returns whether unread responses keep other requests waiting, or endanger the broker's memory limit.
+    pub fn needs_memory(&self) -> bool {
+        Arc::strong_count(&self.waiters) > 1 || self.bytes() / MAX_OVERDRAFT >= self.limit
+    }
+
     /// Waits until unsent responses use less memory than their budget.
     pub async fn room(&self) {
         while self.is_full() {
-            let room = self.room.notified();
+            let (room, _waiting) = (self.room.notified(), self.waiters.clone());
             if self.is_full() {
                 room.await;
             }

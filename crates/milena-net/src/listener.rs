@@ -10,8 +10,8 @@ use tokio::net::{TcpListener, TcpSocket};
 
 use super::Connection;
 
-/// Length of the accept queue. `TcpListener::bind` uses the same value.
-const BACKLOG: u32 = 128;
+/// Default length of the accept queue, which is Linux's default maximum.
+const BACKLOG: u16 = 4096;
 
 /// Maps the wildcard addresses `0.0.0.0` and `[::]` to the dual-stack wildcard, or to `0.0.0.0` if the kernel
 /// has no IPv6. Returns any other address unchanged.
@@ -50,9 +50,10 @@ impl Listener {
     pub async fn bind(address: SocketAddr, flag: &str) -> Result<Listener, String> {
         let bound = async {
             let tcp = match address.ip() == Ipv6Addr::UNSPECIFIED {
-                true => bind_both_families(address.port())?.listen(BACKLOG)?,
+                true => bind_both_families(address.port())?.listen(BACKLOG.into())?,
                 false => TcpListener::bind(address).await?,
             };
+            SockRef::from(&tcp).listen(BACKLOG.into())?;
             Ok(Listener { address: tcp.local_addr()?, tcp })
         };
         bound.await.map_err(|error: io::Error| match error.kind() {
@@ -74,6 +75,14 @@ impl Listener {
     /// Returns the bound address, including the assigned port if port 0 was requested.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Sets the length of the accept queue.
+    ///
+    /// # Errors
+    /// Returns the socket's error.
+    pub fn set_backlog(&self, connections: i32) -> io::Result<()> {
+        SockRef::from(&self.tcp).listen(connections)
     }
 
     /// Accepts the next connection.
@@ -98,6 +107,16 @@ mod tests {
     use tokio::net::TcpStream;
 
     use super::*;
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn accept_queue_holds_a_burst_of_connections() {
+        let listener = Listener::bind(([127, 0, 0, 1], 0).into(), "").await.unwrap();
+        listener.set_backlog(300).unwrap();
+        for _ in 0..300 {
+            std::net::TcpStream::connect_timeout(&listener.address(), crate::testing::TEST_TIMEOUT).unwrap();
+        }
+    }
 
     #[tokio::test]
     async fn dual_stack_listener_reports_unmapped_addresses() {

@@ -3,10 +3,11 @@
 
 use std::{io, os::unix::fs::FileExt as _};
 
+use milena_isolation::{aside, watched};
 use milena_protocol::{FileRange, FramePiece, ResponseFrame};
 use milena_system::{is_in_memory, read_ahead, send_slices};
 use milena_tls::Buffer;
-use tokio::{io::Interest, net::TcpStream, task::block_in_place};
+use tokio::{io::Interest, net::TcpStream};
 
 /// Maximum number of slices per vectored write.
 const WRITE_SLICES: usize = 64;
@@ -45,16 +46,7 @@ fn send_file(stream: &TcpStream, range: &FileRange) -> io::Result<usize> {
     if !range.is_current() {
         return Err(changed());
     }
-    let sent = if is_resident(range, len) {
-        send()?
-    } else {
-        // The range is not in the page cache, so sending it blocks on the disk. Let the runtime move other
-        // connections off this thread.
-        block_in_place(|| {
-            read_ahead(range.file(), range.position(), len);
-            send()
-        })?
-    };
+    let sent = access(range, len, send)?;
     match sent {
         // The file is now shorter than the range.
         0 => Err(changed()),
@@ -89,7 +81,7 @@ pub fn read_some(frame: &ResponseFrame, into: &mut Buffer, most: usize) -> io::R
 
 fn read_file(range: &FileRange, into: &mut Buffer, most: usize) -> io::Result<usize> {
     let len = range.len().min(most);
-    let mut read = || {
+    let read = || {
         let room = into.room(len).get_mut(..len).unwrap_or_default();
         let read = range.file().read_at(room, range.position())?;
         // If the log was truncated during the read, the bytes may be garbage.
@@ -102,14 +94,21 @@ fn read_file(range: &FileRange, into: &mut Buffer, most: usize) -> io::Result<us
     if !range.is_current() {
         return Err(changed());
     }
-    if is_resident(range, len) {
-        read()
-    } else {
-        block_in_place(|| {
+    access(range, len, read)
+}
+
+/// Runs `read`, which reads the first `len` bytes of `range`. Even a range that appears to be cached can block,
+/// because looking up its batches caches only its two ends.
+fn access<T>(range: &FileRange, len: usize, read: impl FnOnce() -> T) -> T {
+    watched(|| {
+        if is_resident(range, len) {
+            return read();
+        }
+        aside(true, || {
             read_ahead(range.file(), range.position(), len);
             read()
         })
-    }
+    })
 }
 
 /// Returns the error for a log that was truncated after its batches were looked up. The client gets an

@@ -183,7 +183,7 @@ impl<M: HostedMachine> Shards<M> {
                 state.name(),
                 M::SUBJECT,
                 client,
-                state.explain_refusal(),
+                state.explain_to_administrator(),
             );
         }
         Ok(result)

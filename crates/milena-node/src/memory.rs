@@ -63,6 +63,9 @@ const ONE_SIDE_RESPONSE: usize = 16;
 const CLIENT_STATE: usize = 8;
 /// Producer, transaction and group state together may use the memory limit divided by this number.
 const ALL_CLIENT_STATE: usize = 4;
+/// When a budget for such state is full, clients that hold little of it may use the memory limit divided by this
+/// number in addition.
+const CLIENT_STATE_RESERVE: usize = 16;
 /// Requests share a budget with producer, transaction and group state. Even if that state is at its maximum,
 /// the memory limit divided by this number stays available for large requests.
 const REQUEST_HEADROOM: usize = 16;

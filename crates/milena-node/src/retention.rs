@@ -8,6 +8,12 @@ use milena_storage::{CleanerLimits, Garbage};
 use tokio::{sync::Mutex, task::spawn_blocking};
 use tracing::{debug, info, warn};
 
+use crate::{memory::ClientState, node::Node};
+
+/// Minimum time for which the producer of a finished transaction is remembered, in milliseconds. It is the Java
+/// producer's default `delivery.timeout.ms`.
+const MIN_RETRY_WINDOW_MS: i32 = 120_000;
+
 /// Serializes file removals, because concurrent ones would starve appends of disk time.
 static REMOVAL_LOCK: Mutex<()> = Mutex::const_new(());
 
@@ -38,10 +44,9 @@ pub fn retain(replica: &Arc<Partition>) {
     // If the partition uses object storage, do not apply time or size retention here, because that could
     // delete a segment before it is uploaded. Delete only the segments below the log start offset (safety
     // rule 18).
-    let by_retention = !replica.copies_to_bucket() && !replica.remote().is_present();
-    let (now_ms, high_watermark) = (clock::now_ms(), if by_retention { replica.high_watermark() } else { 0 });
-    let config = replica.config();
-    if by_retention
+    let by_retention = || !replica.copies_to_bucket() && !replica.remote().is_present();
+    let (now_ms, config) = (clock::now_ms(), replica.config());
+    if by_retention()
         && config.log.cleanup_delete
         && let Err(error) = replica.reader().prepare_retention(now_ms, config.log.retention_ms)
     {
@@ -49,7 +54,7 @@ pub fn retain(replica: &Arc<Partition>) {
     }
     let done = replica.with_log(|log| {
         log.close_idle_files();
-        log.retention(now_ms, high_watermark)
+        log.retention(now_ms, if by_retention() { replica.high_watermark() } else { 0 })
     });
     match done {
         Some(Ok(garbage)) if garbage.segments() > 0 => {
@@ -60,6 +65,29 @@ pub fn retain(replica: &Arc<Partition>) {
         Some(Err(error)) => warn!(partition = %replica.name(), %error, "retention failed"),
         Some(Ok(_)) | None => {}
     }
+}
+
+/// Drops the state of idle producers (`producer.id.expiration.ms`).
+///
+/// While memory for producer state is short, also drops producers whose last transaction ended more than
+/// `transaction.max.timeout.ms` ago. They have no batch to retry, and their coordinator fences them.
+pub fn expire_producers(node: &Node) {
+    let (config, now_ms) = (node.config(), clock::now_ms());
+    let reclaims = is_short_of_producer_memory() && config.transaction_verification;
+    let age_ms = config.transaction_max_timeout_ms.max(MIN_RETRY_WINDOW_MS);
+    for replica in node.view().hosted.replicas() {
+        replica.with_log(|log| {
+            log.expire_producers(now_ms);
+            if reclaims && !replica.is_mirrored() {
+                log.expire_finished_transactions(now_ms, age_ms.into());
+            }
+        });
+    }
+}
+
+/// Returns whether [`expire_producers`] should run before its interval has passed.
+pub fn is_short_of_producer_memory() -> bool {
+    ClientState::Producers.is_nearly_full()
 }
 
 /// Returns the buffer sizes of one log cleaner thread, which gets an equal share of the configured totals.

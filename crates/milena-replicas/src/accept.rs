@@ -3,14 +3,19 @@
 use bytes::Bytes;
 use milena_config::TopicConfig;
 use milena_records::{
-    Batch, BatchHeader, MAX_LENGTH, ProduceRules, RecordsError, magic_of, restamped_header, up_convert,
-    validate_produce,
+    Batch, BatchHeader, Compression, MAX_LENGTH, ProduceRules, RecordsError, magic_of, restamped_header,
+    up_convert, validate_produce,
 };
 
 /// Maximum decompressed size of a batch that has to be recompressed or up-converted.
 const MAX_IN_MEMORY: usize = 100 * 1024 * 1024;
 /// The message format version that logs store.
 const MAGIC: i8 = 2;
+
+// Batch sizes in bytes above which each kind of work can take a millisecond.
+const LONG_CONVERSION_BYTES: usize = 4 << 10;
+const LONG_GUNZIP_BYTES: usize = 32 << 10;
+const LONG_VALIDATION_BYTES: usize = 1 << 20;
 
 /// The version of a Produce request, which determines the record formats it may carry.
 #[derive(Clone, Copy, Debug)]
@@ -40,6 +45,20 @@ impl AcceptedBatch {
     /// Returns the batch in the form that the log appends.
     pub fn batch(&self) -> Batch<'_> {
         Batch { header: self.header, bytes: &self.bytes }
+    }
+}
+
+/// Returns whether [`accept`] may take too long for a request thread.
+pub fn is_long(records: &[u8], config: &TopicConfig) -> bool {
+    if records.len() <= LONG_CONVERSION_BYTES {
+        return false;
+    }
+    let header = BatchHeader::parse(records).ok().filter(|header| !header.is_message());
+    match header.and_then(|header| header.compression().ok()) {
+        Some(sent) if config.compression.is_some_and(|codec| codec.compression != sent) => true,
+        Some(Compression::Gzip) => records.len() > LONG_GUNZIP_BYTES,
+        Some(_) => records.len() > LONG_VALIDATION_BYTES,
+        None => true,
     }
 }
 
@@ -92,7 +111,7 @@ pub fn accept(
 #[cfg(test)]
 mod tests {
     use milena_config::{BrokerConfig, Values};
-    use milena_records::{BatchBuilder, Compression, HEADER_LEN, TimestampType};
+    use milena_records::{BatchBuilder, HEADER_LEN, TimestampType};
 
     use super::*;
 
@@ -115,6 +134,15 @@ mod tests {
         let accepted = accept(sent.clone(), &topic(&[]), NEWEST, 2_000).unwrap();
         assert_eq!(accepted.bytes.as_ptr(), sent.as_ptr(), "not copied");
         assert_eq!(accepted.header, BatchHeader::parse(&sent).unwrap());
+    }
+
+    #[test]
+    fn recompression_leaves_the_request_thread() {
+        let mut builder = BatchBuilder::new(0);
+        builder.append(1_000, None, Some(&[0; 16_000]), &[]).unwrap();
+        let (large, gzip) = (builder.build().unwrap(), topic(&[("compression.type", "gzip")]));
+        assert!(is_long(&large, &gzip));
+        assert!(!is_long(&large, &topic(&[])) && !is_long(&produced(Compression::None), &gzip));
     }
 
     #[test]

@@ -10,24 +10,21 @@ use milena_coordinators::{
     Guard, LogRecord,
     transactions::{Marker, Producer},
 };
+use milena_isolation::{aside, compute, watched};
 use milena_records::{Batch, BatchBuilder};
 use milena_replication::Replica;
 use milena_storage::{AppendInfo, LogReader, Origin, ProducerError, StorageError};
 
 use super::{
     ObjectBytes, ObjectRange, Partition, PartitionError, Waiter,
-    accept::{AcceptedBatch, ProduceVersion, accept},
+    accept::{AcceptedBatch, ProduceVersion, accept, is_long},
     follower_slots::FollowerSlot,
     guard,
 };
-use crate::{
-    clock,
-    stalls::{aside, watched},
-};
+use crate::clock;
 
-/// Batch size in bytes above which validation runs as blocking work, so that it does not delay other
-/// connections.
-const BLOCKING_VALIDATION_BYTES: usize = 1 << 20;
+/// Batch size in bytes above which schema validation counts as a long computation.
+const LONG_SCHEMA_CHECK_BYTES: usize = 64 << 10;
 
 /// The result of a successful append.
 #[derive(Clone, Copy, Debug)]
@@ -110,7 +107,7 @@ impl Partition {
         version: ProduceVersion,
         now_ms: i64,
     ) -> Result<AcceptedBatch, PartitionError> {
-        aside(records.len() > BLOCKING_VALIDATION_BYTES, || accept(records, config, version, now_ms))
+        compute(is_long(&records, config), || accept(records, config, version, now_ms))
             .map_err(|error| self.validation_error(&error))
     }
 
@@ -159,7 +156,7 @@ impl Partition {
         let config = self.config.load();
         let accepted = self.accept(records, &config, version, now_ms)?;
         if let Some(demands) = config.schemas {
-            aside(accepted.bytes.len() > BLOCKING_VALIDATION_BYTES, || {
+            compute(accepted.bytes.len() > LONG_SCHEMA_CHECK_BYTES, || {
                 check_schemas(demands, &accepted.batch())
             })?;
         }

@@ -224,6 +224,7 @@ impl Drop for Process {
 /// A connection to a broker.
 pub struct Client {
     pub stream: TcpStream,
+    pub client_id: &'static str,
     correlation: i32,
 }
 
@@ -237,17 +238,17 @@ impl Client {
         let stream = TcpStream::connect((host, port))?;
         stream.set_read_timeout(Some(TEST_TIMEOUT))?;
         stream.set_nodelay(true)?;
-        Ok(Client { stream, correlation: 0 })
+        Ok(Client::over(stream))
     }
 
     /// Wraps an open connection.
     pub fn over(stream: TcpStream) -> Client {
-        Client { stream, correlation: 0 }
+        Client { stream, client_id: "test", correlation: 0 }
     }
 
     /// Clones the connection for use on another thread.
     pub fn twin(&self) -> Client {
-        Client { stream: self.stream.try_clone().unwrap(), correlation: self.correlation }
+        Client { stream: self.stream.try_clone().unwrap(), ..*self }
     }
 
     /// Sends a request and returns the decoded response. A version that `kafka-protocol` lacks uses the
@@ -271,7 +272,7 @@ impl Client {
     /// Sends a request with an arbitrary body.
     pub fn exchange(&mut self, key: i16, version: i16, body: &[u8]) -> Option<Bytes> {
         self.correlation += 1;
-        let frame = framed(key, version, self.correlation, body);
+        let frame = framed(key, version, self.correlation, self.client_id, body);
         self.stream.write_all(&frame).ok()?;
         let response = self.receive()?;
         assert_eq!(response[..4], self.correlation.to_be_bytes(), "responses must arrive in request order");
@@ -293,15 +294,15 @@ impl Client {
 pub fn frame<R: Request + Encodable>(version: i16, correlation: i32, request: &R) -> Vec<u8> {
     let mut body = BytesMut::new();
     request.encode(&mut body, version).unwrap();
-    framed(R::KEY, version, correlation, &body).to_vec()
+    framed(R::KEY, version, correlation, "test", &body).to_vec()
 }
 
-fn framed(key: i16, version: i16, correlation: i32, body: &[u8]) -> BytesMut {
+fn framed(key: i16, version: i16, correlation: i32, client_id: &'static str, body: &[u8]) -> BytesMut {
     let header = RequestHeader::default()
         .with_request_api_key(key)
         .with_request_api_version(version)
         .with_correlation_id(correlation)
-        .with_client_id(Some(StrBytes::from_static_str("test")));
+        .with_client_id(Some(StrBytes::from_static_str(client_id)));
     let mut frame = BytesMut::new();
     frame.put_i32(0);
     header.encode(&mut frame, milena_protocol::request_header_version(key, version)).unwrap();

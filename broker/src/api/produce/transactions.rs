@@ -50,7 +50,7 @@ impl VerificationBuilder {
         let Some(now) = needs_coordinator.then(|| replica.guard(writer(batch))).flatten() else {
             return default;
         };
-        if call.admit_producer(replica, batch.producer_id).is_err() {
+        if !call.admit_to_transaction(replica, batch.producer_id) {
             // The append will be rejected, because the memory budget for producer state is full. So do not
             // add the partition to the transaction. If it were added, the coordinator would write a commit or
             // abort marker to it, and that marker would create producer state despite the full budget.

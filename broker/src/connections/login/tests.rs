@@ -241,17 +241,46 @@ async fn a_session_ends_unless_its_client_logs_in_again() {
     assert_eq!(fixture.broker.node.metrics.expired_connections.get(), 1);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
+async fn logins_in_progress_survive_a_storm() {
+    // A running blocking task keeps the paused clock from advancing.
+    let (_frozen, thawed) = std::sync::mpsc::channel::<()>();
+    tokio::task::spawn_blocking(move || thawed.recv());
+    let (fixture, mut clients) = (Fixture::new(&[("milena.login.max.connections", "2")]), Vec::new());
+    for _ in 0..20 {
+        let mut client = fixture.connect(plain()).await;
+        assert!(client.ask(3, &versions()).await.is_some());
+        clients.push(client);
+    }
+    tokio::time::advance(MAX_SILENCE - SILENCE_CHECK_INTERVAL).await;
+    for client in &mut clients {
+        assert_eq!(client.choose("PLAIN").await.0, 0);
+    }
+    tokio::time::advance(MAX_SILENCE - SILENCE_CHECK_INTERVAL).await;
+    for client in &mut clients {
+        assert_eq!(client.prove(b"\0alice\0secret").await.error_code, 0);
+    }
+}
+
+#[tokio::test]
 async fn unauthenticated_connections_are_limited_in_time_and_number() {
     let fixture = Fixture::new(&[("milena.login.timeout.ms", "50")]);
     let mut client = fixture.connect(plain()).await;
     assert_eq!(client.receive().await, None);
 
-    let fixture = Fixture::new(&[("milena.login.max.connections", "1")]);
+    let (fixture, begun) =
+        (Fixture::new(&[("milena.login.max.connections", "1")]), Instant::now().into_std());
     let mut first = fixture.connect(plain()).await;
     assert!(first.ask(3, &versions()).await.is_some());
     let mut second = fixture.connect(plain()).await;
-    assert_eq!(first.receive().await, None, "evicted by a newer connection");
+    tokio::select! {
+        closed = first.receive() => assert_eq!(closed, None),
+        closed = second.receive() => {
+            assert_eq!(closed, None);
+            second = first;
+        }
+    }
+    assert_eq!(fixture.broker.node.limits.overloads.list(begun)[0].0, "StalledLogins");
     second.choose("PLAIN").await;
     assert_eq!(second.prove(b"\0alice\0secret").await.error_code, 0);
     let _third = fixture.connect(plain()).await;

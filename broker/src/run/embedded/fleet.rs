@@ -243,7 +243,8 @@ impl BrokerProcess for Probes {
 
     fn metrics(&self) -> String {
         // Export only the first broker's metrics, because the brokers of a process share CPU and memory.
-        self.0.lock().first().map(|broker| broker.metrics_text()).unwrap_or_default()
+        let first = self.0.lock().first().cloned();
+        first.map(|broker| broker.metrics_text()).unwrap_or_default()
     }
 
     fn brokers(&self) -> Vec<Arc<Node>> {

@@ -2,7 +2,7 @@
 //! refresh sends one ListOffsets request to each broker that leads a consumed partition.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -12,6 +12,7 @@ use std::{
 
 use futures::future::join_all;
 use milena_control::cluster::ClusterImage;
+use milena_isolation::Work;
 use milena_protocol::client::{LATEST, list_offsets_request, offset_at};
 use parking_lot::Mutex;
 use prometheus_client::{
@@ -46,6 +47,14 @@ struct Labels {
 /// A topic name and partition index.
 type TopicPartition = (Arc<str>, i32);
 
+/// The committed offsets of one group in one topic.
+struct Committed {
+    group: String,
+    topic: Arc<str>,
+    /// Partition indexes with their offsets.
+    offsets: Vec<(i32, i64)>,
+}
+
 impl Lags {
     /// Adds the metric to `registry`.
     pub fn register(&self, registry: &mut Registry) {
@@ -71,31 +80,36 @@ impl Lags {
         }
         let (figures, coordinators) = (self.clone(), coordinators.clone());
         tokio::spawn(async move {
-            let committed = committed_offsets(&coordinators);
-            let ends = log_ends(&coordinators, committed.iter().map(|(_, partition, _)| partition)).await;
-            figures.show(lags(&committed, &ends));
+            let (committed, partitions) = Work::Bulk.call(|| committed_offsets(&coordinators)).await;
+            let ends = Work::Bulk.run(Box::pin(log_ends(&coordinators, partitions.iter()))).await;
+            Work::Bulk.call(|| figures.show(lags(committed, &ends))).await;
             figures.under_way.store(false, Ordering::Release);
         });
     }
 }
 
-/// Returns all committed offsets as (group, partition, offset).
-fn committed_offsets(coordinators: &Coordinators) -> Vec<(String, TopicPartition, i64)> {
-    let (mut all, mut names) = (Vec::new(), HashMap::<String, Arc<str>>::new());
-    // Ignore coordinators that are still loading. A later refresh of the lag metric includes their groups.
-    let _ = coordinators.groups.each(|coordinator| {
-        for group in coordinator.list() {
-            for topic in coordinator.fetch_all(&group.group_id, false) {
-                let name =
-                    names.entry(topic.name).or_insert_with_key(|name| Arc::from(name.as_str())).clone();
-                let offsets = topic.partitions.iter().filter(|partition| partition.offset >= 0);
-                all.extend(
-                    offsets.map(|one| (group.group_id.clone(), (name.clone(), one.partition), one.offset)),
-                );
+/// Returns all committed offsets and their partitions. Coordinators that are still loading are skipped.
+fn committed_offsets(coordinators: &Coordinators) -> (Vec<Committed>, HashSet<TopicPartition>) {
+    let (mut all, mut partitions) = (Vec::new(), HashSet::new());
+    let shards: Vec<_> = coordinators.groups.shards.read().values().cloned().collect();
+    for shard in shards {
+        let mut groups = Vec::new();
+        shard.look(|coordinator| groups.extend(coordinator.list().map(|group| group.group_id)));
+        for group in groups {
+            // Take the lock for one group at a time, because heartbeats need it.
+            let mut topics = Vec::new();
+            shard.look(|coordinator| topics = coordinator.fetch_all(&group, false));
+            for fetched in topics {
+                let topic = Arc::<str>::from(fetched.name);
+                let committed = fetched.partitions.iter().filter(|partition| partition.offset >= 0);
+                let offsets: Vec<_> =
+                    committed.map(|partition| (partition.partition, partition.offset)).collect();
+                partitions.extend(offsets.iter().map(|(index, _)| (topic.clone(), *index)));
+                all.push(Committed { group: group.clone(), topic, offsets });
             }
         }
-    });
-    all
+    }
+    (all, partitions)
 }
 
 /// Returns the high watermarks of these partitions, omitting those whose leader does not report one.
@@ -157,18 +171,13 @@ async fn ends_elsewhere(
 }
 
 /// Returns the lag by group and topic, omitting partitions whose end offset is unknown.
-fn lags(
-    committed: &[(String, TopicPartition, i64)],
-    ends: &HashMap<TopicPartition, i64>,
-) -> BTreeMap<Labels, i64> {
-    let mut lags = BTreeMap::new();
-    for (group, partition, offset) in committed {
-        if let Some(end) = ends.get(partition) {
-            let labels = Labels { group: escape_label(group), topic: partition.0.to_string() };
-            *lags.entry(labels).or_default() += end.saturating_sub(*offset).max(0);
-        }
-    }
-    lags
+fn lags(committed: Vec<Committed>, ends: &HashMap<TopicPartition, i64>) -> BTreeMap<Labels, i64> {
+    let total = |Committed { group, topic, offsets }| {
+        let lag = |(index, offset)| Some(ends.get(&(topic.clone(), index))?.saturating_sub(offset).max(0));
+        let total = offsets.into_iter().filter_map(lag).reduce(i64::saturating_add)?;
+        Some((Labels { group: escape_label(&group), topic: topic.to_string() }, total))
+    };
+    committed.into_iter().filter_map(total).collect()
 }
 
 #[cfg(test)]
@@ -179,15 +188,11 @@ mod tests {
     fn lag_is_summed_over_partitions() {
         let topic: Arc<str> = Arc::from("orders");
         let of = |index| (topic.clone(), index);
-        let committed = [
-            ("a".to_owned(), of(0), 5),
-            ("a".to_owned(), of(1), 7),
-            ("b\"} 1\n".to_owned(), of(0), 10),
-            ("c".to_owned(), of(2), 1),
-        ];
+        let committed = [("a", vec![(0, 5), (1, 7)]), ("b\"} 1\n", vec![(0, 10)]), ("c", vec![(2, 1)])]
+            .map(|(group, offsets)| Committed { group: group.to_owned(), topic: topic.clone(), offsets });
         // The log may have been truncated since the commit, but lag is never negative.
         let ends = [(of(0), 9), (of(1), 10)].into();
-        let found = lags(&committed, &ends);
+        let found = lags(committed.into(), &ends);
         let found: Vec<_> = found.iter().map(|(labels, lag)| (labels.group.as_str(), *lag)).collect();
         assert_eq!(found, [("a", 7), (r#"b\"} 1\n"#, 0)]);
     }

@@ -1,13 +1,19 @@
 //! The budgets of producer, transaction and group state. They are shared by all brokers of a process.
 //!
-//! A full budget only stops clients from adding producers, transactional ids and groups. State that is loaded from disk, replicated or
-//! copied from a mirror's source is counted but never refused, and nothing is evicted: the state prevents duplicates,
-//! decides transactions and holds the positions of consumers.
+//! A full budget only stops its largest holders from adding producers, transactional ids and groups. State that is
+//! loaded from disk, replicated or copied from a mirror's source is counted but never refused.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{
+    LazyLock,
+    atomic::{AtomicUsize, Ordering},
+};
 
-use super::process_budgets;
+use milena_isolation::{Holder, Holders, Usage};
+use parking_lot::{Mutex, MutexGuard};
 
+use super::{CLIENT_STATE_RESERVE, process_budgets};
+
+static HOLDERS: LazyLock<[Mutex<Holders>; 3]> = LazyLock::new(Default::default);
 static TRANSACTION_BYTES: AtomicUsize = AtomicUsize::new(0);
 static GROUP_BYTES: AtomicUsize = AtomicUsize::new(0);
 
@@ -59,12 +65,55 @@ impl ClientState {
         })
     }
 
+    /// Returns whether 3/4 of this budget or of the combined budget are in use.
+    pub(crate) fn is_nearly_full(self) -> bool {
+        let budgets = process_budgets();
+        budgets.state_bytes().is_some_and(|limit| {
+            self.used_bytes() >= limit / 4 * 3
+                || ClientState::total_bytes() >= budgets.total_state_bytes() / 4 * 3
+        })
+    }
+
+    /// Returns whether `holder` may create state of about `bytes`, and attributes that state to it if so.
+    pub fn admit(self, holder: Holder, bytes: usize) -> bool {
+        let (usage, mut holders) = (self.usage(), self.holders());
+        let admits = holders.admits(&holder, usage);
+        if admits {
+            holders.charge(holder, bytes, usage);
+        }
+        admits
+    }
+
+    fn usage(self) -> Usage {
+        let (budgets, used) = (process_budgets(), self.used_bytes());
+        let others = ClientState::total_bytes().saturating_sub(used);
+        let (total, reserve) = (budgets.total_state_bytes(), budgets.share(CLIENT_STATE_RESERVE));
+        let budget = budgets.state_bytes().unwrap_or(usize::MAX).min(total.saturating_sub(others));
+        // All kinds share one reserve.
+        Usage::new(used, budget, reserve.saturating_sub(others.saturating_sub(total)))
+    }
+
+    fn holders(self) -> MutexGuard<'static, Holders> {
+        let [producers, transactions, groups] = &*HOLDERS;
+        match self {
+            ClientState::Producers => producers.lock(),
+            ClientState::Transactions => transactions.lock(),
+            ClientState::Groups => groups.lock(),
+        }
+    }
+
+    /// Like [`ClientState::explain_refusal`], and names the largest holder, which other clients must not learn.
+    pub fn explain_to_administrator(self) -> String {
+        match self.holders().largest(self.usage()) {
+            Some(holder) => format!("{}. The largest holder is {holder}", self.explain_refusal()),
+            None => self.explain_refusal(),
+        }
+    }
+
     /// Returns the message that tells clients and administrators that this memory budget is full.
     pub fn explain_refusal(self) -> String {
         let (state, refused, config_key) = match self {
-            ClientState::Producers => {
-                ("producer", "producers and transactional ids", "producer.id.expiration.ms")
-            }
+            ClientState::Producers => ("producer", "producers", "producer.id.expiration.ms"),
             ClientState::Transactions => {
                 ("transaction", "transactional ids", "transactional.id.expiration.ms")
             }
@@ -78,7 +127,7 @@ impl ClientState {
         };
         format!(
             "{state} state has reached the {limit} MiB that the broker's memory limit allows, so new {refused} are refused \
-             until old ones expire; {advice}, lower {config_key}, or raise the memory limit"
+             to the clients that hold the most until old ones expire; {advice}, lower {config_key}, or raise the memory limit"
         )
     }
 }

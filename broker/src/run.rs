@@ -10,7 +10,6 @@ use std::{
 use futures::future::OptionFuture;
 use milena_net::Listener;
 use milena_node::{coordinators, memory, peers::transport};
-use milena_replicas::stalls;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::{
     join,
@@ -69,19 +68,12 @@ pub fn run(cli: Cli) -> Result<(), String> {
     if cli.archive.object_storage.is_some() {
         milena_control::cluster::Features::announce_object_storage();
     }
-    let (mut builder, budgets) = (tokio::runtime::Builder::new_multi_thread(), memory::budgets());
-    if let Some((workers, blocking)) = budgets.threads() {
-        info!(bytes = budgets.limit(), "buffers, caches and max.connections are sized for the memory limit");
-        let processors = std::thread::available_parallelism().map_or(1, usize::from);
-        builder.worker_threads(workers.min(processors)).max_blocking_threads(blocking);
+    let budgets = memory::budgets();
+    if let Some(bytes) = budgets.limit() {
+        info!(bytes, "buffers, caches and max.connections are sized for the memory limit");
     }
-    let runtime = builder
-        .enable_all()
-        .thread_name("milena")
-        .build()
+    let runtime = milena_isolation::start_runtime(budgets.threads())
         .map_err(|error| format!("cannot start threads: {error}"))?;
-    stalls::watch_threads(runtime.handle().clone())
-        .map_err(|error| format!("cannot start a thread: {error}"))?;
     match cli.kubernetes.cluster {
         None => runtime.block_on(embedded::run(cli)),
         #[cfg(feature = "kubernetes")]

@@ -87,6 +87,7 @@ impl Pace for RateLimit<'_> {
                 pause = pause.saturating_sub(STOP_CHECK_INTERVAL);
             }
         }
+        milena_isolation::yield_to_clients(bytes);
         self.scrubber.charge(bytes)
     }
 }

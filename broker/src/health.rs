@@ -120,7 +120,11 @@ pub fn conditions(peers: &Peers) -> Vec<BrokerCondition> {
         add(BrokerCondition::WRITES, reason, format!("{partitions}: {cause}"));
     }
     for state in ClientState::ALL.into_iter().filter(|state| state.is_full()) {
-        add("Memory", "MemoryBudgetFull", state.explain_refusal());
+        add("Memory", "MemoryBudgetFull", state.explain_to_administrator());
+    }
+    let disk = milena_isolation::disk_overload().map(|message| ("DiskOverloaded", message.to_owned()));
+    for (reason, message) in disk.into_iter().chain(node.limits.overloads.list(Instant::now())) {
+        add("Load", reason, message);
     }
     conditions.extend(crate::scrub::conditions(node));
     conditions.extend(disputes::conditions(node));

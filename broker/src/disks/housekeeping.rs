@@ -1,18 +1,21 @@
-//! Periodic log maintenance (retention, checkpoints, free space) and clean shutdown.
+//! Periodic log maintenance (retention, checkpoints, free space) and clean shutdown. Each task is a
+//! background [`Job`], so that it delays neither leader changes nor the other tasks.
 
 use std::{path::Path, sync::Arc, time::Duration};
 
+use milena_isolation::Job;
 use milena_node::node::Node;
-use milena_node::retention::retain;
+use milena_node::retention::{expire_producers, is_short_of_producer_memory, retain};
 use milena_replicas::{Partition, clock};
 use milena_storage::{Log, LogDir, LogDirs, StorageError, TopicPartition, clock as doubts};
-use parking_lot::Mutex;
 use tracing::{error, info};
 
 use super::{cleaner::Cleaner, soft_deleted::purge_if_low_on_space};
 
 /// Interval for persisting the current time, which the next start uses to detect clock jumps.
 const PERSIST_TIME_INTERVAL: Duration = Duration::from_secs(300);
+/// Interval between checks for expired producers while their memory is short.
+const URGENT_EXPIRATION_INTERVAL: Duration = Duration::from_secs(10);
 /// Environment variable that the kubelet sets in every container.
 const POD_ENV_VAR: &str = "KUBERNETES_SERVICE_HOST";
 /// A path that, inside a pod, is on the kubelet's file system.
@@ -28,10 +31,12 @@ pub struct Housekeeping {
     since_checkpoint: Duration,
     since_time_noted: Duration,
     cleaner: Cleaner,
-    /// Lock that is held while the `log-mark` counter is incremented. The counter is stored both on disk and
-    /// in the broker's Lease. If the value on disk is the lower of the two, the volume was restored from a
-    /// snapshot.
-    marking: Arc<Mutex<()>>,
+    free_space: Job,
+    retention: Job,
+    expiration: Job,
+    checkpoint: Job,
+    noting_time: Job,
+    marking: Job,
 }
 
 impl Housekeeping {
@@ -56,70 +61,65 @@ impl Housekeeping {
         Housekeeping { since_time_noted: PERSIST_TIME_INTERVAL, ..Housekeeping::default() }
     }
 
-    /// Runs the tasks that are due. `passed` is the time since the last call.
-    pub fn run_due(&mut self, dirs: &LogDirs, node: &Node, passed: Duration) {
+    /// Starts the tasks that are due. `passed` is the time since the last call.
+    pub fn run_due(&mut self, node: &Arc<Node>, passed: Duration) {
         let config = node.config();
         self.watch_clock(node, passed);
         self.raise_mark(&node.dirs);
-        for dir in dirs.in_service() {
-            dir.measure_free_space(config.log_dir_reserved);
-            reclaim_preallocated_space(dir, node);
-            dir.limit_write_back(u64::try_from(config.write_back_in_flight).unwrap_or(0));
-        }
-        purge_if_low_on_space(dirs, node);
-        let full = dirs.in_service().filter(|dir| dir.is_full()).count();
-        node.metrics.full_log_directories.set(i64::try_from(full).unwrap_or(i64::MAX));
+        self.free_space.start(with_node(node, check_free_space));
         self.since_retention += passed;
         self.since_expiration += passed;
         self.since_checkpoint = self.since_checkpoint.saturating_add(passed);
         let view = node.view();
         self.cleaner.start_due(&view.hosted, &config, &node.metrics.cleaner, passed);
-        if self.since_retention >= config.retention_check {
+        let retain_all = |node: &Node| node.view().hosted.replicas().for_each(retain);
+        if self.since_retention >= config.retention_check && self.retention.start(with_node(node, retain_all))
+        {
             self.since_retention = Duration::ZERO;
-            view.hosted.replicas().for_each(retain);
         }
-        if self.since_expiration >= config.producer_id_expiration_check {
+        let is_urgent = self.since_expiration >= URGENT_EXPIRATION_INTERVAL && is_short_of_producer_memory();
+        if (is_urgent || self.since_expiration >= config.producer_id_expiration_check)
+            && self.expiration.start(with_node(node, expire_producers))
+        {
             self.since_expiration = Duration::ZERO;
-            let now_ms = clock::now_ms();
-            view.hosted.replicas().for_each(|replica| {
-                replica.with_log(|log| log.expire_producers(now_ms));
-            });
         }
         if self.since_checkpoint >= config.recovery_checkpoint {
-            self.since_checkpoint = Duration::ZERO;
             let all: Vec<Arc<Partition>> = view.hosted.replicas().cloned().collect();
-            for dir in dirs.in_service() {
-                if let Err(error) = checkpoint(dir, &all) {
-                    error!(%error, "cannot write a log directory's offset checkpoint files; restarts will be slower until this is fixed");
-                    dir.fail(&error);
-                }
+            if self.checkpoint.start(with_node(node, move |node| checkpoint_all(&node.dirs, &all))) {
+                self.since_checkpoint = Duration::ZERO;
             }
         }
     }
 
-    fn watch_clock(&mut self, node: &Node, passed: Duration) {
+    /// Waits for a checkpoint in progress. Call this before a log is opened or closed. Checkpoint files list logs
+    /// by name, so a late write could give a new log the offsets of its predecessor.
+    pub fn wait_for_checkpoint(&mut self) {
+        self.checkpoint.wait();
+    }
+
+    /// Waits for all tasks in progress, at shutdown.
+    pub fn wait_for_all(&mut self) {
+        let Housekeeping { free_space, retention, expiration, checkpoint, noting_time, marking, .. } = self;
+        [free_space, retention, expiration, checkpoint, noting_time, marking].into_iter().for_each(Job::wait);
+    }
+
+    fn watch_clock(&mut self, node: &Arc<Node>, passed: Duration) {
         let now_ms = clock::now_ms();
         self.since_time_noted += passed;
         if doubts::observe(now_ms) || self.since_time_noted >= PERSIST_TIME_INTERVAL {
-            self.since_time_noted = Duration::ZERO;
-            doubts::persist(&node.dirs);
+            let is_started = self.noting_time.start(with_node(node, |node| doubts::persist(&node.dirs)));
+            self.since_time_noted = if is_started { Duration::ZERO } else { PERSIST_TIME_INTERVAL };
         }
         node.metrics.clock_doubted.set(now_ms.saturating_sub(doubts::trusted_now_ms(now_ms)) / 1000);
         node.metrics.clock_ahead.set(doubts::lead_ms() / 1000);
     }
 
     /// Increments the counter in the `log-mark` file, which lets a later startup detect that the volume was
-    /// restored from a snapshot. The file is written on a blocking thread, so that a slow disk does not delay
-    /// partition leader changes.
-    fn raise_mark(&self, dirs: &Arc<LogDirs>) {
-        if dirs.is_beyond_mark() && !self.marking.is_locked() {
-            let (dirs, marking) = (dirs.clone(), self.marking.clone());
-            tokio::task::spawn_blocking(move || {
-                let _marking = marking.lock();
-                if dirs.is_beyond_mark() {
-                    dirs.raise_mark();
-                }
-            });
+    /// restored from a snapshot.
+    fn raise_mark(&mut self, dirs: &Arc<LogDirs>) {
+        if dirs.is_beyond_mark() {
+            let dirs = dirs.clone();
+            self.marking.start(move || dirs.raise_mark());
         }
     }
 
@@ -127,7 +127,6 @@ impl Housekeeping {
     /// in the broker's Lease. Every earlier volume snapshot then holds a lower value than the Lease, so the
     /// broker notices if such a snapshot is restored.
     pub fn raise_last_mark(&self, dirs: &LogDirs) {
-        let _marking = self.marking.lock();
         dirs.raise_mark();
     }
 
@@ -153,6 +152,32 @@ impl Housekeeping {
         }
         dir.write_recovery_points(points.iter().map(|(tp, point)| (tp, *point)))?;
         write_offsets(dir, all, &cleaned)
+    }
+}
+
+fn with_node<F: FnOnce(&Node)>(node: &Arc<Node>, task: F) -> impl FnOnce() + use<F> {
+    let node = node.clone();
+    move || task(&node)
+}
+
+fn check_free_space(node: &Node) {
+    let (dirs, config) = (&node.dirs, node.config());
+    for dir in dirs.in_service() {
+        dir.measure_free_space(config.log_dir_reserved);
+        reclaim_preallocated_space(dir, node);
+        dir.limit_write_back(u64::try_from(config.write_back_in_flight).unwrap_or(0));
+    }
+    purge_if_low_on_space(dirs, node);
+    let full = dirs.in_service().filter(|dir| dir.is_full()).count();
+    node.metrics.full_log_directories.set(i64::try_from(full).unwrap_or(i64::MAX));
+}
+
+fn checkpoint_all(dirs: &LogDirs, all: &[Arc<Partition>]) {
+    for dir in dirs.in_service() {
+        if let Err(error) = checkpoint(dir, all) {
+            error!(%error, "cannot write a log directory's offset checkpoint files; restarts will be slower until this is fixed");
+            dir.fail(&error);
+        }
     }
 }
 

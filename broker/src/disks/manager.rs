@@ -151,7 +151,7 @@ impl Manager {
                     if std::mem::take(&mut self.metrics_stale) {
                         self.node.metrics.show_replicas(self.node.id, &self.node.view().hosted);
                     }
-                    block_in_place(|| self.housekeeping.run_due(&self.dirs, &self.node, TICK));
+                    block_in_place(|| self.housekeeping.run_due(&self.node, TICK));
                 }
                 Ok(()) = changes.changed() => {}
             }
@@ -323,6 +323,9 @@ impl Manager {
             let settled = known.is_some_and(|known| known.config == topic.config);
             openings.extend(self.reconcile_topic(&mut hosted, topic, &config, settled));
         }
+        if !openings.is_empty() {
+            self.housekeeping.wait_for_checkpoint();
+        }
         self.place(&mut openings, &hosted);
         let hidden = || self.hidden.values().filter_map(|topic| topic.open.values().next());
         let is_in_use = |name: &str| image.topic(name).is_some() || hidden().any(|one| *one.topic == *name);
@@ -372,6 +375,7 @@ impl Manager {
         };
         let closing: Vec<Uuid> = self.hidden.iter().filter_map(closes).collect();
         for id in closing {
+            self.housekeeping.wait_for_checkpoint();
             for replica in self.hidden.remove(&id).iter().flat_map(|topic| topic.open.values()) {
                 if let Some(dir) = self.dirs.in_service().find(|dir| replica.lies_in(dir)) {
                     close_soft_deleted(replica, dir);
@@ -386,6 +390,7 @@ impl Manager {
     }
 
     fn delete(&mut self, replica: &Partition) {
+        self.housekeeping.wait_for_checkpoint();
         let readers = replica.take_log().map(|mut log| log.delete()).unwrap_or_default();
         self.housekeeping.schedule_checkpoint();
         let tp = TopicPartition::new(replica.topic.clone(), replica.index);
@@ -465,6 +470,7 @@ impl Manager {
     /// the latest partition states are saved on disk.
     fn close(&mut self) {
         self.moves.stop();
+        self.housekeeping.wait_for_all();
         let view = self.node.view();
         let all: Vec<Arc<Partition>> = view
             .hosted

@@ -13,6 +13,7 @@ use kafka_protocol::ResponseError;
 use milena_archive::tier::ArchivedLog;
 use milena_config::TopicConfig;
 use milena_crds::partition::{Member, PartitionState, Report};
+use milena_isolation::DiskMutex;
 use milena_replication::{Replica, Successor};
 use milena_storage::{Log, LogDir, LogReader, StorageError};
 use parking_lot::Mutex;
@@ -62,7 +63,7 @@ pub struct Partition {
     /// A weak reference to this partition, for callbacks.
     myself: OnceLock<Weak<Partition>>,
     /// The log, or `None` after the replica is closed or deleted.
-    pub(super) log: Mutex<Option<Log>>,
+    pub(super) log: DiskMutex<Option<Log>>,
     /// The replication state machine. Lock it after `log`. The only I/O under this lock happens when the
     /// replica becomes leader.
     pub(super) replica: Mutex<TrackedReplica>,
@@ -135,7 +136,7 @@ impl Partition {
             durable_end: AtomicI64::new(log.durable_end()),
             reader: ArcSwap::from_pointee(reader),
             myself: OnceLock::new(),
-            log: Mutex::new(Some(log)),
+            log: DiskMutex::new(Some(log)),
             replica: Mutex::new(TrackedReplica::new(Replica::new(me, remembered, false))),
             leadership: LeadershipEpochs::default(),
             error_logged_at_ms: AtomicI64::new(0),

@@ -21,3 +21,6 @@ pub use moves::{Move, Moves};
 pub use orphans::unserved;
 pub use soft_deleted::sizes as sizes_of_deleted;
 pub(crate) use soft_deleted::sizes_of_restorable;
+
+#[cfg(test)]
+mod tests;

@@ -1,11 +1,11 @@
 //! The log cleaner: a pool of `log.cleaner.threads` threads that compacts the dirtiest log first.
 //!
-//! Each round checks all compacted logs once and queues those that are due. When the queue is empty, the next
-//! round starts after `log.cleaner.backoff.ms`. All threads share one throttle and the configured cleaner
-//! memory.
+//! Each round checks all compacted logs once and queues those that are due. When the queue is empty and a
+//! thread is free, the next round starts after `log.cleaner.backoff.ms`. All threads share one throttle and the
+//! configured cleaner memory.
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     sync::{
         Arc, Weak,
         atomic::{AtomicBool, AtomicUsize, Ordering},
@@ -39,6 +39,8 @@ pub struct Cleaner {
 struct Pool {
     /// Logs due for compaction, dirtiest last.
     queue: Mutex<Vec<Arc<Partition>>>,
+    /// Logs that a thread is compacting.
+    in_progress: Mutex<HashSet<(Uuid, i32)>>,
     threads: AtomicUsize,
     stop: AtomicBool,
     began: Instant,
@@ -62,6 +64,7 @@ impl Default for Cleaner {
     fn default() -> Cleaner {
         let pool = Pool {
             queue: Mutex::default(),
+            in_progress: Mutex::default(),
             threads: AtomicUsize::new(0),
             stop: AtomicBool::new(false),
             began: Instant::now(),
@@ -95,14 +98,14 @@ impl Cleaner {
         }
         let running = self.pool.threads.load(Ordering::Acquire);
         let queued = self.pool.queue.lock().len();
-        if running == 0 && queued == 0 {
+        if running < config.cleaner_threads && queued == 0 {
             if self.since < config.cleaner_backoff {
                 return;
             }
             self.since = Duration::ZERO;
             let logs: Vec<Arc<Partition>> =
                 hosted.replicas().filter(|replica| replica.config().log.cleanup_compact).cloned().collect();
-            if !logs.is_empty() && config.cleaner_threads > 0 {
+            if !logs.is_empty() {
                 self.start(config, metrics, move |pool, metrics| pool.queue_due(&logs, metrics));
             }
             return;
@@ -149,7 +152,9 @@ impl Pool {
         });
         let now_ms = clock::now_ms();
         let (mut due, mut dirtiest) = (Vec::new(), 0);
-        for replica in logs.iter().filter(|replica| !self.is_uncleanable(replica)) {
+        let is_idle =
+            |replica: &Partition| !self.in_progress.lock().contains(&(replica.topic_id, replica.index));
+        for replica in logs.iter().filter(|replica| is_idle(replica) && !self.is_uncleanable(replica)) {
             match cleanable(replica, now_ms) {
                 Ok(Some(found)) => {
                     dirtiest = dirtiest.max(found.dirty_millionths());
@@ -173,9 +178,14 @@ impl Pool {
         loop {
             let next = self.queue.lock().pop();
             let Some(replica) = next.filter(|_| !self.stop.load(Ordering::Acquire)) else { return };
+            let key = (replica.topic_id, replica.index);
+            if !self.in_progress.lock().insert(key) {
+                continue;
+            }
             if let Err(error) = self.clean(&replica, limits, metrics) {
                 self.failed(&replica, &error, metrics);
             }
+            self.in_progress.lock().remove(&key);
         }
     }
 
@@ -255,6 +265,7 @@ impl Pool {
 
 impl Pace for Pool {
     fn charge(&self, bytes: u64) -> bool {
+        milena_isolation::yield_to_clients(bytes);
         let mut wait = self.throttle.lock().charge(self.began.elapsed(), bytes);
         while !wait.is_zero() && !self.stop.load(Ordering::Acquire) {
             let nap = wait.min(STOP_CHECK_INTERVAL);
@@ -278,4 +289,39 @@ fn cleanable(replica: &Arc<Partition>, now_ms: i64) -> Result<Option<Cleanable>,
         log.cleanable(now_ms, high_watermark)
     });
     Ok(found.transpose()?.flatten())
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_config::Values;
+    use milena_node::coordinators::testing::partition;
+    use milena_records::BatchBuilder;
+    use milena_replicas::HostedTopic;
+    use milena_replicas::testing::until;
+
+    use super::*;
+    use crate::testing;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn long_compaction_does_not_stop_the_next_round() {
+        let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
+        let (mut long, short) = (partition(&dirs[0]), partition(&dirs[1]));
+        Arc::get_mut(&mut long).unwrap().index = 1;
+        let mut batch = BatchBuilder::new(0);
+        batch.append(0, Some(b"key"), Some(b"value"), &[]).unwrap();
+        short.write_coordinator_batch(&batch.build().unwrap()).unwrap();
+        short.with_log(|log| log.roll(0).unwrap());
+        let (mut hosted, open) = (Hosted::default(), [(0, short.clone()), (1, long.clone())].into());
+        hosted.put(short.topic_id, Arc::new(HostedTopic { open, ..HostedTopic::default() }));
+        let config = BrokerConfig { cleaner_threads: 2, ..BrokerConfig::new(Values::default()) };
+        let metrics = testing::broker(dirs[2].path()).node.metrics.cleaner.clone();
+        let mut cleaner = Cleaner::default();
+        cleaner.pool.queue.lock().push(long.clone());
+        long.with_log(|_| {
+            cleaner.start_due(&hosted, &config, &metrics, Duration::ZERO);
+            until("the long compaction has started", || !cleaner.pool.in_progress.lock().is_empty());
+            cleaner.start_due(&hosted, &config, &metrics, config.cleaner_backoff);
+            until("the other log is compacted", || short.cleaned_to() == Some(1));
+        });
+    }
 }

@@ -192,7 +192,7 @@ fn count_older(segments: &[Arc<Segment>], now_ms: i64, age_ms: i64) -> Result<us
             // not validate the timestamps in batch headers. So if the file was modified within the last
             // `age_ms`, check the records' own timestamps too.
             newest => {
-                is_older(newest) && (is_older(segment.modified_ms()?) || is_older(segment.checked_newest()?))
+                is_older(newest) && (is_older(segment.modified_ms()?) || is_older(segment.newest_record()?))
             }
         };
         if !all_are {

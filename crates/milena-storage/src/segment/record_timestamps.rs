@@ -6,11 +6,6 @@ use milena_records::Batch;
 use super::{Scanned, Segment};
 use crate::error::StorageError;
 
-/// Minimum number of bytes at the end of a segment whose batch headers retention checks.
-const MIN_CHECKED_BYTES: u64 = 64 << 10;
-/// Retention checks at least the size of a segment divided by this number.
-const CHECKED_DIVISOR: u64 = 256;
-
 /// Cached result of scanning a segment's record timestamps.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ScannedTimestamps {
@@ -18,48 +13,20 @@ pub(super) struct ScannedTimestamps {
     to: u64,
     /// Largest record timestamp in the scanned part of the segment.
     newest: i64,
-    /// Size of the segment when its last batches were found to have correct headers.
-    checked_size: u64,
 }
 
 impl ScannedTimestamps {
-    pub(super) const NOTHING: ScannedTimestamps = ScannedTimestamps { to: 0, newest: -1, checked_size: 0 };
+    pub(super) const NOTHING: ScannedTimestamps = ScannedTimestamps { to: 0, newest: -1 };
 }
 
 impl Segment {
     /// Returns the largest timestamp of all records. The result is cached, so each record is scanned only
     /// once.
     pub(crate) fn newest_record(&self) -> Result<i64, StorageError> {
-        let ScannedTimestamps { to, newest, checked_size } = *self.scanned_timestamps.lock();
+        let ScannedTimestamps { to, newest } = *self.scanned_timestamps.lock();
         let (newest, to) = self.scan_max_timestamp(to, newest)?;
-        *self.scanned_timestamps.lock() = ScannedTimestamps { to, newest, checked_size };
+        *self.scanned_timestamps.lock() = ScannedTimestamps { to, newest };
         Ok(newest)
-    }
-
-    /// Returns the largest timestamp for retention, which must not decompress everything that it deletes.
-    ///
-    /// The time index is trusted if the batches that were written last have correct headers. Otherwise all
-    /// records are scanned.
-    pub(crate) fn checked_newest(&self) -> Result<i64, StorageError> {
-        let (size, indexed, scanned) =
-            (self.size(), self.max_timestamp()?.timestamp, *self.scanned_timestamps.lock());
-        if scanned.to > 0 {
-            return self.newest_record();
-        }
-        if scanned.checked_size != size {
-            let tail = size.saturating_sub(MIN_CHECKED_BYTES.max(size / CHECKED_DIVISOR));
-            let mut scan = self.scan(self.position_of_batch_within(tail, i64::MAX)?, size)?;
-            while let Some(batch) = scan.next_header()? {
-                if self.max_timestamp_of_batch(&batch)? > batch.header.max_timestamp.min(indexed) {
-                    return self.newest_record();
-                }
-            }
-            if scan.position() < size {
-                return self.newest_record();
-            }
-            self.scanned_timestamps.lock().checked_size = size;
-        }
-        Ok(indexed)
     }
 
     /// Returns whether a record after the last offset index entry has a timestamp of at least `timestamp`.

@@ -124,25 +124,3 @@ fn timestamp_lookups_work_with_mixed_headers() {
         }
     }
 }
-
-#[cfg(target_os = "linux")]
-#[test]
-fn retention_reads_only_the_end_of_a_segment_with_correct_headers() {
-    let bytes_read = || -> u64 {
-        let counters = std::fs::read_to_string("/proc/thread-self/io").unwrap();
-        counters.lines().find_map(|line| line.strip_prefix("rchar: ")).unwrap().parse().unwrap()
-    };
-    let (dir, mut random) = (scratch(), Random::new(1));
-    let config = Arc::new(LogConfig { retention_ms: DAY, ..LogConfig::default() });
-    let mut log = Log::create(dir.path(), None, config, NOW).unwrap();
-    let value: Vec<u8> = (0..20_000).map(|_| u8::try_from(random.below(256)).unwrap()).collect();
-    let mut builder = BatchBuilder::new(0).compression(Compression::Gzip);
-    builder.append(1_000, None, Some(&value), &[]).unwrap();
-    let batch = builder.build().unwrap();
-    for _ in 0..200 {
-        append(&mut log, &batch).unwrap();
-    }
-    let (size, before) = (log.size_in_bytes(), bytes_read());
-    assert_eq!(log.retention(2 * DAY, 200).unwrap().segments(), 1);
-    assert!(bytes_read() - before < size / 10);
-}

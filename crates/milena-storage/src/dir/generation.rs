@@ -189,9 +189,9 @@ impl GenerationFile {
     pub(super) fn read(dir: &Path) -> Result<Option<GenerationFile>, StorageError> {
         let path = dir.join(FILE_NAME);
         let Some(bytes) = read_small(&path)? else { return Ok(None) };
-        let text = String::from_utf8_lossy(&bytes);
+        let file = properties::Properties::parse(&bytes);
         let field = |key: &str| {
-            properties::get(&text, key).ok_or_else(|| StorageError::BadFile {
+            file.get(key).ok_or_else(|| StorageError::BadFile {
                 path: path.clone(),
                 reason: format!("{key} is missing"),
             })
@@ -201,7 +201,7 @@ impl GenerationFile {
         if field("version")? != "1" {
             return Err(bad("version"));
         }
-        let stored = properties::get(&text, "inode").and_then(|inode| inode.parse().ok());
+        let stored = file.get("inode").and_then(|inode| inode.parse().ok());
         let found = || std::fs::metadata(&path).map_or(0, |metadata| metadata.ino());
         Ok(Some(GenerationFile {
             inode: stored.map_or_else(Inode::default, |stored| Inode { stored, found: found() }),
@@ -211,12 +211,12 @@ impl GenerationFile {
             },
             boot_id: field("boot.id")?.to_owned(),
             recovered_boot_id: field("recovered.boot.id")?.to_owned(),
-            mount_id: properties::get(&text, "mount.id").unwrap_or_default().to_owned(),
-            by_kafka: properties::get(&text, "kafka").is_some_and(|kafka| kafka == "true"),
-            kafka_epoch: properties::get(&text, "kafka.broker.epoch").and_then(|epoch| epoch.parse().ok()),
-            restored_above: properties::get(&text, "put.back.above").and_then(|count| count.parse().ok()),
-            directories: id_set(&text, "directories").ok_or_else(|| bad("directories"))?,
-            failed: id_set(&text, "failed.directories").ok_or_else(|| bad("failed.directories"))?,
+            mount_id: file.get("mount.id").unwrap_or_default().to_owned(),
+            by_kafka: file.get("kafka").is_some_and(|kafka| kafka == "true"),
+            kafka_epoch: file.get("kafka.broker.epoch").and_then(|epoch| epoch.parse().ok()),
+            restored_above: file.get("put.back.above").and_then(|count| count.parse().ok()),
+            directories: id_set(&file, "directories").ok_or_else(|| bad("directories"))?,
+            failed: id_set(&file, "failed.directories").ok_or_else(|| bad("failed.directories"))?,
         }))
     }
 
@@ -305,8 +305,8 @@ impl GenerationFile {
 }
 
 /// Parses an optional, comma-separated set of IDs. Returns `None` if an ID is malformed.
-fn id_set(text: &str, key: &str) -> Option<BTreeSet<Uuid>> {
-    properties::get(text, key).map_or(Some(BTreeSet::new()), |ids| ids.split(',').map(ids::decode).collect())
+fn id_set(file: &properties::Properties, key: &str) -> Option<BTreeSet<Uuid>> {
+    file.get(key).map_or(Some(BTreeSet::new()), |ids| ids.split(',').map(ids::decode).collect())
 }
 
 #[cfg(test)]

@@ -37,9 +37,9 @@ impl Meta {
     pub(super) fn load(dir: &Path) -> Result<Option<Meta>, StorageError> {
         let path = dir.join(FILE_NAME);
         let Some(bytes) = read_small(&path)? else { return Ok(None) };
-        let text = String::from_utf8_lossy(&bytes);
+        let file = properties::Properties::parse(&bytes);
         let bad = |reason: String| StorageError::BadFile { path: path.clone(), reason };
-        let field = |key: &str| properties::get(&text, key).ok_or_else(|| bad(format!("{key} is missing")));
+        let field = |key: &str| file.get(key).ok_or_else(|| bad(format!("{key} is missing")));
         match field("version")? {
             "1" => {}
             version => {

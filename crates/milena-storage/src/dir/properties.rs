@@ -1,15 +1,25 @@
-//! Reads and writes Java properties files in the form that Kafka uses: `key=value` lines and `#` comments.
+//! Reads and writes the Java properties files of a log directory.
 
-/// Returns the value of `key`.
-pub(super) fn get<'a>(text: &'a str, key: &str) -> Option<&'a str> {
-    text.lines()
-        .map(str::trim)
-        .filter(|line| !line.starts_with('#'))
-        .find_map(|line| line.split_once('=').filter(|(name, _)| name.trim() == key))
-        .map(|(_, value)| value.trim())
+use std::collections::HashMap;
+
+/// The valid entries of a file.
+pub(super) struct Properties(HashMap<String, String>);
+
+impl Properties {
+    pub(super) fn parse(bytes: &[u8]) -> Properties {
+        let text = milena_properties::decode(bytes);
+        Properties(milena_properties::parse(&text).flatten().map(|entry| (entry.key, entry.value)).collect())
+    }
+
+    pub(super) fn get(&self, key: &str) -> Option<&str> {
+        self.0.get(key).map(String::as_str)
+    }
 }
 
 /// Serializes key-value pairs.
 pub(super) fn format(pairs: &[(&str, &str)]) -> Vec<u8> {
-    pairs.iter().flat_map(|(key, value)| format!("{key}={value}\n").into_bytes()).collect()
+    pairs
+        .iter()
+        .flat_map(|(key, value)| format!("{key}={}\n", value.replace('\\', r"\\")).into_bytes())
+        .collect()
 }

@@ -201,10 +201,12 @@ async fn reconcile(
     findings: &mut ReconcileResult,
 ) -> Result<(), Error> {
     // Write the cluster id before creating pods, because brokers report it to clients.
-    if !is_paused(&observed.cluster)
-        && cluster_identity::write_cluster_id(handle, context, &observed.cluster).await?
-    {
-        return Ok(());
+    if !is_paused(&observed.cluster) {
+        match cluster_identity::write_cluster_id(handle, context, &observed.cluster).await {
+            Ok(false) => {}
+            Err(error) if observed.sets.are_observed() => findings.failures.error = Some(error),
+            written => return written.map(drop),
+        }
     }
     observed.assigns_users = assigns_users(context, &mut saved.assigns_users).await?;
 

@@ -56,7 +56,8 @@ fn override_property(setting: &Setting) -> Value {
     let mut schema = match setting.kind {
         SettingType::Short(range) | SettingType::Int(range) | SettingType::Long(range) => {
             let pattern = if range.min >= 0 { NATURAL } else { INTEGER };
-            let (min, max) = (range.min, range.max);
+            // The API server stores bounds as floats. `i64::MAX` would overflow and reject every number.
+            let (min, max) = (range.min, Some(range.max).filter(|max| *max != i64::MAX));
             json!({ "x-kubernetes-int-or-string": true, "pattern": pattern, "minimum": min, "maximum": max })
         }
         _ => property(setting),

@@ -778,8 +778,8 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "milena.log.scrub.interval.ms",
         long(0),
         "604800000",
-        "Interval at which each closed segment and its indexes are verified. 0 disables the scan, but damage that a \
-         read finds is still repaired.",
+        "Longest interval at which each segment and its indexes are verified. A topic with a short retention is \
+         verified more often. 0 disables the scan, but damage that a read finds is still repaired.",
     ),
     setting(
         "milena.log.scrub.max.bytes.per.second",

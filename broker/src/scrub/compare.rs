@@ -176,9 +176,11 @@ impl Peer {
             let is_lacking = record.is_live && absent.contains_key(&offset);
             match record.key {
                 Some(key) if is_lacking && self.lacks.len() < MAX_TRACKED_KEYS => {
-                    drop(self.lacks.insert(key, offset))
+                    self.lacks.insert(key, offset);
                 }
-                Some(key) => drop(self.lacks.remove(&key)),
+                Some(key) => {
+                    self.lacks.remove(&key);
+                }
                 None if is_lacking && !is_compacting => {
                     self.difference.get_or_insert(Difference::Missing(offset));
                 }

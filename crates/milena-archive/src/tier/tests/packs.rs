@@ -208,7 +208,8 @@ impl Broker {
             ]
         };
         let before = read(&self.bucket);
-        work(self).await;
+        // Count the worst case. If the task yielded, concurrent requests would share ownership checks.
+        tokio::task::unconstrained(work(self)).await;
         let [requests, nanodollars, bytes] =
             std::array::from_fn(|index| read(&self.bucket)[index] - before[index]);
         Cost { requests, nanodollars, bytes }

@@ -112,7 +112,7 @@ impl Controller {
         match running.as_slice() {
             _ if unready.is_empty() || self.evictable == Evictable::None => Evictable::None,
             [] => Evictable::Unready,
-            [id] if !is_needed(*id) => Evictable::Unready,
+            [id] if self.evictable == Evictable::Unready && !is_needed(*id) => Evictable::Unready,
             _ => Evictable::None,
         }
     }

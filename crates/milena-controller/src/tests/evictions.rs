@@ -20,6 +20,8 @@ fn unready_pods_of_needed_brokers_are_protected() {
         assert_eq!(evictable(&world, unready, true), Evictable::None);
     }
     world.kill(0);
+    assert_eq!(evictable(&world, &[0, 1], true), Evictable::None, "before the ISR has shrunk");
+    world.controller.confirm_alive(world.brokers.iter().map(|(id, it)| (*id, it.generation)).collect());
     world.settle();
     assert_eq!(evictable(&world, &[0], false), Evictable::Unready);
     for unready in [&[][..], &[1], &[0, 1], &[0, 1, 2]] {

@@ -364,7 +364,7 @@ impl CleanTask {
     /// no longer be detected.
     fn check_content(&self, segment: &Segment, content: Digest) -> Result<(), StorageError> {
         let is_whole = self.intact_from(segment) == 0;
-        match segment.summary().and_then(|summary| summary.content).filter(|_| is_whole) {
+        match segment.expected_content().filter(|_| is_whole) {
             Some(expected) if expected == content => Ok(()),
             Some(_) => Err(segment.corrupt(0, "the batches differ from the ones that were written")),
             None => {

@@ -1179,7 +1179,7 @@ spec:
                     - message: 'allowed: at least 0'
                       rule: int(self) >= 0
                   milena.log.scrub.interval.ms:
-                    description: 'Interval at which each closed segment and its indexes are verified. 0 disables the scan, but damage that a read finds is still repaired. Default: 604800000.'
+                    description: 'Longest interval at which each segment and its indexes are verified. A topic with a short retention is verified more often. 0 disables the scan, but damage that a read finds is still repaired. Default: 604800000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -1200,7 +1200,7 @@ spec:
                     - message: 'allowed: at least 0'
                       rule: int(self) >= 0
                   milena.login.max.connections:
-                    description: 'Maximum number of unauthenticated connections per broker. At the limit, a new connection closes the oldest one. Default: 1000.'
+                    description: 'Number of unauthenticated connections per broker above which those that are silent for 5 seconds are closed. Logins that make progress are not interrupted. Default: 1000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -1282,7 +1282,7 @@ spec:
                     pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([eE][+-]?[0-9]+)?$
                     x-kubernetes-preserve-unknown-fields: true
                   milena.queued.max.response.bytes:
-                    description: 'Maximum bytes of unsent responses in a broker''s memory. At the limit, no new response is started, and clients that read nothing are disconnected. Fetched records stay on disk and do not count. Default: 67108864.'
+                    description: 'Bytes of unread responses in a broker''s memory. At the limit, fetches are sent from disk, and large responses wait. Heartbeats and Metadata for up to 2,000 partitions never wait. Default: 67108864.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -1310,7 +1310,7 @@ spec:
                     - message: 'allowed: at least 0'
                       rule: int(self) >= 0
                   milena.remote.segment.ms:
-                    description: 'A tiered topic''s segment is rolled this long after its first record, which bounds how far the bucket lags. Default: 600000.'
+                    description: 'A tiered topic''s segment is rolled this long after its first record. Unless this is set, a slow partition''s segment stays open for up to a day while restore points save its records. Default: 600000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -1772,7 +1772,7 @@ spec:
                     - message: 'allowed: at least -2147483648, at most 2147483647'
                       rule: int(self) >= -2147483648 && int(self) <= 2147483647
                   socket.listen.backlog.size:
-                    description: 'Maximum number of pending connections on a listening socket. Ignored: the operating system''s default is used. Default: 50.'
+                    description: 'Length of a client listener''s accept queue. The kernel caps it at net.core.somaxconn. Kafka''s default is 50. Default: 4096.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -1937,7 +1937,6 @@ spec:
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     connections.max.reauth.ms:
-                      maximum: 9.223372036854776e18
                       minimum: 0.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
@@ -1955,7 +1954,6 @@ spec:
                       maxLength: 32767
                       type: string
                     follower.replication.throttled.rate:
-                      maximum: 9.223372036854776e18
                       minimum: 0.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
@@ -2010,22 +2008,18 @@ spec:
                       maxProperties: 0
                       x-kubernetes-preserve-unknown-fields: true
                     leader.replication.throttled.rate:
-                      maximum: 9.223372036854776e18
                       minimum: 0.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     log.cleaner.backoff.ms:
-                      maximum: 9.223372036854776e18
                       minimum: 0.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     log.cleaner.dedupe.buffer.size:
-                      maximum: 9.223372036854776e18
                       minimum: 0.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     log.cleaner.delete.retention.ms:
-                      maximum: 9.223372036854776e18
                       minimum: 0.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
@@ -2059,7 +2053,6 @@ spec:
                       pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([eE][+-]?[0-9]+)?$
                       x-kubernetes-preserve-unknown-fields: true
                     log.cleaner.max.compaction.lag.ms:
-                      maximum: 9.223372036854776e18
                       minimum: 1.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
@@ -2076,7 +2069,6 @@ spec:
                       pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([eE][+-]?[0-9]+)?$
                       x-kubernetes-preserve-unknown-fields: true
                     log.cleaner.min.compaction.lag.ms:
-                      maximum: 9.223372036854776e18
                       minimum: 0.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
@@ -2090,17 +2082,14 @@ spec:
                       pattern: ^((compact|delete)( *, *(compact|delete))*)?$
                       type: string
                     log.dir.reserved.bytes:
-                      maximum: 9.223372036854776e18
                       minimum: -1.0
                       pattern: ^[+-]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     log.flush.interval.messages:
-                      maximum: 9.223372036854776e18
                       minimum: 1.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     log.flush.interval.ms:
-                      maximum: 9.223372036854776e18
                       minimum: 0.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
@@ -2115,22 +2104,18 @@ spec:
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     log.local.retention.bytes:
-                      maximum: 9.223372036854776e18
                       minimum: -2.0
                       pattern: ^[+-]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     log.local.retention.ms:
-                      maximum: 9.223372036854776e18
                       minimum: -2.0
                       pattern: ^[+-]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     log.message.timestamp.after.max.ms:
-                      maximum: 9.223372036854776e18
                       minimum: 0.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     log.message.timestamp.before.max.ms:
-                      maximum: 9.223372036854776e18
                       minimum: 0.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
@@ -2151,12 +2136,10 @@ spec:
                       maxProperties: 0
                       x-kubernetes-preserve-unknown-fields: true
                     log.remote.copy.lag.bytes:
-                      maximum: 9.223372036854776e18
                       minimum: -1.0
                       pattern: ^[+-]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     log.remote.copy.lag.ms:
-                      maximum: 9.223372036854776e18
                       minimum: -1.0
                       pattern: ^[+-]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
@@ -2171,22 +2154,18 @@ spec:
                       maxProperties: 0
                       x-kubernetes-preserve-unknown-fields: true
                     log.retention.bytes:
-                      maximum: 9.223372036854776e18
                       minimum: -9.223372036854776e18
                       pattern: ^[+-]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     log.retention.ms:
-                      maximum: 9.223372036854776e18
                       minimum: -1.0
                       pattern: ^[+-]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     log.roll.jitter.ms:
-                      maximum: 9.223372036854776e18
                       minimum: 0.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     log.roll.ms:
-                      maximum: 9.223372036854776e18
                       minimum: 1.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
@@ -2196,7 +2175,6 @@ spec:
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     log.segment.delete.delay.ms:
-                      maximum: 9.223372036854776e18
                       minimum: 0.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
@@ -2226,37 +2204,30 @@ spec:
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     milena.backup.interval.ms:
-                      maximum: 9.223372036854776e18
                       minimum: 100.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     milena.backup.retention.ms:
-                      maximum: 9.223372036854776e18
                       minimum: 0.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     milena.deleted.topics.retention.ms:
-                      maximum: 9.223372036854776e18
                       minimum: 0.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     milena.fetch.tail.bytes:
-                      maximum: 9.223372036854776e18
                       minimum: 0.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     milena.log.scrub.interval.ms:
-                      maximum: 9.223372036854776e18
                       minimum: 0.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     milena.log.scrub.max.bytes.per.second:
-                      maximum: 9.223372036854776e18
                       minimum: 65536.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     milena.log.writeback.inflight.bytes:
-                      maximum: 9.223372036854776e18
                       minimum: 0.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
@@ -2320,27 +2291,22 @@ spec:
                       pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([eE][+-]?[0-9]+)?$
                       x-kubernetes-preserve-unknown-fields: true
                     milena.queued.max.unsent.bytes:
-                      maximum: 9.223372036854776e18
                       minimum: 1.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     milena.reassignment.max.bytes.per.second:
-                      maximum: 9.223372036854776e18
                       minimum: 1.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     milena.remote.delete.delay.ms:
-                      maximum: 9.223372036854776e18
                       minimum: 0.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     milena.remote.segment.ms:
-                      maximum: 9.223372036854776e18
                       minimum: 1.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     milena.replica.silence.max.ms:
-                      maximum: 9.223372036854776e18
                       minimum: 500.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
@@ -2366,7 +2332,6 @@ spec:
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     milena.request.progress.ms:
-                      maximum: 9.223372036854776e18
                       minimum: 1.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
@@ -2416,12 +2381,10 @@ spec:
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     remote.list.offsets.request.timeout.ms:
-                      maximum: 9.223372036854776e18
                       minimum: 1.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     remote.log.index.file.cache.total.size.bytes:
-                      maximum: 9.223372036854776e18
                       minimum: 1.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
@@ -2431,22 +2394,18 @@ spec:
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     remote.log.manager.copy.max.bytes.per.second:
-                      maximum: 9.223372036854776e18
                       minimum: 1.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     remote.log.manager.fetch.max.bytes.per.second:
-                      maximum: 9.223372036854776e18
                       minimum: 1.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     replica.alter.log.dirs.io.max.bytes.per.second:
-                      maximum: 9.223372036854776e18
                       minimum: 0.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     sasl.kerberos.min.time.before.relogin:
-                      maximum: 9.223372036854776e18
                       minimum: -9.223372036854776e18
                       pattern: ^[+-]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
@@ -2629,7 +2588,6 @@ spec:
                       x-kubernetes-int-or-string: true
                     streams.acceptable.recovery.lag:
                       description: 'Maximum lag, in offsets, at which a task''s state counts as caught up. Default: 10000.'
-                      maximum: 9.223372036854776e18
                       minimum: 0.0
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true

@@ -9,6 +9,7 @@ use milena_crds::connect::CONNECT;
 use milena_crds::names;
 
 use super::objects::DesiredObject;
+use super::pod;
 use crate::api::{MANAGER, with_timeout};
 use crate::cluster::diff::{self, Applied};
 use crate::context::Context;
@@ -31,14 +32,16 @@ impl Applier {
     ) -> Result<DynamicObject, Error> {
         let (api, name, kind) = (api_of(context, desired), desired.object.name_any(), &desired.resource.kind);
         let live = find(context, desired).await?;
-        let sent = diff::hash(&desired.object);
-        let is_due = diff::decide(&desired.object, sent, live.as_ref(), self.0.get(kind).copied()).is_some();
+        let unchanged = live.as_ref().and_then(|live| pod::defer_default_container(&desired.object, live));
+        let wanted = unchanged.as_ref().unwrap_or(&desired.object);
+        let sent = diff::hash(wanted);
+        let is_due = diff::decide(wanted, sent, live.as_ref(), self.0.get(kind).copied()).is_some();
         let got = match live {
             Some(live) if live.metadata.deletion_timestamp.is_some() => return Err(Error::Conflict),
             Some(live) if !is_due => live,
             _ => {
                 context.may_write()?;
-                let mut object = desired.object.clone();
+                let mut object = wanted.clone();
                 object.annotations_mut().insert(names::APPLIED.to_owned(), diff::format_hash(sent));
                 tracing::info!(namespace = object.namespace(), kind, name, "applying an object");
                 with_timeout(api.patch(&name, &PatchParams::apply(MANAGER).force(), &Patch::Apply(&object)))

@@ -1,5 +1,6 @@
 //! Builds the pod template of a Connect worker. Does no I/O.
 
+use kube::core::DynamicObject;
 use milena_crds::KafkaConnect;
 use milena_crds::cluster::PodPart;
 use milena_crds::connect::{Artifact, ArtifactType, Setting, WorkerPod};
@@ -10,6 +11,7 @@ use super::access::{Access, TOKEN_FOLDER, TOKEN_URL};
 use super::objects::{account_name, base_name, labels, secret_name};
 use super::properties::{CONFIG_FOLDER, REST_PORT};
 use super::references::FOLDER;
+use crate::cluster::diff;
 
 /// Names of the worker container and of its port.
 pub const CONTAINER: &str = "connect";
@@ -124,6 +126,23 @@ pub fn template(connect: &KafkaConnect, basis: &TemplateInputs<'_>) -> Value {
             "priorityClassName": options.priority_class_name,
         },
     })
+}
+
+/// Returns a StatefulSet without the default container annotation, if adding it would be the only reason to
+/// restart the workers. Earlier releases did not set it.
+pub fn defer_default_container(desired: &DynamicObject, live: &DynamicObject) -> Option<DynamicObject> {
+    const TEMPLATE: &str = "/spec/template";
+    const ANNOTATIONS: &str = "/spec/template/metadata/annotations";
+    if live.data.pointer(ANNOTATIONS)?.get(names::DEFAULT_CONTAINER).is_some() {
+        return None;
+    }
+    let mut without = desired.clone();
+    let removed = without.data.pointer_mut(ANNOTATIONS)?.as_object_mut()?.remove(names::DEFAULT_CONTAINER)?;
+    // The hash also matches if the API server has normalized a quantity.
+    let applied = live.metadata.annotations.as_ref().and_then(|all| all.get(names::APPLIED));
+    let is_unchanged = applied == Some(&diff::format_hash(diff::hash(&without)))
+        || diff::contains(live.data.pointer(TEMPLATE)?, without.data.pointer(TEMPLATE)?);
+    (is_unchanged && removed.as_str() == Some(CONTAINER)).then_some(without)
 }
 
 fn container(connect: &KafkaConnect, options: &WorkerPod, access: &Access, mounts: Vec<Value>) -> Value {

@@ -218,3 +218,19 @@ fn start_script_finds_kafka_and_plugins() {
     );
     assert_eq!(std::fs::read_to_string(path("worker.properties")).unwrap(), expected);
 }
+
+#[test]
+fn default_container_alone_restarts_no_worker() {
+    let set = |more: &str, version: &str| {
+        let (connect, access) = (connect(more), Access::default());
+        let basis = TemplateInputs { access: &access, settings_version: version, assigns_users: false };
+        objects::stateful_set(&connect, &pod::template(&connect, &basis)).object
+    };
+    let (current, mut released) = (set("replicas: 1", "1"), set("replicas: 1", "1"));
+    let annotations = released.data["spec"]["template"]["metadata"]["annotations"].as_object_mut().unwrap();
+    assert_eq!(annotations.remove("kubectl.kubernetes.io/default-container"), Some(json!("connect")));
+    assert_eq!(pod::defer_default_container(&current, &released).unwrap().data, released.data);
+    assert!(pod::defer_default_container(&set("replicas: 2", "1"), &released).is_some());
+    assert!(pod::defer_default_container(&set("replicas: 1", "2"), &released).is_none());
+    assert!(pod::defer_default_container(&current, &current).is_none());
+}

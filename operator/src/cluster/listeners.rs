@@ -45,6 +45,7 @@ use crate::{
 pub use plan::{ListenerProblem, Plan};
 pub use pod_locations::PodLocation;
 pub use routes::check_routes;
+pub use slice_migration::REWRITE_DELAY;
 pub use token_reviews::revoke_orphaned_bindings;
 
 /// Condition type: whether the listeners are served as specified.
@@ -64,7 +65,7 @@ pub struct ListenersState {
     nodes: pod_locations::NodeAddressCache,
     reviews: token_reviews::BindingState,
     routes: route_sync::RouteSync,
-    slices: slice_migration::SliceMigration,
+    pub slices: slice_migration::SliceMigration,
     /// Whether the listener config was cleared after `spec.listeners` was removed.
     is_cleared: bool,
     /// Whether the operator has already tried to obtain the RBAC permissions for the cluster's Secrets.
@@ -106,9 +107,6 @@ impl ResolvedListeners {
 
     /// Returns the delay until the next reconcile if no event arrives.
     pub fn next_check(&self, cluster: &ResolvedCluster) -> Duration {
-        if self.is_migrating_slices {
-            return slice_migration::REWRITE_DELAY;
-        }
         let has_secrets =
             cluster.spec.listeners.iter().flatten().any(|one| !plan::secrets_of(one).is_empty());
         if self.plan.problems.iter().any(|problem| problem.reason == ROUTE_NOT_ACCEPTED) {
@@ -231,7 +229,7 @@ pub async fn prepare(
         plan,
         authority,
         locations,
-        is_migrating_slices: saved.slices.advance(cluster, observed),
+        is_migrating_slices: false,
         before,
         document,
         lacks_secret_access: false,

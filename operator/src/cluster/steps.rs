@@ -157,9 +157,10 @@ impl Steps<'_> {
 
     /// Points the external Services at the pods.
     async fn route_clients(&mut self, cluster: &ResolvedCluster, locations: &[PodLocation]) {
-        let unresolved = ResolvedListeners::unresolved(locations);
-        let served = self.findings.listeners.as_ref().filter(|served| !served.lacks_secret_access);
-        let desired = build::listener_objects(cluster, served.unwrap_or(&unresolved));
+        let is_migrating_slices = self.saved.listeners.slices.advance(cluster, self.observed);
+        self.findings.check_again_in(is_migrating_slices.then_some(listeners::REWRITE_DELAY));
+        let routing = ResolvedListeners { is_migrating_slices, ..ResolvedListeners::unresolved(locations) };
+        let desired = build::listener_objects(cluster, &routing);
         if let Some(desired) = self.findings.failures.check("EndpointSlices", desired)
             && self.apply(cluster, &desired, ENDPOINT_SLICES).await
         {

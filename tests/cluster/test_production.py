@@ -128,6 +128,7 @@ def test_production_example(space: Namespace, operator: Namespace, bucket_folder
         pytest.fail(reason) if os.environ.get("CI") else pytest.skip(reason)
 
     helm("test", "milena", "-n", operator.name)
+    operator.delete("pod", "milena-test")
     resources = [*load_example(), topic("private", CLUSTER, replicas=3)]
     space.apply(*resources)
     for resource in resources[1:]:

@@ -150,6 +150,8 @@ pub const DIRECTORY_FILES: &[(u8, &str)] = &[
     (b'f', "sync-failed"),
     (b'p', "sample-0/partition.metadata"),
     (b'e', "sample-0/leader-epoch-checkpoint"),
+    (b'E', "sample-0/.leader-epoch-checksum.tmp"),
+    (b'a', "sample-0/put-away"),
 ];
 
 /// Opens a data directory built from the input's files.

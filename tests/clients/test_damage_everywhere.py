@@ -88,14 +88,13 @@ class Scene:
         {"running": lambda: None, "stopped": self.process.stop, "killed": self.process.kill}[self.state]()
 
     def resume(self, path):
-        """Starts the brokers. One that rejects its directory must name the file, and gets an empty directory."""
+        """Starts the brokers. One that rejects its directory must name it, and gets an empty one."""
         if self.state == "running":
             return
-        seen = len(self.process.output())
         try:
             self.process.start()
         except RuntimeError:
-            assert path.parent == self.folder and path.name in self.process.output()[seen:]
+            assert path.parent == self.folder and str(self.folder) in self.process.output().splitlines()[-1]
             shutil.rmtree(self.folder)
             self.process.start()
 

@@ -13,12 +13,13 @@ use milena_internal::{
     restore_points::Request,
 };
 use milena_records::deletion;
+use tracing::error;
 use uuid::Uuid;
 
 use super::{
     Catalog, RestorePoint,
     cut::{self, Cluster, CutError},
-    store::{self, FOLDER},
+    store::{self, FOLDER, Records},
 };
 use crate::{
     bucket::{Bucket, BucketError},
@@ -55,12 +56,14 @@ struct Point {
     topics: Option<Arc<BTreeSet<Uuid>>>,
     /// The restore point's chains of packs, without their `tails`.
     chains: Vec<Chain>,
+    /// See [`Records::losses`].
+    losses: BTreeSet<i64>,
 }
 
 impl Point {
-    fn new(sequence: Option<u64>, mut chains: Vec<Chain>) -> Point {
+    fn new(sequence: Option<u64>, Records { mut chains, losses, .. }: Records) -> Point {
         chains.iter_mut().for_each(|chain| chain.tails.clear());
-        Point { sequence, topics: None, chains }
+        Point { sequence, topics: None, chains, losses }
     }
 }
 
@@ -105,6 +108,29 @@ impl RestorePoints {
         consistent.max_by_key(|(sequence, _)| *sequence).unwrap_or_default()
     }
 
+    /// Returns the last consistent restore point and its time.
+    fn last_consistent(&self) -> Option<(&i64, &Point)> {
+        self.points.iter().rfind(|(_, point)| point.sequence.is_some())
+    }
+
+    /// Returns [`Records::losses`] for a new restore point, and reports a loss since the previous one.
+    async fn find_losses(&self, point: &RestorePoint) -> Result<BTreeSet<i64>, BucketError> {
+        let Some((&time_ms, last)) = self.last_consistent() else { return Ok(BTreeSet::new()) };
+        let mut losses = last.losses.clone();
+        losses.retain(|earlier_ms| self.points.contains_key(earlier_ms));
+        let previous = RestorePoint::read_if_consistent(&self.bucket, time_ms).await?;
+        let topics = previous.map(|previous| point.shortened_topics(&previous)).unwrap_or_default();
+        if !topics.is_empty() {
+            error!(
+                topics = topics.join(", "),
+                restore_point = store::show_time(time_ms),
+                "these topics lack records that this restore point has; it is kept for milena.backup.retention.ms"
+            );
+            losses.insert(time_ms);
+        }
+        Ok(losses)
+    }
+
     fn save_request(&mut self, sequence: u64) -> packs::Request {
         let (newest, chains) = self.newest();
         let (intact, broken): (Vec<_>, Vec<_>) = chains.iter().partition(|chain| self.packs.has_all(chain));
@@ -125,9 +151,9 @@ impl RestorePoints {
             if self.points.contains_key(&time_ms) {
                 continue;
             }
-            let (sequence, chains) = store::read_references(&self.bucket, time_ms).await?;
+            let (sequence, records) = store::read_references(&self.bucket, time_ms).await?;
             self.last_sequence = self.last_sequence.max(sequence.unwrap_or(0));
-            self.points.insert(time_ms, Point::new(sequence, chains));
+            self.points.insert(time_ms, Point::new(sequence, records));
         }
         Ok(())
     }
@@ -149,10 +175,11 @@ impl RestorePoints {
         if let Err(CutError::Superseded(newer)) = &taken {
             self.last_sequence = sequence.max(*newer);
         }
-        let point = taken?;
+        let mut point = taken?;
+        point.records.losses = self.find_losses(&point).await?;
         point.write(&self.bucket).await?;
         let RestorePoint { time_ms, catalog, records } = point;
-        self.points.insert(time_ms, Point::new(Some(sequence), records.chains));
+        self.points.insert(time_ms, Point::new(Some(sequence), records));
         self.refresh().await?;
         // If another broker has meanwhile written a restore point with a higher sequence number, delete this
         // broker's new restore point. It may be incomplete, because partition leaders may have concluded that
@@ -177,11 +204,14 @@ impl RestorePoints {
     ) -> Result<(), CutError> {
         self.refresh().await?;
         let times: Vec<i64> = self.points.keys().copied().collect();
-        let last_consistent =
-            self.points.iter().rfind(|(_, point)| point.sequence.is_some()).map(|(time_ms, _)| *time_ms);
+        // These restore points stay for the whole retention: the last consistent one, because later ones rely
+        // on its packs, and those that may have the only copy of lost records.
+        let mut kept = BTreeSet::<i64>::new();
+        if let Some((time_ms, last)) = self.last_consistent() {
+            kept.extend(last.losses.iter().chain([time_ms]));
+        }
         for time_ms in store::expired_restore_points(&times, now_ms, retention_ms) {
-            // Later restore points that are not consistent cuts rely on its packs.
-            if Some(time_ms) == last_consistent && !deletion::may_expire(time_ms, retention_ms, now_ms) {
+            if kept.contains(&time_ms) && !deletion::may_expire(time_ms, retention_ms, now_ms) {
                 continue;
             }
             self.bucket.delete(&store::name_of(time_ms)).await?;

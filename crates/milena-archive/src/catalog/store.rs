@@ -109,6 +109,9 @@ pub(crate) struct Records {
     /// The topics with a partition that was saved only up to a damaged record.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub damaged: BTreeSet<String>,
+    /// The times of the earlier restore points after which a partition lost records, in milliseconds.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub losses: BTreeSet<i64>,
 }
 
 impl Records {
@@ -125,6 +128,21 @@ impl RestorePoint {
     pub(crate) fn end_of(&self, folder: PartitionFolder) -> i64 {
         let topic = self.catalog.topics.values().find(|topic| topic.id == folder.topic_id);
         topic.and_then(|topic| topic.ends.get(usize::try_from(folder.partition).ok()?)).map_or(0, |end| *end)
+    }
+
+    /// Returns the topics in which a partition ends earlier than at the `previous` restore point.
+    pub(super) fn shortened_topics(&self, previous: &RestorePoint) -> Vec<String> {
+        let mut names = Vec::new();
+        for (name, topic) in &self.catalog.topics {
+            // A mirror or `remote.log.copy.disable` can lower an end offset without a loss.
+            if (!topic.inconsistent || self.records.damaged.contains(name))
+                && let Some(before) = previous.catalog.topics.get(name).filter(|before| before.id == topic.id)
+                && topic.ends.iter().zip(&before.ends).any(|(end, earlier_end)| end < earlier_end)
+            {
+                names.push(name.clone());
+            }
+        }
+        names
     }
 
     pub(super) fn summary(&self) -> Summary {
@@ -209,10 +227,10 @@ pub async fn read_summary(bucket: &Bucket, time_ms: i64) -> Result<Summary, Buck
 pub(super) async fn read_references(
     bucket: &Bucket,
     time_ms: i64,
-) -> Result<(Option<u64>, Vec<Chain>), BucketError> {
+) -> Result<(Option<u64>, Records), BucketError> {
     let (bytes, _) = bucket.get(&name_of(time_ms)).await?;
     let sequence = parse_line::<Summary>(&bytes, 0, time_ms).ok().and_then(|summary| summary.sequence);
-    Ok((sequence, parse_line::<Records>(&bytes, 1, time_ms).unwrap_or_default().chains))
+    Ok((sequence, parse_line::<Records>(&bytes, 1, time_ms).unwrap_or_default()))
 }
 
 /// Returns the times of all restore points, oldest first.

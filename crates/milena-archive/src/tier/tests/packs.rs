@@ -486,3 +486,22 @@ async fn repair_reads_exact_batches_from_restore_points() {
         assert_eq!([read(1..3, 1).await, read(2..3, 0).await, read(3..4, 0).await], [None, None, None]);
     }
 }
+
+#[tokio::test]
+async fn last_restore_point_before_a_loss_stays_for_the_whole_retention() {
+    let mut broker = Broker::new(1).await;
+    for _ in 0..3 {
+        broker.trickle(MINUTE_MS).await;
+    }
+    let before_loss_ms = broker.now_ms;
+    broker.nodes = new_nodes(&broker.bucket, 1);
+    broker.keepers = vec![broker.nodes[0].lead(1)];
+    broker.settle().await;
+    for pause_ms in [MINUTE_MS, DAY_MS, DAY_MS] {
+        broker.points = RestorePoints::new(broker.bucket.clone()).into();
+        broker.trickle(pause_ms).await;
+    }
+    assert_eq!(broker.restore(Some(before_loss_ms)).await.1[0].len(), 6);
+    broker.back_up(WEEK_MS).await;
+    assert!(!list_restore_points(&broker.bucket).await.unwrap().contains(&before_loss_ms));
+}

@@ -41,6 +41,7 @@ ELSEWHERE = {
     "docker buildx build --platform": "not tested: it pushes to a registry",
     "minikube image load": "not tested: the test cluster loads images as kind does",
     "helm install milena charts/milena": "the kubernetes walk, with --set instead of a values file",
+    r'kubectl patch kc demo --type=merge --patch="{\"spec\": {\"pod': "tests/cluster/test_cluster_resources.py",
     "helm test milena": "tests/cluster/test_install.py",
     "kubectl port-forward service/demo-bootstrap 8080:9404": "tests/cluster/test_cluster_resources.py",
     "kubectl taint node node-2 node.kubernetes.io/out-of-service=": "tests/cluster/test_lost_node.py",
@@ -276,7 +277,7 @@ def test_kind_up_picks_up_new_images(walk):
 def test_kind_up_names_all_missing_programs(tmp_path):
     for program in ("make", "bash", "dirname"):
         (tmp_path / program).symlink_to(shutil.which(program))
-    result = subprocess.run(["make", "kind-up"], cwd=REPOSITORY, env={"PATH": tmp_path}, capture_output=True, text=True)
+    result = subprocess.run(["make", "kind-up"], cwd=REPOSITORY, env={"PATH": str(tmp_path)}, capture_output=True, text=True)
     assert "Install these programs first: docker kind kubectl helm" in result.stderr
 
 

@@ -32,7 +32,8 @@ NOT_REASONS = {
         Pod Role Route ClusterRole ServiceAccount Secret ConfigMap Service NetworkPolicy PodDisruptionBudget StatefulSet
         Namespace Status ExternalMetricValueList KafkaCluster KafkaClusterStatus KafkaTopic KafkaTopicStatus KafkaUser
         KafkaUserStatus KafkaConnect KafkaConnectStatus KafkaConnector KafkaConnectorStatus KafkaMirror KafkaMirrorStatus
-        KafkaSchema KafkaSchemaStatus KafkaPartitions PodPart Setting ScramCredential ServerCertificate ConfigValue""",
+        KafkaSchema KafkaSchemaStatus KafkaPartitions PodPart Setting ScramCredential ServerCertificate ConfigValue
+        EndpointSlices PersistentVolumeClaims ValidatingAdmissionPolicy""",
     "printer columns": """
         Age Authentication Brokers Class Differs Id Image Lag Offline Partitions Reason Replicas Restarts Serving Subject
         Tasks Topics Upgrade Version Workers""",

@@ -124,8 +124,9 @@ impl LogReader {
         source: &mut dyn RepairSource,
     ) -> Result<Option<Repair>, StorageError> {
         let (rewrites, segments) = (self.shared.rewrites(), self.shared.segments());
-        let segments = segments.get(first_readable(&segments, self.log_start_offset())..).unwrap_or_default();
-        let mut assembler = Assembler { reader: self, source };
+        let log_start = self.log_start_offset();
+        let segments = segments.get(first_readable(&segments, log_start)..).unwrap_or_default();
+        let mut assembler = Assembler { reader: self, source, log_start };
         for (damaged, end) in with_ends(segments).filter(|(_, end)| *end < i64::MAX) {
             if !assembler.can_improve(damaged)? {
                 continue;

@@ -64,12 +64,14 @@ pub(super) type Sink<'a> = &'a mut dyn FnMut(u64, &[u8]) -> Result<(), StorageEr
 pub(super) struct Assembler<'a> {
     pub(super) reader: &'a LogReader,
     pub(super) source: &'a mut dyn RepairSource,
+    /// The log start offset when the repair began. Planning and writing must agree on it.
+    pub(super) log_start: i64,
 }
 
 impl Assembler<'_> {
     /// Returns whether a rewrite would shrink or remove a hole.
     pub(super) fn can_improve(&mut self, segment: &Segment) -> Result<bool, StorageError> {
-        let start = self.reader.log_start_offset();
+        let start = self.log_start;
         for hole in segment.holes().iter().filter(|hole| hole.offsets.end > start) {
             let (mut offset, mut is_available) = (hole.offsets.start.max(start), true);
             while offset < hole.offsets.end {
@@ -130,8 +132,7 @@ impl Assembler<'_> {
                 draft.is_compacted |= !is_uncompacted(&header, offset);
                 offset = header.next_offset();
             }
-            draft.is_compacted |=
-                chunk.batches.is_some() && offset.max(self.reader.log_start_offset()) < chunk.end;
+            draft.is_compacted |= chunk.batches.is_some() && offset.max(self.log_start) < chunk.end;
             // Zeros stand for records that no copy has, so that the file stays recognizably damaged.
             let bytes = chunk.batches.as_deref().unwrap_or(&[0; HEADER_LEN]);
             sink(draft.size, bytes)?;
@@ -142,7 +143,7 @@ impl Assembler<'_> {
 
     /// Returns the part of the new file that starts at `offset`.
     fn next_chunk(&mut self, draft: &mut Draft, offset: i64) -> Result<Chunk, StorageError> {
-        let (local, log_start) = (draft.segment.span_at(offset, draft.end), self.reader.log_start_offset());
+        let (local, log_start) = (draft.segment.span_at(offset, draft.end), self.log_start);
         if offset < log_start {
             // Deleted records are needed only to match the digest.
             let chunk = self.reader.read_chunk_of(&draft.segment, draft.end, offset..log_start)?;

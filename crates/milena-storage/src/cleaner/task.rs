@@ -80,6 +80,10 @@ impl CleanTask {
             // Check first whether the log was closed or deleted during compaction. An I/O error from its
             // missing files must not be treated as a disk failure.
             self.shared.check_writable()?;
+            // A segment that was truncated during the scan only looks corrupt.
+            if self.shared.rewrites() != self.rewrites {
+                return Err(stopped(&self.shared, "the log was truncated or repaired meanwhile"));
+            }
             if !self.shared.suspect_damage(error) && error.is_failed_disk() {
                 self.shared.poison(error);
             }

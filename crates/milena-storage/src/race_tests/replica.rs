@@ -172,6 +172,7 @@ impl Replica {
     /// Runs an operation, and panics on an error that the other operation does not justify.
     pub(super) fn run(&self, operation: Operation) {
         let (reader, model) = (self.reader.lock().clone(), self.model.lock().clone());
+        let rewrites = reader.rewrites();
         let result = match operation {
             Operation::Append => self.with_log(|log| append_segment(log, &mut self.model.lock())),
             Operation::Read => read_committed(&reader, HIGH_WATERMARK, &model),
@@ -202,6 +203,7 @@ impl Replica {
             // Background work starts over if its segments are gone.
             Err(StorageError::Deleted { .. })
                 if matches!(operation, Operation::Compact | Operation::Repair) => {}
+            Err(StorageError::CleaningStopped { .. }) if reader.rewrites() != rewrites => {}
             Err(error) => panic!("{operation:?}: {error}"),
         }
     }

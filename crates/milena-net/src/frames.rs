@@ -108,10 +108,8 @@ impl FrameReader {
             // more could deadlock.
             self.memory = None;
             let key = self.buffer.get(LENGTH_BYTES..).and_then(<[u8]>::first_chunk);
-            self.memory = match key.is_none_or(|key| i16::from_be_bytes(*key) == ApiKey::Produce as i16) {
-                true => limits.request(whole).await,
-                false => limits.request_without_records(whole).await,
-            };
+            let is_produce = key.is_none_or(|key| i16::from_be_bytes(*key) == ApiKey::Produce as i16);
+            self.memory = limits.request_with_reserve(whole, is_produce).await;
             self.counted = whole;
         }
     }

@@ -18,7 +18,10 @@ const UNIT: usize = 1024;
 const REQUEST_MEMORY_DIVISOR: usize = 4;
 
 /// While the request budget is full, requests without records may use its size divided by this number in addition.
+/// Small Produce requests have another reserve of that size.
 const REQUEST_RESERVE_DIVISOR: usize = 32;
+/// Maximum size of a small Produce request, in bytes.
+const SMALL_PRODUCE_BYTES: usize = 64 << 10;
 /// Responses that never wait may exceed their budget by this factor before stalled clients are disconnected.
 const MAX_OVERDRAFT: usize = 16;
 
@@ -36,6 +39,7 @@ pub struct Limits {
     pub misunderstood: LogLimiter,
     request_memory: Arc<Semaphore>,
     request_reserve: Arc<Semaphore>,
+    produce_reserve: Arc<Semaphore>,
     request_units: usize,
     /// Has one more reference for each request that waits for memory.
     request_waiters: Arc<()>,
@@ -71,6 +75,7 @@ impl Limits {
             misunderstood: LogLimiter::default(),
             request_memory: Arc::new(Semaphore::new(request_units)),
             request_reserve: Arc::new(Semaphore::new(request_units / REQUEST_RESERVE_DIVISOR)),
+            produce_reserve: Arc::new(Semaphore::new(request_units / REQUEST_RESERVE_DIVISOR)),
             request_units,
             request_waiters: Arc::default(),
             responses: Responses::new(response_bytes.div_ceil(4)),
@@ -107,11 +112,20 @@ impl Limits {
         self.request_memory.clone().acquire_many_owned(units).await.ok()
     }
 
-    /// Like [`Limits::request`], but uses a reserve that producers cannot fill instead of waiting behind them.
-    pub(crate) async fn request_without_records(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+    /// Like [`Limits::request`], but uses a reserve instead of waiting behind large Produce requests.
+    pub(crate) async fn request_with_reserve(
+        &self,
+        bytes: usize,
+        is_produce: bool,
+    ) -> Option<OwnedSemaphorePermit> {
+        let reserve = match is_produce {
+            true if bytes > SMALL_PRODUCE_BYTES => return self.request(bytes).await,
+            true => &self.produce_reserve,
+            false => &self.request_reserve,
+        };
         let units = u32::try_from(bytes.div_ceil(UNIT)).unwrap_or(u32::MAX);
         let take = |budget: &Arc<Semaphore>| budget.clone().try_acquire_many_owned(units).ok();
-        match take(&self.request_memory).or_else(|| take(&self.request_reserve)) {
+        match take(&self.request_memory).or_else(|| take(reserve)) {
             None => self.request(bytes).await,
             permit => permit,
         }
@@ -223,6 +237,16 @@ mod tests {
         assert!((&mut room).now_or_never().is_some(), "90 of 100 bytes");
         drop((one, two));
         assert_eq!(responses.bytes(), 0);
+    }
+
+    #[test]
+    fn small_requests_do_not_wait_behind_large_produce_requests() {
+        let limits = Limits::new(32 << 20, 1);
+        let take = |bytes, is_produce| limits.request_with_reserve(bytes, is_produce).now_or_never();
+        let large: Vec<_> = std::iter::from_fn(|| take(1 << 20, true)).collect();
+        let small: Vec<_> = std::iter::from_fn(|| take(16 << 10, true)).collect();
+        assert_eq!((large.len(), small.len()), (32, 64));
+        assert!(take(16 << 10, false).is_some());
     }
 
     #[tokio::test]

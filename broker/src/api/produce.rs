@@ -25,6 +25,7 @@ use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use milena_control::quotas::Quota;
 use milena_coordinators::Guard;
+use milena_isolation::WritePacer;
 use milena_mirror_io::{ProduceProxy, ProxiedProduce};
 use milena_net::LazyTimer;
 use milena_node::{
@@ -189,6 +190,27 @@ impl Appended {
             }
         }
         if self.outcomes.routed().next().is_some() { Step::Divert } else { Step::Wait }
+    }
+
+    /// Counts the appended batches against the connection's write rate, and reports the client if it must pause.
+    pub(crate) fn pace(&self, pacer: &mut WritePacer) {
+        for outcome in &self.outcomes.0 {
+            if let Outcome::Appended(replica, produced) = outcome {
+                pacer.record(produced.bytes, replica.reader().write_backlog_percent());
+            }
+        }
+        if pacer.pause().is_some() {
+            let peer = self.call.peer();
+            self.call.node.limits.overloads.report("HeavyWriters", Instant::now().into_std(), || {
+                format!(
+                    "producers write faster than the disk, so the heaviest are slowed down, such as client {:?} of \
+                     user {} at {}; raise the volume's throughput, or add brokers",
+                    peer.client_id.get().map_or("", String::as_str),
+                    peer.principal.load().name(),
+                    peer.remote
+                )
+            });
+        }
     }
 
     /// Frees the request's frame if every batch is in the log or rejected. Returns the memory that the request

@@ -7,7 +7,7 @@ use std::{io, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
-use milena_isolation::Work;
+use milena_isolation::{Work, WritePacer};
 use milena_mirror_io::ProduceProxy;
 use milena_net::{Connection, FairShare, Frame, FrameLimits, FrameReader, LazyTimer};
 use milena_node::{
@@ -51,8 +51,9 @@ struct Client {
     share: FairShare,
     /// Schedules the checks for a disconnected client.
     disconnect_check: LazyTimer,
-    /// Time until which the connection is not read, because the client exceeded a quota.
+    /// Time until which the connection is not read, because the client exceeded a quota or its write rate.
     muted_until: Option<Instant>,
+    pacer: WritePacer,
     /// Proxy to a KafkaMirror's source cluster, created by the first write to a mirrored topic.
     relay: Option<Box<ProduceProxy>>,
 }
@@ -108,6 +109,7 @@ pub async fn serve(
         share,
         disconnect_check,
         muted_until: None,
+        pacer: WritePacer::default(),
         relay: None,
     };
     let mut idle_timer = LazyTimer::default();
@@ -163,8 +165,8 @@ pub async fn serve(
                     let bytes = frame.bytes.len();
                     client.serve_request(frame).await?;
                     client.share.count(bytes).await;
-                    client.muted_until =
-                        client.requester.spending.take_wait().map(|wait| Instant::now() + wait);
+                    let wait = client.requester.spending.take_wait().max(client.pacer.pause());
+                    client.muted_until = wait.map(|wait| Instant::now() + wait);
                 }
                 None => ends = true,
             },
@@ -201,6 +203,7 @@ impl Client {
                 Box::pin(self.dispatch(&mut request, bytes, &mut memory)).await?;
             }
             self.broker.node.metrics.requests.end_stage(&mut timer, RequestStage::Log);
+            request.pace(&mut self.pacer);
             self.pipeline.push(request, bytes, timer, memory);
             // Send ready responses before reading the next request or yielding to other tasks.
             while self.pipeline.ready().now_or_never().is_some() {

@@ -268,7 +268,9 @@ impl Move {
         while self.wait() {
             let before = copy.log.size_in_bytes();
             let more = copy.step(&self.replica.reader(), self.chunk())?;
-            self.throttle.took(usize::try_from(copy.log.size_in_bytes().saturating_sub(before)).unwrap_or(0));
+            self.throttle.took_in_background(
+                usize::try_from(copy.log.size_in_bytes().saturating_sub(before)).unwrap_or(0),
+            );
             self.copied_bytes
                 .store(i64::try_from(copy.log.size_in_bytes()).unwrap_or(i64::MAX), Ordering::Relaxed);
             self.copied_end.store(copy.log.log_end_offset(), Ordering::Relaxed);

@@ -105,6 +105,20 @@ fn blocked_time_is_counted_by_cause() {
 }
 
 #[test]
+fn background_work_yields_to_waiting_clients_but_not_to_itself() {
+    let (runtime, gate, before) = (runtime(), GATE.write(), blocked_times()[0].1);
+    let yields = || !pause_for_clients(1 << 20).is_zero();
+    let job = send(&runtime, Work::Background, || watched(blocked_work));
+    until("many samples find the job", || blocked_times()[0].1 > before + Duration::from_millis(200));
+    assert!(!yields());
+    let client = send(&runtime, Work::Data, || watched(blocked_work));
+    until("the job yields", yields);
+    drop(gate);
+    [job, client].into_iter().for_each(assert_responds);
+    until("the job has the disk again", || !yields());
+}
+
+#[test]
 fn job_runs_once_at_a_time_without_blocking_its_caller() {
     let (runtime, gate, mut job) = (runtime(), GATE.write(), Job::default());
     let _entered = runtime.enter();

@@ -34,8 +34,8 @@ pub(crate) static THREADS: Mutex<Vec<Weak<Activity>>> = Mutex::new(Vec::new());
 
 thread_local! {
     static ACTIVITY: Arc<Activity> = {
-        let (calls, sampled_calls, is_aside) = Default::default();
-        let activity = Arc::new(Activity { thread: Thread::current(), calls, sampled_calls, is_aside });
+        let (calls, sampled_calls, is_aside, is_background) = Default::default();
+        let activity = Arc::new(Activity { thread: Thread::current(), calls, sampled_calls, is_aside, is_background });
         THREADS.lock().push(Arc::downgrade(&activity));
         activity
     };
@@ -66,6 +66,8 @@ pub(crate) struct Activity {
     pub(crate) sampled_calls: AtomicU64,
     /// Whether the thread has handed over its tasks.
     pub(crate) is_aside: AtomicBool,
+    /// Whether the thread works for a background job.
+    pub(crate) is_background: AtomicBool,
 }
 
 impl Activity {
@@ -137,6 +139,20 @@ pub fn aside<T>(waits: bool, work: impl FnOnce() -> T) -> T {
         ASIDE_THREADS.fetch_sub(1, Relaxed);
         DIRECT_THREADS.fetch_add(direct, Relaxed);
         activity.is_aside.store(false, Relaxed);
+        result
+    })
+}
+
+/// Runs `work`. If `is_background` is true, its waits do not count as a slow disk, because the job would otherwise
+/// yield to itself.
+pub fn in_background<T>(is_background: bool, work: impl FnOnce() -> T) -> T {
+    if !is_background {
+        return work();
+    }
+    ACTIVITY.with(|activity| {
+        let before = activity.is_background.swap(true, Relaxed);
+        let result = work();
+        activity.is_background.store(before, Relaxed);
         result
     })
 }

@@ -24,7 +24,7 @@ const SLOW_SAMPLES: u32 = 100;
 const OVERLOAD_SAMPLES: u32 = 1_000;
 /// Time without a return to the scheduler after which a thread outside watched work counts as blocked.
 const MAX_BUSY_TIME: Duration = Duration::from_millis(100);
-const OVERLOAD_MESSAGE: &str = "reads and writes keep waiting for the disk, so compaction and scrubbing are slowed \
+const OVERLOAD_MESSAGE: &str = "reads and writes keep waiting for the disk, so background jobs are slowed \
     down; find the heaviest clients with `milena traffic` and give them quotas, or raise the volume's throughput";
 
 static IS_SLOW: AtomicBool = AtomicBool::new(false);
@@ -88,7 +88,7 @@ struct Sample {
     is_active: bool,
     /// Number of waiting threads that have not handed over their tasks.
     blocked: u32,
-    /// Whether any thread is waiting.
+    /// Whether any request is waiting.
     has_wait: bool,
 }
 
@@ -107,7 +107,7 @@ impl Sample {
             // Short waits for a lock are normal on a busy partition.
             let waits =
                 if is_same_call { activity.thread.is_waiting() } else { activity.thread.is_waiting_for_io() };
-            sample.has_wait |= waits;
+            sample.has_wait |= waits && !activity.is_background.load(Relaxed);
             sample.blocked += u32::from(waits && !activity.is_aside.load(Relaxed));
             true
         });

@@ -9,7 +9,7 @@ use std::{
 
 use tokio::sync::Semaphore;
 
-use crate::threads::{ASIDE_THREADS, aside, sizes};
+use crate::threads::{ASIDE_THREADS, aside, in_background, sizes};
 
 /// Handing over a thread's tasks takes a blocking thread. If none were left, no request would be served.
 static DATA_TURNS: LazyLock<Semaphore> =
@@ -26,6 +26,8 @@ pub enum Work {
     Data,
     /// Work that grows with the broker's state. It runs off the request threads, on one thread per core.
     Bulk,
+    /// A piece of a background job that runs on a connection. It runs at once, through [`in_background`].
+    Background,
 }
 
 impl Work {
@@ -36,8 +38,10 @@ impl Work {
                 Some(turns) => turns.acquire().await.ok(),
                 None => None,
             };
-            let polled =
-                poll_fn(|cx| Poll::Ready(aside(self == Work::Bulk, || Pin::new(&mut future).poll(cx))));
+            let polled = poll_fn(|cx| {
+                let poll = || in_background(self == Work::Background, || Pin::new(&mut future).poll(cx));
+                Poll::Ready(aside(self == Work::Bulk, poll))
+            });
             if let Poll::Ready(output) = polled.await {
                 return output;
             }
@@ -53,7 +57,7 @@ impl Work {
 
     fn turns(self) -> Option<&'static Semaphore> {
         match self {
-            Work::Control => None,
+            Work::Control | Work::Background => None,
             Work::Data => (ASIDE_THREADS.load(Ordering::Relaxed) > 0).then(|| &*DATA_TURNS),
             Work::Bulk => Some(&BULK_TURNS),
         }

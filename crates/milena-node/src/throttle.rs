@@ -25,12 +25,19 @@ pub struct Throttle {
     limiter: Mutex<milena_storage::Throttle>,
     /// The instant from which `limiter` counts time.
     origin: Instant,
+    /// Time until which transfers leave the disk to clients.
+    yields_until: Mutex<Option<Instant>>,
 }
 
 impl Default for Throttle {
     fn default() -> Throttle {
         let limiter = Mutex::new(milena_storage::Throttle::new(None));
-        Throttle { rate: AtomicI64::new(UNLIMITED), limiter, origin: Instant::now() }
+        Throttle {
+            rate: AtomicI64::new(UNLIMITED),
+            limiter,
+            origin: Instant::now(),
+            yields_until: Mutex::default(),
+        }
     }
 }
 
@@ -53,15 +60,28 @@ impl Throttle {
     }
 
     fn pause_at(&self, now: Instant) -> Duration {
+        let yields = self.yields_until.lock().map_or(Duration::ZERO, |until| until - now);
         match self.rate() {
             ..=0 => LONGEST_PAUSE,
-            _ => self.limiter.lock().pause(now - self.origin).min(LONGEST_PAUSE),
+            _ => self.limiter.lock().pause(now - self.origin).max(yields).min(LONGEST_PAUSE),
         }
     }
 
     /// Counts `bytes` that were just transferred against the rate limit.
     pub fn took(&self, bytes: usize) {
         self.took_at(bytes, Instant::now());
+    }
+
+    /// Like [`Throttle::took`], and adds a pause if clients need the disk.
+    pub fn took_in_background(&self, bytes: usize) {
+        let now = Instant::now();
+        self.took_at(bytes, now);
+        self.yield_for(milena_isolation::pause_for_clients(bytes as u64), now);
+    }
+
+    fn yield_for(&self, pause: Duration, now: Instant) {
+        let mut until = self.yields_until.lock();
+        *until = Some(until.map_or(now, |until| until.max(now)) + pause);
     }
 
     fn took_at(&self, bytes: usize, now: Instant) {
@@ -123,5 +143,13 @@ mod tests {
         assert_eq!(throttle.pause_at(at(600)), LONGEST_PAUSE);
         throttle.set_rate(UNLIMITED);
         assert_eq!(throttle.pause_at(at(600)), Duration::ZERO);
+    }
+
+    #[test]
+    fn pauses_for_clients_add_up_and_end() {
+        let (throttle, start, pause) = (Throttle::default(), Instant::now(), Duration::from_millis(100));
+        (0..2).for_each(|_| throttle.yield_for(pause, start));
+        assert_eq!(throttle.pause_at(start), 2 * pause);
+        assert_eq!(throttle.pause_at(start + 3 * pause), Duration::ZERO);
     }
 }

@@ -51,6 +51,11 @@ impl LogReader {
         self.shared.check_writable()
     }
 
+    /// Returns the bytes that wait to be written to the log's disk, in percent of the kernel's limit on dirty pages.
+    pub fn write_backlog_percent(&self) -> u32 {
+        self.shared.disk.get().map_or(0, |disk| disk.write_back().backlog_percent())
+    }
+
     /// Returns the truncation counter. If it changes, records read earlier may no longer be in the log.
     pub fn truncations(&self) -> u64 {
         self.shared.truncations()

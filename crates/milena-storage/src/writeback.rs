@@ -9,6 +9,7 @@
 //! itself, as with uncached writes, waits for the device queue. Each `fdatasync` commits the journal. Direct
 //! I/O waits for the disk.
 
+mod backlog;
 mod state;
 
 use std::{
@@ -26,10 +27,13 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::{dir::Disk, error::StorageError, fs, log::Shared, segment::Segment};
 
+use backlog::Backlog;
 pub(crate) use state::WriteBackState;
 
 /// Interval between checks of growing segments.
 const INTERVAL: Duration = Duration::from_millis(50);
+/// Backlog from which the thread does not wait for the next interval, in percent of the limit on dirty pages.
+const URGENT_PERCENT: u32 = 10;
 /// Idle time after which the thread exits. The next append starts a new one.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bytes at the end of a segment that are skipped, because the next append writes to the same pages. The
@@ -52,6 +56,7 @@ pub(crate) struct WriteBack {
     /// Maximum number of bytes whose write-back to disk has started but not finished. 0 leaves all write-back
     /// to the kernel.
     in_flight: AtomicU64,
+    backlog: Backlog,
 }
 
 #[derive(Default)]
@@ -80,25 +85,30 @@ struct StartedRange {
     len: u64,
 }
 
-impl Default for WriteBack {
-    fn default() -> WriteBack {
-        let in_flight = AtomicU64::new(DEFAULT_IN_FLIGHT);
-        WriteBack { queue: Mutex::default(), wake: Condvar::new(), in_flight }
-    }
-}
-
 impl WriteBack {
+    /// Creates the queue of the directory `root`.
+    pub(crate) fn new(root: &File) -> WriteBack {
+        let in_flight = AtomicU64::new(DEFAULT_IN_FLIGHT);
+        WriteBack { queue: Mutex::default(), wake: Condvar::new(), in_flight, backlog: Backlog::new(root) }
+    }
+
+    /// Returns the bytes that wait for write-back, in percent of the kernel's limit on dirty pages.
+    pub(crate) fn backlog_percent(&self) -> u32 {
+        self.backlog.percent()
+    }
+
     /// Sets the limit on bytes in flight. 0 leaves write-back to the kernel.
     pub(crate) fn limit(&self, in_flight: u64) {
         self.in_flight.store(in_flight, Ordering::Relaxed);
     }
 
     /// Queues a segment that has grown enough for a request. For most appends, this only reads atomics.
-    pub(crate) fn grown(&self, disk: &Arc<Disk>, log: &Arc<Shared>, segment: &Arc<Segment>) {
-        if self.in_flight.load(Ordering::Relaxed) == 0
-            || !needs_check(segment)
-            || segment.write_back.mark_queued()
-        {
+    pub(crate) fn grown(&self, disk: &Arc<Disk>, log: &Arc<Shared>, segment: &Arc<Segment>, bytes: u64) {
+        if self.in_flight.load(Ordering::Relaxed) == 0 || !needs_check(segment) {
+            return;
+        }
+        self.backlog.add(bytes);
+        if segment.write_back.mark_queued() {
             return;
         }
         let mut queue = self.queue.lock();
@@ -115,7 +125,10 @@ impl WriteBack {
         match std::thread::Builder::new().name(name).spawn(move || work(&worker)) {
             Ok(_) => queue.running = true,
             Err(error) => {
-                tracing::warn!(%error, "cannot start the write-back thread; leaving write-back to the kernel")
+                // The next append tries again.
+                queue.grown.drain(..).for_each(|entry| entry.segment.write_back.clear_queued());
+                self.backlog.set(0);
+                tracing::debug!(%error, "cannot start the write-back thread; leaving write-back to the kernel")
             }
         }
     }
@@ -131,7 +144,9 @@ impl WriteBack {
     /// Waits for the next interval, or for work if `growing` is empty, and adds newly queued segments to it.
     /// Returns `false` when the thread should exit.
     fn next(&self, growing: &mut Vec<GrowingSegment>) -> bool {
-        if !growing.is_empty() {
+        if growing.is_empty() {
+            self.backlog.set(0);
+        } else if self.backlog.percent() < URGENT_PERCENT {
             std::thread::sleep(INTERVAL);
         }
         let mut queue = self.queue.lock();
@@ -162,7 +177,11 @@ fn work(disk: &Disk) {
     let (mut growing, mut started) = (Vec::new(), InFlight::default());
     while disk.write_back().next(&mut growing) {
         let limit = disk.write_back().in_flight.load(Ordering::Relaxed);
-        growing.retain_mut(|entry| entry.send_due_pages(&mut started, limit) && !entry.dequeue_if_idle());
+        let backlog = &disk.write_back().backlog;
+        backlog.set(growing.iter().map(GrowingSegment::due_bytes).sum());
+        growing.retain_mut(|entry| {
+            entry.send_due_pages(&mut started, limit, backlog) && !entry.dequeue_if_idle()
+        });
         if growing.is_empty() {
             started.wait_until_below(0);
         }
@@ -170,8 +189,14 @@ fn work(disk: &Disk) {
 }
 
 impl GrowingSegment {
+    /// Returns the number of bytes whose write-back is due.
+    fn due_bytes(&self) -> u64 {
+        let bytes = due_position(self.segment.size()).saturating_sub(self.segment.write_back.up_to());
+        if bytes < MIN_REQUEST_BYTES { 0 } else { bytes }
+    }
+
     /// Starts write-back of the pages that are due. Returns `false` if write-back of this segment must stop.
-    fn send_due_pages(&mut self, started: &mut InFlight, limit: u64) -> bool {
+    fn send_due_pages(&mut self, started: &mut InFlight, limit: u64, backlog: &Backlog) -> bool {
         let size = self.segment.size();
         let state = &self.segment.write_back;
         if limit == 0 {
@@ -190,6 +215,7 @@ impl GrowingSegment {
                     return false;
                 }
             }
+            backlog.subtract(len);
             started.wait_until_below(limit);
         }
         state.set_up_to(from);

@@ -123,7 +123,7 @@ impl<'a> Writer<'a> {
         // those records without marking them as aborted.
         self.index.aborted = run_blocking(|| reader.aborted(offsets.start, offsets.end))?;
         self.index.epochs = epochs_within(&reader.epochs(), offsets.clone());
-        while let Some(piece) = run_blocking(|| self.read_piece(reader, &mut offsets))? {
+        while let Some(piece) = milena_isolation::yielding(|| self.read_piece(reader, &mut offsets)).await? {
             self.send(piece).await?;
         }
         Ok(())

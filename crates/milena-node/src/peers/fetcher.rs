@@ -11,6 +11,7 @@ use backon::{BackoffBuilder as _, ExponentialBuilder};
 use bytes::Bytes;
 use futures::{StreamExt as _, future::OptionFuture, stream::FuturesUnordered};
 use milena_internal::Member;
+use milena_isolation::WritePacer;
 use milena_net::{Connection, FairShare, LazyTimer};
 use milena_replicas::{Partition, Taken, Waiter};
 use milena_replication::{FollowerFetch, LeaderResponse, Successor};
@@ -86,8 +87,10 @@ pub struct Fetcher {
     /// Partitions (by slot number) that must be flushed before they fetch more (`flush.messages`).
     flushing: HashSet<u32>,
     /// Partitions (by their number in the session) whose next fetch waits for the follower replication
-    /// throttle.
+    /// throttle or for `catch_up`.
     held: HashSet<u32>,
+    /// Slows the replicas that are out of sync while their disk is behind.
+    catch_up: WritePacer,
     /// Wakes the fetcher when a partition's log has been flushed to disk.
     flushed: Arc<Waiter>,
 }
@@ -130,6 +133,7 @@ impl Fetcher {
             last_sent_at: Instant::now(),
             flushing: HashSet::new(),
             held: HashSet::new(),
+            catch_up: WritePacer::default(),
             flushed: Arc::default(),
         }
     }
@@ -272,7 +276,8 @@ impl Fetcher {
             let nothing_failed = self.failed.is_empty();
             // `select!` also evaluates disabled branches, so an async block defers taking the throttle's lock.
             let throttle = &self.peers.node.throttles.follower;
-            let throttled = async move { sleep(throttle.pause()).await };
+            let paced = self.catch_up.pause();
+            let throttled = async move { sleep(paced.unwrap_or_else(|| throttle.pause())).await };
             tokio::select! {
                 command = commands.recv() => {
                     let Some(command) = command else { return Ok(Ended::Stopped) };
@@ -325,7 +330,9 @@ impl Fetcher {
                 self.flushing.insert(number);
                 continue;
             }
-            if is_throttled(&one.partition) && !self.peers.node.throttles.follower.pause().is_zero() {
+            if is_throttled(&one.partition) && !self.peers.node.throttles.follower.pause().is_zero()
+                || self.catch_up.pause().is_some() && is_out_of_sync(&one.partition)
+            {
                 self.held.insert(number);
                 continue;
             }
@@ -419,6 +426,10 @@ impl Fetcher {
         if is_throttled(&one.partition) {
             self.peers.node.throttles.follower.took(records.len());
         }
+        if !records.is_empty() && is_out_of_sync(&one.partition) {
+            self.catch_up
+                .record_background(records.len() as u64, one.partition.reader().write_backlog_percent());
+        }
         match one.partition.take_answer(&fetch, &response.answer, records) {
             Taken::Again => self.due.push(response.slot),
             Taken::Failed => {
@@ -452,5 +463,9 @@ async fn next_frame(
 /// (KIP-73).
 fn is_throttled(partition: &Partition) -> bool {
     let me = partition.member().broker;
-    partition.config().throttled_followers.has(partition.index, me) && partition.state().in_isr(me).is_none()
+    partition.config().throttled_followers.has(partition.index, me) && is_out_of_sync(partition)
+}
+
+fn is_out_of_sync(partition: &Partition) -> bool {
+    partition.state().in_isr(partition.member().broker).is_none()
 }

@@ -11,6 +11,7 @@ use std::{
 
 use bytes::Bytes;
 use milena_crds::partition::Member;
+use milena_isolation::{Work, in_background};
 use milena_net::{Connection, FairShare, LazyTimer};
 use milena_protocol::ResponseFrame;
 use milena_replicas::{FollowerSlot, Signal};
@@ -258,9 +259,11 @@ impl Session {
                 }
             }
             let mut referenced = Vec::new();
-            if let Some(frame) = self.next_frame(peers, &mut backlog, &mut held, &mut referenced, alive)? {
+            if let Some((frame, work)) =
+                self.next_frame(peers, &mut backlog, &mut held, &mut referenced, alive)?
+            {
                 gone = true;
-                write_frame(connection, frame, &peers.node, &mut share).await?;
+                work.run(pin!(write_frame(connection, frame, &peers.node, &mut share))).await?;
                 heartbeat_due = Instant::now() + HEARTBEAT_INTERVAL;
             }
             if !referenced.is_empty() {
@@ -290,13 +293,16 @@ impl Session {
         held: &mut HeldBack,
         referenced: &mut Vec<ReferenceResponse>,
         alive: bool,
-    ) -> io::Result<Option<ResponseFrame>> {
+    ) -> io::Result<Option<(ResponseFrame, Work)>> {
         backlog.extend(self.signal.take());
         let config = peers.node.config();
         let crossing = peers.node.crossing_to(&peers.node.view().image, self.follower.broker);
         let prefers_references = self.supports_references && crossing.is_yes();
         let mut slots = self.slots.lock();
         let (mut all, mut len) = (Vec::new(), 0);
+        // Throttled replicas copy old records, which come from the disk. A frame has only one piece of them,
+        // because the in-sync partitions wait for it.
+        let (mut copied, mut deferred) = (0, Vec::new());
         while len < config.replica_response_bytes {
             let Some(number) = backlog.pop_front() else { break };
             let Some(slot) = slots.by_number.get_mut(&number) else { continue };
@@ -311,8 +317,13 @@ impl Session {
                     held.list(brake).push(number);
                     continue;
                 }
+                if copied > config.replica_fetch_bytes / 2 {
+                    deferred.push(number);
+                    continue;
+                }
             }
-            let sent = match slot.next_response(peers, number, most, prefers_references) {
+            let respond = || slot.next_response(peers, number, most, prefers_references);
+            let sent = match in_background(brake.is_some(), respond) {
                 None => continue,
                 Some(Outgoing::Direct(response)) => {
                     let bytes = response.encoded_len();
@@ -328,14 +339,17 @@ impl Session {
                 }
             };
             if let Some(throttle) = throttle {
-                throttle.took(slot.growth.send(sent, rate_has_room));
+                throttle.took_in_background(slot.growth.send(sent, rate_has_room));
+                copied += sent;
             }
             len += sent;
         }
+        backlog.extend(deferred);
         if all.is_empty() && !alive {
             return Ok(None);
         }
-        wire::encode_responses(all).map(Some).map_err(io::Error::other)
+        let work = if copied > 0 { Work::Background } else { Work::Control };
+        wire::encode_responses(all).map(|frame| Some((frame, work))).map_err(io::Error::other)
     }
 }
 

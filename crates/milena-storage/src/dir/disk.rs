@@ -56,12 +56,12 @@ impl Disk {
             supports_syncfs: milena_system::sync_reports_write_errors(&root),
             synced_at: Mutex::new(None),
             written: AtomicBool::new(false),
+            write_back: WriteBack::new(&root),
             root,
             opened: Instant::now(),
             failure: OnceLock::new(),
             listener: OnceLock::new(),
             flusher: Flusher::default(),
-            write_back: WriteBack::default(),
             free_space: FreeSpace::default(),
             cache_probes: CacheProbes::default(),
         }))
@@ -129,8 +129,8 @@ impl Disk {
 
     /// Tells the write-back thread that a segment has grown, so that the new data moves from the page cache
     /// to the disk soon.
-    pub(crate) fn grown(self: &Arc<Disk>, log: &Arc<Shared>, segment: &Arc<Segment>) {
-        self.write_back.grown(self, log, segment);
+    pub(crate) fn grown(self: &Arc<Disk>, log: &Arc<Shared>, segment: &Arc<Segment>, bytes: u64) {
+        self.write_back.grown(self, log, segment, bytes);
     }
 
     /// Stops the flush and write-back threads.

@@ -373,7 +373,7 @@ impl Log {
         self.active.integrity.lock().active.add(header, position, self.busy_at_ms);
         self.shared.set_log_end_offset(header.next_offset());
         if let Some(disk) = self.shared.disk.get() {
-            disk.grown(&self.shared, &self.active);
+            disk.grown(&self.shared, &self.active, to_u64(header.size_in_bytes()));
         }
         if self.snapshots.due() {
             self.take_snapshot(header.next_offset());

@@ -83,6 +83,21 @@ fn appended_data_is_written_back_except_for_the_tail() {
 }
 
 #[test]
+fn backlog_grows_while_the_thread_is_stuck_and_then_ends() {
+    let folder = tempfile::tempdir().unwrap();
+    let dir = open(folder.path());
+    let mut log = log(&dir, 0, 1 << 30);
+    let disk = log.shared.disk.get().unwrap().clone();
+    let backlog = || disk.write_back().backlog.bytes.load(Ordering::Relaxed);
+    disk.write_back().queue.lock().running = true;
+    fill(&mut log, 6 << 20);
+    assert!((5 << 20..7 << 20).contains(&backlog()), "{}", backlog());
+    let worker = disk.clone();
+    std::thread::spawn(move || work(&worker));
+    wait_until("the backlog is written", || is_done(&log.shared.segments()[0]) && backlog() == 0);
+}
+
+#[test]
 fn zero_limit_disables_write_back_until_it_is_raised() {
     let folder = tempfile::tempdir().unwrap();
     let dir = open(folder.path());

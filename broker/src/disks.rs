@@ -11,6 +11,7 @@ mod orphans;
 mod placement;
 mod removals;
 mod soft_deleted;
+mod timestamps;
 
 pub use manager::Manager;
 pub use milena_node::{

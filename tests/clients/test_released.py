@@ -50,5 +50,20 @@ def test_released_data_is_intact(start_broker, admin_of, tmp_path, archive):
     assert all(len(replicas) == 3 for _, replicas, _ in admin.partitions("orders"))
 
 
+def test_batch_headers_are_trusted_only_in_a_new_cluster(start_broker, admin_of, tmp_path):
+    def trusting(broker, count):
+        admin_of(broker).call("create_topic", topic=f"t{count}", partitions=1, replicas=count, config={})
+        admin_of(broker).produce(f"t{count}", numbered(1), acks="all")
+        return len(list(broker.data_dir.rglob("checked-timestamps")))
+
+    new = start_broker(arguments=released.BROKERS)
+    assert trusting(new, 3) == 3
+    new.restart()
+    assert trusting(new, 2) == 3
+    # The fourth broker starts empty, but can get old batches from the others.
+    unpack(ARCHIVES[0], tmp_path)
+    assert trusting(start_broker(data_dir=tmp_path, arguments=["--brokers", "4"]), 4) == 0
+
+
 def test_there_are_archives():
     assert ARCHIVES

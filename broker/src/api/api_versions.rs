@@ -10,12 +10,14 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use milena_control::cluster::{Features, LOG_REPAIR, NEARBY_READS};
+use milena_control::cluster::{CHECKED_TIMESTAMPS, Features, LOG_REPAIR, NEARBY_READS};
 use milena_mirror_io::coordinators::CoordinatorProxy;
 use milena_protocol::{messages::ApiVersionsRequest, response_frame};
 
 use super::{Call, CallResult, Row, TABLE, throttle};
 
+/// Features that only brokers use.
+const UNLISTED_FEATURES: [&str; 3] = [NEARBY_READS, LOG_REPAIR, CHECKED_TIMESTAMPS];
 /// Two lists of the supported APIs: the first without their unstable versions, the second with them.
 static SERVED: LazyLock<[Vec<ApiVersion>; 2]> = LazyLock::new(|| {
     [false, true].map(|with_unstable| {
@@ -60,9 +62,9 @@ pub async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResp
         return ApiVersionsResponse::default().with_error_code(ResponseError::RebootstrapRequired.code());
     }
     let own = Features::own();
-    let visible = own.iter().filter(|(name, _)| {
-        call.head.api_version >= KNOWS_LEVEL_0 && ![NEARBY_READS, LOG_REPAIR].contains(name)
-    });
+    let visible = own
+        .iter()
+        .filter(|(name, _)| call.head.api_version >= KNOWS_LEVEL_0 && !UNLISTED_FEATURES.contains(name));
     let supported = visible.map(|(name, level)| {
         SupportedFeatureKey::default().with_name(name_of(name)).with_min_version(0).with_max_version(level)
     });
@@ -75,7 +77,7 @@ pub async fn handle(call: &Call, request: ApiVersionsRequest) -> ApiVersionsResp
     let levels = || {
         common
             .iter()
-            .filter(|(name, _)| ![NEARBY_READS, LOG_REPAIR].contains(name))
+            .filter(|(name, _)| !UNLISTED_FEATURES.contains(name))
             .map(|(name, level)| (name, if name == "transaction.version" { level.min(limit) } else { level }))
     };
     let allowed = levels().map(|(name, level)| (name, level.min(call.node.feature_level(name))));

@@ -38,6 +38,7 @@ use super::{
     placement::{Placement, is_expected_to_have_log},
     removals,
     soft_deleted::{Reopened, close_soft_deleted},
+    timestamps::HeaderTrust,
 };
 
 /// Maximum number of threads that apply leadership changes.
@@ -63,6 +64,7 @@ pub struct Manager {
     /// logs are kept until the control plane records that the topic was deleted (safety rule 12).
     hidden: HashMap<Uuid, Arc<HostedTopic>>,
     housekeeping: Housekeeping,
+    header_trust: HeaderTrust,
     /// Notified when a log directory goes offline.
     failure: Arc<Notify>,
     /// Number of directory failures already handled.
@@ -98,6 +100,7 @@ impl Manager {
         }
         let (interrupted, housekeeping) = (interrupted_moves(&dirs), Housekeeping::begin(&node));
         Manager {
+            header_trust: HeaderTrust::load(&dirs),
             node,
             peers,
             coordinators,
@@ -310,6 +313,7 @@ impl Manager {
             true => image.topics.values().cloned().collect(),
             false => view.image.differences(image).0,
         };
+        self.header_trust.update(&self.dirs, image);
         self.drop_deleted(image);
         self.close_soft_deleted(image);
         for topic in changed.iter().filter(|_| !image.from_memory) {

@@ -6,7 +6,9 @@ mod members;
 mod users;
 mod zones;
 
-pub use features::{Features, LOG_REPAIR, NEARBY_READS, OBJECT_STORAGE, SHARE_VERSION, STREAMS_VERSION};
+pub use features::{
+    CHECKED_TIMESTAMPS, Features, LOG_REPAIR, NEARBY_READS, OBJECT_STORAGE, SHARE_VERSION, STREAMS_VERSION,
+};
 pub use image::{BrokerInfo, ClusterImage, Entity, Settings, Topic};
 pub use users::{User, Users, acls};
 pub use zones::ClientZones;

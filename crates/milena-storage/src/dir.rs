@@ -3,6 +3,7 @@
 
 mod broker_epoch;
 mod cache_probes;
+mod checked_timestamps;
 mod checkpoints;
 mod clean_shutdown;
 mod disk;

@@ -29,6 +29,11 @@ pub const NEARBY_READS: &str = "milena.nearby.reads.version";
 /// listed in ApiVersions responses.
 pub const LOG_REPAIR: &str = "milena.log.repair.version";
 
+/// The feature that a broker declares while all of its batch headers have a checked maximum timestamp. It is not
+/// listed in ApiVersions responses.
+pub const CHECKED_TIMESTAMPS: &str = "milena.checked.timestamps.version";
+static HAS_CHECKED_TIMESTAMPS: AtomicBool = AtomicBool::new(true);
+
 /// The feature that a broker declares if it can read from its cluster's object storage bucket.
 ///
 /// - Level 1: the broker can serve tiered records. They are deleted from local disks only once every broker
@@ -48,13 +53,20 @@ impl Features {
     /// Returns the features of this broker.
     pub fn own() -> Features {
         let bucket = HAS_OBJECT_STORAGE.load(Ordering::Relaxed).then_some(&(OBJECT_STORAGE, 4));
-        Features(OWN.iter().chain(bucket).map(|(name, level)| ((*name).to_owned(), *level)).collect())
+        let timestamps = HAS_CHECKED_TIMESTAMPS.load(Ordering::Relaxed).then_some(&(CHECKED_TIMESTAMPS, 1));
+        let all = OWN.iter().chain(timestamps).chain(bucket);
+        Features(all.map(|(name, level)| ((*name).to_owned(), *level)).collect())
     }
 
     /// Records that object storage is configured, which adds [`OBJECT_STORAGE`] to the features of all
     /// brokers in this process. Call it before they publish their features.
     pub fn announce_object_storage() {
         HAS_OBJECT_STORAGE.store(true, Ordering::Relaxed);
+    }
+
+    /// Removes [`CHECKED_TIMESTAMPS`] from the features of all brokers in this process.
+    pub fn withdraw_checked_timestamps() {
+        HAS_CHECKED_TIMESTAMPS.store(false, Ordering::Relaxed);
     }
 
     /// Returns the level of a feature, or 0 if it is not supported.

@@ -39,6 +39,8 @@ pub(crate) struct Disk {
     write_back: WriteBack,
     free_space: FreeSpace,
     pub(crate) cache_probes: CacheProbes,
+    /// Whether the maximum timestamps in all batch headers are right.
+    pub(crate) has_checked_timestamps: AtomicBool,
     supports_syncfs: bool,
     /// When the last successful sync of the whole file system began.
     synced_at: Mutex<Option<Instant>>,
@@ -56,6 +58,7 @@ impl Disk {
             supports_syncfs: milena_system::sync_reports_write_errors(&root),
             synced_at: Mutex::new(None),
             written: AtomicBool::new(false),
+            has_checked_timestamps: AtomicBool::new(false),
             write_back: WriteBack::new(&root),
             root,
             opened: Instant::now(),

@@ -4,7 +4,7 @@ use std::sync::{Arc, atomic::Ordering};
 
 use milena_records::deletion;
 
-use super::{Log, open::Listing};
+use super::{Log, Shared, open::Listing};
 use crate::{clock, error::StorageError, garbage::Garbage, reader::LogReader, segment::Segment};
 
 impl Log {
@@ -99,14 +99,16 @@ impl Log {
         }
         let (segments, age_ms) = (self.deletable(high_watermark), self.config.retention_ms);
         let trusted_now_ms = clock::trusted_now_ms(now_ms);
-        let mut count = count_older(&segments, trusted_now_ms, age_ms)?;
+        let mut count = count_older(&self.shared, &segments, trusted_now_ms, age_ms)?;
         if trusted_now_ms < now_ms {
             // The clock recently jumped ahead and may be wrong, so `count` was computed as if it had not
             // jumped. That could fill the disk. So also delete a segment if both of these hold: its records
             // have expired by the current clock, and its file has been on disk for the full retention time,
             // not counting the jump.
             let written_before_ms = clock::before(now_ms, age_ms);
-            for segment in segments.iter().take(count_older(&segments, now_ms, age_ms)?).skip(count) {
+            for segment in
+                segments.iter().take(count_older(&self.shared, &segments, now_ms, age_ms)?).skip(count)
+            {
                 if segment.modified_ms()? >= written_before_ms {
                     break;
                 }
@@ -172,8 +174,14 @@ impl Log {
 }
 
 /// Counts the leading segments whose records are all older than `age_ms`.
-fn count_older(segments: &[Arc<Segment>], now_ms: i64, age_ms: i64) -> Result<usize, StorageError> {
+fn count_older(
+    log: &Shared,
+    segments: &[Arc<Segment>],
+    now_ms: i64,
+    age_ms: i64,
+) -> Result<usize, StorageError> {
     let is_older = |time: i64| deletion::may_expire(time, age_ms, now_ms);
+    let is_checked = log.disk.get().is_some_and(|disk| disk.has_checked_timestamps.load(Ordering::Relaxed));
     let mut count = 0;
     for (index, segment) in segments.iter().enumerate() {
         if has_no_data(segment)? && !segment.modified_ms().is_ok_and(is_older) {
@@ -188,6 +196,7 @@ fn count_older(segments: &[Arc<Segment>], now_ms: i64, age_ms: i64) -> Result<us
                 is_older(newest) && files.any(|file| file.modified_ms().is_ok_and(is_older))
             }
             -1 => is_older(segment.modified_ms()?),
+            newest if is_checked => is_older(newest),
             // The time index may understate the segment's newest timestamp, because older Milena releases did
             // not validate the timestamps in batch headers. So if the file was modified within the last
             // `age_ms`, check the records' own timestamps too.
@@ -227,8 +236,10 @@ impl LogReader {
         if retention_ms < 0 {
             return Ok(());
         }
-        count_older(&self.shared.segments(), now_ms, retention_ms).map(drop).inspect_err(|error| {
-            self.shared.suspect_damage(error);
-        })
+        count_older(&self.shared, &self.shared.segments(), now_ms, retention_ms).map(drop).inspect_err(
+            |error| {
+                self.shared.suspect_damage(error);
+            },
+        )
     }
 }

@@ -7,7 +7,7 @@ use milena_test_support::log::{NOW, append, open, scratch, start};
 use milena_test_support::random::Random;
 
 use milena_records::{BatchBuilder, Compression, HEADER_LEN, TimestampType, restamped_header};
-use milena_storage::{Log, LogConfig, OpenMode};
+use milena_storage::{Log, LogConfig, LogDir, OpenMode, Owner, TopicPartition, ids};
 
 const DAY: i64 = 24 * 3_600_000;
 const CODECS: [Compression; 4] =
@@ -73,6 +73,22 @@ fn retention_uses_record_timestamps() {
         assert_eq!(log.retention(newest + 7 * DAY, 6).unwrap().segments(), 0, "{case}");
         assert_eq!(log.retention(newest + 7 * DAY + 1, 6).unwrap().segments(), 1, "{case}");
     });
+}
+
+#[test]
+fn retention_reads_no_records_only_while_timestamps_are_checked() {
+    let folder = scratch();
+    let dir = LogDir::open(folder.path(), Owner { cluster_id: None, node_id: 0 }).unwrap();
+    assert!(dir.has_checked_timestamps());
+    let config = Arc::new(LogConfig { retention_ms: 7 * DAY, ..LogConfig::default() });
+    for (index, are_checked) in [(0, true), (1, false)] {
+        dir.set_checked_timestamps(are_checked).unwrap();
+        let partition = TopicPartition::new("old", index);
+        let mut log = dir.create_log(&partition, ids::random(), config.clone(), NOW).unwrap();
+        append_with_header(&mut log, HeaderTimestamp::Older, Compression::Gzip, 0, NOW);
+        assert_eq!(log.retention(NOW, 2).unwrap().segments(), usize::from(are_checked));
+        assert_eq!(dir.has_checked_timestamps(), are_checked);
+    }
 }
 
 #[test]

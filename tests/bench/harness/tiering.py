@@ -2,26 +2,18 @@
 
 import argparse
 import contextlib
-import importlib
 import os
 import statistics
 import subprocess
-import sys
 import time
-import types
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 
 from . import client, machine, servers
+from .client_tests import backups, buckets, wait
 from .tiering_probes import ThreadTime, read_bare, serves
-
-# Import the real-client tests' harness under another name, because both packages are named `harness`.
-os.environ.setdefault("MILENA_TEST_PATIENCE", "600")
-sys.modules["clients"] = types.ModuleType("clients")
-sys.modules["clients"].__path__ = [str(servers.REPOSITORY / "tests/clients/harness")]
-buckets, backups, wait = (importlib.import_module(f"clients.{name}") for name in ("buckets", "backups", "wait"))
 
 GB, SIZE = 10**9, 1000
 BUCKET_THREADS = "milena-bucket"

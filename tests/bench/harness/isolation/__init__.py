@@ -1,0 +1,1 @@
+"""Measures what a light client notices of its neighbors."""

@@ -15,15 +15,19 @@ use crate::{
     fs::{self, Durability, failed, not_synced},
     garbage::remove_segment,
     num::to_u32,
-    segment::Segment,
+    segment::{Segment, file_name},
+    with_ballast,
 };
+
+/// The empty file that becomes the first segment of an emptied log.
+const NEXT_SEGMENT: &str = "next-segment.tmp";
 
 impl Log {
     /// Durably removes all records at or after `offset` and returns the new log end offset. A batch that
     /// contains `offset` is removed entirely.
     ///
     /// # Errors
-    /// Files cannot be truncated. The log then rejects further writes.
+    /// Files cannot be truncated. A full disk leaves the log unchanged. After other errors, it rejects writes.
     pub fn truncate_to(&mut self, offset: i64, now_ms: i64) -> Result<i64, StorageError> {
         self.shared.check_writable()?;
         if offset >= self.log_end_offset() {
@@ -47,7 +51,12 @@ impl Log {
             _ => Err(error),
         });
         let cut = self.shared.guard(cut)?;
-        self.shared.lower_recovery_point(if cut.1 < self.log_start_offset() { 0 } else { cut.1 })?;
+        if cut.1 < self.log_start_offset() {
+            // The batch that contains `offset` begins below the log start offset, so no readable record is left.
+            self.truncate_fully_and_start_at(self.log_start_offset(), now_ms)?;
+            return Ok(self.log_end_offset());
+        }
+        self.shared.lower_recovery_point(cut.1)?;
         let shared = self.shared.clone();
         shared.poison_on_any_error(self.truncate_segments(offset, cut, above, now_ms))
     }
@@ -64,14 +73,6 @@ impl Log {
         let segments = self.shared.segments();
         let (kept, gone) = segments.split_at(kept.min(segments.len()));
         let Some(active) = kept.last().cloned() else { return Ok(self.log_end_offset()) };
-        let log_start = self.log_start_offset();
-        if end < log_start {
-            // Truncation removes the whole batch that contains `offset`, and here that batch begins below the
-            // log start offset. No readable record would be left, so start an empty log at the log start
-            // offset.
-            self.restart_at(log_start, now_ms)?;
-            return Ok(log_start);
-        }
         if !gone.is_empty() {
             self.forget_summaries(segments.get(kept.len().saturating_sub(1)..).unwrap_or_default())?;
         }
@@ -105,9 +106,13 @@ impl Log {
     /// Removes all records. The next record gets `offset`.
     ///
     /// # Errors
-    /// Files cannot be removed or created. The log then rejects further writes.
+    /// As [`Log::truncate_to`].
     pub fn truncate_fully_and_start_at(&mut self, offset: i64, now_ms: i64) -> Result<(), StorageError> {
         self.shared.check_writable()?;
+        // Create the new file before anything is removed, because a full disk may refuse it.
+        let next = self.shared.dir.join(NEXT_SEGMENT);
+        self.shared
+            .guard(with_ballast(&next, || fs::open_or_create(&next).map_err(failed("create", &next))))?;
         // A crash may leave no segment, which would look like a loss to any higher checkpoint.
         self.shared.lower_recovery_point(0)?;
         let shared = self.shared.clone();
@@ -127,6 +132,7 @@ impl Log {
         for base_offset in Listing::read(&self.shared.dir)?.logs.into_keys() {
             remove_segment(&self.shared.dir, base_offset)?;
         }
+        fs::rename(&self.shared.dir.join(NEXT_SEGMENT), &self.shared.dir.join(file_name(offset, "log")))?;
         let active = Arc::new(Segment::create(&self.shared.dir, offset)?);
         self.shared.set_segments(vec![active.clone()]);
         self.shared.set_log_start_offset(offset);
@@ -261,6 +267,57 @@ mod tests {
             };
             let (log, report) = Log::open(&dir, config, start, 0).unwrap();
             assert_eq!(log.log_end_offset(), end, "{then}, {seed}: {report:?}");
+        }
+    }
+
+    /// Appends a transaction of 2 records, and its abort marker.
+    fn append_aborted(log: &mut Log, epoch: i16) {
+        let mut records = BatchBuilder::new(0).producer(7, epoch, 0).transactional();
+        (0..2).for_each(|_| records.append(0, None, Some(&[0; 3000]), &[]).unwrap());
+        let mut marker = BatchBuilder::new(0).producer(7, epoch, -1).transactional().control();
+        marker.append(0, Some(&[0; 4]), Some(&[0; 6]), &[]).unwrap();
+        for batch in [records, marker] {
+            log.append(&Batch::parse(&batch.build().unwrap()).unwrap(), Origin::Coordinator, epoch.into(), 0)
+                .unwrap();
+        }
+    }
+
+    #[test]
+    fn truncation_to_any_offset_can_be_retried_after_a_full_disk() {
+        let missing_files: [&[&str]; 3] =
+            [&[], &["index", "timeindex", "snapshot"], &["txnindex", "snapshot"]];
+        for (missing, offset) in
+            missing_files.into_iter().flat_map(|it| (0..18).map(move |offset| (it, offset)))
+        {
+            let root = tempfile::tempdir().unwrap();
+            let (dir, config) = (root.path().join("log"), Arc::new(LogConfig::default()));
+            let disk = mount(root.path(), 0);
+            let mut log = Log::create(&dir, None, config.clone(), 0).unwrap();
+            for epoch in [0, 2, 4] {
+                append_aborted(&mut log, epoch);
+                append_aborted(&mut log, epoch + 1);
+                log.roll(0).unwrap();
+            }
+            let recovery_point = log.flush().unwrap();
+            drop(log);
+            let start = LogStart {
+                mode: OpenMode::SameBoot,
+                recovery_point,
+                log_start_offset: 1,
+                may_have_gaps: false,
+            };
+            let (mut log, _) = Log::open(&dir, config, start, 0).unwrap();
+            for (suffix, base) in missing.iter().flat_map(|suffix| [0, 6, 12].map(|base| (suffix, base))) {
+                fs::remove(&dir.join(file_name(base, suffix))).unwrap();
+            }
+
+            disk.disk(|disk| disk.plan(Plan { full: true, ..Plan::default() }));
+            let result = log.truncate_to(offset, 0);
+            disk.disk(|disk| disk.plan(Plan::default()));
+            let retried = log.truncate_to(offset, 0);
+            assert!(retried.is_ok_and(|end| end <= offset), "{missing:?}, {offset}: {result:?}");
+            append_aborted(&mut log, 6);
+            log.flush().unwrap();
         }
     }
 

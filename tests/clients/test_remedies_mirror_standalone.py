@@ -24,7 +24,7 @@ from test_mirror_transactions import resolve, values
 pytestmark = [pytest.mark.long, pytest.mark.own_broker]
 
 CONFIG = {**SMALL, **shares.SETTINGS}
-LEADER_NOT_AVAILABLE, UNSUPPORTED_VERSION = 5, 35
+LEADER_NOT_AVAILABLE, UNSUPPORTED_VERSION, GROUP_ID_NOT_FOUND = 5, 35, 69
 
 
 @pytest.fixture
@@ -358,10 +358,23 @@ def test_delete_local_consumer_group(source, mirror, queue):
     create(here, "local")
     Admin(here.bootstrap).commit("jobs", "local", 0, 0)
     here.apply(groups=["*"])
-    here.advice("another type.* then delete the group here and remove that entry")
+    here.advice("another type.* Delete that group here")
     exclude_group(here)
-    assert delete_group(here, "jobs") == 0
     here.apply(groups=["*"])
+    here.advice("another type.* Delete that group here")
+    assert delete_group(here, "jobs") == 0
+    check_backlog_survives_cutover(here, queue)
+
+
+@pytest.mark.parametrize("is_copied", [True, False])
+def test_deleting_a_share_group_spares_the_source(source, mirror, queue, is_copied):
+    here = mirror(source, topics=["jobs" if is_copied else "orders"])
+    here.advice("only the start offsets of these share groups")
+    wait.until(lambda: delete_group(here, "jobs") in (0, 0 if is_copied else GROUP_ID_NOT_FOUND), "the deletion")
+    delete_group(here, "jobs")
+    assert queue.start_offset() == 2
+    here.apply(topics=["*"])
+    here.has(source, "jobs")
     check_backlog_survives_cutover(here, queue)
 
 

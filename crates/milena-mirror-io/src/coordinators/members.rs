@@ -7,8 +7,9 @@ use kafka_protocol::{
     messages::{
         ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
         DeleteGroupsRequest, DescribeGroupsRequest, GroupId, HeartbeatRequest, JoinGroupRequest,
-        LeaveGroupRequest, SyncGroupRequest, SyncGroupResponse, consumer_group_describe_response,
-        describe_groups_response, leave_group_request::MemberIdentity, list_groups_response::ListedGroup,
+        LeaveGroupRequest, ListGroupsRequest, SyncGroupRequest, SyncGroupResponse,
+        consumer_group_describe_response, describe_groups_response, leave_group_request::MemberIdentity,
+        list_groups_response::ListedGroup,
     },
     protocol::StrBytes,
 };
@@ -29,6 +30,8 @@ use super::{
     text,
 };
 
+/// First version of ListGroups with group types. Older sources have no share groups.
+const LISTS_GROUP_TYPES: i16 = 5;
 /// The JoinGroup version that is sent to the source on behalf of clients that use a lower version. Such
 /// clients would not understand the responses that the source sends from version 4 on.
 const PLAIN_JOIN: i16 = 3;
@@ -252,10 +255,23 @@ impl CoordinatorProxy {
         Ok(group)
     }
 
-    /// Proxies DeleteGroups for one group. The caller deletes the local state afterward.
+    /// Proxies DeleteGroups for one group. The caller deletes the local state afterward. A share group at the
+    /// source is never deleted, because each cluster has its own.
     pub async fn delete_group(&self, group_id: &str) -> Result<(), NotProxied> {
         let link = self.route(CoordinatorKind::Group, group_id).await?;
         let mut call = link.call(CoordinatorKind::Group, group_id).await?;
+        if call.version::<ListGroupsRequest>(i16::MAX) >= LISTS_GROUP_TYPES {
+            let request = ListGroupsRequest::default().with_types_filter(vec![text("share")]);
+            let listed = call.ask(&request, i16::MAX).await?;
+            call.check(listed.error_code)?;
+            if listed
+                .groups
+                .iter()
+                .any(|it| it.group_id.as_str() == group_id && it.group_type.eq_ignore_ascii_case("share"))
+            {
+                return Err(NotProxied::Here);
+            }
+        }
         let request = DeleteGroupsRequest::default().with_groups_names(vec![text(group_id).into()]);
         let code = call.ask(&request, i16::MAX).await?.results.pop().ok_or(UNAVAILABLE)?.error_code;
         if code == Error::GroupIdNotFound.code() {

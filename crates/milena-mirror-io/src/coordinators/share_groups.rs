@@ -273,9 +273,7 @@ impl CoordinatorLink {
             Ok(Response::ShareOffsets(Err(refusal))) if refusal.error == Error::GroupIdNotFound => {
                 let reason = format!(
                     "cannot copy the offsets of share group {id}: this cluster has a group of another type \
-                     with the same id. Add \"!{id}\" to spec.groups. To mirror the share group, wait until \
-                     this condition clears, then delete the group here and remove that entry. An earlier \
-                     deletion would also delete the source's share group"
+                     with the same id. Delete that group here, or add \"!{id}\" to spec.groups"
                 );
                 Err(Unfinished { reason, needs_user_action: true })
             }

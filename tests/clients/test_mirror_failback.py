@@ -1,6 +1,7 @@
 """Failback: after the cutover, the source is kept in sync and can serve again. Also covers reverse mirroring."""
 
 import subprocess
+import threading
 
 import pytest
 
@@ -8,6 +9,8 @@ from harness import wait, wire
 from harness.broker import BINARY, Broker
 from harness.mirror import RELEASES, ApacheKafka, Mirroring, offset
 from harness.records import contents, numbered
+from harness.source_proxy import SourceProxy
+from harness.transactions import Transaction
 
 pytestmark = pytest.mark.own_broker
 
@@ -100,6 +103,37 @@ def test_failback_is_refused_after_a_direct_write_to_the_source(own_broker, admi
         there.call("delete_topic", topic="orders")
         here.serves("Source")
         assert committed(there, "orders") == committed(admin_of(here), "orders")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("produce_version", "is_aborted"), [(13, False), (11, False), (13, True)])
+def test_idle_writer_does_not_write_into_a_recreated_topic(own_broker, admin_of, produce_version, is_aborted):
+    def limit_version(response):
+        next(api for api in response["ApiKeys"] if api["ApiKey"] == wire.PRODUCE)["MaxVersion"] = produce_version
+
+    def delay(request):
+        with paused:
+            return request
+
+    source, there, paused = own_broker, admin_of(own_broker), threading.Lock()
+    there.produce(there.create("orders"), numbered(1))
+    with SourceProxy(source, ApiVersions=limit_version) as proxy, Mirroring(proxy, keepSourceInStep=True) as here:
+        proxy.rewrite_request = delay
+        here.has(source, "orders")
+        here.cut()
+        admin_of(here).produce("orders", numbered(1, "ours"))
+        here.has(source, "orders")
+        # The mirror re-creates a missing topic, so it must not see the source in between.
+        with paused:
+            there.call("delete_topic", topic="orders")
+            there.produce(there.create("orders"), numbered(2, "stranger"), idempotent=False)
+        if is_aborted:
+            assert Transaction(here, "app").write("orders", b"late").end(False) == 0
+        else:
+            with wire.Connection(here.bootstrap) as connection:
+                assert connection.produce("orders", 0, wire.batch([b"late"], *connection.init_producer_id(), 0)) == (0, 2)
+        here.advice("cannot write partition orders-0 back")
+        assert offset(source, "orders") == 2
 
 
 @pytest.mark.parametrize("has_diverged", [False, True])

@@ -49,7 +49,7 @@ class SourceProxy(socketserver.ThreadingTCPServer):
             return response
         api, edit = self.edits[key]
         codec = messages.Codec(f"{api}Response", version)
-        header = 5 if codec.is_flexible else 4
+        header = 5 if codec.is_flexible and api != "ApiVersions" else 4
         message = codec.decode(response[header:])
         edit(message)
         return response[:header] + codec.encode(message)

@@ -19,6 +19,7 @@ use milena_protocol::client::{
 };
 use milena_records::Batches;
 use milena_replicas::Partition;
+use uuid::Uuid;
 
 use super::{
     local_log,
@@ -51,6 +52,8 @@ pub enum Log<'a> {
 pub struct PartitionLeader<'a> {
     /// Name of the topic.
     pub topic: &'a str,
+    /// ID of the topic, or nil if the cluster has no topic IDs.
+    pub topic_id: Uuid,
     /// Index of the partition.
     pub index: i32,
     /// Broker id of the leader.
@@ -71,7 +74,10 @@ impl<'a> Log<'a> {
     ) -> Result<Log<'a>> {
         let leader = usize::try_from(index).ok().and_then(|index| listed.leaders.get(index).copied());
         let leader = leader.filter(|leader| *leader >= 0).ok_or_else(|| leaderless(topic, index))?;
-        Ok(Log::Source(source, PartitionLeader { topic, index, leader }))
+        Ok(Log::Source(
+            source,
+            PartitionLeader { topic, topic_id: listed.id.unwrap_or_default(), index, leader },
+        ))
     }
 
     /// Returns a handle to the leader's log of a partition in this cluster. `own` is this broker's replica,
@@ -85,9 +91,10 @@ impl<'a> Log<'a> {
         let leader = topic.partition(index).and_then(|state| state.leader).filter(|id| *id != peers.node.id);
         match (own.filter(|own| own.is_leader()), leader) {
             (Some(own), _) => Ok(Log::Local(own)),
-            (None, Some(leader)) => {
-                Ok(Log::Peer(peers, PartitionLeader { topic: &topic.name, index, leader }))
-            }
+            (None, Some(leader)) => Ok(Log::Peer(
+                peers,
+                PartitionLeader { topic: &topic.name, topic_id: topic.id, index, leader },
+            )),
             (None, None) => Err(leaderless(&topic.name, index)),
         }
     }

@@ -21,6 +21,7 @@ use tokio::{
     sync::{OnceCell, Semaphore, mpsc, oneshot},
     time::Instant,
 };
+use uuid::Uuid;
 
 use crate::{
     Mirror,
@@ -36,9 +37,10 @@ const MAX_CONCURRENT_STEPS: usize = 256;
 const ROUND_BYTES: usize = 8 << 20;
 /// Time for which the source's topic metadata is cached for all writers.
 pub const METADATA_CACHE_TIME: Duration = Duration::from_secs(1);
-/// The Produce version for writing back to the source. It is the last version that does not implicitly add
-/// partitions to a transaction, and it identifies topics by name.
+/// The last Produce version that does not implicitly add partitions to a transaction. It identifies topics by name.
 pub const PRODUCE_VERSION: i16 = 11;
+/// The first Produce version that identifies topics by ID.
+const PRODUCE_BY_ID_VERSION: i16 = 13;
 
 /// The access to the source that the write-back tasks of all partitions share.
 pub struct WriteBackLink {
@@ -72,10 +74,17 @@ enum Delivery {
 /// Batches of one partition, in order.
 struct Job {
     topic: String,
+    topic_id: Uuid,
     index: i32,
     batches: Vec<Bytes>,
     /// The offset of each acknowledged batch.
     reply: oneshot::Sender<Vec<Result<i64>>>,
+}
+
+impl Job {
+    fn place(&self, leader: i32) -> PartitionLeader<'_> {
+        PartitionLeader { topic: &self.topic, topic_id: self.topic_id, index: self.index, leader }
+    }
 }
 
 impl WriteBackLink {
@@ -137,7 +146,13 @@ impl WriteBackLink {
         delivery: Delivery,
     ) -> Vec<Result<i64>> {
         let (reply, receiver) = oneshot::channel();
-        let job = Job { topic: place.topic.to_owned(), index: place.index, batches, reply };
+        let job = Job {
+            topic: place.topic.to_owned(),
+            topic_id: place.topic_id,
+            index: place.index,
+            batches,
+            reply,
+        };
         let start = || {
             let (queue, jobs) = mpsc::unbounded_channel();
             tokio::spawn(send_jobs(self.mirror.clone(), place.leader, delivery, jobs));
@@ -152,15 +167,44 @@ fn no_response() -> Error {
     Error::Missing("response from the source".to_owned())
 }
 
-/// Builds a Produce request with one batch per partition.
-pub fn produce_request<'a>(batches: impl Iterator<Item = (&'a str, i32, &'a Bytes)>) -> ProduceRequest {
-    let mut topics = BTreeMap::<&str, Vec<PartitionProduceData>>::new();
-    for (topic, index, batch) in batches {
-        let data = PartitionProduceData::default().with_index(index).with_records(Some(batch.clone()));
-        topics.entry(topic).or_default().push(data);
+/// Checks that the topics still have these IDs. A request that names a topic would also reach a re-created topic.
+pub async fn check_topic_ids(connection: &Connection, topics: BTreeMap<&str, Uuid>) -> Result<()> {
+    if topics.values().all(Uuid::is_nil) {
+        return Ok(());
     }
-    let topic =
-        |(name, data)| TopicProduceData::default().with_name(topic_name(name)).with_partition_data(data);
+    let request = requests::metadata_of(topics.keys().copied(), false);
+    let listing = Listing::of(&connection.ask(&request, i16::MAX).await?);
+    for (name, id) in topics {
+        if !id.is_nil() && listing.topic(name).and_then(|it| it.id).is_some_and(|listed| listed != id) {
+            return Err(Error::Missing(format!("mirrored topic {name} at the source")));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the Produce version for the jobs. Checks the topic IDs first if that version cannot carry them.
+async fn produce_version(connection: &Connection, jobs: &[Job]) -> Result<i16> {
+    if connection.version::<ProduceRequest>(PRODUCE_BY_ID_VERSION)? == PRODUCE_BY_ID_VERSION
+        && jobs.iter().all(|job| !job.topic_id.is_nil())
+    {
+        return Ok(PRODUCE_BY_ID_VERSION);
+    }
+    let topics = jobs.iter().map(|job| (&*job.topic, job.topic_id)).collect();
+    check_topic_ids(connection, topics).await.map(|()| PRODUCE_VERSION)
+}
+
+/// Builds a Produce request with one batch per partition.
+pub fn produce_request<'a>(
+    batches: impl Iterator<Item = (PartitionLeader<'a>, &'a Bytes)>,
+) -> ProduceRequest {
+    let mut topics = BTreeMap::<_, Vec<PartitionProduceData>>::new();
+    for (PartitionLeader { topic, topic_id, index, .. }, batch) in batches {
+        let data = PartitionProduceData::default().with_index(index).with_records(Some(batch.clone()));
+        topics.entry((topic, topic_id)).or_default().push(data);
+    }
+    let topic = |((name, id), data)| {
+        TopicProduceData::default().with_name(topic_name(name)).with_topic_id(id).with_partition_data(data)
+    };
     ProduceRequest::default()
         .with_acks(-1)
         .with_timeout_ms(requests::change_timeout_ms())
@@ -168,8 +212,12 @@ pub fn produce_request<'a>(batches: impl Iterator<Item = (&'a str, i32, &'a Byte
 }
 
 /// Returns the offset that the source assigned to a partition's batch.
-pub fn offset_in(response: &ProduceResponse, topic: &str, index: i32) -> Result<i64> {
-    let topics = response.responses.iter().filter(|reply| *reply.name.0 == *topic);
+pub fn offset_in(response: &ProduceResponse, place: PartitionLeader<'_>) -> Result<i64> {
+    let PartitionLeader { topic, topic_id, index, .. } = place;
+    let topics = response
+        .responses
+        .iter()
+        .filter(|reply| *reply.name.0 == *topic || (reply.name.is_empty() && reply.topic_id == topic_id));
     let reply = topics.flat_map(|topic| &topic.partition_responses).find(|reply| reply.index == index);
     let reply = reply.ok_or_else(no_response)?;
     check(reply.error_code, reply.error_message.as_deref(), "the source rejected a batch")
@@ -196,33 +244,34 @@ async fn send_jobs(
         // whose batches would otherwise share a Produce request with the old task's.
         jobs.retain(|job| !job.reply.is_closed());
         let responses = match delivery {
-            Delivery::Sequenced => send_round(&mirror, broker, &jobs).await,
+            Delivery::Sequenced => {
+                send_round(&mirror, broker, &jobs).await.unwrap_or_else(|error| vec![Err(error)])
+            }
             Delivery::Chained => vec![send_chains(&mirror, broker, &mut chain_connection, &jobs).await],
         };
-        for Job { topic, index, batches, reply } in jobs {
+        for job in jobs {
             let offset = |response: &Result<ProduceResponse>| {
-                offset_in(response.as_ref().map_err(Clone::clone)?, &topic, index)
+                offset_in(response.as_ref().map_err(Clone::clone)?, job.place(broker))
             };
-            let _ = reply.send(responses.iter().take(batches.len()).map(offset).collect());
+            let offsets = responses.iter().take(job.batches.len()).map(offset).collect();
+            let _ = job.reply.send(offsets);
         }
     }
 }
 
 /// Sends the batches of several partitions (one job each) in pipelined Produce requests. The first request
 /// has each partition's first batch, the next request has each partition's second batch, and so on.
-async fn send_round(mirror: &Mirror, broker: i32, jobs: &[Job]) -> Vec<Result<ProduceResponse>> {
-    let connection = match async { mirror.source().await?.broker(broker).await }.await {
-        Ok(connection) => connection,
-        Err(error) => return vec![Err(error)],
-    };
+async fn send_round(mirror: &Mirror, broker: i32, jobs: &[Job]) -> Result<Vec<Result<ProduceResponse>>> {
+    let connection = mirror.source().await?.broker(broker).await?;
+    let version = produce_version(&connection, jobs).await?;
     let mut requests = Vec::new();
     for turn in 0..jobs.iter().map(|job| job.batches.len()).max().unwrap_or(0) {
         requests.push(produce_request(
-            jobs.iter().filter_map(|job| Some((&*job.topic, job.index, job.batches.get(turn)?))),
+            jobs.iter().filter_map(|job| Some((job.place(broker), job.batches.get(turn)?))),
         ));
     }
-    let pending: Vec<_> = requests.iter().map(|request| connection.ask(request, PRODUCE_VERSION)).collect();
-    join_all(pending).await
+    let pending: Vec<_> = requests.iter().map(|request| connection.ask(request, version)).collect();
+    Ok(join_all(pending).await)
 }
 
 /// Sends each partition's batches in a series of Produce requests, of which only the last is acknowledged.
@@ -238,17 +287,17 @@ async fn send_chains(
         Some(connection) => connection,
         None => mirror.source().await?.dedicated_connection(broker).await?,
     };
+    let version = produce_version(&connection, jobs).await?;
     let request = |remaining: usize| {
         produce_request(
-            jobs.iter()
-                .filter_map(|job| Some((&*job.topic, job.index, job.batches.iter().nth_back(remaining)?))),
+            jobs.iter().filter_map(|job| Some((job.place(broker), job.batches.iter().nth_back(remaining)?))),
         )
     };
     let longest = jobs.iter().map(|job| job.batches.len()).max().unwrap_or(0);
     for remaining in (1..longest).rev() {
-        connection.send_one_way(&request(remaining).with_acks(0), PRODUCE_VERSION).await?;
+        connection.send_one_way(&request(remaining).with_acks(0), version).await?;
     }
-    let response = connection.ask(&request(0), PRODUCE_VERSION).await?;
+    let response = connection.ask(&request(0), version).await?;
     *kept = Some(connection);
     Ok(response)
 }

@@ -15,7 +15,7 @@ use milena_admin::{Cluster, Result};
 use milena_mirror::write_back::{Outgoing, Producer};
 use tokio::time::sleep;
 
-use super::link::{PRODUCE_VERSION, offset_in, produce_request};
+use super::link::{PRODUCE_VERSION, check_topic_ids, offset_in, produce_request};
 use crate::topics::{
     logs::PartitionLeader,
     requests::{check, only, text, topic_name},
@@ -81,6 +81,7 @@ impl Aborter {
 
     /// Begins a transaction in the partition.
     pub async fn add_partition(&self, source: &Cluster, place: PartitionLeader<'_>) -> Result<()> {
+        check_topic_ids(&source.broker(place.leader).await?, [(place.topic, place.topic_id)].into()).await?;
         let topic = AddPartitionsToTxnTopic::default()
             .with_name(topic_name(place.topic))
             .with_partitions(vec![place.index]);
@@ -108,10 +109,10 @@ impl Aborter {
         batch: Outgoing,
     ) -> Result<i64> {
         let batch = batch.in_transaction_of(self.producer);
-        let request = produce_request([(place.topic, place.index, &batch.to_bytes())].into_iter());
+        let request = produce_request([(place, &batch.to_bytes())].into_iter());
         let request = request.with_transactional_id(Some(self.id.clone()));
         self.producer = batch.next_producer();
-        offset_in(&source.ask(place.leader, &request, PRODUCE_VERSION).await?, place.topic, place.index)
+        offset_in(&source.ask(place.leader, &request, PRODUCE_VERSION).await?, place)
     }
 
     /// Aborts the transaction. The source writes the marker shortly after it responds.

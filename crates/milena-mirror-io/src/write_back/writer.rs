@@ -335,11 +335,6 @@ impl Writer {
                 "offset {from} was deleted in this cluster before it was written back"
             )));
         }
-        // A re-created topic must stay empty until the mirror has adopted it, and cached metadata would still
-        // show its predecessor.
-        if from == 0 {
-            self.check_origin(session.source, Duration::ZERO).await?;
-        }
         let _permit = self.link.steps.acquire().await;
         let LocalBatches { bytes, aborted } = local_log::read(&self.replica, from..end, STEP_BYTES).await?;
         let next =

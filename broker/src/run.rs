@@ -180,7 +180,7 @@ impl Running {
                 "timed out handing over leadership; some partitions will be briefly unavailable"
             );
         }
-        node.transport.set_handing_over(false);
+        forwarding::resume_appends(node);
         sleep(REDIRECT_PERIOD.max(forwarding::relay_period(node))).await;
     }
 

@@ -19,7 +19,7 @@ from harness.cli import milena
 from harness.driver import DRIVERS
 from harness.mirror import CLUSTER, Mirroring, batches
 from harness.records import Record, contents, numbered
-from harness.transactions import Transaction
+from harness.transactions import Transaction, one_partition
 from test_schemas import INVALID_RECORD, Registry, avro, framed
 from test_transactions import WRITERS, run
 
@@ -245,12 +245,15 @@ def test_failing_bucket_causes_no_client_error(minio, request, name, method, fau
 
 
 @pytest.fixture
-def held_uploads(minio, name):
-    """Yields brokers with a topic, an event for their first upload, and an event that lets uploads complete."""
+def held_uploads(minio, name, request):
+    """Yields brokers with a topic, an event for their first upload, and an event that lets uploads complete.
+
+    With the parameter "GET", downloads are held instead.
+    """
     started, released = threading.Event(), threading.Event()
 
     def hold(one, forward):
-        if one.method == "PUT" and "/transport/" in one.path:
+        if one.method == getattr(request, "param", "PUT") and "/transport/" in one.path:
             started.set()
             released.wait(wait.PATIENCE)
         return forward(one)
@@ -295,6 +298,58 @@ def test_former_leader_relays_batches_to_the_next(held_uploads, name):
         wait.until(has_new_leader, "the election")
         released.set()
         assert result.result() == (0, 1)
+
+
+def send_without_acks(connection, topic, value):
+    batch, head = wire.batch([value]), wire.string(None) + struct.pack(">hi", 0, 0) + one_partition(topic, 0)
+    connection.send(wire.PRODUCE, 3, head + struct.pack(">i", len(batch)) + batch)
+
+
+def assert_numbers(zones, topic, count):
+    assert [int(record.value) for record in zones.admin.consume(topic, count=count)] == list(range(count))
+
+
+@pytest.mark.long
+def test_slow_ingress_relays_batches_after_their_leader_has_stopped(held_uploads, name):
+    zones, started, released = held_uploads
+    with wire.Connection(zones.addresses[2]) as ingress:
+        send_without_acks(ingress, name, b"1")
+        assert started.wait(wait.PATIENCE)
+        zones.control("stop", 1)
+        released.set()
+        assert ingress.produce_once(name, 0, wire.batch([b"2"])) == (0, 2)
+    assert_numbers(zones, name, 3)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("held_uploads", ["GET"], indirect=True)
+def test_handover_waits_for_slow_followers(held_uploads, name):
+    zones, started, released = held_uploads
+    with ThreadPoolExecutor() as pool, wire.Connection(zones.addresses[1]) as leader:
+        send_without_acks(leader, name, b"1")
+        assert started.wait(wait.PATIENCE)
+        stopped = pool.submit(zones.control, "stop", 1)
+        time.sleep(0.5)
+        result = pool.submit(leader.produce_once, name, 0, wire.batch([b"2"]))
+        time.sleep(3)
+        released.set()
+        # After an error, a producer without idempotence would send a duplicate.
+        assert result.result() == (0, 2)
+        stopped.result()
+    assert_numbers(zones, name, 3)
+
+
+@pytest.mark.long
+def test_stopping_ingress_serves_the_backlog_of_a_producer_without_acks():
+    with Zones() as zones, ThreadPoolExecutor() as pool, wire.Connection(zones.addresses[2]) as ingress:
+        assert ingress.produce(zones.create("orders"), 0, wire.batch([b"0"])) == (0, 0)
+        stopped = pool.submit(zones.control, "stop", 2)
+        assert ingress.is_closed()
+        for number in range(1, 40):
+            send_without_acks(ingress, "orders", b"%d" % number)
+            time.sleep(0.05)
+        stopped.result()
+        assert_numbers(zones, "orders", 40)
 
 
 def test_proxied_requests_share_a_few_connections():

@@ -36,6 +36,8 @@ use crate::{api, broker::Broker, reports};
 const DISCONNECT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Time that a producer gets to close its side of a connection that the broker has ended.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum time for serving a producer's backlog of `acks=0` requests at shutdown.
+const BACKLOG_TIMEOUT: Duration = Duration::from_secs(8);
 /// Memory that a forwarded request counts for at least, in bytes.
 const MIN_FORWARDED_BYTES: usize = 4096;
 /// Size in bytes up to which Produce responses are combined into one write.
@@ -259,7 +261,8 @@ impl Client {
         self.connection.shutdown().await?;
         let drain = async {
             while let Some(frame) =
-                reader.next(&mut self.connection, &self.broker.node.limits, limits).await?
+                timeout(CLOSE_TIMEOUT, reader.next(&mut self.connection, &self.broker.node.limits, limits))
+                    .await??
             {
                 if needs_no_response(frame.bytes.clone()) {
                     self.serve_request(frame).await?;
@@ -267,7 +270,7 @@ impl Client {
             }
             Ok(())
         };
-        timeout(CLOSE_TIMEOUT, drain).await?
+        timeout(BACKLOG_TIMEOUT, drain).await?
     }
 
     /// Runs `work`, and sends the responses to earlier requests in the meantime.

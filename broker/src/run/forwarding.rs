@@ -8,8 +8,9 @@ use tokio::time::{sleep, timeout};
 
 /// Maximum time to wait for batches that are on their way through the bucket.
 const MAX_BUCKET_WAIT: Duration = Duration::from_secs(3);
-/// Maximum time for which appends pause until the followers have all records.
-const REPLICATION_WAIT: Duration = Duration::from_secs(1);
+/// Maximum time for which appends pause until the followers have all records. A follower that is merely slow
+/// must fit, and a silent follower leaves the ISR sooner.
+const REPLICATION_WAIT: Duration = Duration::from_secs(10);
 /// Interval between checks of the followers.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -29,12 +30,20 @@ pub async fn pause_appends(node: &Node) {
         while !waiting.is_empty() {
             sleep(POLL_INTERVAL).await;
             waiting.retain(|replica| {
-                replica.is_leader() && replica.high_watermark() < replica.reader().log_end_offset()
+                replica.is_leader()
+                    && replica.has_enough_in_sync()
+                    && replica.high_watermark() < replica.reader().log_end_offset()
             });
         }
     };
-    // A stalled follower must not delay the shutdown. Producers retry the batches that fail.
+    // A stalled follower must not prevent the shutdown. Producers retry the batches that fail.
     let _ = timeout(REPLICATION_WAIT, committed).await;
+}
+
+/// Ends [`pause_appends`], and wakes the batches that still wait for a next leader.
+pub fn resume_appends(node: &Node) {
+    node.transport.set_handing_over(false);
+    node.announce_change();
 }
 
 /// Returns the time for which batches can still arrive at a former leader.

@@ -26,8 +26,10 @@ use crate::{api::Forwarded, broker::Broker};
 
 /// First version that allows zstd. The ingress may have recompressed the records of an older client.
 const ALLOWS_ZSTD: i16 = 7;
-/// Maximum time for which a request waits for a leader change to complete.
+/// Maximum time for which a request waits for a leader change that may never complete.
 const LEADER_CHANGE_WAIT: Duration = Duration::from_secs(2);
+/// Maximum time for which a request waits for a leader change that is under way. It covers a whole handover.
+const HANDOVER_WAIT: Duration = Duration::from_secs(30);
 
 /// A request that an ingress forwarded.
 pub(crate) struct IngressRequest {
@@ -122,13 +124,21 @@ impl<'a> IngressLink<'a> {
             && !(self.broker.node.transport.is_handing_over() && replica.state().isr.len() > 1)
     }
 
-    /// Waits briefly until the leader of each batch is known, and routes the batch there. This broker must know at
+    /// Waits until the leader of each batch is known, and routes the batch there. This broker must know at
     /// least the sender's leader epoch. Otherwise it may be the next leader itself, and would send the batch back.
     async fn route_to_next_leaders(&self, produce: &mut Appended, body: Bytes, received_at: Instant) {
         let (node, epochs) = (&self.broker.node, leader_epochs(body).unwrap_or_default());
         for (outcome, epoch) in produce.outcomes.0.iter_mut().zip(epochs) {
             let Outcome::Routed(Batch { replica, .. }, destination) = outcome else { continue };
-            let leader = node.wait_for(LEADER_CHANGE_WAIT.saturating_sub(received_at.elapsed()), |_| {
+            // The election could truncate a batch that is appended during a handover. With `acks=0`, nobody retries
+            // a batch that is rejected because this broker has not seen the election yet.
+            let is_behind = produce.request.acks == 0 && replica.state().leader_epoch < epoch;
+            let wait = if node.transport.is_handing_over() || is_behind {
+                HANDOVER_WAIT
+            } else {
+                LEADER_CHANGE_WAIT
+            };
+            let leader = node.wait_for(wait.saturating_sub(received_at.elapsed()), |_| {
                 let leader = replica.leader().filter(|known| known.epoch >= epoch)?.leader;
                 (leader != node.id || self.keeps_leading(replica)).then_some(leader)
             });

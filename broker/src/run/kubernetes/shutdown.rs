@@ -8,7 +8,7 @@ use milena_storage::LogDirs;
 use tokio::{task::spawn_blocking, time::timeout};
 use tracing::warn;
 
-use crate::run::Running;
+use crate::run::{Running, forwarding};
 
 /// Time for which a stopping broker waits for a failed Lease renewal to recover. It covers one retry.
 const RECOVERY_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -22,7 +22,7 @@ pub async fn hand_over_and_flush(running: &Running, kubernetes: &Kubernetes) {
             () = running.hand_over(|| kubernetes.drain()) => {}
             () = until_unreachable(kubernetes) => {
                 warn!("cannot renew the Lease; stopping without handing over leadership");
-                node.transport.set_handing_over(false);
+                forwarding::resume_appends(node);
             }
         }
     };

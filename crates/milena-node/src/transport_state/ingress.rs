@@ -234,6 +234,11 @@ pub(crate) struct InFlight {
 }
 
 impl InFlight {
+    /// See [`ProducerSession::has_gap`].
+    pub fn follows_gap(&self) -> bool {
+        self.session.progress.lock().has_gap
+    }
+
     /// Passes the leader's results to the client's connection.
     pub fn complete(mut self, results: Vec<BatchResult>) {
         self.session.leaves_gap &=

@@ -89,14 +89,20 @@ struct Links<'a> {
 impl Links<'_> {
     fn send(&mut self, sections: Vec<Section>) {
         for section in sections {
-            let link = self.by_leader.entry(section.leader).or_insert_with(|| {
-                let (sender, receiver) = unbounded_channel();
-                self.tasks.spawn(link::run(self.peers.clone(), section.leader, receiver));
-                sender
-            });
             // A link ends only with this task.
-            let _ = link.send(section);
+            let _ = self.link(section.leader).send(section);
         }
+    }
+
+    fn link(&mut self, leader: i32) -> UnboundedSender<Section> {
+        if let Some(link) = self.by_leader.get(&leader) {
+            return link.clone();
+        }
+        let (me, (link, sections)) = (self.peers.node.id, unbounded_channel());
+        let relay = (leader != me).then(|| self.link(me));
+        self.tasks.spawn(link::run(self.peers.clone(), leader, sections, relay));
+        self.by_leader.insert(leader, link.clone());
+        link
     }
 
     /// Announces an object to the other zones that have in-sync replicas of its partitions.

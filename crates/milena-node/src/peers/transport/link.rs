@@ -47,6 +47,12 @@ impl Section {
     pub fn batches(&self) -> impl Iterator<Item = &(Arc<Partition>, usize)> {
         self.requests.iter().flat_map(|(_, request)| &request.batches)
     }
+
+    /// Returns whether the section's leader has been replaced, and no request would overtake a producer's retry.
+    fn can_be_relayed(&self) -> bool {
+        self.batches().all(|(replica, _)| replica.leader().is_some_and(|known| known.leader != self.leader))
+            && !self.requests.iter().any(|(_, request)| request.follows_gap())
+    }
 }
 
 struct Link<'a> {
@@ -56,32 +62,46 @@ struct Link<'a> {
 }
 
 /// Delivers sections to a leader. If that is this broker, they take the same path as all others.
-pub(super) async fn run(peers: Arc<Peers>, leader: i32, mut sections: mpsc::UnboundedReceiver<Section>) {
-    while let Some(first) = sections.recv().await {
+///
+/// If a former leader has stopped, its unsent sections go to `relay`, the link to this broker, which passes them on.
+pub(super) async fn run(
+    peers: Arc<Peers>,
+    leader: i32,
+    mut sections: mpsc::UnboundedReceiver<Section>,
+    relay: Option<mpsc::UnboundedSender<Section>>,
+) {
+    while let mut first @ Some(_) = sections.recv().await {
         let is_down =
             peers.node.wait_for(Duration::MAX, |view| view.image.live_broker(leader).is_none().then_some(()));
         let result = tokio::select! {
-            result = connect_and_deliver(&peers, first, &mut sections) => result,
+            result = connect_and_deliver(&peers, leader, &mut first, &mut sections) => result,
             _ = is_down => Err(io::Error::other("the leader is down")),
         };
         if let Err(error) = result {
             debug!(leader, %error, "cannot forward requests; their producers will retry");
         }
-        // Only the producers can retry without duplicates. The queued requests must not overtake their retries.
-        while sections.try_recv().is_ok() {}
+        // Only the producers can retry the requests that were sent. Dropping a section fails its requests too.
+        while let Some(section) = first.take().or_else(|| sections.try_recv().ok()) {
+            if let Some(relay) = relay.as_ref().filter(|_| section.can_be_relayed()) {
+                let _ = relay.send(Section { leader: peers.node.id, range: None, ..section });
+            }
+        }
     }
 }
 
 async fn connect_and_deliver(
     peers: &Peers,
-    first: Section,
+    leader: i32,
+    first: &mut Option<Section>,
     sections: &mut mpsc::UnboundedReceiver<Section>,
 ) -> io::Result<()> {
-    let link = Link { peers, connection: reach(peers, first.leader).await?, in_flight: Mutex::default() };
+    let link = Link { peers, connection: reach(peers, leader).await?, in_flight: Mutex::default() };
     frame::write(&link.connection, &[Request::OpenLink.encode()]).await?;
     let (read_sender, mut read_results) = mpsc::channel(1);
     let deliver = async {
-        link.deliver(first, &mut read_results).await?;
+        if let Some(first) = first.take() {
+            link.deliver(first, &mut read_results).await?;
+        }
         while let Some(section) = sections.recv().await {
             link.deliver(section, &mut read_results).await?;
         }

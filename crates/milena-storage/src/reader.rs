@@ -89,6 +89,11 @@ impl LogReader {
         self.shared.last_stable_offset(high_watermark)
     }
 
+    /// Returns whether a transaction is open, or has a marker that is not known to be committed.
+    pub fn has_undecided_transactions(&self) -> bool {
+        self.shared.has_undecided()
+    }
+
     /// Returns the aborted transactions with records in `from..to`, ordered by marker offset.
     ///
     /// # Errors

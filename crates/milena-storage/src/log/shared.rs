@@ -294,6 +294,10 @@ impl Shared {
         response
     }
 
+    pub(crate) fn has_undecided(&self) -> bool {
+        self.has_undecided.load(Ordering::Acquire)
+    }
+
     /// Returns the last stable offset: the high watermark, or the first offset of an undecided transaction if
     /// that is lower.
     pub(crate) fn last_stable_offset(&self, high_watermark: i64) -> i64 {

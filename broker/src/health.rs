@@ -14,7 +14,7 @@ use std::{
 
 use milena_admin::BrokerCondition;
 use milena_crds::mirror::Phase;
-use milena_node::{memory::ClientState, node::Node, peers::Peers};
+use milena_node::{coordinators::describe_hanging, memory::ClientState, node::Node, peers::Peers};
 use milena_replicas::{Partition, View, stalls::aside};
 use milena_replication::PeerHealth;
 
@@ -128,7 +128,17 @@ pub fn conditions(peers: &Peers) -> Vec<BrokerCondition> {
     }
     conditions.extend(crate::scrub::conditions(node));
     conditions.extend(disputes::conditions(node));
+    conditions.extend(hanging_transactions(node));
     conditions
+}
+
+fn hanging_transactions(node: &Node) -> Vec<BrokerCondition> {
+    let view = node.view();
+    let messages = view.hosted.replicas().flat_map(|replica| {
+        let hanging = replica.hanging_transactions().into_iter();
+        hanging.map(|(producer, offset)| ("HangingTransaction", describe_hanging(replica, producer, offset)))
+    });
+    summarize(node, "Transactions", messages)
 }
 
 /// Combines the messages about partitions into one condition per reason.

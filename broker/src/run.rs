@@ -124,6 +124,7 @@ impl Running {
         for kind in &coordinators::KINDS {
             tokio::spawn((kind.follow)(broker.coordinators.clone(), stop.subscribe()));
         }
+        tokio::spawn(coordinators::check_open_transactions(broker.coordinators.clone(), stop.subscribe()));
         broker.queues.end_at(stop.subscribe());
         tokio::spawn(broker.mirrors.clone().follow_plans(stop.subscribe()));
         let members =

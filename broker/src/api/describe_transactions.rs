@@ -16,7 +16,7 @@ use milena_coordinators::{
     transactions::{Error, State, Transaction},
 };
 use milena_mirror_io::Mirrors;
-use milena_node::coordinators::Coordinators;
+use milena_node::coordinators::{Coordinators, OUTCOMES_TAG, handle_outcomes_request};
 use milena_replicas::clock;
 
 use super::{Call, memory::ENTRY_BYTES, strings::text};
@@ -88,6 +88,12 @@ pub async fn list(
     coordinators: &Coordinators,
     request: ListTransactionsRequest,
 ) -> ListTransactionsResponse {
+    if call.peer().is_broker()
+        && let Some(queries) = request.unknown_tagged_fields.get(&OUTCOMES_TAG)
+    {
+        let verdicts = handle_outcomes_request(coordinators, queries).await.unwrap_or_default();
+        return ListTransactionsResponse::default().with_unknown_tagged_field(OUTCOMES_TAG, verdicts);
+    }
     // Kafka also has 2 transient states, in which it never lists a transaction.
     let is_known = |name: &StrBytes| {
         matches!(name.as_str(), "Dead" | "PrepareEpochFence")

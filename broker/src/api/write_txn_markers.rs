@@ -13,9 +13,12 @@ use kafka_protocol::{
         },
     },
 };
+use milena_admin::ONLY_HANGING_TAG;
 use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 use milena_coordinators::transactions::{Marker, Producer, Topics};
-use milena_node::coordinators::{Codes, Coordinators, write_markers};
+use milena_node::coordinators::{
+    Codes, Coordinators, RECEIPTS_TAG, write_coordinator_markers, write_markers,
+};
 
 use super::Call;
 
@@ -51,10 +54,19 @@ async fn write(
     // Only brokers may write commit markers, because only the transaction coordinator knows whether a
     // transaction committed. An admin client may only write abort markers.
     let may = may && (!marker.is_commit || call.peer().is_broker());
+    let mut result = WritableTxnMarkerResult::default().with_producer_id(requested.producer_id);
     let (codes, other) = if !may {
         (Codes::default(), ResponseError::ClusterAuthorizationFailed.code())
     } else if marker.producer.id < 0 || marker.producer.epoch < 0 {
         (Codes::default(), ResponseError::InvalidRequest.code())
+    } else if call.peer().is_broker() {
+        let (codes, receipts) = write_coordinator_markers(coordinators, marker, &partitions).await;
+        result.unknown_tagged_fields.insert(RECEIPTS_TAG, receipts);
+        (codes, 0)
+    } else if requested.unknown_tagged_fields.contains_key(&ONLY_HANGING_TAG)
+        && !is_hanging(call, marker.producer, &partitions)
+    {
+        (Codes::default(), ResponseError::InvalidTxnState.code())
     } else {
         (write_markers(coordinators, marker, &partitions).await, 0)
     };
@@ -72,5 +84,13 @@ async fn write(
             WritableTxnMarkerTopicResult::default().with_name(topic.name.clone()).with_partitions(partitions),
         );
     }
-    WritableTxnMarkerResult::default().with_producer_id(requested.producer_id).with_topics(topics)
+    result.with_topics(topics)
+}
+
+/// Returns whether the producer has a hanging transaction in each of the partitions.
+fn is_hanging(call: &Call, producer: Producer, partitions: &Topics) -> bool {
+    partitions.iter().all(|(topic, indexes)| {
+        let open = |index| call.node.partition(topic, index)?.open_transaction(producer.id);
+        indexes.iter().all(|index| open(*index).is_some_and(|open| open.is_hanging()))
+    })
 }

@@ -98,7 +98,7 @@ pub use sasl::MskIam;
 pub use scan::Span;
 pub use topics::{DeletedTopic, NewTopic, Partition, Topic};
 pub use traffic::{TrafficBy, TrafficCounts, TrafficRow, ZoneBytes};
-pub use transactions::Transaction;
+pub use transactions::{ONLY_HANGING_TAG, Transaction};
 #[doc(hidden)]
 pub use user_input as typed;
 pub use users::{Credential, ScramMechanism, User};

@@ -1,15 +1,29 @@
-//! Lists open transactions.
+//! Lists open transactions, and aborts hanging transactions.
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use futures::future::join_all;
-use kafka_protocol::messages::{DescribeTransactionsRequest, ListTransactionsRequest, TransactionalId};
+use kafka_protocol::{
+    ResponseError,
+    messages::{
+        DescribeProducersRequest, DescribeTransactionsRequest, ListTransactionsRequest, TopicName,
+        TransactionalId, WriteTxnMarkersRequest,
+        describe_producers_request::TopicRequest,
+        describe_producers_response::ProducerState,
+        write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic},
+    },
+};
 use serde::Serialize;
 
 use crate::{Cluster, Error, Result};
 
 /// The states of unfinished transactions, which block `read_committed` consumers.
 const OPEN_TRANSACTION_STATES: [&str; 3] = ["Ongoing", "PrepareCommit", "PrepareAbort"];
+
+/// Tagged field of a marker in WriteTxnMarkers. It makes Milena reject the marker with INVALID_TXN_STATE unless the
+/// transaction is hanging. Other brokers ignore the field.
+pub const ONLY_HANGING_TAG: i32 = 0x4d22;
 
 /// An open transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -52,6 +66,49 @@ impl Cluster {
         }
         open.sort_by_key(|transaction| transaction.start);
         Ok(open)
+    }
+
+    /// Aborts the hanging transaction that starts at `offset` of a partition.
+    ///
+    /// # Errors
+    /// Fails if no open transaction starts there, or if its coordinator can still end it.
+    pub async fn abort_hanging_transaction(&self, topic: &str, index: i32, offset: i64) -> Result<()> {
+        self.retry(|| self.try_abort(topic, index, offset)).await
+    }
+
+    async fn try_abort(&self, topic: &str, index: i32, offset: i64) -> Result<()> {
+        let (what, name) = (format!("partition {topic}-{index}"), TopicName(topic.to_owned().into()));
+        let partition = self.topic(topic).await?.partitions.into_iter().find(|it| it.partition == index);
+        let leader = partition.ok_or_else(|| Error::Missing(what.clone()))?.leader;
+        let leader = leader.ok_or_else(|| Error::leaderless(&what))?;
+        let producers = self.producers_at(leader, &name, index).await?;
+        let open = producers.iter().find(|it| offset >= 0 && it.current_txn_start_offset == offset);
+        let open =
+            open.ok_or_else(|| Error::Missing(format!("open transaction at offset {offset} of {what}")))?;
+        let marker = WritableTxnMarker::default()
+            .with_producer_id(open.producer_id)
+            .with_producer_epoch(open.producer_epoch.try_into().unwrap_or(-1))
+            .with_coordinator_epoch(open.coordinator_epoch.max(0))
+            .with_topics(vec![
+                WritableTxnMarkerTopic::default().with_name(name).with_partition_indexes(vec![index]),
+            ])
+            .with_unknown_tagged_field(ONLY_HANGING_TAG, Bytes::new());
+        let response =
+            self.ask(leader, &WriteTxnMarkersRequest::default().with_markers(vec![marker]), 1).await?;
+        let mut results = response.markers.iter().flat_map(|it| &it.topics).flat_map(|it| &it.partitions);
+        let code = results.next().map_or(ResponseError::UnknownServerError.code(), |it| it.error_code);
+        let is_current = code == ResponseError::InvalidTxnState.code();
+        Error::check(code, is_current.then_some("the transaction is not known to be hanging"), || what)
+    }
+
+    async fn producers_at(&self, leader: i32, topic: &TopicName, index: i32) -> Result<Vec<ProducerState>> {
+        let topics =
+            vec![TopicRequest::default().with_name(topic.clone()).with_partition_indexes(vec![index])];
+        let response =
+            self.ask(leader, &DescribeProducersRequest::default().with_topics(topics), i16::MAX).await?;
+        let found = response.topics.into_iter().flat_map(|it| it.partitions).next().unwrap_or_default();
+        Error::check(found.error_code, found.error_message.as_deref(), || format!("topic {}", topic.0))?;
+        Ok(found.active_producers)
     }
 
     async fn transactions_at(&self, coordinator: i32, ids: Vec<TransactionalId>) -> Result<Vec<Transaction>> {

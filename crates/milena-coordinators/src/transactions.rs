@@ -10,6 +10,7 @@
 //! | `transaction` | the state of one transactional id and its transitions, as pure values |
 //! | `requests` | InitProducerId, AddPartitionsToTxn and EndTxn, with Kafka's validation and error codes |
 //! | `markers` | commit and abort markers that partitions have not acknowledged |
+//! | `receipts` | the outcome of a transaction whose marker a partition has lost |
 //! | `pause` | holding back commit markers while a restore point is taken |
 //! | `copies` | ids that a mirror's source coordinates |
 //! | `placeholder` | offsets that a cutover reserves for the source's markers |
@@ -23,6 +24,7 @@ mod load;
 mod markers;
 mod pause;
 mod placeholder;
+mod receipts;
 mod record;
 mod requests;
 mod transaction;
@@ -33,6 +35,7 @@ pub use error::Error;
 pub use load::Replay;
 pub use markers::{Marker, PendingMarkers};
 pub use placeholder::{Placeholder, PlaceholderKind};
+pub use receipts::{Receipt, ReceiptSearch};
 pub use requests::{Add, End, Init};
 pub use transaction::{Anchor, Generation, LAST_EPOCH, Producer, State, Topics, Transaction};
 

@@ -11,6 +11,7 @@ mod anchors;
 mod clock;
 mod events;
 mod group_lag;
+mod hanging;
 mod kind;
 mod lag_metrics;
 mod lifecycle;
@@ -19,6 +20,7 @@ mod markers;
 mod membership;
 mod mirrored;
 mod orphans;
+mod outcomes;
 mod settings;
 mod shard;
 mod share_jobs;
@@ -47,13 +49,15 @@ use crate::{memory::ClientState, node::Node, peers::Peers};
 
 pub use anchors::followed_mirror;
 pub use group_lag::handle_lag_request;
+pub use hanging::{check_open_transactions, describe_hanging};
 pub use kind::{HostedMachine, KINDS, unreadable};
 pub use lag_metrics::{Lags, log_ends};
 pub use lifecycle::follow;
-pub use markers::{Codes, write_all as write_markers};
+pub use markers::{Codes, RECEIPTS_TAG, write_all as write_markers, write_coordinator_markers};
 pub use membership::{Membership, join};
 pub use mirrored::PartitionRelay;
 pub use orphans::Orphans;
+pub use outcomes::{OUTCOMES_TAG, handle_outcomes_request};
 use shard::Shard;
 pub use share_jobs::MAX_CONCURRENT_SHARE_REQUESTS;
 use share_state::{RequestLimits, ShareCoordinator};
@@ -88,6 +92,7 @@ pub struct Coordinators {
     /// Share coordinators.
     pub share_state: Shards<ShareCoordinator>,
     share_request_limits: RequestLimits,
+    checks: hanging::CheckSignals,
     node: Arc<Node>,
     peers: Arc<Peers>,
     relay: OnceLock<Weak<dyn PartitionRelay>>,
@@ -101,6 +106,7 @@ impl Coordinators {
             transactions: Shards::new(&peers),
             share_state: Shards::new(&peers),
             share_request_limits: RequestLimits::default(),
+            checks: Default::default(),
             node: peers.node.clone(),
             peers,
             relay: OnceLock::new(),

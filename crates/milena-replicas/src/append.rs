@@ -229,13 +229,14 @@ impl Partition {
     /// if the transaction ends in the meantime, so get it before verifying the transaction with its
     /// coordinator.
     ///
-    /// Returns `None` if the transaction is already open in this partition, or if this broker is not the
-    /// leader.
+    /// Returns `None` if the transaction is already open in this partition and not in doubt, or if this
+    /// broker is not the leader.
     pub fn guard(&self, producer: Producer) -> Option<Guard> {
         let log = self.log.lock();
         let producers = log.as_ref()?.producers();
         let leader_epoch = self.replica.lock().leader()?.epoch();
-        let is_open = producers.has_open_transaction(producer.id, producer.epoch);
+        let open = self.doubts.describe(log.as_ref()?, producer.id);
+        let is_open = open.is_some_and(|open| open.producer == producer && open.doubt.is_none());
         (!is_open).then(|| guard::now(producers, producer.id, leader_epoch))
     }
 
@@ -327,6 +328,9 @@ impl Partition {
         };
         if self.may_be_ingress() {
             self.early.forget(header.producer_id);
+        }
+        if header.is_control() {
+            self.doubts.prune(open);
         }
         self.advance();
         drop(log);

@@ -29,6 +29,7 @@ use super::{
     log_start,
     log_view::DiskLogView,
     mirror::Mirroring,
+    open_transactions::Doubts,
     overtaking::EarlyBatches,
     remote::Remote,
     transport::TransportState,
@@ -93,6 +94,8 @@ pub struct Partition {
     /// Such a batch may have arrived before the producer's first batch, so it is rejected the first time and
     /// accepted only when the producer retries it.
     pub(super) early: EarlyBatches,
+    /// The open transactions that their producers may not continue.
+    pub(super) doubts: Doubts,
     /// The mirror state, which restricts appends.
     pub(super) mirroring: Mirroring,
     /// The partition's records in the bucket, or `None` if the broker has no bucket.
@@ -136,6 +139,7 @@ impl Partition {
             durable_end: AtomicI64::new(log.durable_end()),
             reader: ArcSwap::from_pointee(reader),
             myself: OnceLock::new(),
+            doubts: Doubts::of(&log),
             log: DiskMutex::new(Some(log)),
             replica: Mutex::new(TrackedReplica::new(Replica::new(me, remembered, false))),
             leadership: LeadershipEpochs::default(),

@@ -93,6 +93,7 @@ impl Partition {
             return;
         }
         debug!(partition = %self.name(), epoch, log_end, "leading");
+        self.doubts.prune(log);
         // Records appended as a follower may be unflushed, and nothing else would request a flush for them.
         log.request_flush();
         self.publish(replica, true);

@@ -337,7 +337,17 @@ impl ProducerState {
 
     /// Returns all producers in arbitrary order.
     pub fn active(&self) -> impl Iterator<Item = ActiveProducer> + '_ {
-        self.producers.iter().map(|(&producer_id, entry)| ActiveProducer {
+        self.producers.keys().filter_map(|id| self.describe(*id))
+    }
+
+    /// Returns the producer ID and first offset of each open transaction.
+    pub fn open_transactions(&self) -> impl Iterator<Item = (i64, i64)> + '_ {
+        self.ongoing.iter().map(|(first_offset, id)| (*id, *first_offset))
+    }
+
+    /// Returns the state of one producer.
+    pub fn describe(&self, producer_id: i64) -> Option<ActiveProducer> {
+        self.producers.get(&producer_id).map(|entry| ActiveProducer {
             producer_id,
             producer_epoch: entry.epoch,
             last_sequence: entry.last_sequence(),

@@ -10,7 +10,7 @@ use milena_admin::{GroupWatch, units};
 
 use crate::commands::{
     acls, backup, configs, consume, convert, groups, health, log_dirs, log_levels, mirror, produce, profiles,
-    quotas, reassignments, schemas, support_bundle, topics, traffic, users,
+    quotas, reassignments, schemas, support_bundle, topics, traffic, transactions, users,
 };
 
 pub use kubectl_order::normalize_order;
@@ -184,7 +184,7 @@ pub enum Command {
     Quotas(quotas::Args),
     /// List open transactions, which block read_committed consumers
     #[command(visible_alias = "transaction")]
-    Transactions,
+    Transactions(transactions::Args),
     /// List connected clients with their address, user and connection time
     #[command(visible_aliases = ["client", "connections"])]
     Clients,

@@ -80,7 +80,7 @@ pub async fn run(mut args: Args, out: &mut Out) -> CommandResult {
         Command::Users(args) => users::run(args, &cluster, out).await,
         Command::Acls(args) => acls::run(args, &cluster, out).await,
         Command::Quotas(args) => quotas::run(args, &cluster, out).await,
-        Command::Transactions => transactions::run(&cluster, out).await,
+        Command::Transactions(args) => transactions::run(args, &cluster, out).await,
         Command::Clients => clients::run(&cluster, out).await,
         Command::Traffic(args) => traffic::run(args, &cluster, out).await,
         Command::Reassignments(args) => reassignments::run(args, &cluster, out).await,

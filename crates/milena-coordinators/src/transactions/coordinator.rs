@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::{
-    Error, Replay,
+    Error, Receipt, Replay,
     pause::Pause,
     record,
     requests::Held,
@@ -82,6 +82,8 @@ pub(super) struct Slot {
     pub(super) times_out_ms: Option<i64>,
     /// The partitions that still need the transaction's commit or abort marker.
     pub(super) unmarked: Topics,
+    /// The receipts for the marker that are not in the log yet.
+    pub(super) receipts: Vec<Receipt>,
 }
 
 impl Slot {
@@ -214,7 +216,7 @@ impl<R> Coordinator<R> {
         } else {
             self.ending.insert(id.clone());
         }
-        let slot = Slot { now: next, is_changing: false, times_out_ms, unmarked };
+        let slot = Slot { now: next, is_changing: false, times_out_ms, unmarked, receipts: Vec::new() };
         self.slot_bytes += slot.memory_bytes(id);
         if let Some(replaced) = self.slots.insert(id.clone(), slot) {
             self.slot_bytes = self.slot_bytes.saturating_sub(replaced.memory_bytes(id));
@@ -232,7 +234,8 @@ impl<R> Coordinator<R> {
     ) {
         let write = WriteId(self.next_write);
         self.next_write = self.next_write.wrapping_add(1);
-        match record::encode(id, next.as_ref()) {
+        let receipts = self.slots.get(id).map(|slot| slot.receipts.as_slice()).unwrap_or_default();
+        match record::encode(id, next.as_ref(), receipts) {
             Ok(record) => {
                 let (timestamp_ms, records) = (self.wall_clock_ms(now_ms), vec![record]);
                 effects.writes.push(Write { id: write, timestamp_ms, records, transaction: None });

@@ -101,7 +101,7 @@ impl<R> Coordinator<R> {
     }
 
     /// Returns whether the transaction is still waiting for this marker to be written.
-    fn is_due(&self, id: &Arc<str>, marker: Marker) -> bool {
+    pub(super) fn is_due(&self, id: &str, marker: Marker) -> bool {
         self.slots.get(id).is_some_and(|slot| {
             slot.now.state.is_ending() && !slot.is_changing && self.marker(slot) == marker
         })

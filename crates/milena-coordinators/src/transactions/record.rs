@@ -1,14 +1,14 @@
 //! The records of `__transaction_state`, as Kafka writes them.
 //!
 //! The key is version 0 followed by the transactional id. The value is `TransactionLogValue`, version 0 or 1.
-//! Milena writes version 1, which Kafka 3.8 and later can read, and adds 3 tagged fields of its own to
+//! Milena writes version 1, which Kafka 3.8 and later can read, and adds tagged fields of its own to
 //! Kafka's.
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
 
-use super::transaction::{Anchor, Generation, Producer, State, Topics, Transaction};
+use super::{Anchor, Generation, Producer, Receipt, State, Topics, Transaction};
 use crate::{
     LogRecord,
     groups::log::{
@@ -34,20 +34,27 @@ const IN_DOUBT: u32 = 0x4d4b;
 /// source. It holds a start time, topic, partition and offset. The topic is empty if the anchor has no
 /// position. Earlier Milena versions skip the field.
 const ANCHOR: u32 = 0x4d4c;
+/// Number of the tagged field with the receipts that have arrived since the previous record, 8 bytes each.
+/// Earlier Milena versions skip it.
+const RECEIPTS: u32 = 0x4d4d;
 
 /// The first `transaction.version` in which each transaction has its own epoch.
 const EPOCH_PER_TRANSACTION: i16 = 2;
 
 /// Encodes a record. `None` produces a tombstone.
-pub(super) fn encode(id: &str, transaction: Option<&Transaction>) -> Result<LogRecord, EncodeError> {
+pub(super) fn encode(
+    id: &str,
+    transaction: Option<&Transaction>,
+    receipts: &[Receipt],
+) -> Result<LogRecord, EncodeError> {
     let mut key = Vec::new();
     put_i16(&mut key, KEY);
     put_string(&mut key, id)?;
-    let value = transaction.map(value).transpose()?;
+    let value = transaction.map(|transaction| value(transaction, receipts)).transpose()?;
     Ok(LogRecord { key: Bytes::from(key), value: value.map(Bytes::from) })
 }
 
-fn value(transaction: &Transaction) -> Result<Vec<u8>, EncodeError> {
+fn value(transaction: &Transaction, receipts: &[Receipt]) -> Result<Vec<u8>, EncodeError> {
     let mut out = Vec::new();
     put_i16(&mut out, VALUE);
     put_i64(&mut out, transaction.producer.id);
@@ -74,6 +81,7 @@ fn value(transaction: &Transaction) -> Result<Vec<u8>, EncodeError> {
         (LAST_EPOCH, last_epoch),
         (IN_DOUBT, transaction.is_in_doubt.then(Vec::new)),
         (ANCHOR, transaction.anchor.as_deref().map(encode_anchor).transpose()?),
+        (RECEIPTS, (!receipts.is_empty()).then(|| receipts.iter().flat_map(|it| it.to_be_bytes()).collect())),
     ];
     let fields: Vec<(u32, Vec<u8>)> =
         fields.into_iter().filter_map(|(tag, field)| Some((tag, field?))).collect();
@@ -128,7 +136,12 @@ pub(super) fn decode_key(key: &[u8]) -> Result<Option<Arc<str>>, DecodeError> {
 
 /// Reads a value of any version that Kafka writes.
 pub(super) fn decode_value(value: &[u8]) -> Result<Transaction, DecodeError> {
-    let mut reader = Reader::new(value);
+    decode_with_receipts(value).map(|(transaction, _)| transaction)
+}
+
+/// Like [`decode_value`], and also returns the record's receipts.
+pub(super) fn decode_with_receipts(value: &[u8]) -> Result<(Transaction, Vec<Receipt>), DecodeError> {
+    let (mut reader, mut receipts) = (Reader::new(value), Vec::new());
     let version = reader.i16()?;
     if !(0..=VALUE).contains(&version) {
         return Err(DecodeError::Version(version));
@@ -143,7 +156,7 @@ pub(super) fn decode_value(value: &[u8]) -> Result<Transaction, DecodeError> {
     read.updated_ms = reader.i64()?;
     read.started_ms = reader.i64()?;
     if version == 0 {
-        return Ok(read);
+        return Ok((read, receipts));
     }
     reader.tagged_fields(|tag, field| {
         match tag {
@@ -156,11 +169,12 @@ pub(super) fn decode_value(value: &[u8]) -> Result<Transaction, DecodeError> {
             LAST_EPOCH => read.last_epoch = field.i16()?,
             IN_DOUBT => read.is_in_doubt = true,
             ANCHOR => read.anchor = Some(Box::new(decode_anchor(field)?)),
+            RECEIPTS => receipts.extend(std::iter::from_fn(|| field.i64().ok())),
             _ => {}
         }
         Ok(())
     })?;
-    Ok(read)
+    Ok((read, receipts))
 }
 
 fn topics(reader: &mut Reader<'_>) -> Result<Topics, DecodeError> {

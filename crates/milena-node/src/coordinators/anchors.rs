@@ -33,7 +33,7 @@ fn source_serves(plan: &MirrorPlan) -> bool {
 }
 
 /// Returns the mirror whose source coordinates a transactional id.
-fn proxying<'a>(plans: &'a MirrorPlans, id: &str) -> Option<&'a MirrorPlan> {
+pub(super) fn proxying<'a>(plans: &'a MirrorPlans, id: &str) -> Option<&'a MirrorPlan> {
     plans.values().find(|plan| source_serves(plan) && plan.transactional_ids.matches(id))
 }
 

@@ -26,8 +26,9 @@ pub async fn load<M: HostedMachine>(
 ) -> Result<Option<(M, EffectsOf<M>)>, String> {
     let reader = shard.partition.reader().clone();
     let end = reader.log_end_offset();
-    let replay: M::Replay =
-        spawn_blocking(move || read(&reader, end)).await.map_err(|error| error.to_string())??;
+    let replay: M::Replay = spawn_blocking(move || read(Default::default(), &reader, end))
+        .await
+        .map_err(|error| error.to_string())??;
     if !committed(shard, end).await {
         return Ok(None);
     }
@@ -58,8 +59,8 @@ async fn committed<M: HostedMachine>(shard: &Shard<M>, end: i64) -> bool {
     }
 }
 
-fn read<R: Replay>(reader: &LogReader, end: i64) -> Result<R, String> {
-    let mut replay = R::default();
+/// Passes the records below offset `end` to `replay`.
+pub(super) fn read<R: Replay>(mut replay: R, reader: &LogReader, end: i64) -> Result<R, String> {
     let mut offset = reader.log_start_offset();
     while offset < end {
         let slice = reader.read(offset, READ_BYTES, end, true).map_err(|error| error.to_string())?;

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use kafka_protocol::{
     ResponseError,
@@ -17,15 +18,19 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use milena_control::cluster::ClusterImage;
-use milena_coordinators::transactions::{Marker, PendingMarkers, Topics};
+use milena_coordinators::transactions::{Marker, PendingMarkers, Receipt, Topics};
+use milena_replicas::Partition;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
 use super::{
-    Coordinators, OFFSETS_TOPIC, TransactionCoordinator, mirrored::wait_for_source_marker, shard::Shard,
+    Coordinators, OFFSETS_TOPIC, TransactionCoordinator, hanging::admits, mirrored::wait_for_source_marker,
+    outcomes::receipt, shard::Shard,
 };
 use crate::peers::PeerRequestError;
 
+/// Tagged field of a marker's result in WriteTxnMarkers, with the partitions' receipts, 8 bytes each.
+pub const RECEIPTS_TAG: i32 = 0x4d21;
 /// Version of the WriteTxnMarkers requests that brokers send each other.
 const WRITE_TXN_MARKERS_VERSION: i16 = 1;
 /// Time limit for replicating a marker, after which the sender retries.
@@ -38,10 +43,9 @@ const REFUSED_MARKER_DELAY: Duration = Duration::from_millis(50);
 /// The result of sending markers to one leader.
 struct SendResult {
     leader: i32,
-    /// Markers that were written.
-    done: Vec<PendingMarkers>,
-    /// Transaction markers that were sent to the leader but got no response, so they may or may not be
-    /// written.
+    /// Markers that were written, with their receipts.
+    done: Vec<(PendingMarkers, Vec<Receipt>)>,
+    /// Markers that need a higher coordinator epoch, because they got no response or were fenced.
     lost: Vec<PendingMarkers>,
 }
 
@@ -63,7 +67,7 @@ pub async fn send(coordinators: Arc<Coordinators>, shard: Arc<Shard<TransactionC
         tokio::select! {
             Some(result) = in_flight.next(), if !in_flight.is_empty() => {
                 owed.remove(&result.leader);
-                mark_markers_written(&shard, &result.done);
+                mark_markers_written(&shard, result.done);
                 mark_markers_lost(&shard, &result.lost);
             }
             () = shard.news.notified() => {}
@@ -84,12 +88,13 @@ fn mark_markers_lost(shard: &Shard<TransactionCoordinator>, lost: &[PendingMarke
     });
 }
 
-fn mark_markers_written(shard: &Shard<TransactionCoordinator>, done: &[PendingMarkers]) {
+fn mark_markers_written(shard: &Shard<TransactionCoordinator>, done: Vec<(PendingMarkers, Vec<Receipt>)>) {
     if done.is_empty() {
         return;
     }
     let _ = shard.act(|coordinator, now_ms, effects| {
-        for PendingMarkers { id, marker, partitions } in done {
+        for (PendingMarkers { id, marker, partitions }, receipts) in &done {
+            coordinator.add_receipts(id, *marker, receipts);
             for (topic, partitions) in partitions {
                 coordinator.marker_written(id, *marker, topic, partitions, now_ms, effects);
             }
@@ -113,7 +118,7 @@ fn due(
         }
         known => known,
     });
-    mark_markers_written(shard, &due.gone);
+    mark_markers_written(shard, due.gone.into_iter().map(|gone| (gone, Vec::new())).collect());
     mark_markers_lost(shard, &due.overtaken);
     due.by_leader
 }
@@ -221,8 +226,12 @@ async fn send_to_leader(
     pending_markers: Vec<PendingMarkers>,
 ) -> SendResult {
     let outcomes = if leader == coordinators.node.id {
-        Ok(join_all(pending_markers.iter().map(|one| write_all(&coordinators, one.marker, &one.partitions)))
-            .await)
+        Ok(join_all(
+            pending_markers
+                .iter()
+                .map(|one| write_coordinator_markers(&coordinators, one.marker, &one.partitions)),
+        )
+        .await)
     } else {
         let request =
             WriteTxnMarkersRequest::default().with_markers(pending_markers.iter().map(marker_of).collect());
@@ -232,10 +241,16 @@ async fn send_to_leader(
     let mut all_written = true;
     match outcomes {
         Ok(outcomes) => {
-            for (one, codes) in pending_markers.into_iter().zip(outcomes) {
+            for (one, (codes, receipts)) in pending_markers.into_iter().zip(outcomes) {
                 let partitions = written(&one.partitions, &codes);
                 all_written &= partitions == one.partitions;
-                result.done.push(PendingMarkers { partitions, ..one });
+                // This coordinator's log may have lost a raise of the epoch. A deposed coordinator cannot commit
+                // another raise, so it stays fenced.
+                if codes.values().any(|code| *code == ResponseError::TransactionCoordinatorFenced.code()) {
+                    result.lost.push(one.clone());
+                }
+                let receipts = receipts.as_chunks().0.iter().copied().map(Receipt::from_be_bytes).collect();
+                result.done.push((PendingMarkers { partitions, ..one }, receipts));
             }
         }
         Err(error) => {
@@ -252,7 +267,7 @@ async fn send_to_leader(
     result
 }
 
-fn codes(response: WriteTxnMarkersResponse) -> Vec<Codes> {
+fn codes(response: WriteTxnMarkersResponse) -> Vec<(Codes, Bytes)> {
     let of_marker = |marker: WritableTxnMarkerResult| {
         let topics = marker.topics.into_iter();
         let of_topic = topics.flat_map(|topic| {
@@ -260,7 +275,7 @@ fn codes(response: WriteTxnMarkersResponse) -> Vec<Codes> {
             let partitions = topic.partitions.into_iter();
             partitions.map(move |one| ((name.clone(), one.partition_index), one.error_code))
         });
-        of_topic.collect()
+        (of_topic.collect(), marker.unknown_tagged_fields.get(&RECEIPTS_TAG).cloned().unwrap_or_default())
     };
     response.markers.into_iter().map(of_marker).collect()
 }
@@ -299,37 +314,69 @@ fn written(partitions: &Topics, codes: &Codes) -> Topics {
     written
 }
 
-/// Writes a marker to partitions that this broker leads, and waits until it is replicated.
+/// Writes an administrator's marker to partitions that this broker leads, and waits until it is replicated.
 pub async fn write_all(coordinators: &Coordinators, marker: Marker, partitions: &Topics) -> Codes {
-    let all = partitions.iter().flat_map(|(topic, indexes)| indexes.iter().map(move |index| (topic, *index)));
-    let write = |(topic, index): (&Arc<str>, i32)| {
-        let topic = topic.clone();
-        async move {
-            let written = write(coordinators, marker, &topic, index).await;
-            if let Err(code) = written {
-                debug!(topic = &*topic, index, producer = marker.producer.id, %code, "cannot write a transaction marker");
-            }
-            ((topic, index), written.err().map_or(0, |error| error.code()))
-        }
-    };
-    join_all(all.map(write)).await.into_iter().collect()
+    write_each(coordinators, marker, partitions, false).await.0
 }
 
-async fn write(
+/// Writes a coordinator's marker, unless it could end an earlier transaction, and waits until it is replicated.
+/// Also returns the value of [`RECEIPTS_TAG`].
+pub async fn write_coordinator_markers(
     coordinators: &Coordinators,
     marker: Marker,
-    topic: &str,
-    index: i32,
+    partitions: &Topics,
+) -> (Codes, Bytes) {
+    write_each(coordinators, marker, partitions, true).await
+}
+
+async fn write_each(
+    coordinators: &Coordinators,
+    marker: Marker,
+    partitions: &Topics,
+    is_from_coordinator: bool,
+) -> (Codes, Bytes) {
+    let all =
+        partitions.iter().flat_map(|(topic, indexes)| indexes.iter().map(|index| (topic.clone(), *index)));
+    let (all, producer): (Vec<_>, _) = (all.collect(), marker.producer);
+    let write = |(topic, index): (Arc<str>, i32)| async move {
+        let partition =
+            coordinators.node.partition(&topic, index).ok_or(ResponseError::UnknownTopicOrPartition)?;
+        partition.check_leads().map_err(|error| error.code)?;
+        // Ending a transaction can bump the epoch.
+        if is_from_coordinator
+            && !admits(coordinators, &partition, producer, producer.epoch.saturating_sub(1)).await
+        {
+            return Err(ResponseError::ConcurrentTransactions);
+        }
+        let receipt = partition.open_transaction(producer.id).map(|open| receipt(&partition, &open));
+        append(coordinators, marker, &partition).await.map(|()| receipt)
+    };
+    let results = join_all(all.clone().into_iter().map(write)).await;
+    let (mut codes, mut receipts) = (Codes::new(), Vec::new());
+    for ((topic, index), result) in all.into_iter().zip(results) {
+        match result {
+            Ok(receipt) => receipts.extend(receipt.into_iter().flat_map(Receipt::to_be_bytes)),
+            Err(code) => {
+                debug!(topic = &*topic, index, producer = producer.id, %code, "cannot write a transaction marker")
+            }
+        }
+        codes.insert((topic, index), result.err().map_or(0, |error| error.code()));
+    }
+    (codes, receipts.into())
+}
+
+/// Appends a marker and waits until it is replicated.
+pub(super) async fn append(
+    coordinators: &Coordinators,
+    marker: Marker,
+    partition: &Partition,
 ) -> Result<(), ResponseError> {
-    let partition =
-        coordinators.node.partition(topic, index).ok_or(ResponseError::UnknownTopicOrPartition)?;
-    partition.check_leads().map_err(|error| error.code)?;
-    if topic == OFFSETS_TOPIC {
+    if &*partition.topic == OFFSETS_TOPIC {
         // In `__consumer_offsets`, the group coordinator writes the transaction marker, because it must also
         // apply or discard the offsets that the transaction committed.
         let epoch = Some(marker.coordinator_epoch);
         partition.check_producer(marker.producer, epoch).map_err(|error| error.code)?;
-        let end = coordinators.groups.ask_at(index, |coordinator, token, now_ms, effects| {
+        let end = coordinators.groups.ask_at(partition.index, |coordinator, token, now_ms, effects| {
             coordinator.end_transaction(marker, token, now_ms, effects);
         });
         return match end.await {
@@ -337,7 +384,7 @@ async fn write(
             _ => Err(ResponseError::NotLeaderOrFollower),
         };
     }
-    let has_marker = timeout(REPLICATION_TIMEOUT, wait_for_source_marker(&partition, marker.producer)).await;
+    let has_marker = timeout(REPLICATION_TIMEOUT, wait_for_source_marker(partition, marker.producer)).await;
     if has_marker.map_err(|_| ResponseError::RequestTimedOut)? {
         return Ok(());
     }

@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::join_all;
 use kafka_protocol::{
     messages::{
         AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, ProducerId, TopicName, TransactionalId,
@@ -16,7 +17,7 @@ use milena_coordinators::transactions::{Add, Error, Generation, Producer, Topics
 use tokio::time::{Instant, timeout_at};
 use tracing::debug;
 
-use super::{Codes, Coordinators, TRANSACTIONS_TOPIC, coordinator_of};
+use super::{Codes, Coordinators, TRANSACTIONS_TOPIC, coordinator_of, hanging};
 
 /// Version of the AddPartitionsToTxn requests that brokers send to each other.
 const ADD_PARTITIONS_VERSION: i16 = 5;
@@ -53,10 +54,25 @@ pub async fn join(coordinators: &Coordinators, membership: &Membership) -> Codes
         let codes = send_request(coordinators, membership).await;
         let now = Instant::now();
         if now >= deadline || !codes.values().any(|code| is_transient(*code)) {
-            return codes;
+            return reject_doubted(coordinators, membership.producer, codes).await;
         }
         let _ = timeout_at(deadline.min(now + ADD_PARTITIONS_RETRY_DELAY), changes.changed()).await;
     }
+}
+
+/// Sets a retriable error for each partition in which the write could join an earlier transaction. The coordinator
+/// has accepted the write, so it has no marker left to send for an earlier epoch.
+async fn reject_doubted(coordinators: &Coordinators, producer: Producer, codes: Codes) -> Codes {
+    let check = |((topic, index), mut code): ((Arc<str>, i32), i16)| async move {
+        if code == 0
+            && let Some(partition) = coordinators.node.partition(&topic, index)
+            && !hanging::admits(coordinators, &partition, producer, producer.epoch).await
+        {
+            code = Error::CoordinatorNotAvailable.code();
+        }
+        ((topic, index), code)
+    };
+    join_all(codes.into_iter().map(check)).await.into_iter().collect()
 }
 
 /// Returns whether an error is transient: the coordinator is unavailable or still completing the previous

@@ -9,7 +9,37 @@ use crate::{
     output::{Cell, Out, Style, Table},
 };
 
-pub async fn run(cluster: &Cluster, out: &mut Out) -> CommandResult {
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    #[command(subcommand)]
+    action: Option<Action>,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Action {
+    /// Abort a hanging transaction that `milena health` reports
+    Abort {
+        /// Topic name
+        #[arg(long)]
+        topic: String,
+        /// Partition number
+        #[arg(long)]
+        partition: i32,
+        /// Offset of the transaction's first record
+        #[arg(long, value_name = "OFFSET")]
+        start_offset: i64,
+    },
+}
+
+pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
+    let Some(Action::Abort { topic, partition, start_offset }) = args.action else {
+        return list(cluster, out).await;
+    };
+    cluster.abort_hanging_transaction(&topic, partition, start_offset).await?;
+    Ok(out.message(&format!("Aborted the transaction at offset {start_offset} of {topic}-{partition}."))?)
+}
+
+async fn list(cluster: &Cluster, out: &mut Out) -> CommandResult {
     let open = cluster.open_transactions().await?;
     if open.is_empty() && matches!(out.format(), Output::Table | Output::Wide) {
         eprintln!("No transaction is open.");

@@ -34,11 +34,11 @@ fn empty() -> Transaction {
 
 #[test]
 fn encoding_matches_kafka() {
-    let written = encode("id", Some(&ongoing())).unwrap();
+    let written = encode("id", Some(&ongoing()), &[]).unwrap();
     assert_eq!(written.key, bytes(KEY_OF_ID));
     assert_eq!(written.value.unwrap(), bytes(VERSION_1));
-    assert_eq!(encode("id", Some(&empty())).unwrap().value.unwrap(), bytes(EMPTY_VERSION_1));
-    assert_eq!(encode("id", None).unwrap().value, None);
+    assert_eq!(encode("id", Some(&empty()), &[]).unwrap().value.unwrap(), bytes(EMPTY_VERSION_1));
+    assert_eq!(encode("id", None, &[]).unwrap().value, None);
 }
 
 #[test]
@@ -54,8 +54,8 @@ fn every_version_of_kafka_is_read() {
 #[test]
 fn milena_tagged_fields_round_trip() {
     let transaction = Transaction { marker_epoch: 7, last_epoch: 2, next_id: 9, ..ongoing() };
-    let written = encode("id", Some(&transaction)).unwrap().value.unwrap();
-    assert_eq!(decode_value(&written).unwrap(), transaction);
+    let written = encode("id", Some(&transaction), &[7, -1]).unwrap().value.unwrap();
+    assert_eq!(decode_with_receipts(&written).unwrap(), (transaction, vec![7, -1]));
 }
 
 #[test]

@@ -22,7 +22,7 @@ impl Server {
     fn with(epoch: i16) -> (Self, Producer) {
         let producer = Producer { id: 7, epoch };
         let known = Transaction { producer, ..Transaction::new(producer.id, TIMEOUT_MS) };
-        let log = vec![record::encode(ID, Some(&known)).unwrap()];
+        let log = vec![record::encode(ID, Some(&known), &[]).unwrap()];
         (Self { coordinator: load(&log), log, now_ms: 0 }, producer)
     }
 

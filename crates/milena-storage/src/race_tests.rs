@@ -106,3 +106,13 @@ fn every_pair_of_operations_leaves_a_correct_log() {
     }
     assert_eq!(failures, []);
 }
+
+/// A read takes no lock, so another operation can run completely between any two of its steps.
+#[test]
+fn read_is_correct_wherever_another_operation_overtakes_it() {
+    for pause in 0..count_steps(Operation::Read) {
+        for other in [Operation::Compact, Operation::DeleteRecords, Operation::Truncate] {
+            assert!(race((Operation::Read, pause), (other, usize::MAX)), "{other:?} at step {pause}");
+        }
+    }
+}

@@ -134,7 +134,7 @@ fn read_committed(reader: &LogReader, end: i64, model: &Model) -> Result<(), Sto
 }
 
 impl Replica {
-    /// Creates an unflushed log with 5 segments. If `operations` include a repair, the second segment is damaged.
+    /// Creates a log with 5 segments. If `operations` include a repair, the second segment is damaged.
     pub(super) fn new(operations: &[Operation]) -> Arc<Replica> {
         let root = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
         let dirs = ["a", "b"].map(|name| {
@@ -143,6 +143,10 @@ impl Replica {
         let (mut log, mut model) =
             (dirs[0].create_log(&partition(), TOPIC_ID, config(), NOW).unwrap(), Model::default());
         (0..5).for_each(|_| append_segment(&mut log, &mut model).unwrap());
+        if operations.contains(&Operation::Read) && !operations.contains(&Operation::Flush) {
+            // An unsynced transaction index stays cached, so a read would never open its file.
+            log.flush().unwrap();
+        }
         // The second call drops the cached indexes.
         (0..2).for_each(|_| log.close_idle_files());
         let mut future = dirs[1].create_future(&partition(), TOPIC_ID, config(), NOW).unwrap();

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import messages, mirror, operated, segment, wait, wire
+from harness import clients, messages, mirror, operated, segment, wait, wire
 from harness.backups import next_restore_point
 from harness.broker import BINARY
 from harness.cli import milena
@@ -307,6 +307,9 @@ def test_scan_repairs_the_open_segment(cluster_of):
 def test_stuck_consumer_starts_a_repair(cluster_of, number):
     topic = cluster_of(2).topic()
     original = topic.segment(number).read_bytes()
+    # Use up the budget for verifying reads that are not repeated.
+    for _ in range(12):
+        topic.offsets()
     flip(500, batch=2)(topic.segment(number))
     partitions = [{"Partition": 0, "FetchOffset": number * 10 + 2, "PartitionMaxBytes": 1}]
 
@@ -316,6 +319,16 @@ def test_stuck_consumer_starts_a_repair(cluster_of, number):
         return topic.segment(number).read_bytes() == original
 
     wait.until(is_repaired, "the repair", 0.5)
+
+
+@pytest.mark.parametrize("library", ["Java client 4.3", "confluent-kafka 2.16.1", "kafka-python 3.0.12"])
+def test_consumer_never_receives_the_damaged_batch(cluster_of, library):
+    cluster = cluster_of(2)
+    topic = cluster.topic()
+    for number, kind in [(0, "offset"), (1, "length"), (3, "record")]:
+        DAMAGE[kind](topic.segment(number))
+    records = clients.BY_NAME[library].consume(cluster.process.bootstrap, "orders", count=len(VALUES))
+    assert [(record.offset, hash(record.value)) for record in records] == list(enumerate(map(hash, VALUES)))
 
 
 @pytest.mark.parametrize("state", ["stopped", "killed"])
@@ -349,22 +362,23 @@ def test_verify_compares_the_replicas(cluster_of, replicas):
         assert "brokers 0 and 1 have different records at offset 10 of orders-0" in done.stderr
 
 
-def test_follower_that_missed_a_tombstone_is_reported_and_not_copied(cluster_of):
-    cluster = cluster_of(3, **{"log.cleaner.backoff.ms": 100})
+def with_outdated_follower(cluster_of, count):
+    """Returns a cluster whose broker 1 is in sync, but has missed the tombstone of the key `erased`."""
+    cluster = cluster_of(count, **{"log.cleaner.backoff.ms": 100})
     config = {"cleanup.policy": "compact", "segment.ms": "1", "delete.retention.ms": "0"}
     config["min.cleanable.dirty.ratio"] = "0"
-    cluster.admin.call("create_topic", topic="users", partitions=1, assignment=[[0, 1, 2]], config=config)
+    cluster.admin.call("create_topic", topic="users", partitions=1, assignment=[list(range(count))], config=config)
 
     def write(key, value):
         cluster.admin.produce("users", [Record(value, key=key)])
 
     def is_erased():
         write(b"filler", b"value")
-        paths = [path for broker in (0, 2) for path in cluster.folders[broker].glob("users-0/*.log")]
+        paths = [path for folder in cluster.folders[::2] for path in folder.glob("users-0/*.log")]
         with contextlib.suppress(FileNotFoundError):
             return not any(b"erased" in path.read_bytes() for path in paths)
 
-    for key in (b"erased", b"kept", b"filler", b"filler"):
+    for key in (b"erased", b"kept", b"last", b"filler", b"filler"):
         write(key, b"value")
     cluster.milena("topics", "verify", "users")
     cluster.control("stop", 1)
@@ -372,10 +386,36 @@ def test_follower_that_missed_a_tombstone_is_reported_and_not_copied(cluster_of)
     wait.until(is_erased, "the tombstone to be removed", 0.3)
     cluster.control("start", 1)
     cluster.wait_for_health("Healthy")
+    return cluster
+
+
+def test_follower_that_missed_a_tombstone_is_reported_and_not_copied(cluster_of):
+    cluster = with_outdated_follower(cluster_of, 3)
     flip(65, batch=0)(min(cluster.folders[0].glob("users-0/*.log")))
     done = cluster.milena("topics", "verify", "users", check=False)
     assert "broker 1 has a record at offset 0 of users-0 that broker 0 has deleted or lost" in done.stderr
-    assert {record.key for record in cluster.admin.read_all("users")} == {b"kept", b"filler"}
+    assert {record.key for record in cluster.admin.read_all("users")} == {b"kept", b"last", b"filler"}
+    for command in re.findall("`milena (.+?)`", done.stderr)[:2]:
+        cluster.milena(*shlex.split(command), "--yes")
+    cluster.wait_for_health("Healthy")
+    cluster.milena("topics", "verify", "users")
+
+
+def test_inexact_repair_waits_for_consent(cluster_of):
+    cluster = with_outdated_follower(cluster_of, 2)
+    cluster.milena("topics", "alter", "users", "--config", "cleanup.policy=delete")
+    cluster.process.stop()
+    # Without a digest, only a copy of the partition can replace the end of this file.
+    path = min(cluster.folders[0].glob("users-0/*.log"))
+    segment.cut(path, path.stat().st_size - 1)
+    path.with_name(".segment-summaries.tmp").unlink()
+    damaged = path.read_bytes()
+    cluster.process.start()
+    done = cluster.milena("topics", "verify", "users", check=False)
+    assert "repaired" not in done.stdout and path.read_bytes() == damaged
+    cluster.milena(*skip_command(cluster.wait_for_health("have no exact copy")))
+    cluster.wait_for_health("Healthy")
+    assert {record.key for record in cluster.admin.read_all("users")} == {b"erased", b"kept", b"last", b"filler"}
 
 
 def test_skipped_abort_marker_hides_no_committed_record(cluster_of):

@@ -13,7 +13,7 @@ use std::{
 use bytes::Bytes;
 use milena_records::Batches;
 use milena_replicas::{Partition, clock};
-use milena_storage::{AbortedTransaction, Pace, StorageError};
+use milena_storage::{AbortedTransaction, Chunk, LogReader, Pace, StorageError};
 use tracing::error;
 
 use super::{Scrubber, copies::Copies};
@@ -71,19 +71,63 @@ pub(super) fn run(scrubber: &Scrubber, replica: &Partition, pace: &dyn Pace) {
     let describe = |(other, difference)| match difference {
         Difference::Conflict { offset, .. } => {
             format!(
-                "brokers {} and {} have different records at offset {offset} of {name}",
+                "brokers {} and {} have different records at offset {offset} of {name}. {}. {}",
                 me.min(other),
-                me.max(other)
+                me.max(other),
+                remedy(replica, me.min(other)),
+                remedy(replica, me.max(other))
             )
         }
         Difference::Missing(offset) => {
             format!(
-                "broker {me} has a record at offset {offset} of {name} that broker {other} has deleted or lost"
+                "broker {me} has a record at offset {offset} of {name} that broker {other} has deleted or lost. {}",
+                remedy(replica, me)
             )
         }
         Difference::Unknown(why) => format!("broker {me} cannot compare {name}: broker {other} {why}"),
     };
     replica.set_differences(Some(found.into_iter().map(describe).collect()));
+}
+
+/// Names the commands that make `broker` copy the partition again.
+fn remedy(replica: &Partition, broker: i32) -> String {
+    let reassign = |without: Option<i32>| {
+        let ids: Vec<_> =
+            replica.state().replicas.iter().filter(|id| Some(**id) != without).map(i32::to_string).collect();
+        format!(
+            "`milena reassignments start {} -p {} --replicas {}`",
+            replica.topic,
+            replica.index,
+            ids.join(",")
+        )
+    };
+    format!("If broker {broker} is wrong, run {} and then {}", reassign(Some(broker)), reassign(None))
+}
+
+/// Returns whether the copy that `fetch` reads has the newest value of a key at an offset where the local log is
+/// intact and has no record. Transactional records do not count, because they may be aborted.
+pub(super) fn has_deleted_keys(
+    local: &LogReader,
+    mut fetch: impl FnMut(Range<i64>) -> Result<Chunk, StorageError>,
+) -> Result<bool, StorageError> {
+    let (mut offset, end) = (local.log_start_offset(), local.log_end_offset());
+    let mut deleted = Peer::default();
+    while offset < end {
+        let chunk = fetch(offset..end)?;
+        let records = fingerprints(chunk.batches.as_deref().unwrap_or_default(), &[])?;
+        let mut absent = records.clone();
+        absent.retain(|at, record| *at >= offset && !record.is_transactional);
+        while offset < chunk.end {
+            let own = local.read_chunk(offset..chunk.end)?;
+            let present = own.batches.map(|batches| fingerprints(&batches, &[])).transpose()?;
+            absent.retain(|at, _| {
+                !(offset..own.end).contains(at) || present.as_ref().is_some_and(|it| !it.contains_key(at))
+            });
+            offset = own.end;
+        }
+        deleted.track(&records, &absent, true);
+    }
+    Ok(!deleted.lacks.is_empty())
 }
 
 /// Returns the first difference from each replica, by broker ID.
@@ -190,6 +234,7 @@ impl Peer {
     }
 }
 
+#[derive(Clone)]
 struct Fingerprint {
     /// Hash of the key.
     key: Option<u64>,
@@ -197,6 +242,7 @@ struct Fingerprint {
     hash: u64,
     /// Whether the record is neither a tombstone, a marker nor aborted.
     is_live: bool,
+    is_transactional: bool,
 }
 
 /// Records by offset.
@@ -219,7 +265,15 @@ fn fingerprints(batches: &[u8], aborted: &[AbortedTransaction]) -> Result<Finger
             record.value.hash(&mut hasher);
             record.headers.for_each(|header| (header.key, header.value).hash(&mut hasher));
             let is_live = is_visible && record.value.is_some();
-            all.insert(record.offset, Fingerprint { key, hash: hasher.finish(), is_live });
+            all.insert(
+                record.offset,
+                Fingerprint {
+                    key,
+                    hash: hasher.finish(),
+                    is_live,
+                    is_transactional: header.is_transactional(),
+                },
+            );
         }
     }
     Ok(all)

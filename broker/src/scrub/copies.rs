@@ -17,7 +17,7 @@ use milena_replication::Lineage;
 use milena_storage::{Chunk, RepairSource, StorageError};
 use tokio::{runtime::Handle, time::timeout};
 
-use super::Scrubber;
+use super::{Scrubber, compare};
 
 /// Time to wait for one chunk.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -71,6 +71,8 @@ pub(super) struct Copies<'a> {
     failed: BTreeMap<Source, String>,
     /// Whether lost records were replaced with placeholders.
     pub(super) has_skipped: bool,
+    /// Whether an inexact repair was refused, and no source that has failed could change that.
+    pub(super) has_refused: bool,
 }
 
 impl<'a> Copies<'a> {
@@ -81,7 +83,14 @@ impl<'a> Copies<'a> {
         brokers.sort_by_key(|id| state.in_isr(*id).is_none());
         let in_bucket = [Source::Bucket, Source::RestorePoints].into_iter().filter(|_| uses_bucket(replica));
         let sources = brokers.into_iter().map(Source::Broker).chain(in_bucket);
-        Copies { scrubber, replica, sources: sources.collect(), failed: BTreeMap::new(), has_skipped: false }
+        Copies {
+            scrubber,
+            replica,
+            sources: sources.collect(),
+            failed: BTreeMap::new(),
+            has_skipped: false,
+            has_refused: false,
+        }
     }
 
     /// Finds out whether any of the damaged records can be repaired, and which replica can serve them meanwhile.
@@ -93,8 +102,10 @@ impl<'a> Copies<'a> {
             found = source.filter(|_| chunk.batches.as_ref().is_some_and(|batches| !batches.is_empty()));
             offsets.start = chunk.end;
         }
+        let has_copy = found.is_some() || !is_missing;
         damage.state = match self.failed.values().next() {
-            _ if found.is_some() || !is_missing => RepairState::Repairing,
+            None if has_copy && damage.state == RepairState::Refused => RepairState::Refused,
+            _ if has_copy => RepairState::Repairing,
             Some(reason) => RepairState::Blocked(reason.clone()),
             None => RepairState::Lost,
         };
@@ -282,7 +293,16 @@ impl RepairSource for Copies<'_> {
         matches!(self.sources.get(copy), Some(Source::Broker(id)) if self.replica.state().in_isr(*id).is_some())
     }
 
-    fn have_all_responded(&self) -> bool {
-        self.failed.is_empty()
+    fn has_deleted_keys(&mut self, copy: usize) -> Result<bool, StorageError> {
+        let failures = self.failed.len();
+        let found =
+            compare::has_deleted_keys(&self.replica.reader(), |offsets| self.fetch_from(copy, offsets))?;
+        Ok(found || self.failed.len() > failures)
+    }
+
+    fn request_inexact_repair(&mut self) -> bool {
+        let is_accepted = self.replica.damage().iter().any(|damage| damage.is_skipped);
+        self.has_refused = self.failed.is_empty() && !is_accepted;
+        self.failed.is_empty() && is_accepted
     }
 }

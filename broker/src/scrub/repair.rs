@@ -59,19 +59,26 @@ fn repair(scrubber: &Scrubber, replica: &Partition) -> Result<(), StorageError> 
         let (mut copies, mut damage) = (Copies::new(scrubber, replica), replica.damage());
         damage.iter_mut().for_each(|damage| copies.assess(damage));
         replica.set_damage(damage.clone());
-        if !damage.iter().any(|damage: &Damage| damage.state == RepairState::Repairing || damage.is_skipped) {
+        let has_copy =
+            |damage: &Damage| matches!(damage.state, RepairState::Repairing | RepairState::Refused);
+        if !damage.iter().any(|damage| has_copy(damage) || damage.is_skipped) {
             break;
         }
-        let Some(repair) = reader.prepare_repair(&replica.config().log, &mut copies)? else { break };
-        let (is_complete, is_mixed) = (repair.is_complete(), repair.is_mixed());
+        let prepared = reader.prepare_repair(&replica.config().log, &mut copies);
+        if copies.has_refused {
+            damage.iter_mut().filter(|it| has_copy(it)).for_each(|it| it.state = RepairState::Refused);
+            replica.set_damage(damage);
+            break;
+        }
+        let Some(repair) = prepared? else { break };
+        let (is_complete, is_inexact) = (repair.is_complete(), repair.is_inexact());
         let installed = replica.with_log(|log| log.install_repair(repair, clock::now_ms()));
         let Some(garbage) = installed.transpose()?.flatten() else { break };
         remove_later(garbage);
         if copies.has_skipped {
             warn!(partition = %replica.name(), "DATA LOSS: skipped damaged records as requested");
-        } else if is_mixed {
-            warn!(partition = %replica.name(), "DAMAGE: combined differently compacted copies, because no in-sync replica has all records; deleted keys may have returned");
-            replica.count_repair();
+        } else if is_inexact {
+            warn!(partition = %replica.name(), "DAMAGE: used inexact copies as requested; deleted or aborted records may have returned");
         } else if is_complete {
             info!(partition = %replica.name(), "repaired a damaged segment");
             scrubber.metrics.repaired.inc();

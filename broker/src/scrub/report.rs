@@ -10,7 +10,7 @@ const MAX_LISTED: usize = 5;
 fn reason(damage: &Damage) -> &'static str {
     match damage.state {
         RepairState::Lost => DamagedRange::NO_GOOD_COPY,
-        RepairState::Blocked(_) => DamagedRange::BLOCKED,
+        RepairState::Blocked(_) | RepairState::Refused => DamagedRange::BLOCKED,
         _ => DamagedRange::REPAIRING,
     }
 }
@@ -18,11 +18,17 @@ fn reason(damage: &Damage) -> &'static str {
 /// Names the damaged offsets and the remedy.
 pub(super) fn describe(replica: &Partition, damage: &Damage) -> String {
     let (name, offsets) = (replica.name(), format!("{}-{}", damage.offsets.start, damage.offsets.end - 1));
+    let skip = format!(
+        "`milena topics skip-damaged {} --partition {} --offsets {offsets}`",
+        replica.topic, replica.index
+    );
     match &damage.state {
         RepairState::Lost => format!(
-            "offsets {offsets} of {name} are damaged and have no good copy. To give them up, run `milena topics \
-             skip-damaged {} --partition {} --offsets {offsets}`",
-            replica.topic, replica.index
+            "offsets {offsets} of {name} are damaged and have no good copy. To give them up, run {skip}"
+        ),
+        RepairState::Refused => format!(
+            "offsets {offsets} of {name} are damaged and have no exact copy. Put the segment file back from a backup. \
+             To use the other copies, which may bring deleted or aborted records back, run {skip}"
         ),
         RepairState::Blocked(cause) => {
             format!("offsets {offsets} of {name} are damaged and cannot be repaired yet: {cause}")
@@ -63,8 +69,11 @@ pub fn replica_status(replica: &Partition) -> ReplicaIntegrity {
             status.pending_bytes += segment.bytes;
         }
     }
-    let range =
-        |damage: &Damage| DamagedRange::new(&damage.offsets, reason(damage), describe(replica, damage));
+    let range = |damage: &Damage| {
+        let mut range = DamagedRange::new(&damage.offsets, reason(damage), describe(replica, damage));
+        range.skippable = damage.state.is_skippable();
+        range
+    };
     status.damage = replica.damage().iter().map(range).collect();
     status.repairs = replica.repair_count();
     status

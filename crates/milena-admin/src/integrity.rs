@@ -62,6 +62,9 @@ pub struct DamagedRange {
     pub reason: String,
     /// The details and the remedy.
     pub message: String,
+    /// Whether [`Cluster::skip_damaged`] accepts the range. Earlier releases report only the reason.
+    #[serde(default)]
+    pub skippable: bool,
 }
 
 impl DamagedRange {
@@ -80,6 +83,7 @@ impl DamagedRange {
             last: offsets.end.saturating_sub(1),
             reason: reason.to_owned(),
             message,
+            skippable: reason == DamagedRange::NO_GOOD_COPY,
         }
     }
 }

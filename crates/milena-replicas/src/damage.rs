@@ -1,6 +1,6 @@
 //! How a replica behaves while its log is damaged (safety rule 26). The broker's scrubber does the repair.
 
-mod repeats;
+mod read_checks;
 
 use std::ops::Range;
 
@@ -8,10 +8,10 @@ use kafka_protocol::ResponseError;
 use milena_replication::Lineage;
 use milena_storage::StorageError;
 
-use self::repeats::RepeatedReads;
+use self::read_checks::ReadChecks;
 use crate::{Partition, PartitionError, clock, stalls::watched};
 
-static READS: RepeatedReads = RepeatedReads::new();
+static READS: ReadChecks = ReadChecks::new();
 
 /// Whether damaged records can be repaired.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +23,15 @@ pub enum RepairState {
     Blocked(String),
     /// Neither a replica nor the bucket has a good copy.
     Lost,
+    /// Copies exist, but using them could bring deleted or aborted records back.
+    Refused,
+}
+
+impl RepairState {
+    /// Returns whether a user may end this state with `milena topics skip-damaged`.
+    pub fn is_skippable(&self) -> bool {
+        matches!(self, RepairState::Lost | RepairState::Refused)
+    }
 }
 
 /// A range of damaged records.
@@ -77,11 +86,10 @@ impl Partition {
         repairs.damage = damage;
     }
 
-    /// Gives up the records at `offsets`. Returns `false` unless exactly these offsets have no good copy.
+    /// Gives up the records at `offsets`. Returns `false` unless exactly these offsets are skippable.
     pub fn skip_damage(&self, offsets: &Range<i64>) -> bool {
         let mut repairs = self.repairs.lock();
-        let lost =
-            repairs.damage.iter_mut().find(|it| it.offsets == *offsets && it.state == RepairState::Lost);
+        let lost = repairs.damage.iter_mut().find(|it| it.offsets == *offsets && it.state.is_skippable());
         lost.map(|lost| lost.is_skipped = true).is_some()
     }
 
@@ -120,7 +128,12 @@ impl Partition {
     /// NOT_LEADER_OR_FOLLOWER on a follower, which sends the consumer back to the leader.
     pub fn undamaged_replica(&self, offset: i64) -> Result<Option<i32>, PartitionError> {
         match self.damage().into_iter().find(|damage| damage.offsets.contains(&offset)) {
-            Some(damage) => self.check_leads().map(|()| damage.served_by),
+            Some(damage) => {
+                // Another replica may have keys that are deleted here, so it serves only if a repair is blocked.
+                let waits = damage.state == RepairState::Refused
+                    || damage.state == RepairState::Repairing && self.config().log.cleanup_compact;
+                self.check_leads().map(|()| damage.served_by.filter(|_| !waits))
+            }
             None => Ok(None),
         }
     }
@@ -142,10 +155,15 @@ impl Partition {
         }
     }
 
-    /// Verifies the `len` bytes at `offsets` if a consumer may be stuck on them.
-    pub(crate) fn verify_repeated_read(&self, offsets: Range<i64>, len: usize) -> Result<(), PartitionError> {
+    /// Verifies a consumer's read of `len` bytes at `offsets`, if it is selected. The consumer may read up to `up_to`.
+    pub(crate) fn check_read(
+        &self,
+        offsets: Range<i64>,
+        len: usize,
+        up_to: i64,
+    ) -> Result<(), PartitionError> {
         let second = u32::try_from(clock::steady_ms() / 1000).unwrap_or(0);
-        if !READS.should_verify((std::ptr::from_ref(self), offsets.start), len, second) {
+        if !READS.should_verify((std::ptr::from_ref(self), offsets.start), len, offsets.end < up_to, second) {
             return Ok(());
         }
         self.reader().verify(offsets).map_err(|error| self.storage_error(&error))

@@ -203,7 +203,7 @@ impl Partition {
         let Some(slice) = located.map_err(|error| self.storage_error(&error))? else {
             return Ok(Records::NONE);
         };
-        self.verify_repeated_read(offset..slice.next_offset, slice.len)?;
+        self.check_read(offset..slice.next_offset, slice.len, up_to)?;
         if slice.len > limits.in_memory.max(ALWAYS_IN_MEMORY) {
             return Ok(file_backed_records(slice));
         }

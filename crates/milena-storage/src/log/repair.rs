@@ -29,7 +29,7 @@ use crate::{
     reader::{Chunk, LogReader, first_readable},
     segment::{
         Digest, Scanned, Segment, SegmentSource as _, Span, Summary, Survey, Surveyor, UncachedFile,
-        clear_index_files, file_name, with_ends,
+        clear_index_files, file_name,
     },
 };
 
@@ -65,9 +65,17 @@ pub trait RepairSource {
         true
     }
 
-    /// Returns whether every request got a response, so that waiting cannot reveal a better copy.
-    fn have_all_responded(&self) -> bool {
-        true
+    /// Returns whether a copy has keys that are deleted here, because it has missed their tombstones.
+    ///
+    /// # Errors
+    /// Same as [`RepairSource::fetch`].
+    fn has_deleted_keys(&mut self, _copy: usize) -> Result<bool, StorageError> {
+        Ok(false)
+    }
+
+    /// Reports that no exact repair is possible. Returns whether a user has accepted an inexact one.
+    fn request_inexact_repair(&mut self) -> bool {
+        false
     }
 }
 
@@ -86,9 +94,9 @@ impl Repair {
         !self.replacements.is_empty() && self.replacements.iter().all(|new| new.survey.holes.is_empty())
     }
 
-    /// Returns whether the repair combines differently compacted copies, which can bring deleted keys back.
-    pub fn is_mixed(&self) -> bool {
-        self.plan.is_mixed
+    /// Returns whether the repair needed a user's consent, because it can bring deleted records back.
+    pub fn is_inexact(&self) -> bool {
+        self.plan.is_inexact
     }
 }
 
@@ -114,10 +122,10 @@ impl Drop for TemporaryFile {
 }
 
 impl LogReader {
-    /// Prepares the repair of the first damaged segment for which `source` has records, if there is one.
+    /// Prepares the repair of a damaged segment for which `source` has records, if there is one.
     ///
     /// # Errors
-    /// `source` has failed or returned invalid batches, or a file cannot be read or written.
+    /// `source` has failed or returned invalid batches, no exact repair is possible, or a file cannot be read or written.
     pub fn prepare_repair(
         &self,
         config: &LogConfig,
@@ -127,19 +135,10 @@ impl LogReader {
         let log_start = self.log_start_offset();
         let segments = segments.get(first_readable(&segments, log_start)..).unwrap_or_default();
         let mut assembler = Assembler { reader: self, source, log_start };
-        for (damaged, end) in with_ends(segments).filter(|(_, end)| *end < i64::MAX) {
-            if !assembler.can_improve(damaged)? {
-                continue;
-            }
-            let plan = match assembler.plan_segment(damaged, end, config.cleanup_compact)? {
-                Some(draft) => Plan { drafts: vec![draft], ..Plan::default() },
-                None => assembler.plan_copy(segments)?,
-            };
-            let write = |draft| assembler.write(draft, plan.is_recopied, config);
-            let replacements = plan.drafts.iter().map(write).collect::<Result<_, _>>()?;
-            return Ok(Some(Repair { plan, replacements, rewrites }));
-        }
-        Ok(None)
+        let Some(plan) = assembler.plan(segments, config.cleanup_compact)? else { return Ok(None) };
+        let write = |draft| assembler.write(draft, plan.is_recopied, config);
+        let replacements = plan.drafts.iter().map(write).collect::<Result<_, _>>()?;
+        Ok(Some(Repair { plan, replacements, rewrites }))
     }
 }
 

@@ -189,6 +189,10 @@ impl LogReader {
         let (end, next_offset) =
             end_of_batches(&segment, &batch, batch.position.saturating_add(most).min(limit), up_to)?;
         verify(&segment, batch.position, end)?;
+        if segment.integrity.lock().is_suspect {
+            // A read has failed, and its damage is not marked as a hole yet.
+            self.verify(offset..next_offset)?;
+        }
         Ok(Some(FileSlice {
             file: segment.file()?,
             position: batch.position,

@@ -402,6 +402,44 @@ fn replica_that_missed_a_tombstone_does_not_revive_the_key() {
 }
 
 #[test]
+fn differently_compacted_copies_are_not_combined() {
+    let new = || Replica::new(&with_tombstone(), 2, true);
+    let (mut ahead, mut behind) = (new().compacted(), new());
+    // One replica has only the deleted value, and the other has removed the tombstone.
+    for (replica, base) in [(&mut ahead, 0), (&mut behind, 2)] {
+        fs::remove_file(replica.path(base, "log")).unwrap();
+        replica.verify();
+    }
+    for (replica, peer) in [(&ahead, &behind), (&behind, &ahead)] {
+        let repair = replica.log.reader().prepare_repair(replica.log.config(), &mut Peer(peer.log.reader()));
+        assert!(repair.unwrap_err().to_string().contains("no in-sync replica can be copied"));
+    }
+    let complete = new().compacted();
+    behind.repair_from(&complete);
+    assert_eq!(behind.content(), complete.content());
+}
+
+#[test]
+fn replicas_with_different_damaged_segments_repair_each_other() {
+    let new = || Replica::new(&with_tombstone(), 2, true);
+    for (has_digests, is_peer_compacted) in [(true, true), (true, false), (false, true), (false, false)] {
+        let peer = if is_peer_compacted { new().compacted() } else { new() };
+        let [mut replica, mut peer] = [(new().compacted(), 0), (peer, 2)].map(|(mut replica, base)| {
+            replica.change(base, "log", |bytes| bytes[65] ^= 1);
+            if !has_digests {
+                fs::remove_file(replica.summaries()).unwrap();
+                replica = replica.crash_and_restart();
+            }
+            replica.verify();
+            replica
+        });
+        replica.repair_from(&peer);
+        peer.repair_from(&replica);
+        assert_eq!([replica.content(), peer.content()], [(); 2].map(|()| new().compacted().content()));
+    }
+}
+
+#[test]
 fn interrupted_copy_is_never_served_or_completed_from_another_state() {
     let new = || Replica::new(&with_tombstone(), 2, true);
     let (mut replica, behind, ahead) = (new().compacted(), new(), new().compacted());

@@ -47,7 +47,7 @@ const SECTIONS: &[(&str, &[(&str, &str)])] = &[
     ]),
     ("Damaged records", &[
         ("Repairing", "A broker is replacing damaged records with a good copy."),
-        ("RepairBlocked", "The repair waits for a broker, the bucket or disk space."),
+        ("RepairBlocked", "The repair waits for a broker, the bucket, disk space, or your consent to an inexact copy."),
         ("NoGoodCopy", "Neither a replica nor the bucket has the records. Consumers stop at them until they are skipped."),
     ]),
     ("KafkaTopic", &[

@@ -56,6 +56,17 @@ impl Draft {
     pub(super) fn is_exact(&self) -> bool {
         self.unfilled.is_empty() && self.segment.expected_content() == Some(self.content)
     }
+
+    /// Returns whether the draft is complete, but the segment's digest shows that it had other content.
+    pub(super) fn contradicts_digest(&self) -> bool {
+        self.unfilled.is_empty() && self.segment.expected_content().is_some_and(|it| it != self.content)
+    }
+
+    /// Returns whether the segment has no digest, but was written with the size of this draft.
+    pub(super) fn has_original_size(&self) -> bool {
+        self.unfilled.is_empty()
+            && self.segment.summary().is_some_and(|it| it.content.is_none() && it.size == self.size)
+    }
 }
 
 /// Receives a file position and the bytes that belong there.

@@ -18,15 +18,52 @@ pub(super) struct Plan {
     pub(super) drafts: Vec<Draft>,
     /// Whether the log gets another copy's compaction progress.
     pub(super) is_recopied: bool,
-    /// Whether differently compacted copies are combined, because no in-sync replica has all records.
-    pub(super) is_mixed: bool,
+    /// Whether deleted or aborted records may return.
+    pub(super) is_inexact: bool,
     /// The unchanged segments whose transaction indexes must be rebuilt.
     pub(super) reindexed: Vec<Arc<Segment>>,
 }
 
 impl Assembler<'_> {
+    /// Plans the next repair, if a copy has any of the damaged records.
+    pub(super) fn plan(
+        &mut self,
+        segments: &[Arc<Segment>],
+        is_compacting: bool,
+    ) -> Result<Option<Plan>, StorageError> {
+        let only = |draft| Some(Plan { drafts: vec![draft], ..Plan::default() });
+        let mut damaged = Vec::new();
+        for (segment, end) in sealed(segments) {
+            if self.can_improve(segment)? {
+                match self.plan_segment(segment, end, is_compacting)? {
+                    Some(draft) => return Ok(only(draft)),
+                    None => damaged.push((segment, end)),
+                }
+            }
+        }
+        if damaged.is_empty() {
+            return Ok(None);
+        }
+        let (drafts, is_inexact) = self.best_copy(segments)?;
+        if is_inexact {
+            for (segment, end) in damaged {
+                if let Some(draft) = self.fill_to_original_size(segment, end)? {
+                    return Ok(only(draft));
+                }
+            }
+            if drafts.is_empty() || !self.source.request_inexact_repair() {
+                let reason = "no available copy matches the segment, and no in-sync replica can be copied";
+                return Err(StorageError::BadFile {
+                    path: self.reader.dir().to_owned(),
+                    reason: reason.to_owned(),
+                });
+            }
+        }
+        self.plan_copy(segments, drafts, is_inexact).map(Some)
+    }
+
     /// Returns the new content of a damaged segment, if replacing only that segment is safe.
-    pub(super) fn plan_segment(
+    fn plan_segment(
         &mut self,
         segment: &Arc<Segment>,
         end: i64,
@@ -50,9 +87,8 @@ impl Assembler<'_> {
         }
         // Without a digest, the local batches are not trusted. If the size is that of all records, the segment
         // was never compacted.
-        let size = segment.summary().filter(|it| it.content.is_none()).map(|it| it.size);
         uncompacted.retain(|draft| matches!(draft.method, Method::CopyFrom(_)));
-        if let Some(same) = uncompacted.iter().find(|it| it.unfilled.is_empty() && Some(it.size) == size) {
+        if let Some(same) = uncompacted.iter().find(|it| it.has_original_size()) {
             return Ok(Some(same.clone()));
         }
         // If nothing is compacted from here on, the rest of the partition would be copied unchanged.
@@ -63,35 +99,56 @@ impl Assembler<'_> {
         }
     }
 
-    /// Plans to take the sealed `segments` from one copy.
-    pub(super) fn plan_copy(&mut self, segments: &[Arc<Segment>]) -> Result<Plan, StorageError> {
+    /// Returns a segment without a digest with its holes filled, if one copy's batches fit them exactly.
+    fn fill_to_original_size(
+        &mut self,
+        segment: &Arc<Segment>,
+        end: i64,
+    ) -> Result<Option<Draft>, StorageError> {
+        let copies = (0..self.source.copy_count()).filter(|_| segment.expected_content().is_none());
+        for method in copies.clone().map(Method::MatchFrom).chain(copies.map(Method::FillFrom)) {
+            let draft = self.draft(segment, end, method)?;
+            if draft.has_original_size() {
+                return Ok(Some(draft));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the sealed `segments` as the best copy has them, and whether taking them would be inexact.
+    fn best_copy(&mut self, segments: &[Arc<Segment>]) -> Result<(Vec<Draft>, bool), StorageError> {
         let mut copies = Vec::new();
         for copy in 0..self.source.copy_count() {
-            let sealed = with_ends(segments).filter(|(_, end)| *end < i64::MAX);
-            let drafts = sealed.map(|(segment, end)| self.draft(segment, end, Method::CopyFrom(copy)));
+            let drafts =
+                sealed(segments).map(|(segment, end)| self.draft(segment, end, Method::CopyFrom(copy)));
             let drafts = drafts.collect::<Result<Vec<_>, _>>()?;
             let is_mixed = !drafts.iter().all(|draft| self.is_one_copy(draft));
+            // Without compaction, each offset has the batch that was appended, whichever copy provides it.
+            let is_inexact = match is_mixed {
+                true => drafts.iter().any(|draft| draft.is_compacted || draft.contradicts_digest()),
+                false => self.source.has_deleted_keys(copy)?,
+            };
             // A replica that has missed tombstones while it was down has more records than the others.
             let records: i64 = drafts.iter().map(|draft| draft.records).sum();
-            copies.push(((is_mixed, !self.source.is_in_sync(copy), records), drafts));
+            copies.push(((is_inexact, is_mixed, !self.source.is_in_sync(copy), records), drafts));
         }
         let best = copies.into_iter().min_by_key(|(rank, _)| *rank);
-        let Some(((is_mixed, ..), drafts)) =
-            best.filter(|((is_mixed, ..), _)| !is_mixed || self.source.have_all_responded())
-        else {
-            let reason = "no available copy matches the segment, and no in-sync replica has all records";
-            return Err(StorageError::BadFile {
-                path: self.reader.dir().to_owned(),
-                reason: reason.to_owned(),
-            });
-        };
+        Ok(best.map_or((Vec::new(), true), |((is_inexact, ..), drafts)| (drafts, is_inexact)))
+    }
+
+    /// Plans to replace the sealed `segments` with `drafts`.
+    fn plan_copy(
+        &mut self,
+        segments: &[Arc<Segment>],
+        drafts: Vec<Draft>,
+        is_inexact: bool,
+    ) -> Result<Plan, StorageError> {
         // The active segment may lack the tombstones for records that the copy brings back.
         let active = segments.last().map_or(0, |active| active.base_offset);
         if !self.reader.is_uncompacted(active..i64::MAX)? {
             return Ok(Plan::default());
         }
-        let is_mixed = is_mixed && drafts.iter().any(|draft| draft.is_compacted);
-        let mut plan = Plan { is_recopied: true, is_mixed, ..Plan::default() };
+        let mut plan = Plan { is_recopied: true, is_inexact, ..Plan::default() };
         for draft in drafts {
             if !self.is_unchanged(&draft)? {
                 plan.drafts.push(draft);
@@ -114,4 +171,9 @@ impl Assembler<'_> {
             None => self.draft(&draft.segment, draft.end, Method::Fill)?.content == draft.content,
         })
     }
+}
+
+/// Pairs each sealed segment with the base offset of the next one.
+fn sealed(segments: &[Arc<Segment>]) -> impl Iterator<Item = (&Arc<Segment>, i64)> {
+    with_ends(segments).filter(|(_, end)| *end < i64::MAX)
 }

@@ -189,22 +189,28 @@ pub async fn skip(
     };
     let replicas = poll(topic, &brokers, cluster).await?;
     let mut damaged = replicas.iter().filter_map(|replica| Some((replica, range_of(replica)?)));
-    let Some((replica, range)) = damaged.find(|(_, range)| range.reason == DamagedRange::NO_GOOD_COPY) else {
+    let Some((replica, range)) =
+        damaged.find(|(_, range)| range.skippable || range.reason == DamagedRange::NO_GOOD_COPY)
+    else {
         return Err(CommandError::new_with_advice(
             format!("{subject} are not reported as having no good copy"),
             "Run `milena health` to see the exact offsets.",
         ));
     };
-    confirm(confirmation.yes, &format!("Permanently give up the records at {subject}?"))?;
+    let (question, outcome) = match range.reason == DamagedRange::NO_GOOD_COPY {
+        true => (format!("Permanently give up the records at {subject}?"), "skipped"),
+        false => (format!("Replace {subject}, although deleted or aborted records may return?"), "replaced"),
+    };
+    confirm(confirmation.yes, &question)?;
     cluster.skip_damaged(topic, replica, &range).await?;
     for _ in 0..MAX_SKIP_POLLS {
         sleep(POLL_INTERVAL).await;
         if poll(topic, &brokers, cluster).await?.iter().all(|replica| range_of(replica).is_none()) {
-            return Ok(out.message(&format!("{subject} skipped"))?);
+            return Ok(out.message(&format!("{subject} {outcome}"))?);
         }
     }
     Err(CommandError::new_with_advice(
-        format!("{subject} are not skipped yet"),
+        format!("{subject} are not {outcome} yet"),
         "Run `milena health` to see the cause.",
     ))
 }

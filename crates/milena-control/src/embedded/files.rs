@@ -8,12 +8,16 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use milena_records::crc32c;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::yaml;
 
 /// Maximum size of an object in bytes, the same as in etcd.
 const MAX_OBJECT_BYTES: u64 = 3 * 1024 * 1024 / 2;
+
+/// Start of a file's first line, which has the checksum of the rest. Earlier releases take it for a comment.
+const CHECKSUM_PREFIX: &str = "#crc32c: ";
 
 /// File modes: readable as the umask allows, or only by the owner.
 const PUBLIC: u32 = 0o666;
@@ -199,6 +203,7 @@ impl Draft {
     fn write(folder: &Path, name: &str, mode: u32, text: Result<String, String>) -> Result<Draft, FileError> {
         let (path, draft) = (folder.join(format!("{name}.yaml")), folder.join(format!("{name}.yaml.new")));
         let text = text.map_err(|reason| FileError::Content { path: path.clone(), reason })?;
+        let text = format!("{CHECKSUM_PREFIX}{}\n{text}", checksum(&text));
         let mut options = OpenOptions::new();
         let file = options.write(true).create(true).truncate(true).mode(mode).open(&draft);
         let mut written = Draft { file: file.map_err(failed("write", &draft))?, draft, path };
@@ -229,7 +234,16 @@ fn read<T: DeserializeOwned>(path: &Path) -> Result<T, FileError> {
         return Err(content(format!("its size of {size} bytes exceeds the limit of {MAX_OBJECT_BYTES}")));
     }
     let text = fs::read_to_string(path).map_err(failed("read", path))?;
-    yaml::read(&text).map_err(content)
+    match text.strip_prefix(CHECKSUM_PREFIX).and_then(|rest| rest.split_once('\n')) {
+        Some((stored, object)) if stored == checksum(object) => yaml::read(object),
+        None if !text.is_empty() && !text.starts_with(CHECKSUM_PREFIX) => yaml::read(&text),
+        _ => Err("its checksum is wrong (to accept its content, remove its first line)".to_owned()),
+    }
+    .map_err(content)
+}
+
+fn checksum(text: &str) -> String {
+    format!("{:08x}", crc32c(text.as_bytes()))
 }
 
 fn sync_folder(folder: &Path) -> Result<(), FileError> {

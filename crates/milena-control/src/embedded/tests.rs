@@ -298,7 +298,9 @@ async fn corrupt_objects_are_loaded_or_rejected_by_file_name() {
     mutate::cases(300, |random| {
         let damaged = random.below(files.len());
         for (at, (path, content)) in files.iter().enumerate() {
-            let content = if at == damaged { mutate::mutate(random, content) } else { content.clone() };
+            // Without its checksum, the damaged object reaches the parser.
+            let unchecked = content.splitn(2, |byte| *byte == b'\n').last().unwrap();
+            let content = if at == damaged { mutate::mutate(random, unchecked) } else { content.clone() };
             std::fs::write(path, content).unwrap();
         }
         match Embedded::open(ObjectFiles::open(dir.path().to_owned()).unwrap(), Uuid::max()) {

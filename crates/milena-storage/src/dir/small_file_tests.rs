@@ -81,3 +81,17 @@ fn damaged_leader_epochs_are_derived_from_the_batches() {
         assert_eq!(log.reader().epochs(), expected, "bit {bit}");
     });
 }
+
+#[test]
+fn damaged_meta_properties_keep_the_identity_of_the_directory() {
+    let root = tempfile::tempdir().unwrap();
+    let _without_syncs = mount(root.path(), 0);
+    let id = open(root.path()).directory_id();
+    for path in ["meta.properties", "meta.properties.copy"].map(|name| root.path().join(name)) {
+        let intact = fs::read(&path).unwrap();
+        flip_each_bit(&path, |bit| assert_eq!(open(root.path()).directory_id(), id, "bit {bit}"));
+        crate::fs::remove(&path).unwrap();
+        open(root.path());
+        assert_eq!(fs::read(&path).unwrap(), intact);
+    }
+}

@@ -359,6 +359,21 @@ def test_lagging_bucket_replica_restores_its_newest_complete_point(start_broker,
     assert [record.value for record in admin_of(new).read_all("orders", range(4))] == [b"early"] * 400
 
 
+def test_damaged_list_of_restore_points_is_replaced(start_broker, admin_of, urls, restore, tmp_path):
+    main = start_broker(config=OPEN_SEGMENTS, arguments=["--object-storage", urls("main")])
+    admin = admin_of(main)
+    admin.produce(admin.create("orders"), numbered(3))
+    next_restore_point(urls("main"))
+    main.stop()
+    [path] = (tmp_path / "main").glob("topics/*/0/restore-points.json")
+    path.write_bytes(path.read_bytes()[:-9])
+    main.start()
+    main.wait_for_output("replaced a partition's list of restore points")
+    next_restore_point(urls("main"))
+    main.kill()
+    assert len(admin_of(restore("new")).read_all("orders")) == 3
+
+
 def test_damaged_record_does_not_stop_restore_points(start_broker, admin_of, urls, restore):
     main = start_broker(config={"milena.backup.interval.ms": 200}, arguments=["--object-storage", urls("main")])
     admin = admin_of(main)

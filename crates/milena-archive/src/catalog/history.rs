@@ -96,6 +96,16 @@ impl History {
         }
     }
 
+    /// Returns whether `bytes` are neither a valid history nor one in a later format.
+    pub(crate) fn is_damaged(bytes: &[u8]) -> bool {
+        #[derive(Deserialize)]
+        struct Header {
+            format: u32,
+        }
+        History::decode(bytes).is_err()
+            && !serde_json::from_slice::<Header>(bytes).is_ok_and(|header| header.format > FORMAT)
+    }
+
     /// Parses the output of [`History::encode`].
     ///
     /// # Errors

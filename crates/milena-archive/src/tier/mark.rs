@@ -362,7 +362,7 @@ impl Mark {
     ) -> Result<Option<u64>, CutError> {
         let (log, contents, leader_epoch) = (self.log(), self.contents(tails), self.position.leader_epoch);
         for _ in 0..WRITE_ATTEMPTS {
-            let (found, version) = log.read_history(leader_epoch).await?;
+            let (found, version) = log.read_or_reset_history(leader_epoch).await?;
             let listed: BTreeSet<_> = found.current_segments().map(|segment| segment.id).collect();
             if !self.is_current() || reused.iter().any(|object| !listed.contains(&object.id)) {
                 break;

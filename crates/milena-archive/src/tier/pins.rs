@@ -115,12 +115,35 @@ impl ArchivedLog {
         leader_epoch: i32,
     ) -> Result<(History, Option<Version>), TierError> {
         let _turn = self.archive.manifests.acquire().await;
-        let (history, version) = History::read(&self.archive.bucket, self.folder).await?;
+        let read = History::read(&self.archive.bucket, self.folder).await;
+        if matches!(read, Err(TierError::Damaged { .. })) {
+            // The next restore point must save the partition again, which replaces the file.
+            *self.pins.saved.lock() = None;
+        }
+        let (history, version) = read?;
         if history.leader_epoch > leader_epoch {
             return Err(TierError::Fenced(history.leader_epoch));
         }
         self.note_history(&history, leader_epoch);
         Ok((history, version))
+    }
+
+    /// Like [`ArchivedLog::read_history`], but starts a new history in place of a damaged one, which would
+    /// otherwise stop the restore points of the whole cluster.
+    pub(super) async fn read_or_reset_history(
+        &self,
+        leader_epoch: i32,
+    ) -> Result<(History, Option<Version>), TierError> {
+        let read = self.read_history(leader_epoch).await;
+        if let Err(error @ TierError::Damaged { .. }) = &read {
+            let (bytes, version) = self.archive.bucket.get(&self.folder.history()).await?;
+            if History::is_damaged(&bytes) {
+                self.write_history(History::default(), Some(&version), leader_epoch).await?;
+                tracing::error!(%error, "DAMAGE: replaced a partition's list of restore points; the earlier ones are incomplete");
+                return self.read_history(leader_epoch).await;
+            }
+        }
+        read
     }
 
     pub(super) async fn write_history(

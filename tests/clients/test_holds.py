@@ -3,11 +3,12 @@
 import re
 import shlex
 import shutil
+import time
 
 import pytest
 
 from harness import disk, segment, wait, wire
-from harness.backups import TIERED, milena, next_restore_point
+from harness.backups import TIERED, health, milena, next_restore_point
 from harness.records import Record
 from test_damage import Cluster, skip_command
 from test_lost_log import delete_records
@@ -22,6 +23,10 @@ def write(admin, count, size=1):
 
 def offsets(admin):
     return [record.offset for record in admin.read_all("orders")]
+
+
+def wait_for_hold(broker, text):
+    return wait.until(lambda: (done := health(broker)).returncode == 0 and text in done.stdout and done.stdout, text)
 
 
 @pytest.mark.parametrize("skips", [False, True])
@@ -67,16 +72,41 @@ def test_restored_records_are_held_until_the_command_in_health(start_broker, adm
     restored = start_broker(config=TIERED, arguments=["--object-storage", new, "--restore-from", old])
     admin = admin_of(restored)
 
-    def health():
-        return milena("-b", restored.bootstrap, "health", check=False)
-
-    report = wait.until(lambda: (done := health()).returncode == 0 and "Z, or" in done.stdout and done.stdout, "a hold")
+    report = wait_for_hold(restored, "Z, or")
     write(admin, 30)
     wait.until(lambda: offsets(admin) == [0, 1, 2, 30, 31, 32], "compaction of the new records", 0.3)
     command = re.search("`milena (topics alter orders .+?)`", report)[1].replace("VALUE", "1")
     milena("-b", restored.bootstrap, *shlex.split(command))
     wait.until(lambda: offsets(admin) == [30, 31, 32], "compaction of the restored records", 0.3)
-    assert "orders" not in health().stdout
+    assert "orders" not in health(restored).stdout
+
+
+def test_clock_jump_is_a_hold_for_a_day_of_uptime(own_broker):
+    path, day_ms = own_broker.data_dir / "last-known-time", 86_400_000
+    own_broker.stop()
+    path.write_text(f"{int(time.time() * 1000) - 8 * day_ms}\n")
+    own_broker.start()
+    assert "until 24 hours after the clock jump" in wait_for_hold(own_broker, "Hold (ClockJump)")
+    wait.until(lambda: " " in path.read_text(), "the jump to be saved")
+    own_broker.stop()
+    path.write_text(f"{path.read_text().rpartition(' ')[0]} {day_ms}\n")
+    own_broker.start()
+    assert "Hold" not in wait_for_hold(own_broker, "Healthy")
+
+
+def test_move_is_a_hold_until_it_is_canceled(start_broker, admin_of, tmp_path):
+    paths, config = [tmp_path / "a", tmp_path / "b"], {"replica.alter.log.dirs.io.max.bytes.per.second": 100}
+    broker = start_broker(data_dir=f"{paths[0]},{paths[1]}", config=config)
+    admin = admin_of(broker)
+    admin.create("orders", cleanup_policy="compact")
+    for _ in range(10):
+        write(admin, 1, 400_000)
+    here, there = paths if (paths[0] / "orders-0").exists() else paths[::-1]
+    with wire.Connection(broker.bootstrap) as connection:
+        assert connection.alter_replica_log_dirs(str(there), "orders", 0) == 0
+        wait_for_hold(broker, "Hold (MovingLog): orders-0 is not compacted")
+        assert connection.alter_replica_log_dirs(str(here), "orders", 0) == 0
+    wait.until(lambda: "Hold" not in wait_for_hold(broker, "Healthy"), "the end of the hold")
 
 
 @pytest.mark.long

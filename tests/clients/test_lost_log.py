@@ -6,6 +6,8 @@ from pathlib import Path
 import pytest
 
 from harness import messages, operated, segment, wait
+from harness.backups import refusal
+from harness.records import Record
 from test_damage import RELEASED, VALUES, Cluster, Topic
 
 pytestmark = pytest.mark.own_broker
@@ -61,9 +63,62 @@ def test_damaged_small_files_change_no_record(start_broker, admin_of):
     flip_after(single.segment(0).with_name("partition.metadata"), "topic_id: .*?[b-yB-Y0-9]")
     flip_after(cluster.folders[0] / "log-start-offset-checkpoint", "orders 0 1", bit=2)
     flip_after(trimmed.segment(0).with_name("leader-epoch-checkpoint"), "0\n1\n0", bit=4)
+    flip_after(cluster.folders[0] / "meta.properties", "cluster.id=.*?[b-yB-Y0-9]")
+    (cluster.folders[1] / "meta.properties").write_bytes(bytes(80))
     cluster.process.start()
     cluster.wait_for_health("Healthy")
     assert (single.offsets(), trimmed.offsets()) == (ALL, ALL[12:])
+
+
+def test_damaged_topic_config_is_not_applied(own_broker, admin_of):
+    admin_of(own_broker).create("orders", retention_ms=1_000_000_001)
+    own_broker.stop()
+    [path] = own_broker.data_dir.glob("*/kafkatopics/orders.yaml")
+    intact = path.read_text()
+    flip_after(path, "retention.ms: .?1")
+    assert f"{path} is not a valid object: its checksum is wrong" in refusal(data_dir=own_broker.data_dir)
+    path.write_text(intact.partition("\n")[2])
+    own_broker.start()
+
+
+@pytest.mark.parametrize("cause", ["checkpoint", "segment"])
+def test_followers_keep_records_below_an_unexplained_log_start(start_broker, admin_of, cause):
+    cluster = Cluster(start_broker, admin_of, 2, 0)
+    topic = cluster.topic()
+    cluster.process.stop()
+    if cause == "checkpoint":
+        # Kafka and earlier releases write no checksum.
+        (cluster.folders[0] / "log-start-offset-checkpoint").write_text("0\n1\norders 0 10\n")
+    else:
+        topic.segment(0).unlink()
+        topic.segment(0).with_name(".segment-summaries.tmp").unlink()
+    for start in (cluster.process.start, cluster.process.restart):
+        start()
+        cluster.wait_for_health("Hold (UnconfirmedLogStart): broker 1 keeps records of orders-0 below offset 10")
+    if cause == "checkpoint":
+        delete_records(cluster, "orders", 10)
+        assert "Hold" not in cluster.wait_for_health("Healthy")
+    cluster.reassign([1])
+    wait.until(lambda: not (cluster.folders[0] / "orders-0").exists(), "the reassignment")
+    assert topic.offsets() == (ALL[10:] if cause == "checkpoint" else ALL)
+
+
+def test_follower_saves_records_that_the_only_member_has_lost(start_broker, admin_of):
+    cluster = Cluster(start_broker, admin_of, 2, 0)
+    topic = cluster.topic(**{"min.insync.replicas": "1"})
+    folder = topic.segment(0, broker=1).parent
+    records = [path.read_bytes() for path in sorted(folder.glob("*.log"))]
+    cluster.control("stop", 1)
+    cluster.admin.produce("orders", [Record(b"only on the leader")], acks="all")
+    cluster.process.stop()
+    disown(topic)
+    cluster.process.start()
+    assert f"`rm {folder}/*.cut`" in cluster.wait_for_health("Hold (TruncatedRecords)")
+    assert [path.read_bytes() for path in sorted(folder.glob("*.cut"))] == records
+    for path in folder.glob("*.cut"):
+        path.unlink()
+    cluster.process.restart()
+    assert "Hold" not in cluster.wait_for_health("Healthy")
 
 
 @pytest.mark.skipif(not RELEASED, reason="MILENA_RELEASED_BIN has no released broker")

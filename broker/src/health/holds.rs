@@ -18,6 +18,7 @@ pub fn holds(node: &Node) -> Vec<BrokerCondition> {
             let restored = RestoreHold::in_effect(&manifest, &config.log, now_ms);
             holds.extend(restored.into_iter().map(|hold| ("RestoredRecords", describe(replica, hold))));
         }
+        holds.extend(unconfirmed_start(replica).into_iter().chain(truncated_records(replica)));
         if config.log.cleanup_compact {
             holds.extend(paused_compaction(replica));
         }
@@ -45,6 +46,28 @@ fn paused_compaction(replica: &Partition) -> Option<(&'static str, String)> {
         return None;
     };
     Some((reason, format!("{} is not compacted until {end}", replica.name())))
+}
+
+fn unconfirmed_start(replica: &Partition) -> Option<(&'static str, String)> {
+    let (follower, start) =
+        (replica.follower_below_unconfirmed_start()?, replica.reader().log_start_offset());
+    let message = format!(
+        "broker {follower} keeps records of {} below offset {start} that this leader lacks for no recorded reason. \
+         Make that broker the leader to read them, or delete them with `kafka-delete-records.sh`",
+        replica.name()
+    );
+    Some(("UnconfirmedLogStart", message))
+}
+
+fn truncated_records(replica: &Partition) -> Option<(&'static str, String)> {
+    let reader = replica.reader();
+    let bytes = Some(reader.set_aside_bytes()).filter(|bytes| *bytes > 0)?;
+    let message = format!(
+        "{bytes} truncated bytes of {} are kept for 7 days, or until you run `rm {}/*.cut`",
+        replica.name(),
+        reader.dir().display()
+    );
+    Some(("TruncatedRecords", message))
 }
 
 fn clock_jump() -> Option<(&'static str, String)> {

@@ -139,7 +139,7 @@ groups:
         expr: milena_set_aside_bytes > 0
         labels: {severity: warning}
         annotations:
-          summary: "A broker truncated unreadable data from the end of a log"
+          summary: "A broker truncated unreadable or committed data from the end of a log"
           description: "The data is kept next to the partition's segments for a week. The broker's log lists the files and the cause."
           runbook_url: docs/production/troubleshooting.md#milenarecordssetaside
       - alert: MilenaClockAhead

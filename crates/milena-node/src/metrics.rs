@@ -251,7 +251,7 @@ impl Metrics {
         let damaged_replicas =
             gauge("damaged_replicas", "Replicas with unreadable records, which are not served");
         let set_aside_bytes =
-            gauge("set_aside_bytes", "Bytes that log recovery truncated at startup and saved in .cut files");
+            gauge("set_aside_bytes", "Bytes that were truncated from logs and saved in .cut files");
         let failed_replicas = gauge("failed_replicas", "Replicas whose log failed to open or to write");
         let offline_log_directories =
             gauge("offline_log_directories", "Log directories out of service: a write or a sync failed");

@@ -88,6 +88,12 @@ pub fn may_truncate(offset: i64, high_watermark: i64, may_follow_lossy_election:
     offset >= high_watermark || may_follow_lossy_election
 }
 
+/// Returns the log start offset that a leader passes on to its followers. An offset that it merely found at
+/// startup, without a checksummed record of the deletion, may result from damage (rule 6).
+pub fn replicated_log_start(log_start: i64, is_confirmed: bool) -> i64 {
+    if is_confirmed { log_start } else { 0 }
+}
+
 /// Returns the offset to which a follower may raise its log start. Its leader must have accepted the follower's
 /// log in this epoch, and the records must be committed (rule 6).
 pub fn follower_log_start(leader_log_start: i64, leader_high_watermark: i64, log_end: i64) -> i64 {

@@ -244,6 +244,7 @@ impl Partition {
         let step = step(&mut self.replica.lock()).unwrap_or(FollowerStep::Ignore);
         let now_ms = clock::now_ms();
         let (before, began) = (log.log_end_offset(), log.log_start_offset());
+        self.set_aside_committed(log, step, response, now_ms);
         let done = match step {
             FollowerStep::Ignore => return Taken::Nothing,
             FollowerStep::Truncate(end) => {
@@ -300,6 +301,21 @@ impl Partition {
                 debug!(partition = %self.name(), %error, "failed to apply the leader's response");
                 Taken::Failed
             }
+        }
+    }
+
+    /// Saves the committed records that `step` removes although the leader lacks them. This replica cannot always
+    /// tell an election that gave them up from damage at the only ISR member (safety rule 6).
+    fn set_aside_committed(&self, log: &mut Log, step: FollowerStep, response: &LeaderResponse, now_ms: i64) {
+        let (from, leader_end) = match (step, *response) {
+            (FollowerStep::Truncate(end), LeaderResponse::Diverging { end_offset, .. }) => (end, end_offset),
+            (FollowerStep::StartAt(offset), _) => (offset, offset),
+            _ => return,
+        };
+        let committed = self.known_committed();
+        if leader_end < committed {
+            let error = aside(true, || log.set_aside_from(from, now_ms)).err().map(|error| error.to_string());
+            warn!(partition = %self.name(), from, committed, error, "an election may have lost committed records; saving them in .cut files");
         }
     }
 
@@ -389,6 +405,7 @@ fn copy_from_leader(
             {
                 log.truncate_fully_and_start_at(got, now_ms)?;
                 log.append_as_follower(records, now_ms)?;
+                log.delete_records(expected.min(log.log_end_offset()))?;
             }
             appended => {
                 appended?;

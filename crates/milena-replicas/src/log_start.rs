@@ -7,6 +7,8 @@ use milena_records::crc32c;
 use milena_storage::{Log, OpenMode, StorageError};
 use tracing::warn;
 
+use crate::Partition;
+
 /// File in the log's directory that holds the offset and a checksum. Earlier releases wrote only the offset. They
 /// remove a file that has a checksum, so they never leave it outdated.
 const FILE: &str = "log-start-offset";
@@ -14,23 +16,38 @@ const FILE: &str = "log-start-offset";
 const DIGITS: usize = 20;
 
 /// Returns the file's content. The checksum includes the partition, so another log's file does not match.
-fn encode(log: &Log, offset: i64) -> String {
+/// A `?` follows an offset that no recorded deletion explains.
+fn encode(log: &Log, offset: i64, is_confirmed: bool) -> String {
+    let mark = if is_confirmed { ' ' } else { '?' };
     let path = log.dir().to_string_lossy();
     let (topic_id, partition) =
         (log.topic_id().unwrap_or_default(), path.rsplit('-').next().unwrap_or_default());
-    format!("{offset:0DIGITS$} {:08x}", crc32c(format!("{topic_id}/{partition} {offset}").as_bytes()))
+    format!(
+        "{offset:0DIGITS$}{mark}{:08x}",
+        crc32c(format!("{topic_id}/{partition}{mark}{offset}").as_bytes())
+    )
 }
 
-fn decode(log: &Log, bytes: &[u8], mode: OpenMode) -> Option<i64> {
+/// Returns the offset, and whether a deletion has set it.
+fn decode(log: &Log, bytes: &[u8], mode: OpenMode) -> Option<(i64, bool)> {
     let offset = str::from_utf8(bytes.get(..DIGITS)?).ok()?.parse().ok()?;
-    // A file without a checksum may be outdated, so it counts only if the checkpoint may be too.
-    let is_legacy = bytes.len() == DIGITS && mode != OpenMode::Clean;
-    (is_legacy || bytes == encode(log, offset).as_bytes()).then_some(offset)
+    if bytes.len() == DIGITS {
+        // A file without a checksum may be outdated or damaged. It counts if the checkpoint agrees, or may be
+        // outdated too.
+        let agrees = offset == log.log_start_offset();
+        return (agrees || mode != OpenMode::Clean).then_some((offset, agrees));
+    }
+    [true, false].into_iter().find(|it| bytes == encode(log, offset, *it).as_bytes()).map(|it| (offset, it))
+}
+
+/// Returns what the file should hold.
+fn current(log: &Log) -> String {
+    encode(log, log.log_start_offset(), log.reader().replicated_log_start() == log.log_start_offset())
 }
 
 /// Saves the log start offset. Like an append, the write survives a process crash but is not synced.
 pub(crate) fn save(log: &Log) {
-    let text = encode(log, log.log_start_offset());
+    let text = current(log);
     let file = fs::File::options().write(true).create(true).truncate(false).open(log.dir().join(FILE));
     if let Err(error) = file.and_then(|mut file| file.write_all(text.as_bytes())) {
         warn!(log = %log.dir().display(), %error, "cannot save the log start offset; it is saved with the next checkpoint");
@@ -38,17 +55,23 @@ pub(crate) fn save(log: &Log) {
 }
 
 /// Raises the start offset of a newly opened log to the value in its `log-start-offset` file. Replaces the file if
-/// it is missing or damaged.
+/// it is missing, outdated or damaged.
 ///
 /// # Errors
 /// The log is not writable.
 pub fn restore_log_start(log: &mut Log, mode: OpenMode) -> Result<(), StorageError> {
     let path = log.dir().join(FILE);
     if let Ok(bytes) = fs::read(&path) {
-        if let Some(offset) =
-            decode(log, &bytes, mode).filter(|offset| (0..=log.log_end_offset()).contains(offset))
-        {
-            return log.delete_records(offset).map(drop);
+        let is_in_range =
+            |(offset, _): &(i64, bool)| (log.log_start_offset()..=log.log_end_offset()).contains(offset);
+        if let Some((offset, is_confirmed)) = decode(log, &bytes, mode).filter(is_in_range) {
+            log.delete_records(offset)?;
+            if !is_confirmed {
+                log.mark_start_unconfirmed();
+            }
+        }
+        if bytes == current(log).as_bytes() {
+            return Ok(());
         }
         let _ = fs::remove_file(path);
     }
@@ -56,6 +79,19 @@ pub fn restore_log_start(log: &mut Log, mode: OpenMode) -> Result<(), StorageErr
         save(log);
     }
     Ok(())
+}
+
+impl Partition {
+    /// Returns a follower that keeps records below this leader's log start offset, because no recorded deletion
+    /// explains that offset.
+    pub fn follower_below_unconfirmed_start(&self) -> Option<i32> {
+        let (reader, state) = (self.reader(), self.state());
+        let unconfirmed = reader.replicated_log_start()..reader.log_start_offset();
+        if unconfirmed.is_empty() || !self.is_leader() {
+            return None;
+        }
+        state.replicas.iter().copied().find(|id| unconfirmed.contains(&self.followers.log_start_of(*id)))
+    }
 }
 
 #[cfg(test)]
@@ -69,8 +105,8 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let [log, other] =
             ["a-0", "a-1"].map(|name| Log::create(&root.path().join(name), None, Arc::default(), 0).unwrap());
-        let intact = encode(&log, 1000).into_bytes();
-        assert_eq!(decode(&log, &intact, OpenMode::Clean), Some(1000));
+        let intact = encode(&log, 1000, true).into_bytes();
+        assert_eq!(decode(&log, &intact, OpenMode::Clean), Some((1000, true)));
         assert_eq!(decode(&other, &intact, OpenMode::Clean), None);
         for bit in 0..intact.len() * 8 {
             let mut damaged = intact.clone();
@@ -78,7 +114,7 @@ mod tests {
             assert_eq!(decode(&log, &damaged, OpenMode::SameBoot), None, "bit {bit}");
         }
         let legacy = b"00000000000000001000";
-        assert_eq!(decode(&log, legacy, OpenMode::SameBoot), Some(1000));
+        assert_eq!(decode(&log, legacy, OpenMode::SameBoot), Some((1000, false)));
         assert_eq!(decode(&log, legacy, OpenMode::Clean), None);
     }
 }

@@ -206,11 +206,11 @@ impl Slot {
             {
                 self.sent.clear()
             }
-            LeaderResponse::Records { high_watermark, log_start } => {
+            LeaderResponse::Records { high_watermark, .. } => {
                 self.state = State::Ready;
                 if self.next_offset() < partition.reader().log_end_offset() {
                     self.follower_slot.urgent();
-                } else if self.sent_offsets != (high_watermark, log_start) {
+                } else if self.sent_offsets != (high_watermark, partition.reader().replicated_log_start()) {
                     self.follower_slot.queue();
                 }
             }
@@ -260,7 +260,7 @@ impl Slot {
             return None;
         }
         let high_watermark = partition.high_watermark();
-        let log_start = partition.reader().log_start_offset();
+        let log_start = partition.reader().replicated_log_start();
         let at_least = match self.sent.is_empty() {
             true => 0,
             // For a compacted log, send nothing while a response is in flight. Because of offset gaps, the

@@ -94,6 +94,11 @@ impl Checkpoints {
         self.high_watermarks.insert_in_memory(tp, offset);
     }
 
+    /// Returns a log's start offset, or 0 if no checksum covers it.
+    pub(super) fn verified_log_start(&self, tp: &TopicPartition) -> i64 {
+        if self.log_start_offsets.was_verified { self.log_start_offsets.get(tp) } else { 0 }
+    }
+
     /// Clears all high watermarks.
     pub(super) fn forget_high_watermarks(&self) -> Result<(), StorageError> {
         self.high_watermarks.replace(BTreeMap::new())
@@ -112,6 +117,8 @@ impl Checkpoints {
 #[derive(Debug)]
 struct Checkpoint {
     path: PathBuf,
+    /// Whether the file had a valid checksum at startup.
+    was_verified: bool,
     content: Mutex<Content>,
 }
 
@@ -135,15 +142,15 @@ impl Checkpoint {
     fn load(path: PathBuf) -> Result<Checkpoint, StorageError> {
         let parsed = match read_small(&path)? {
             Some(bytes) => checkpoint::parse(&bytes, entry).and_then(|entries| verify(&path, entries)),
-            None => Ok(BTreeMap::new()),
+            None => Ok(Default::default()),
         };
         let is_malformed = parsed.is_err();
-        let entries = parsed.unwrap_or_else(|reason| {
+        let (entries, was_verified) = parsed.unwrap_or_else(|reason| {
             tracing::warn!(path = %path.display(), reason, "ignoring malformed checkpoint file");
-            BTreeMap::new()
+            Default::default()
         });
         let content = Content { entries, is_malformed, ..Content::default() };
-        Ok(Checkpoint { path, content: Mutex::new(content) })
+        Ok(Checkpoint { path, was_verified, content: Mutex::new(content) })
     }
 
     fn get(&self, tp: &TopicPartition) -> i64 {
@@ -220,13 +227,16 @@ fn checksum(path: &Path, entries: &BTreeMap<TopicPartition, i64>) -> String {
     format!("{CHECKSUM_PREFIX}{:08x}", crc32c(&checkpoint::format(lines(entries).chain([name]))))
 }
 
-/// Returns the entries of the logs, if they match the checksum or the file has none.
-fn verify(path: &Path, entries: Vec<(TopicPartition, i64)>) -> Result<BTreeMap<TopicPartition, i64>, String> {
+/// Returns the entries of the logs, and whether the file has a checksum. Fails if it does not match.
+fn verify(
+    path: &Path,
+    entries: Vec<(TopicPartition, i64)>,
+) -> Result<(BTreeMap<TopicPartition, i64>, bool), String> {
     let (checksums, entries): (BTreeMap<_, _>, _) =
         entries.into_iter().partition(|(tp, _)| tp.topic().starts_with(CHECKSUM_PREFIX));
     match checksums.keys().next() {
         Some(stored) if stored.topic() != checksum(path, &entries) => Err("wrong checksum".to_owned()),
-        _ => Ok(entries),
+        stored => Ok((entries, stored.is_some())),
     }
 }
 

@@ -192,6 +192,9 @@ impl LogDir {
         if noted > log.log_end_offset() {
             self.checkpoints.lower(tp, log.log_end_offset())?;
         }
+        if log.log_start_offset() > self.checkpoints.verified_log_start(tp) {
+            log.mark_start_unconfirmed();
+        }
         log.resume_cleaning_at(self.cleaner_offset(tp));
         match log.topic_id().map(|id| metadata::add_copy(log.dir(), id)) {
             None | Some(Ok(()) | Err(StorageError::DiskFull { .. })) => {}

@@ -1,4 +1,4 @@
-//! Keeps the data that recovery truncates from a log in `.cut` files for a limited time. An administrator or
+//! Keeps the data that a log loses in a recovery or an election in `.cut` files for a limited time. An administrator or
 //! another tool may be able to read data that this broker cannot.
 
 use std::path::{Path, PathBuf};
@@ -11,6 +11,7 @@ use crate::{
     fs::{self, Access, failed, not_synced},
     garbage::{Garbage, remove_segment},
     num::to_u64,
+    reader::first_readable,
     segment::{Segment, file_name},
 };
 
@@ -23,6 +24,8 @@ const DAY_MS: i64 = 24 * 3_600_000;
 const MAX_RECOVERIES: usize = 16;
 /// Maximum total size in bytes of a log's `.cut` files, not counting those from the latest recovery.
 const MAX_OLDER_BYTES: u64 = 1 << 30;
+/// Size in bytes after which a follower saves no further segment, because the copy holds the log's lock.
+const MAX_SET_ASIDE_BYTES: u64 = 1 << 30;
 /// Largest amount of invalid data at the end of a log, in bytes, that may be discarded as an interrupted
 /// write. Anything larger is saved in a `.cut` file.
 const LARGEST_WRITE: u64 = 16 << 20;
@@ -208,6 +211,28 @@ fn begins_with_batch(bytes: &[u8], next_offset: i64) -> bool {
 }
 
 impl Log {
+    /// Saves the records from about `offset` on in `.cut` files, before the log is truncated there.
+    ///
+    /// # Errors
+    /// The disk lacks the space, or a file cannot be read or written.
+    pub fn set_aside_from(&mut self, offset: i64, now_ms: i64) -> Result<(), StorageError> {
+        let (segments, disk) = (self.shared.segments(), self.shared.disk.get());
+        let mut writer = CutFileWriter::new(&self.shared.dir, now_ms, None);
+        let mut affected = segments.iter().skip(first_readable(&segments, offset)).filter(|it| it.size() > 0);
+        let saved = affected.try_for_each(|segment| {
+            if writer.files.iter().map(|file| file.bytes).sum::<u64>() >= MAX_SET_ASIDE_BYTES {
+                return Ok(());
+            }
+            let position = segment.position_before(offset.max(segment.base_offset))?;
+            let len = usize::try_from(segment.size().saturating_sub(position)).unwrap_or(usize::MAX);
+            disk.map_or(Ok(()), |disk| disk.check_space_for_follower(len))?;
+            writer.keep_tail(segment, position, offset.max(segment.base_offset), false)
+        });
+        self.cut_files.files.append(&mut writer.files);
+        self.shared.set_cut_file_bytes(self.cut_files.bytes());
+        saved
+    }
+
     /// Moves expired `.cut` files to `garbage`.
     pub(super) fn remove_expired_cut_files(&mut self, now_ms: i64, garbage: &mut Garbage) {
         let is_full = self.shared.disk.get().is_some_and(|disk| disk.is_full());

@@ -66,8 +66,15 @@ impl Log {
         }
         if offset > start {
             self.shared.set_log_start_offset(offset);
+        } else if offset == start {
+            self.shared.unconfirmed_start.store(0, Ordering::Release);
         }
         Ok(start.max(offset))
+    }
+
+    /// Records that no deletion is known to explain the log start offset. The next deletion ends that.
+    pub fn mark_start_unconfirmed(&mut self) {
+        self.shared.unconfirmed_start.store(self.log_start_offset(), Ordering::Release);
     }
 
     fn below_log_start(&self) -> usize {
@@ -227,6 +234,12 @@ fn has_no_data(segment: &Segment) -> Result<bool, StorageError> {
 }
 
 impl LogReader {
+    /// Returns the offset below which other replicas may delete their records too.
+    pub fn replicated_log_start(&self) -> i64 {
+        let start = self.log_start_offset();
+        deletion::replicated_log_start(start, start != self.shared.unconfirmed_start.load(Ordering::Acquire))
+    }
+
     /// Scans and caches the record timestamps that [`Log::retention`] will need. This can be slow, and runs
     /// here without the log's lock.
     ///

@@ -35,6 +35,8 @@ pub(crate) struct Shared {
     /// such a segment, to wait for the new list.
     pub(crate) removal: Mutex<()>,
     log_start_offset: AtomicI64,
+    /// A log start offset that no recorded deletion explains, or 0.
+    pub(crate) unconfirmed_start: AtomicI64,
     log_end_offset: AtomicI64,
     /// Truncation counter. If it changes during a read, the bytes that were read may have been replaced.
     truncations: Arc<AtomicU64>,
@@ -88,6 +90,7 @@ impl Shared {
             segments: RwLock::new(Arc::new(segments)),
             removal: Mutex::default(),
             log_start_offset: AtomicI64::new(offsets.log_start),
+            unconfirmed_start: AtomicI64::new(0),
             log_end_offset: AtomicI64::new(offsets.log_end),
             truncations: Arc::default(),
             repairs: AtomicU64::new(0),

@@ -317,9 +317,11 @@ impl Replica {
         let Some(leader) = self.leader().filter(is_current) else { return self.fetch(fetch, log, now_ms) };
         // A committed record was in the log before this replica began to lead, or its high watermark has passed it.
         let own_end = self.unconfirmed_from.unwrap_or(leader.start()).max(leader.high_watermark());
+        // This log may also have filled the offsets of the lost records in a later epoch.
+        let epoch_end = || log.epoch_end(fetch.last_epoch).filter(|_| fetch.last_epoch >= 0);
         // If the follower has a position, it has truncated since, and this fetch was delayed.
-        let lacks = committed > own_end
-            && leader.follower_end(follower).is_none()
+        let lacks = leader.follower_end(follower).is_none()
+            && (committed > own_end || epoch_end().is_some_and(|(_, end)| committed > end))
             && is_enabled(Rule::KeepsCommitted);
         let listed = members(leader.state()).find(|member| member.broker == follower);
         match listed {
@@ -344,11 +346,10 @@ impl Replica {
     /// Records that a leader with `high_watermark` has accepted this follower's log, which now ends at `log_end`.
     pub fn accepted(&mut self, log_end: i64, high_watermark: i64) {
         self.unconfirmed_from = None;
-        let needed = match self.dispute {
-            Some(Dispute::Incomplete { committed, .. }) => committed.max(high_watermark),
-            _ => high_watermark,
-        };
-        if log_end >= needed {
+        // The new leader may lack the records too, until its high watermark has passed them.
+        let is_pending =
+            matches!(self.dispute, Some(Dispute::Incomplete { committed, .. }) if high_watermark < committed);
+        if log_end >= high_watermark && !is_pending {
             self.confirm();
         }
     }

@@ -52,10 +52,22 @@ fn incomplete_leader_resigns_until_it_has_the_records() {
     assert!(!orders_truncation(&mut replica, B, 5));
     assert_eq!(learn(&mut replica, 4, (0, 4, 6, &[ME, B], "")), Learned::Idles);
     learn(&mut replica, 4, (1, 5, 7, &[B], ME));
+    replica.accepted(9, 4);
     replica.accepted(9, 10);
     assert!(replica.is_incomplete());
     replica.accepted(10, 10);
     assert_eq!(learn(&mut replica, 10, (0, 6, 8, &[ME], B)), Learned::Leads);
+}
+
+#[test]
+fn leader_with_newer_records_at_committed_offsets_resigns() {
+    let mut replica = Replica::new(member(ME), -1, false);
+    learn(&mut replica, 4, (0, 3, 5, &[ME, B], ""));
+    let fetch = crate::FollowerFetch { last_epoch: 1, ..fetch(B, 3) };
+    for (committed, resigns) in [(2, false), (3, true)] {
+        replica.fetch_with_committed(&fetch, committed, &FakeLog::of(&[1, 1, 2, 2]), 0);
+        assert_eq!(replica.is_incomplete(), resigns);
+    }
 }
 
 #[test]

@@ -458,16 +458,12 @@ class TestKubernetes:
         assert topic.offsets() == [*range(14), *range(15, 35)]
 
     @pytest.mark.skipif(not RELEASED, reason="MILENA_RELEASED_BIN has no released broker")
-    def test_repair_waits_for_the_upgrade_of_its_source(self, scene, monkeypatch):
+    def test_released_broker_provides_a_copy(self, scene, monkeypatch):
         cluster, topic = scene
         with monkeypatch.context() as patch:
             patch.setattr(operated, "BINARY", Path(RELEASED) / "milena-broker")
             cluster.run_broker(1)
         cluster.wait_for_health("Healthy: 3 brokers")
-        assert not topic.segment(0, broker=1).with_name(".segment-summaries.tmp").exists()
         flip(500)(topic.segment(1))
-        cluster.milena("topics", "verify", "events", check=False)
-        assert "broker 1 must be upgraded" in cluster.wait_for_reason("kc/demo", "RepairBlocked")
-        assert topic.offsets() == list(range(35))
-        cluster.run_broker(1)
+        assert "repaired" in cluster.milena("topics", "verify", "events").stdout
         topic.wait_until_repaired()

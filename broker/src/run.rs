@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures::future::OptionFuture;
+use futures::{FutureExt as _, future::OptionFuture};
 use milena_net::Listener;
 use milena_node::{coordinators, memory, peers::transport};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -74,10 +74,11 @@ pub fn run(cli: Cli) -> Result<(), String> {
     }
     let runtime = milena_isolation::start_runtime(budgets.threads())
         .map_err(|error| format!("cannot start threads: {error}"))?;
+    // `block_on` would compile an unboxed future three times.
     match cli.kubernetes.cluster {
-        None => runtime.block_on(embedded::run(cli)),
+        None => runtime.block_on(embedded::run(cli).boxed_local()),
         #[cfg(feature = "kubernetes")]
-        Some(_) => runtime.block_on(kubernetes::run(cli)),
+        Some(_) => runtime.block_on(kubernetes::run(cli).boxed_local()),
         #[cfg(not(feature = "kubernetes"))]
         Some(_) => {
             Err("cannot join a KafkaCluster: this broker was built without the `kubernetes` feature"

@@ -95,7 +95,11 @@ fn start(mut cli: Cli) -> Result<TemporaryBroker, String> {
             "the end of the test"
         };
         let served = runtime.map_err(|error| format!("cannot start threads: {error}")).and_then(|runtime| {
-            runtime.block_on(embedded::serve(cli, |serving| drop(sender.send(Ok(serving))), dropped))
+            runtime.block_on(embedded::serve(
+                cli,
+                &|serving| drop(sender.send(Ok(serving))),
+                Box::pin(dropped),
+            ))
         });
         if let Err(why) = served {
             let _ = sender.send(Err(why));

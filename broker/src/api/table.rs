@@ -78,7 +78,10 @@ macro_rules! apis {
         $(, next $next:ident)?;
     )*) => {
         /// All supported APIs, in ascending order of key.
-        pub const TABLE: &[Row] = &[PRODUCE, $(Row {
+        pub const TABLE: &[Row] = &ROWS;
+
+        // In a constant, the handlers would be compiled again for each module that uses the table.
+        static ROWS: [Row; API_COUNT] = [PRODUCE, $(Row {
             key: <$request as Request>::KEY,
             name: stringify!($name),
             min: $min,
@@ -394,7 +397,6 @@ apis! {
 
 // The compiler checks that the table has exactly the protocol's APIs, in versions that can be decoded.
 const _: () = {
-    assert!(TABLE.len() == API_COUNT, "every API in crates/milena-protocol/src/api.rs needs one row here");
     let (mut rows, mut seen) = (TABLE, 0_u128);
     while let [row, rest @ ..] = rows {
         let bit = 1 << row.key;

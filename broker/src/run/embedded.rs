@@ -21,6 +21,7 @@ use std::{
     sync::Arc,
 };
 
+use futures::future::LocalBoxFuture;
 use milena_config::{BrokerConfig, Values};
 use milena_control::{
     ControlPlane as _,
@@ -68,14 +69,23 @@ pub struct Serving {
 pub async fn run(cli: Cli) -> Result<(), String> {
     let mut signals = StopSignals::install()?;
     let on_serving = |serving: Serving| print_line(&serving.banner);
-    serve(cli, on_serving, signals.wait()).await
+    serve(cli, &on_serving, Box::pin(signals.wait())).await
 }
 
 /// Runs until `stop` completes with the reason for stopping.
-pub async fn serve(
+pub fn serve<'a>(
     cli: Cli,
-    on_serving: impl FnOnce(Serving),
-    stop: impl Future<Output = &'static str>,
+    on_serving: &'a dyn Fn(Serving),
+    stop: LocalBoxFuture<'a, &'static str>,
+) -> LocalBoxFuture<'a, Result<(), String>> {
+    // Boxed, so that the callers share one compiled copy.
+    Box::pin(serve_until(cli, on_serving, stop))
+}
+
+async fn serve_until(
+    cli: Cli,
+    on_serving: &dyn Fn(Serving),
+    stop: LocalBoxFuture<'_, &'static str>,
 ) -> Result<(), String> {
     let mut cli = cli.with_racks();
     let from_kafka = KafkaListeners::take_from(&mut cli)?;

@@ -7,7 +7,7 @@ use std::{
 };
 
 use backon::{BackoffBuilder as _, ExponentialBackoff, ExponentialBuilder};
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use kafka_protocol::{
     messages::{MetadataRequest, MetadataResponse, metadata_request::MetadataRequestTopic},
     protocol::{Request, StrBytes},
@@ -150,6 +150,11 @@ impl Cluster {
 
     /// Fetches metadata from any broker, and updates the cached broker list.
     pub async fn metadata(&self, topics: &Topics<'_>) -> Result<MetadataResponse> {
+        self.fetch_metadata(topics).await
+    }
+
+    /// Boxed, because nearly every operation awaits it, and would get its own compiled copy.
+    fn fetch_metadata(&self, topics: &Topics<'_>) -> BoxFuture<'_, Result<MetadataResponse>> {
         let topics = match topics {
             Topics::None => Some(Vec::new()),
             Topics::All => None,
@@ -162,7 +167,12 @@ impl Cluster {
             }
         };
         let request = MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(false);
-        let response = self.ask_any(&request, i16::MAX).await?;
+        Box::pin(async move {
+            self.ask_any(&request, i16::MAX).await.inspect(|response| self.update_brokers(response))
+        })
+    }
+
+    fn update_brokers(&self, response: &MetadataResponse) {
         let endpoint = |broker: &kafka_protocol::messages::metadata_response::MetadataResponseBroker| {
             let port = u16::try_from(broker.port).ok()?;
             let id = broker.node_id.0;
@@ -173,7 +183,6 @@ impl Cluster {
             known.controller = Some(response.controller_id.0).filter(|id| brokers.contains_key(id));
             known.brokers = brokers;
         });
-        Ok(response)
     }
 
     /// Opens an unshared connection to `broker`, so that slow responses do not block other requests.
@@ -253,18 +262,21 @@ impl Cluster {
         }
     }
 
-    async fn connection(&self, endpoint: &Endpoint) -> Result<Connection> {
+    /// Boxed, so that the TLS and SASL handshakes are not compiled into every caller.
+    fn connection<'a>(&'a self, endpoint: &'a Endpoint) -> BoxFuture<'a, Result<Connection>> {
         // Key the connection pool by address without the broker id, because a bootstrap address is usually
         // also a broker's advertised address.
         let place = Endpoint { broker: None, ..endpoint.clone() };
         let slot = self.with_brokers(|known| Arc::clone(known.connections.entry(place).or_default()));
-        let mut slot = slot.lock().await;
-        if let Some(connection) = slot.as_ref().filter(|connection| !connection.is_closed()) {
-            return Ok(connection.clone());
-        }
-        let connection = Connection::open(&self.0.config, self.0.encryption.as_ref(), endpoint).await?;
-        *slot = Some(connection.clone());
-        Ok(connection)
+        Box::pin(async move {
+            let mut slot = slot.lock().await;
+            if let Some(connection) = slot.as_ref().filter(|connection| !connection.is_closed()) {
+                return Ok(connection.clone());
+            }
+            let connection = Connection::open(&self.0.config, self.0.encryption.as_ref(), endpoint).await?;
+            *slot = Some(connection.clone());
+            Ok(connection)
+        })
     }
 
     fn with_brokers<T>(&self, look: impl FnOnce(&mut BrokerCache) -> T) -> T {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use futures::FutureExt as _;
 use hyper::StatusCode;
 use milena_admin::{
     Destination, Header, NewRecord, NewTopic, OffsetSpec, Options, Resource, Writer, parse_limit,
@@ -180,7 +181,7 @@ where
     F: Future<Output = milena_admin::Result<()>>,
 {
     let runtime = Handle::current();
-    let done = spawn_blocking(move || runtime.block_on(act())).await;
+    let done = spawn_blocking(move || runtime.block_on(act().boxed_local())).await;
     let ended = |error: JoinError| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string());
     Ok(done.map_err(ended)??)
 }

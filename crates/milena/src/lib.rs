@@ -27,6 +27,7 @@ mod reference;
 
 use std::{env, fmt, io, path::Path, process::ExitCode};
 
+use futures::FutureExt as _;
 use milena_admin::user_input::parse_arguments;
 
 use args::Args;
@@ -111,7 +112,8 @@ pub fn run() -> ExitCode {
     // One thread is enough, because commands mostly wait for the cluster.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let done = match runtime {
-        Ok(runtime) => runtime.block_on(commands::run(args, &mut out)),
+        // `block_on` would compile an unboxed future three times.
+        Ok(runtime) => runtime.block_on(commands::run(args, &mut out).boxed_local()),
         Err(error) => Err(error.into()),
     };
     match done.and_then(|()| Ok(out.flush()?)) {

@@ -23,6 +23,7 @@ mod tools;
 
 use std::{env, path::Path, process::ExitCode};
 
+use futures::FutureExt as _;
 use tools::{acls, cluster, configs, consumer, groups, producer, storage, topics};
 
 /// An error message with which the program exits.
@@ -77,7 +78,8 @@ fn main() -> ExitCode {
         Ok(runtime) => {
             let done = match std::process::id() {
                 1 => runtime.block_on(init::supervise(name, &words)),
-                _ => runtime.block_on(run(name, &words)).map(|()| ExitCode::SUCCESS),
+                // `block_on` would compile an unboxed future three times.
+                _ => runtime.block_on(run(name, &words).boxed_local()).map(|()| ExitCode::SUCCESS),
             };
             // Do not wait for threads that are still blocked on a DNS lookup.
             runtime.shutdown_background();

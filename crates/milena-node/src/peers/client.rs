@@ -3,6 +3,7 @@
 use std::{collections::HashMap, io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use kafka_protocol::{
     messages::ResponseHeader,
     protocol::{Decodable as _, HeaderVersion, Request, StrBytes},
@@ -133,12 +134,15 @@ impl PeerClient {
     ///
     /// # Errors
     /// The other broker cannot be reached: nothing was sent.
-    async fn reach(peers: &Peers, other: i32) -> io::Result<PeerClient> {
-        Ok(PeerClient {
-            connection: reach(peers, other).await?,
-            frames: Frames::new(peers.node.config().max_frame_bytes),
-            name: StrBytes::from_string(format!("broker-{}", peers.node.id)),
-            correlation_id: 0,
+    fn reach(peers: &Peers, other: i32) -> BoxFuture<'_, io::Result<PeerClient>> {
+        // Boxed, so that the TLS handshake is not compiled into every caller.
+        Box::pin(async move {
+            Ok(PeerClient {
+                connection: reach(peers, other).await?,
+                frames: Frames::new(peers.node.config().max_frame_bytes),
+                name: StrBytes::from_string(format!("broker-{}", peers.node.id)),
+                correlation_id: 0,
+            })
         })
     }
 

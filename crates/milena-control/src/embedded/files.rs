@@ -203,7 +203,12 @@ impl Draft {
     fn write(folder: &Path, name: &str, mode: u32, text: Result<String, String>) -> Result<Draft, FileError> {
         let (path, draft) = (folder.join(format!("{name}.yaml")), folder.join(format!("{name}.yaml.new")));
         let text = text.map_err(|reason| FileError::Content { path: path.clone(), reason })?;
-        let text = format!("{CHECKSUM_PREFIX}{}\n{text}", checksum(&text));
+        // JSON has no comments, and other programs may read those files.
+        let text = if text.starts_with('{') {
+            text
+        } else {
+            format!("{CHECKSUM_PREFIX}{}\n{text}", checksum(&text))
+        };
         let mut options = OpenOptions::new();
         let file = options.write(true).create(true).truncate(true).mode(mode).open(&draft);
         let mut written = Draft { file: file.map_err(failed("write", &draft))?, draft, path };

@@ -299,7 +299,8 @@ async fn corrupt_objects_are_loaded_or_rejected_by_file_name() {
         let damaged = random.below(files.len());
         for (at, (path, content)) in files.iter().enumerate() {
             // Without its checksum, the damaged object reaches the parser.
-            let unchecked = content.splitn(2, |byte| *byte == b'\n').last().unwrap();
+            let parts = 1 + usize::from(content.starts_with(b"#"));
+            let unchecked = content.splitn(parts, |byte| *byte == b'\n').last().unwrap();
             let content = if at == damaged { mutate::mutate(random, unchecked) } else { content.clone() };
             std::fs::write(path, content).unwrap();
         }

@@ -7,7 +7,7 @@ use std::{io, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
-use milena_isolation::{Work, WritePacer};
+use milena_isolation::{Work, WritePacer, give_way};
 use milena_mirror_io::ProduceProxy;
 use milena_net::{Connection, FairShare, Frame, FrameLimits, FrameReader, LazyTimer};
 use milena_node::{
@@ -42,6 +42,8 @@ const BACKLOG_TIMEOUT: Duration = Duration::from_secs(8);
 const MIN_FORWARDED_BYTES: usize = 4096;
 /// Size in bytes up to which Produce responses are combined into one write.
 const MAX_COMBINED_BYTES: usize = 16 << 10;
+/// Request size in bytes above which a fetch or a commit lists many partitions.
+const WIDE_REQUEST_BYTES: usize = 512;
 
 /// State of a client connection.
 struct Client {
@@ -341,6 +343,9 @@ impl Client {
         let blocks_others = is_long_poll(&frame.bytes) && !park(&mut frame.memory, frame.bytes.len());
         let node = &self.broker.node;
         let (work, budget) = (api::work_of(&frame.bytes), api::response_budget(&node.limits, &frame.bytes));
+        if work == Work::Data && frame.bytes.len() > WIDE_REQUEST_BYTES {
+            give_way().await;
+        }
         let metrics = &node.metrics.requests;
         let (response, worked) = {
             let handler = pin!(async {

@@ -21,7 +21,7 @@ pub use overloads::Overloads;
 pub use pacer::WritePacer;
 pub use threads::{DiskMutex, aside, compute, in_background, start_runtime, watched};
 pub use watchdog::{blocked_times, disk_overload, is_disk_slow, watch_threads};
-pub use work::Work;
+pub use work::{Work, give_way};
 
 #[cfg(test)]
 mod tests;

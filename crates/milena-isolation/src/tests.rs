@@ -3,7 +3,10 @@
 use std::{
     io::{Read as _, Write as _},
     net::TcpStream,
-    sync::{LazyLock, atomic::Ordering},
+    sync::{
+        LazyLock,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::{Duration, Instant},
 };
 
@@ -116,6 +119,32 @@ fn background_work_yields_to_waiting_clients_but_not_to_itself() {
     drop(gate);
     [job, client].into_iter().for_each(assert_responds);
     until("the job has the disk again", || !yields());
+}
+
+#[test]
+fn small_work_overtakes_a_queue_of_large_work() {
+    static FINISHED: AtomicUsize = AtomicUsize::new(0);
+    let (runtime, gate) = (runtime(), GATE.write());
+    let (started, has_started) = std::sync::mpsc::channel();
+    let blocked = runtime.spawn(async move { started.send(()).map(|()| blocked_work()) });
+    has_started.recv().unwrap();
+    let noticed = blocked_times()[1].1 + Duration::from_millis(500);
+    until("the watchdog has found the stuck thread", || blocked_times()[1].1 > noticed);
+    let overtaken = runtime.spawn(async {
+        let large = || async {
+            give_way().await;
+            FINISHED.fetch_add(1, Ordering::Relaxed);
+        };
+        (0..100).for_each(|_| drop(tokio::spawn(large())));
+        let small = tokio::spawn(async { 100 - FINISHED.load(Ordering::Relaxed) });
+        // Tokio runs the last spawned task first.
+        tokio::spawn(async {});
+        small.await.unwrap()
+    });
+    assert!(runtime.block_on(overtaken).unwrap() > 50);
+    until("the large work finishes too", || FINISHED.load(Ordering::Relaxed) == 100);
+    drop(gate);
+    runtime.block_on(blocked).unwrap().unwrap();
 }
 
 #[test]

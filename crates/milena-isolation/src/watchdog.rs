@@ -28,6 +28,8 @@ const OVERLOAD_MESSAGE: &str = "reads and writes keep waiting for the disk, so b
     down; find the heaviest clients with `milena traffic` and give them quotas, or raise the volume's throughput";
 
 static IS_SLOW: AtomicBool = AtomicBool::new(false);
+/// Whether a request thread has not run out of tasks since the previous sample.
+pub(crate) static IS_CONGESTED: AtomicBool = AtomicBool::new(false);
 static IS_OVERLOADED: AtomicBool = AtomicBool::new(false);
 /// Time for which request threads were blocked in watched work, and elsewhere.
 static BLOCKED: Mutex<[Duration; 2]> = Mutex::new([Duration::ZERO; 2]);
@@ -69,6 +71,7 @@ pub fn watch_threads(runtime: Handle) -> io::Result<()> {
             is_held_up |= !worker.busy_for.is_zero();
             stuck += u32::from(worker.busy_for >= MAX_BUSY_TIME);
         }
+        IS_CONGESTED.store(workers.iter().any(|worker| worker.stays_awake), Relaxed);
         if is_held_up {
             // Nothing polls the network if the other workers sleep. Spawning wakes one of them.
             runtime.spawn(async {});
@@ -146,12 +149,15 @@ struct Worker {
     statistics: (u64, Duration),
     /// Time for which the worker has been awake with unchanged statistics.
     busy_for: Duration,
+    /// Whether the worker has not parked since the previous sample.
+    stays_awake: bool,
 }
 
 impl Worker {
     fn update(&mut self, metrics: &RuntimeMetrics, index: usize, elapsed: Duration) {
         let statistics = (metrics.worker_park_unpark_count(index), metrics.worker_total_busy_duration(index));
         let is_parked = statistics.0 % 2 == 1;
+        self.stays_awake = !is_parked && statistics.0 == self.statistics.0;
         let has_progress = std::mem::replace(&mut self.statistics, statistics) != statistics;
         self.busy_for = if is_parked || has_progress { Duration::ZERO } else { self.busy_for + elapsed };
     }

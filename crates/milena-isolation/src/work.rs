@@ -9,12 +9,28 @@ use std::{
 
 use tokio::sync::Semaphore;
 
-use crate::threads::{ASIDE_THREADS, aside, in_background, sizes};
+use crate::{
+    threads::{ASIDE_THREADS, aside, in_background, sizes},
+    watchdog::IS_CONGESTED,
+};
 
 /// Handing over a thread's tasks takes a blocking thread. If none were left, no request would be served.
 static DATA_TURNS: LazyLock<Semaphore> =
     LazyLock::new(|| Semaphore::new(sizes().blocking_threads.div_ceil(2)));
 static BULK_TURNS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(sizes().cores.max(2)));
+/// Large pieces of work that may wait in the scheduler's queues while those are long.
+static QUEUE_TURNS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(2 * sizes().cores));
+
+/// Lets small requests go first while the request threads are behind. Call this before a large piece of work.
+///
+/// Tokio runs tasks in arrival order, so a heartbeat would otherwise wait for hundreds of large fetches.
+pub async fn give_way() {
+    if IS_CONGESTED.load(Ordering::Relaxed) || QUEUE_TURNS.available_permits() == 0 {
+        let _turn = QUEUE_TURNS.acquire().await;
+        // This task continues after the scheduler has polled the network.
+        tokio::task::yield_now().await;
+    }
+}
 
 /// A class of work, which determines where it runs and what it can wait behind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

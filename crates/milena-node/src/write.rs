@@ -2,7 +2,7 @@
 
 use std::{io, time::Duration};
 
-use milena_isolation::Work;
+use milena_isolation::{Work, give_way};
 use milena_net::{Connection, FairShare, QueuedResponse, Responses};
 use milena_protocol::ResponseFrame;
 use milena_system::path_of;
@@ -83,6 +83,9 @@ pub async fn write_frame_within(
                 if share.is_used_up_by(if uses_sendfile { written / SENDFILE_DISCOUNT } else { written }) {
                     unread.charge();
                     yield_now().await;
+                    if work == Work::Data {
+                        give_way().await;
+                    }
                 }
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => unread.until_writable().await?,

@@ -5,33 +5,22 @@ The files are found by listing the directory, so a new kind of file is tested wi
 
 import os
 import random
-import re
 import shutil
 import time
 
 import pytest
 
-from harness import messages, segment, wait
+from harness import messages, wait
 from harness.cli import milena
+from harness.damage import DAMAGE, damage, kinds, read
 from harness.records import Record
 
 pytestmark = [pytest.mark.own_broker, pytest.mark.long]
 SEED = int(os.environ.get("MILENA_TEST_SEED", "0"))
 STATES = ["running", "stopped", "killed"]
-DAMAGE = ["bit", "zeros", "cut", "removed", "older copy", "foreign block"]
 # Broker 1 gets the damage. It leads the even partitions and follows the odd ones.
 REPLICAS = [[1, 2, 0], [0, 1, 2]]
 SEGMENT_MS = 30 * 60_000
-BLOCK = 512
-
-
-def kinds(folder):
-    """Returns a file of each kind in `folder`. Of numbered files, the first and the last are two kinds."""
-    found = {}
-    for path in sorted(path for path in folder.iterdir() if path.is_file()):
-        name = re.sub(r"\d+", "N", path.name)
-        found[f"last {name}" if name in found else name] = path
-    return found
 
 
 class Scene:
@@ -99,21 +88,7 @@ class Scene:
             self.process.start()
 
     def damage(self, path, how, foreign):
-        content = read(path)
-        at = self.random.randrange(len(content) or 1)
-        print(f"{how} at byte {at} of {path}")
-        if how == "removed":
-            path.unlink(missing_ok=True)
-        elif how == "older copy":
-            path.write_bytes(self.versions.get(path, b""))
-        elif how == "cut" and content:
-            segment.cut(path, at)
-        elif how == "bit" and content:
-            segment.overwrite(path, at, bytes([content[at] ^ 1 << self.random.randrange(8)]))
-        elif content:
-            at -= at % BLOCK
-            block = bytes(BLOCK) if how == "zeros" else foreign[at : at + BLOCK]
-            segment.overwrite(path, at, block[: len(content) - at])
+        print(damage(path, how, self.random, self.versions.get(path, b""), foreign))
 
     def elect(self, shift):
         """Makes the replica at position `shift` the leader of each partition, and waits until all are in sync."""
@@ -140,14 +115,6 @@ class Scene:
             records = self.admin.read_all(self.topic, self.partitions())
             for partition, values in enumerate(self.model):
                 assert [one.value for one in records if one.partition == partition] == values, (partition, shift)
-
-
-def read(path):
-    """Returns nothing for a directory, or for a file that the broker has just removed."""
-    try:
-        return path.read_bytes()
-    except (FileNotFoundError, IsADirectoryError):
-        return b""
 
 
 @pytest.mark.parametrize("state", STATES)

@@ -150,9 +150,9 @@ def python(environment, script):
 
 
 @functools.cache
-def compiled(release=tools.RELEASE):
+def compiled(release=tools.RELEASE, folder=DRIVERS / "java"):
     """Returns the Java driver's class path, compiling the driver if it is not cached."""
-    sources = sorted((DRIVERS / "java").glob("*.java"))
+    sources = sorted(folder.glob("*.java"))
     fingerprint = hashlib.sha256(b"".join(source.read_bytes() for source in sources)).hexdigest()[:16]
     target = venvs.CACHE / "java" / f"{release}-{fingerprint}"
     if not target.exists():

@@ -7,15 +7,13 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-import yaml
-from harness import bucket, machine, operators, replicas, zones
+from harness import bucket, machine, operators, production, replicas, zones
 from harness.client import ask
 from harness.clusters import await_reason, change, pods, uids
 from harness.kube import Namespace, Refused, helm, kubectl, topic
 from harness.secrets import entries
 from harness.wait import until
 
-EXAMPLE = Path(__file__).parents[2] / "examples/production.yaml"
 CLUSTER = "production"
 SCRAM_PORT, MTLS_PORT = 9093, 9094
 
@@ -39,11 +37,7 @@ def bucket_folder(space: Namespace) -> Iterator[Path]:
 
 def load_example() -> list[dict]:
     """Returns the example's resources, without the requirements that the test cluster cannot meet."""
-    resources = list(yaml.safe_load_all(EXAMPLE.read_text()))
-    (spec,) = [resource["spec"] for resource in resources if resource["kind"] == "KafkaCluster"]
-    # All nodes share one small machine.
-    spec["resources"]["requests"] = {"cpu": "100m", "memory": "128Mi"}
-    spec["storage"]["size"] = "1Gi"
+    resources, spec = production.scaled_down(CLUSTER)
     provisioner = kubectl("get", "storageclasses", "-o", "jsonpath={.items[0].provisioner}")
     resources[0]["provisioner"] = provisioner
     spec["objectStorage"] = {"url": bucket.url(CLUSTER)}

@@ -25,7 +25,8 @@ def uids(space, name):
 
 
 def images(space, name):
-    return {pod["spec"]["containers"][0]["image"] for pod in pods(space, name).values()}
+    containers = [one for pod in pods(space, name).values() for one in pod["spec"]["containers"]]
+    return {one["image"] for one in containers if one["name"] == "broker"}
 
 
 def change(space, name, **spec):

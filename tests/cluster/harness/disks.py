@@ -9,6 +9,7 @@ from pathlib import Path
 
 from harness import machine
 
+CLOUD_DISK = Path(__file__).resolve().parents[2] / "tools/cloud-disk/cloud-disk"
 SIZE = 768 << 20
 # The brokers' user ID. fsGroup does not apply to these manually created volumes.
 USER = 65532
@@ -25,11 +26,11 @@ def run(*command):
 class Disk:
     """One volume of a broker on a node, backed by an ext4 image file."""
 
-    def __init__(self, space, cluster, broker, node, number=0):
+    def __init__(self, space, cluster, broker, node, number=0, size=SIZE):
         template = "data" if number == 0 else f"data-{number}"
         self.space, self.claim, self.node = space, f"{template}-{cluster}-{broker}", node
         self.home = machine.STATE / "disks" / f"{space.name}-{broker}-{number}"
-        self.lives = 0
+        self.size, self.lives = size, 0
 
     @property
     def path(self):
@@ -39,6 +40,16 @@ class Disk:
     def image(self):
         return self.home / f"{self.lives}.ext4"
 
+    @property
+    def _backing_file(self):
+        return self.image
+
+    def _mount(self):
+        run("mount", "-o", "loop", self.image, self.path.parent)
+
+    def _unmount(self):
+        run("umount", "-l", self.path.parent)
+
     @contextlib.contextmanager
     def _opened(self):
         """Yields a descriptor of the mounted image. Without the mount, a fault would hit the machine's own file system."""
@@ -46,7 +57,7 @@ class Disk:
         try:
             device = os.fstat(descriptor).st_dev
             backing = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/loop/backing_file")
-            if not backing.exists() or backing.read_text().strip() != str(self.image.resolve()):
+            if not backing.exists() or backing.read_text().strip() != str(self._backing_file.resolve()):
                 raise RuntimeError(f"{self.image} is not mounted at {self.path.parent}")
             yield descriptor
         finally:
@@ -58,9 +69,9 @@ class Disk:
         mount, image = self.home / "mount", self.image
         mount.mkdir(parents=True)
         with image.open("wb") as file:
-            file.truncate(SIZE)
+            file.truncate(self.size)
         run("mkfs.ext4", "-q", "-m", "0", image)
-        run("mount", "-o", "loop", image, mount)
+        self._mount()
         self.path.mkdir()
         os.chown(self.path, USER, USER)
         self.space.apply({
@@ -110,9 +121,9 @@ class Disk:
         """Mounts a copy of the image, which has only the synced data. Existing pods keep the old mount."""
         copy = self.image.with_suffix(".copy")
         run("cp", "--sparse=always", self.image, copy)
-        run("umount", "-l", self.path.parent)
+        self._unmount()
         copy.replace(self.image)
-        run("mount", "-o", "loop", self.image, self.path.parent)
+        self._mount()
 
     def partitions(self, topic):
         """Returns the partitions of a topic that have a log on this disk."""
@@ -121,7 +132,29 @@ class Disk:
 
     def destroy(self):
         """Deletes the file system and its PersistentVolume."""
-        subprocess.run(["umount", "-l", str(self.home / "mount")], check=False, capture_output=True)
+        with contextlib.suppress(subprocess.CalledProcessError):
+            self._unmount()
         shutil.rmtree(self.home, ignore_errors=True)
         self.space.run("delete", "persistentvolume", f"{self.space.name}-{self.claim}-{self.lives}",
                        "--ignore-not-found", "--wait=false")
+
+
+class CloudDisk(Disk):
+    """A volume with the throughput, IOPS and latency of a cloud's block storage."""
+
+    @property
+    def _backing_file(self):
+        return self.home / "device" / "file"
+
+    def _run_tool(self, command):
+        run("env", f"EXT4_IMAGE={self.image}", f"STATE={self.home / 'device'}", CLOUD_DISK, command, self.path.parent)
+
+    def _mount(self):
+        self._run_tool("up")
+
+    def _unmount(self):
+        self._run_tool("down")
+
+    def stall(self):
+        """Delays all reads and writes for the next 10 seconds."""
+        self._run_tool("stall")

@@ -60,7 +60,7 @@ class Proxy(http.server.ThreadingHTTPServer):
 
     def __init__(self, port, connect, tls=None):
         super().__init__((HOST, port), Handler)
-        self.connect, self.faults = connect, ()
+        self.connect, self.faults, self.requests = connect, (), 0
         if tls:
             self.socket = tls.wrap_socket(self.socket, server_side=True, do_handshake_on_connect=False)
         threading.Thread(target=self.serve_forever, daemon=True).start()
@@ -104,6 +104,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         request = Request(self.command, self.path, headers, self.rfile.read(length))
         if len(request.body) < length:
             raise ConnectionResetError
+        self.server.requests += 1
         for fault in self.faults(request):
             if rejection := fault.before(request):
                 status, body = rejection

@@ -7,11 +7,13 @@ import json
 import time
 from datetime import datetime
 
-from harness import clusters, etcd, kube
+from harness import clusters, etcd, kube, replicas
+from harness.secrets import entries
 from harness.wait import until
 
 import manifests
 import recovery
+import surroundings
 from clients.common import partitions
 from deployment import NoTarget
 
@@ -28,6 +30,7 @@ OWNED_KINDS = (
 )
 # The resources that a backup restores, in Velero's order. The operator re-creates the others.
 BACKED_UP_KINDS = ("kafkaclusters", "kafkapartitions", "kafkatopics", "kafkausers", "leases")
+SINGLE_REPLICA = {"min.insync.replicas": 1, "default.replication.factor": 1}
 
 
 def toggle(mapping, key, first, second):
@@ -36,8 +39,8 @@ def toggle(mapping, key, first, second):
 
 
 def set_retention(cluster, ms):
-    cluster.record("retention", topic="expiring", ms=ms)
     cluster.manifests["expiring"]["spec"]["config"]["retention.ms"] = ms
+    cluster.record_retention("expiring")
     cluster.apply("expiring")
 
 
@@ -65,9 +68,26 @@ def change_and_revert_config(cluster, step):
 
 
 @contextlib.contextmanager
+def refuse_change(cluster, step):
+    """Applies a mistake together with weaker durability. Both stay until an action applies the KafkaCluster again."""
+    above_limit = cluster.spec["resources"] | {"requests": {"cpu": "100m", "memory": "1Gi"}}
+    mistakes = [
+        {"upgrade": {"timeZone": "Europe/Berln"}},
+        {"brokers": 1},
+        {"resources": above_limit, "storage": cluster.spec["storage"] | {"size": "1Gi"}},
+        {"pod": cluster.spec["pod"] | {"labels": {"team": "not valid!"}}},
+    ]
+    weaker = {"config": cluster.spec["config"] | SINGLE_REPLICA}
+    cluster.record("note", message=f"applying a mistake in {', '.join(step.choose(mistakes))}")
+    cluster.space.apply(cluster.manifests["demo"] | {"spec": cluster.spec | weaker | step.choose(mistakes)})
+    cluster.is_refused = True
+    yield
+
+
+@contextlib.contextmanager
 def restart_brokers(cluster, _step):
     """Changes a config that needs a rolling restart."""
-    toggle(cluster.spec["config"], "log.retention.check.interval.ms", 2000, 2001)
+    toggle(cluster.spec["config"], "group.max.size", 1000, 1001)
     cluster.apply("demo")
     yield
 
@@ -90,9 +110,13 @@ def reassign(cluster, step):
         moves = ";".join(f"{partition}={replicas}" for partition in partitions("events"))
         cluster.space.run("annotate", "--overwrite", "kafkatopic", "events", f"milena.dev/reassign={moves}")
 
+    def is_complete():
+        return all(len(state.replicas) == 3 for state in replicas.of_topic(cluster.space, "events").values())
+
     request(2)
     yield
     request(3)
+    recovery.wait(cluster, "the partitions have 3 replicas again", is_complete)
 
 
 @contextlib.contextmanager
@@ -122,6 +146,31 @@ def change_access(cluster, step):
     yield
 
 
+@contextlib.contextmanager
+def rotate_password(cluster, step):
+    """Changes the producers' password. They use the new one from their next start."""
+    passwords = cluster.manifests["passwords"]["stringData"]
+    old, passwords["checkout"] = passwords["checkout"], f"password-{step.seed}"
+    cluster.apply("passwords")
+    surroundings.mount_password(cluster, "checkout")
+    yield
+
+    def is_revoked():
+        return all(cluster.run_client("access", broker=one, profile="scram", password=old) is False for one in range(3))
+
+    recovery.wait(cluster, "every broker rejects the old password", is_revoked)
+
+
+@contextlib.contextmanager
+def rotate_ca(cluster, step):
+    """Replaces the CA's certificate and key. The clients keep their old files until the faults have healed."""
+    secret = cluster.manifests["demo-ca"] = manifests.new_ca(f"ca-{step.seed}")
+    cluster.apply("demo-ca")
+    certificate = secret["stringData"]["tls.crt"].strip()
+    until("the new CA is published", lambda: certificate in entries(cluster.space, "configmap", "demo-ca")["ca.crt"])
+    yield
+
+
 def delete_scratch_topic(cluster):
     """Returns the topic's ID. The deletion counts only once the operator has observed it."""
     topic_id = cluster.space.get("kafkatopic", "scratch")["status"]["topicId"]
@@ -147,7 +196,7 @@ def undelete_topic(cluster, _step):
         cluster.milena("topics", "restore", topic_id)
         return cluster.space.get("kafkatopic", "scratch")
 
-    until("the topic is restored", restore, every=2)
+    recovery.wait(cluster, "the topic is restored", restore)
 
 
 @contextlib.contextmanager
@@ -257,6 +306,9 @@ def container_state(cluster, pod):
 @contextlib.contextmanager
 def restore_to_point(cluster, step):
     """Restores any restore point as a second cluster, and audits it."""
+    if cluster.environment.tag == "released":
+        # After a rollback, only the newer release can read its restore points.
+        raise NoTarget
     yield
     recovery.settle(cluster)
     moment, as_of, written = step.choose(until("there is a restore point", lambda: restore_points(cluster), every=5))
@@ -264,15 +316,19 @@ def restore_to_point(cluster, step):
     topics = [topic for topic in cluster.topics if topic in cluster.manifests and topic not in cluster.not_backed_up]
     spec = cluster.spec | {
         "brokers": 1,
+        "config": cluster.spec["config"] | SINGLE_REPLICA,
+        "listeners": cluster.spec["listeners"][:1],
+        "pod": {},
         "storage": {"size": "1Gi", "deleteWithCluster": True},
         "objectStorage": bucket | {"url": f"{bucket['url']}-{name}"},
         "restoreFrom": {"url": bucket["url"], "moment": moment, "topics": topics or ["none"]},
     }
-    cluster.space.apply(manifests.resource("KafkaCluster", name, **spec), options=["--validate=false"])
+    cluster.space.apply(manifests.resource("KafkaCluster", name, **spec), manifests.scram_user("admin", name))
     started = until(f"{name} has started", lambda: container_state(cluster, f"{name}-0")["running"]["startedAt"])
     restored = {"point": written, "began": datetime.fromisoformat(started).timestamp()}
     clusters.await_reason(cluster.space, name, "ObjectStorage", "Ready")
     cluster.space.wait_ready("kafkacluster", name)
+    surroundings.mount_credentials(cluster, name)
     cluster.run_client("audit", name, topics=topics, as_of=as_of, restored=restored)
     if "acls" in cluster.features and "events" in topics:
         cluster.space.apply(manifests.guest(True, name))

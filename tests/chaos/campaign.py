@@ -13,6 +13,7 @@ import checker
 import faults
 import observations
 import recovery
+import replica_logs
 import report
 import schedule
 from deployment import Deployment, NoTarget
@@ -50,6 +51,8 @@ class Environment:
 def environment(released):
     with zoned.Minio() as minio, proxies.for_bucket(minio) as bucket, proxies.ApiProxy() as api:
         shared = Environment(minio, bucket, api)
+        # DNS must survive the loss of a node.
+        kube.kubectl("scale", "--namespace=kube-system", "deployment/coredns", "--replicas=2")
         if released:
             shared.load("released", released)
         shared.load("dev", operators.IMAGES)
@@ -83,6 +86,7 @@ def run_round(cluster, steps, aftershock):
                 stack = started_faults if step.name in schedule.FAULTS else started_actions
                 stack.enter_context(running(cluster, step))
             time.sleep(OVERLAP)
+            observations.probe_bystanders(cluster, steps)
             observations.probe_health(cluster)
         if aftershock:
             time.sleep(aftershock.choose(range(5)))
@@ -90,8 +94,13 @@ def run_round(cluster, steps, aftershock):
                 time.sleep(1)
         cluster.environment.api.bypass()
     recovery.settle(cluster)
+
+
+def inspect(cluster):
     observations.record_usage(cluster)
+    replica_logs.record_replicas(cluster)
     cluster.run_client("audit", topics=cluster.topics)
+    observations.await_expiry(cluster)
     if "mirror" in cluster.features:
         cluster.run_client("audit", "source", topics=["mirrored"])
 
@@ -102,7 +111,9 @@ def run_plan(cluster, plan):
         recovery.settle(cluster)
         for current in plan.rounds:
             print(report.line(time.time(), current))
-            run_round(cluster, *current)
+            with observations.counted_bucket_requests(cluster):
+                run_round(cluster, *current)
+            inspect(cluster)
             if checker.check(cluster.history.read()):
                 return
         end = time.time()

@@ -5,12 +5,20 @@ import math
 from collections import Counter, defaultdict
 from typing import NamedTuple
 
-MIN_ISR = 2
-TOMBSTONE_SECONDS = 30
+import schedule
+
+REPLICAS, MIN_ISR = 3, 2
+# A follower that is down for longer may keep deleted keys, as in Kafka.
+TOMBSTONE_SECONDS = 120
 # Brokers expire records by a clock that has jumped ahead by at most this many seconds.
 TRUSTED_JUMP = 15 * 60
 # Several times what a process needs for the campaign's load.
 MAX_MEMORY, MAX_DESCRIPTORS = 128 << 20, 250
+# Bucket requests per second that a round may make, with default and with short intervals, and for the transport.
+DEFAULT_BUCKET_RATE, SHORT_BUCKET_RATE, TRANSPORT_BUCKET_RATE = 10, 60, 30
+# Further requests per round for the topic `wide`: each partition reads and writes objects when its leader changes.
+WIDE_BUCKET_REQUESTS = 5000
+OFFSETS, TRANSACTIONS = "__consumer_offsets", "__transaction_state"
 # These steps delete the resources of a topic that groups read.
 DELETING_STEPS = ("delete_owned_resource", "recreate_cluster", "recreate_crds", "restore_like_velero")
 
@@ -45,7 +53,8 @@ class Index:
             name
             for topic, start, end in self.losses + deletions
             for name, send in self.sends.items()
-            if send["topic"] == topic and send["time"] < end and self.committed_at(send) > start
+            if send["topic"] == topic or (topic == TRANSACTIONS and send.get("transaction"))
+            if send["time"] < end and self.committed_at(send) > start
         }
 
     def round_of(self, event):
@@ -61,8 +70,20 @@ class Index:
         """Returns whether the documented limit applies: all brokers of a possible ISR lost acknowledged data."""
         return len({hazard["broker"] for hazard in self.hazards(report) if hazard["loses"] != "process"}) >= MIN_ISR
 
-    def has_lost(self, topic):
-        return any(lost == topic for lost, _, _ in self.losses)
+    def intact_periods(self, *topics):
+        """Returns the start and end of each period between the rounds in which these topics may have lost records."""
+        rounds = sorted({(start, end) for topic, start, end in self.losses if topic in topics})
+        lossy = [(self.hazards({"time": end})[0]["time"], end) for _, end in rounds]
+        times = [-math.inf, *itertools.chain(*lossy), math.inf]
+        return list(zip(times[::2], times[1::2], strict=True))
+
+    def intact_since(self, audit, *topics):
+        """Returns the start of the intact period that an audit shows, or infinity if it may show a loss in progress."""
+        newest = audit["restored"]["point"] if audit.get("restored") else audit["as_of"]
+        return next((start for start, end in self.intact_periods(*topics) if start < newest <= end), math.inf)
+
+    def sent_after(self, time, names):
+        return [name for name in names if name in self.sends and self.sends[name]["time"] > time]
 
     def acknowledged_at(self, name):
         return self.acks[name]["time"] if name in self.acks else math.inf
@@ -204,77 +225,117 @@ def check_transactions(index):
         for name, send in index.sends.items():
             is_absent = name not in present and partition_of(send) in readable
             is_covered = audit.get("restored") or index.acknowledged_at(name) < audit["as_of"]
-            if send.get("transaction") in visible and is_absent and is_covered:
+            if send.get("transaction") in visible and is_absent and is_covered and name not in index.exempt:
                 yield Anomaly("torn-transaction", audit["time"], f"{send['transaction']} lacks {name}")
+
+
+def compare_with_input(index, audit, output, sources, since):
+    """Compares the records that an application has processed with its input partition."""
+    if not (sources := index.sent_after(since, sources)):
+        return
+    origin = partition_of(index.sends[sources[0]])
+    inputs = index.sent_after(since, next((ids(log) for log in audit["logs"] if partition_of(log) == origin), []))
+    repeated = [name for name, count in Counter(sources).items() if count > 1]
+    skipped = [name for name, source in zip(inputs, sources, strict=False) if name != source]
+    if repeated or skipped:
+        detail = f"repeats {repeated[0]}" if repeated else f"skips {skipped[0]}"
+        yield Anomaly("not-exactly-once", audit["time"], f"{partition_of(output)} {detail}")
 
 
 def check_pipeline(index):
     """The consume-transform-produce loop writes exactly one record for each input record, in order."""
     for audit, output in index.audited_logs():
-        sources = [source for name in ids(output) if (source := index.sends.get(name, {}).get("source")) in index.sends]
-        if not sources:
-            continue
-        origin = partition_of(index.sends[sources[0]])
-        inputs = next((ids(log) for log in audit["logs"] if partition_of(log) == origin), [])
-        repeated = [name for name, count in Counter(sources).items() if count > 1]
-        skipped = [name for name, source in zip(inputs, sources, strict=False) if name != source]
-        if repeated or skipped:
-            detail = f"repeats {repeated[0]}" if repeated else f"skips {skipped[0]}"
-            yield Anomaly("not-exactly-once", audit["time"], f"{partition_of(output)} {detail}")
+        sources = [index.sends.get(name, {}).get("source") for name in ids(output)]
+        since = index.intact_since(audit, "ledger", "derived", OFFSETS, TRANSACTIONS)
+        yield from compare_with_input(index, audit, output, sources, since)
+
+
+def check_streams(index):
+    """The Streams application processes each input record once, in order, and so does its state store."""
+    for audit in index.of["audit"]:
+        since = index.intact_since(audit, "events", "counted", "streams-counts-changelog", OFFSETS, TRANSACTIONS)
+        for output in audit.get("counts", []):
+            yield from compare_with_input(index, audit, output, ids(output), since)
+            counts = [count for _, name, count in output["records"] if index.sent_after(since, [name])]
+            for previous, count in itertools.pairwise([0] * (since == -math.inf) + counts):
+                if count != previous + 1:
+                    yield Anomaly(
+                        "wrong-state", audit["time"], f"{partition_of(output)} counts {count} after {previous}"
+                    )
 
 
 def check_groups(index):
     """A group reads forward, never returns to a record that it has committed or accepted, and skips none."""
-    if index.has_lost("events") or index.has_lost("__consumer_offsets") or index.has_lost("__share_group_state"):
-        return
-    committed, accepted, delivered = {}, defaultdict(set), defaultdict(set)
-    for event in index.events:
+    topics = "events", "ledger", OFFSETS, TRANSACTIONS, "__share_group_state"
+    for start, end in index.intact_periods(*topics):
+        events = [event for event in index.events if start < event["time"] <= end]
+        audits = [audit for audit in index.of["audit"] if index.intact_since(audit, *topics) == start]
+        yield from check_positions(events)
+        yield from check_commits(index, events, audits, start)
+
+
+def check_positions(events):
+    commits, accepted = defaultdict(list), defaultdict(set)
+    for event in events:
         client = event.get("client")
         if event["type"] == "commit":
-            committed[client, partition_of(event)] = event["offset"]
+            commits[client, partition_of(event)].append(event)
         elif event["type"] == "accept":
             accepted[client].update(event["ids"])
         elif event["type"] == "read":
-            position = committed.get((client, partition_of(event)), 0)
+            # A member may not know yet that it has lost the partition, and that its successor has committed.
+            known = (
+                commit["offset"]
+                for commit in reversed(commits[client, partition_of(event)])
+                if commit.get("member") == event.get("member") or commit["time"] < event["assigned"]
+            )
+            position = next(known, 0)
             for offset, name, _ in event["records"]:
                 if offset < position or name in accepted[client]:
                     detail = f"{client} returned to {partition_of(event)}@{offset}"
                     yield Anomaly("offset-went-backward", event["time"], detail)
                 position = offset + 1
-                delivered[client].add(name)
-    for audit, log in index.audited_logs():
+
+
+def check_commits(index, events, audits, since):
+    commits = [event for event in events if event["type"] == "commit"]
+    committed = {(commit["client"], partition_of(commit)): commit["offset"] for commit in commits}
+    delivered = {(read["client"], name) for read in index.of["read"] for name in ids(read)}
+    for audit in audits:
+        logs = {partition_of(log): log["records"] for log in audit["logs"]}
         for (client, partition), position in committed.items():
-            for offset, name, _ in log["records"] if partition == partition_of(log) else []:
-                if offset < position and name not in delivered[client]:
+            for offset, name, _ in logs.get(partition, []):
+                if offset < position and (client, name) not in delivered and index.sent_after(since, [name]):
                     yield Anomaly("skipped", audit["time"], f"{client} never read {name} at {partition}@{offset}")
-    for audit, commit in itertools.product(index.of["audit"], index.of["commit"]):
-        stored = audit.get("offsets", {}).get(commit["client"], {}).get(partition_of(commit), math.inf)
-        if commit["time"] < audit["as_of"] and stored < commit["offset"]:
-            detail = f"{audit['cluster']} has {partition_of(commit)}@{stored} for {commit['client']}"
-            yield Anomaly("offset-went-backward", audit["time"], detail)
+        for commit in commits:
+            stored = audit.get("offsets", {}).get(commit["client"], {}).get(partition_of(commit), math.inf)
+            if commit["time"] < audit["as_of"] and stored < commit["offset"]:
+                detail = f"{audit['cluster']} has {partition_of(commit)}@{stored} for {commit['client']}"
+                yield Anomaly("offset-went-backward", audit["time"], detail)
 
 
 def undelivered(events, client, before):
     """Returns the records that a share group has yet to deliver. It starts wherever it first reads a partition."""
     index = Index(events)
-    reads = [read for read in index.of["read"] if read["client"] == client]
+    since, _ = index.intact_periods("events", "__share_group_state")[-1]
+    reads = [read for read in index.of["read"] if read["client"] == client and read["time"] > since]
     delivered = {name for read in reads for name in ids(read)}
     first_reads = {partition_of(read): read for read in reversed(reads)}
     return [
         send["id"]
         for read in first_reads.values()
         for send in index.sends_to(read)
-        if not index.losses and index.committed_at(send) < before and send["id"] not in delivered
+        if send["time"] > since and index.committed_at(send) < before and send["id"] not in delivered
         if (index.offset(send["id"]) or 0) > read["records"][0][0]
     ]
 
 
 def check_schemas(index):
     """A schema ID keeps its meaning."""
-    if index.has_lost("_schemas"):
-        return
     texts = {}
     for schema in index.of["schema"]:
+        if ("_schemas", *index.round_of(schema)) in index.losses:
+            continue
         if texts.setdefault(schema["id"], schema["text"]) != schema["text"]:
             yield Anomaly("schema-changed", schema["time"], f"two schemas have the ID {schema['id']}")
         for audit in index.of["audit"]:
@@ -291,11 +352,74 @@ def check_access(index):
             yield Anomaly("access-not-revoked", probe["time"], f"broker {probe['broker']} allows the guest")
 
 
+def check_bystanders(index):
+    """Clients make progress during the faults that the cluster promises to tolerate."""
+    for probe in index.of["bystanders"]:
+        for client, error in probe["stalled"].items() if schedule.is_tolerated(probe["steps"]) else []:
+            yield Anomaly("bystander-stalled", probe["time"], f"{client} during {'+'.join(probe['steps'])}: {error}")
+
+
+def check_accepted_durability(index):
+    """No topic has fewer replicas or a lower minimum ISR than the accepted spec, unless the user reassigns it."""
+    reassignments = {index.round_of(step) for step in index.of["step"] if step["name"] == "reassign"}
+    for probe in index.of["durability"]:
+        for topic, (replicas, min_isr) in probe["topics"].items():
+            is_reassigned = topic == "events" and index.round_of(probe) in reassignments
+            if replicas < REPLICAS - is_reassigned or min_isr < MIN_ISR:
+                detail = f"{topic} has {replicas} replicas and min.insync.replicas={min_isr}"
+                yield Anomaly("weakened-durability", probe["time"], detail)
+
+
+def replicas_differ(observation):
+    return len(set(observation["digests"].values())) > 1
+
+
+def check_replicas(index):
+    """Every replica holds the same committed records."""
+    for found in filter(replicas_differ, index.of["replicas"]):
+        yield Anomaly("replicas-differ", found["time"], f"{partition_of(found)} by broker: {found['digests']}")
+
+
+def overdue_logs(index, audit):
+    """Yields each audited log that has a record beyond its retention, and the seconds that a deletion may take."""
+    retentions = {one["topic"]: one for one in index.of["retention"] if one["time"] < audit["began"]}
+    for log in audit["logs"] if audit["cluster"] == "demo" else []:
+        if retention := retentions.get(log["topic"]):
+            oldest = min(map(index.acknowledged_at, ids(log)), default=math.inf)
+            if oldest + retention["ms"] / 1000 + retention["lag"] < audit["began"]:
+                yield log, retention["lag"]
+
+
+def check_expiry(index):
+    """Records beyond their retention are gone once the cluster has been undisturbed for long enough."""
+    for audit in index.of["audit"]:
+        states = [step["state"] for step in index.of["step"] if step["time"] < audit["began"]]
+        running_steps = sum(1 if state == "started" else -1 for state in states)
+        settled = max((one["time"] for one in index.of["settled"] if one["time"] < audit["began"]), default=math.inf)
+        for log, lag in overdue_logs(index, audit):
+            if not running_steps and settled + lag < audit["began"]:
+                yield Anomaly("not-expired", audit["time"], f"{partition_of(log)} still has {ids(log)[0]}")
+
+
+def check_bucket_requests(index):
+    """No fault or retry loop multiplies the requests to the bucket."""
+    for usage in index.of["bucket"]:
+        features = usage["features"]
+        rate = DEFAULT_BUCKET_RATE if "defaults" in features else SHORT_BUCKET_RATE
+        rate += TRANSPORT_BUCKET_RATE * ("transport" in features)
+        if usage["requests"] > rate * usage["seconds"] + WIDE_BUCKET_REQUESTS * ("wide" in features):
+            detail = f"{usage['requests']} requests in {usage['seconds']:.0f} s"
+            yield Anomaly("bucket-flooded", usage["time"], detail)
+
+
 def check_reports(index):
     """The cluster tells the truth. It may warn of a loss if a whole ISR could have stopped uncleanly."""
     for report in index.of["loss_report"]:
         if len({hazard["broker"] for hazard in index.hazards(report)}) < MIN_ISR:
             yield Anomaly("false-loss-report", report["time"], f"{report['reason']} for {report['topic']}")
+    for report in index.of["hanging_transaction"]:
+        if not any(start < report["time"] for _, start, _ in index.losses):
+            yield Anomaly("hanging-transaction", report["time"], f"no loss explains the advice {report['message']}")
     deletions = {index.round_of(step) for step in index.of["step"] if step["name"] in DELETING_STEPS}
     for error in index.of["client_error"]:
         if "Commit failed: Broker: Unknown topic" in error["message"] and index.round_of(error) not in deletions:
@@ -322,9 +446,15 @@ CHECKS = (
     check_keys,
     check_transactions,
     check_pipeline,
+    check_streams,
     check_groups,
     check_schemas,
     check_access,
+    check_bystanders,
+    check_accepted_durability,
+    check_replicas,
+    check_expiry,
+    check_bucket_requests,
     check_reports,
     check_processes,
 )

@@ -6,15 +6,24 @@ import os
 import signal
 import subprocess
 import sys
+from pathlib import Path
 
-from harness import machine, operators, people, processes, proxies, replicas, zoned
-from harness.disks import Disk
+from harness import machine, operators, people, processes, proxies, replicas, tools, zoned
+from harness.disks import CloudDisk, Disk
 from harness.faults import Scene
 from harness.kube import Namespace
 from harness.wait import until
+from tests.clients.harness.clients import compiled
 
 import manifests
-from clients.common import TIMEOUT
+import surroundings
+from clients.common import TIMEOUT, Session
+
+DISK_SIZE = 2 << 30
+
+
+def java_class_path():
+    return compiled(folder=Path(__file__).parent / "clients/java")
 
 
 class NoTarget(Exception):
@@ -27,7 +36,8 @@ class Deployment(Scene):
 
     def __init__(self, environment, space, features, history):
         # The fourth broker exists only after scaling.
-        volumes = {broker: [Disk(space, "demo", broker, f"node-{broker % 3 + 1}")] for broker in range(4)}
+        disk = CloudDisk if "cloud" in features else Disk
+        volumes = {one: [disk(space, "demo", one, f"node-{one % 3 + 1}", size=DISK_SIZE)] for one in range(4)}
         super().__init__(space, "demo", Namespace(operators.SYSTEM), volumes, "events")
         self.environment, self.features, self.history, self.record = environment, features, history, history.record
         self.endpoint = f"http://{proxies.HOST}:{environment.bucket.server_address[1]}"
@@ -39,10 +49,14 @@ class Deployment(Scene):
         topics = [(name, one["spec"]) for name, one in self.manifests.items() if one["kind"] == "KafkaTopic"]
         self.topics = [spec.get("topicName", name) for name, spec in topics]
         self.guest_allowed, self.seen_events = True, set()
-        # The content of each segment file after it was damaged.
-        self.damaged = {}
+        # Whether the KafkaCluster has a refused change on top of its manifest.
+        self.is_refused = False
+        # The topics with damage that has not been verified, and the brokers with a damaged file outside of any topic.
+        self.damaged_topics, self.damaged_brokers = set(), set()
+        # Topics that the user deletes as soon as the cluster can.
+        self.obsolete_topics = set()
         # Topics that some restore points rightly lack.
-        self.not_backed_up = {"scratch"}
+        self.not_backed_up = {"scratch", "bystander"}
         # Reasons of conditions that rightly outlast their fault.
         self.expected_reasons = set()
 
@@ -58,6 +72,12 @@ class Deployment(Scene):
         """Applies these manifests, or all of them."""
         chosen = [self.manifests[name] for name in names or self.manifests]
         until("the manifests are accepted", lambda: self.space.apply(*chosen, options=["--validate=false"]), every=2)
+        self.is_refused &= self.manifests["demo"] not in chosen
+
+    def record_retention(self, topic):
+        # The time to roll a segment, and to run the retention checks of the disk and the bucket.
+        lag = 420 if "defaults" in self.features else 60
+        self.record("retention", topic=topic, ms=self.manifests[topic]["spec"]["config"]["retention.ms"], lag=lag)
 
     def create_topic(self, prefix, config):
         """Creates a topic that is not in Git, writes to it, and returns its name."""
@@ -90,7 +110,6 @@ class Deployment(Scene):
             "-m",
             "clients",
             self.history.path,
-            self.space.name,
             cluster,
             command,
             json.dumps(arguments),
@@ -101,7 +120,10 @@ class Deployment(Scene):
 
     def milena(self, *arguments):
         """Runs the command line."""
-        command = [machine.TOOL, "exec", "timeout", str(TIMEOUT), people.MILENA, "-b", self.bootstrap, *arguments]
+        session = Session(self.history, "demo", "cli")
+        options = [word for item in session.security().items() for word in ("-X", "=".join(item))]
+        command = [machine.TOOL, "exec", "timeout", str(TIMEOUT), people.MILENA, "-b", session.bootstrap]
+        command += [*options, *arguments]
         env = {name: value for name, value in os.environ.items() if not name.startswith("AWS_")}
         env |= {
             **zoned.KEYS,
@@ -113,21 +135,34 @@ class Deployment(Scene):
 
     @contextlib.contextmanager
     def workload(self):
-        command = [machine.TOOL, "exec", *self.client_command("workload", "demo", {"features": sorted(self.features)})]
+        java = ["java", *tools.OPTIONS, "-cp", java_class_path(), "Workload", self.history.path, *self.features]
+        with (
+            self.in_background(self.client_command("workload", "demo", {"features": sorted(self.features)})),
+            self.in_background(java),
+        ):
+            yield
+
+    @contextlib.contextmanager
+    def in_background(self, client):
+        command = [machine.TOOL, "exec", *client]
         with (
             self.history.path.with_name("clients.log").open("a") as log,
             subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, stderr=log, start_new_session=True) as process,
         ):
             try:
-                yield
+                yield process
             finally:
                 process.kill()
 
     def create(self):
         for broker in self.brokers:
             self.disks[broker].make()
-        self.record("retention", topic="expiring", ms=manifests.SHORT_RETENTION_MS)
+        for name, manifest in self.manifests.items():
+            if "retention.ms" in manifest.get("spec", {}).get("config", {}):
+                self.record_retention(name)
+        surroundings.set_policies(self)
         self.apply()
+        until("the clients have their credentials", lambda: surroundings.reconcile(self) is None)
         self.space.wait_ready("kafkacluster", "demo")
         if "mirror" in self.features:
             # The topic starts with the source's replication factor of 1.

@@ -2,16 +2,20 @@
 
 import contextlib
 import json
+import random
 import shutil
 import signal
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 
-from harness import cuts, disks, faults, processes
+from harness import cuts, disks, faults, kube, processes, zones
 from harness.wait import until
+from tests.clients.harness import damage
 
 import manifests
 import proxy_faults
+from clients.common import partitions
 from deployment import NoTarget
 
 INTERNAL_PORT = 9091
@@ -38,10 +42,31 @@ fill_disk = from_harness(faults.disk_full)
 lose_volume = from_harness(faults.volume_lost, loses="synced")
 
 
-def stop_node(cluster, step):
+def record_node_hazards(cluster, step):
     for broker in cluster.brokers[step.broker :: 3]:
         cluster.record("hazard", broker=broker, loses="process")
+
+
+def stop_node(cluster, step):
+    record_node_hazards(cluster, step)
     return faults.powered_off(cluster, step.broker)
+
+
+def lose_zone(cluster, step):
+    record_node_hazards(cluster, step)
+    return zones.failed(cluster.disks[step.broker].node, cluster.space, cluster.operator)
+
+
+@contextlib.contextmanager
+def drain_nodes(cluster, step):
+    """Drains the brokers from 1 or 2 nodes. Their volumes keep them pending, so the budget must block the second."""
+    nodes = [cluster.disks[(step.broker + shift) % 3].node for shift in range(step.choose([1, 2]))]
+    command = ["kubectl", "drain", *nodes, "--delete-emptydir-data", "--pod-selector=milena.dev/cluster=demo"]
+    try:
+        with cluster.in_background(command):
+            yield
+    finally:
+        kube.kubectl("uncordon", *nodes)
 
 
 def kill_operator_pods(cluster, name=None):
@@ -97,6 +122,12 @@ def slow_disk(cluster, step):
 
 
 @contextlib.contextmanager
+def stall_disk(cluster, step):
+    cluster.disks[step.broker].stall()
+    yield
+
+
+@contextlib.contextmanager
 def cut_power(cluster, brokers):
     """Silences the brokers and drops their unsynced data. They return in new pods, without their shared memory."""
     pids = [cluster.process(broker) for broker in brokers]
@@ -144,36 +175,85 @@ def roll_back_replica(cluster, step):
     shutil.rmtree(snapshot)
 
 
-@contextlib.contextmanager
-def damage_replica(cluster, step):
-    """Damages a closed segment. A release whose CRD drops the scrubber's config would not repair it."""
-    if (
-        not manifests.FEATURE_CONFIG["scrub"].keys()
-        <= cluster.space.get("kafkacluster", "demo")["spec"]["config"].keys()
-    ):
-        raise NoTarget
-    with processes.stopped(cluster.process(step.broker)):
-        logs = sorted(log for topic in cluster.topics for log in cluster.disks[step.broker].path.glob(f"{topic}-?"))
-        closed = [segment for log in logs for segment in sorted(log.glob("*.log"))[:-1] if segment.stat().st_size]
-        if not closed:
+def used_logs(cluster, broker, rng):
+    """Returns one directory with records for each topic that the workload uses."""
+    topics, root = [*cluster.topics, "__consumer_offsets", "__transaction_state"], cluster.disks[broker].path
+    logs = {topic: [] for topic in topics}
+    for segment in sorted(root.glob("*/*.log")):
+        if segment.stat().st_size:
+            logs.get(segment.parent.name.rpartition("-")[0], []).append(segment.parent)
+    return [rng.choice(found) for found in logs.values() if found]
+
+
+def damage_one_of(cluster, step, candidates):
+    """Damages one of the files that `candidates` selects, given the log directories and a random generator."""
+    rng, pid = random.Random(step.seed), cluster.process(step.broker)
+    with processes.stopped(pid):
+        logs = used_logs(cluster, step.broker, rng)
+        if not logs or not (paths := [path for path in candidates(logs, rng) if path.stat().st_size]):
             raise NoTarget
-        segment, damage = step.choose(closed), step.choose(["flip", "zero", "truncate", "delete"])
-        cluster.record("hazard", broker=step.broker, loses="synced", segment=str(segment), damage=damage)
-        intact = segment.read_bytes()
-        position = step.choose(range(len(intact)))
-        damaged = bytearray(intact)
-        if damage == "flip":
-            damaged[position] ^= 1
-        elif damage == "zero":
-            damaged[position : position + 512] = bytes(min(512, len(intact) - position))
-        else:
-            del damaged[position:]
-        if damage == "delete":
-            segment.unlink()
-        elif damaged != intact:
-            segment.write_bytes(damaged)
-            cluster.damaged[segment] = damaged
+        path, how = rng.choice(paths), rng.choice(damage.DAMAGE)
+        older, foreign = damage.read(path), damage.read(min(rng.choice(logs).glob("*.log")))
+    if how == "older copy":
+        time.sleep(6)
+    with processes.stopped(pid):
+        if not path.exists():
+            raise NoTarget
+        cluster.record("hazard", broker=step.broker, loses="synced")
+        cluster.record("note", message=damage.damage(path, how, rng, older, foreign))
+    if path.parent in logs:
+        cluster.damaged_topics.add(path.parent.name.rpartition("-")[0])
+    else:
+        cluster.damaged_brokers.add(step.broker)
+    return pid
+
+
+@contextlib.contextmanager
+def damage_segment(cluster, step):
+    """Damages an open or closed segment of a running broker."""
+    damage_one_of(cluster, step, lambda logs, rng: sorted(rng.choice(logs).glob("*.log")))
     yield
+
+
+@contextlib.contextmanager
+def damage_file(cluster, step):
+    """Damages any kind of file, and kills the broker, because it reads most files only at startup."""
+
+    def candidates(logs, rng):
+        return damage.kinds(rng.choice(logs) if rng.random() < 0.6 else logs[0].parent).values()
+
+    processes.send(damage_one_of(cluster, step, candidates), signal.SIGKILL)
+    yield
+
+
+# Neighbors
+
+
+def neighbor(behavior):
+    """Runs an application of clients/neighbors.py, and afterward deletes its topic."""
+
+    @contextlib.contextmanager
+    def inject(cluster, step):
+        topic = manifests.topic("neighbor", manifests.UNTIERED | {"flush.messages": 10**9, "segment.ms": DAY * 1000})
+        replicas = ",".join(str((step.broker + shift) % 3) for shift in range(3))
+        assignment = ";".join(f"{partition}={replicas}" for partition in partitions("neighbor"))
+        topic["metadata"]["annotations"] = {"milena.dev/assign": assignment, "milena.dev/pinned": "all"}
+        cluster.space.apply(topic)
+        cluster.space.wait_ready("kafkatopic", "neighbor")
+        began, arguments = time.time(), {"behavior": behavior, "broker": step.broker}
+        with cluster.in_background(cluster.client_command("neighbor", "demo", arguments)) as process:
+            until("the neighbor is at full load", lambda: cluster.history.since(began, "note") or process.poll())
+            if process.poll():
+                raise RuntimeError("the neighbor failed; see clients.log")
+            yield
+        cluster.obsolete_topics.add("neighbor")
+
+    return inject
+
+
+neighbor_hoards_producers = neighbor("hoard_producers")
+neighbor_reads_slowly = neighbor("read_slowly")
+neighbor_floods = neighbor("flood")
 
 
 # The API server
@@ -200,6 +280,10 @@ api_expire_watches = api_fault(proxy_faults.ExpireWatches)
 api_throttle = api_fault(proxy_faults.Reject, 429, json.dumps(proxy_faults.status(429, "TooManyRequests")))
 
 
+def api_slow(cluster, step):
+    return cluster.environment.api.injecting(proxy_faults.Slow(from_pods("milena-", "demo-"), step.choose([1.2, 3])))
+
+
 def api_outage(cluster, _step):
     return cluster.environment.api.injecting(proxy_faults.Outage(from_pods("milena-", "demo-", "source-")))
 
@@ -220,7 +304,7 @@ def bucket_fault(fault, *arguments, selects=lambda _: True):
     return lambda cluster, _step: cluster.environment.bucket.injecting(fault(selects, *arguments))
 
 
-bucket_slow = bucket_fault(proxy_faults.Slow)
+bucket_slow = bucket_fault(proxy_faults.Slow, 3)
 bucket_lose_responses = bucket_fault(proxy_faults.LoseResponses)
 bucket_fail = bucket_fault(proxy_faults.Reject, 500, "<Error><Code>InternalError</Code></Error>")
 bucket_read_only = bucket_fault(

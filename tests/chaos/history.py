@@ -1,19 +1,26 @@
 """The history of a seed: a file of JSON events to which all clients and the campaign append.
 
 Every event has a `type`, and a `time` on the machine's clock, which no fault changes. An operation is recorded before
-it starts and again when it succeeds, so its outcome is unknown if the second event is missing.
+it starts and again when it succeeds, so its outcome is unknown if the second event is missing. A burst counts as
+one record: see bursts.py.
 
 send         id, session, topic, partition, key, checksum (None for a tombstone), transaction, source
-ack          id, client, offset (None if the library does not know it)
+ack          id, client, offset (None if the library does not know it), count: the records of a burst
 transaction  id, state: committing or committed
-read         client, topic, partition, records: each is [offset, id, checksum]
-commit       client, topic, partition, offset: a consumer group's next offset
+read         client, topic, partition, records: each is [offset, id, checksum], member, assigned: when it got the
+             partition, if its group has several members
+commit       client, topic, partition, member, offset: a consumer group's next offset
 accept       client, ids: records whose acknowledgment a share group has confirmed
 schema       client, id, text
 access       broker, began, allowed: whether the guest user could see a topic
-audit        cluster, began, as_of, restored, logs, offsets, schemas: see clients/audit.py
+audit        cluster, began, as_of, restored, logs, counts, offsets, schemas: see clients/audit.py
+progress     client: the Streams application has committed output
+durability   topics: the lowest replica count and the min.insync.replicas of each
+bystanders   steps, stalled: the last error of each client that made no progress during these steps
+replicas     topic, partition, digests: what each broker has on its disk, see replica_logs.py
+bucket       requests, seconds, features: the bucket's traffic during a round
 step         name, broker, state: started, ended or skipped
-retention    topic, ms: the user's intent, as are the next two
+retention    topic, ms: the user's intent, as are the next two; lag: the seconds that brokers may take to delete
 deletion     topic
 grant        allowed
 hazard       broker, loses: what a fault took from the broker, which is "process", "unsynced" or "synced"
@@ -22,7 +29,7 @@ loss_report  topic, reason: an Event about lost records
 settled      the cluster has recovered, has applied the user's intent, and its disks are synced
 health       green, writable: see observations.probe_health
 usage        pod, memory, descriptors
-stuck, panic, leak, note, client_error and harness_error have a message.
+stuck, panic, leak, note, hanging_transaction, client_error and harness_error have a message.
 """
 
 import json

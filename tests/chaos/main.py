@@ -6,16 +6,19 @@ import ctypes
 import itertools
 import os
 import random
+import shutil
 import signal
+import subprocess
 import sys
 import time
 from collections import Counter
 from pathlib import Path
 
-from harness import etcd, machine, operators, people, programs
+from harness import etcd, machine, operators, people, programs, zones
 
 import campaign
 import checker
+import deployment
 import history
 import report
 import schedule
@@ -23,6 +26,8 @@ import schedule
 CLONE_NEWNET = 0x40000000
 # A failed seed keeps its disks, so the number of failures bounds the space that a run needs.
 MAX_FAILURES = 10
+# The Debian package of each program that the test cluster does not install.
+PROGRAMS = {"javac": "default-jdk-headless", "mvn": "maven", "mkfs.ext4": "e2fsprogs", "cc": "gcc"}
 
 
 def parse_arguments():
@@ -50,10 +55,27 @@ def new_seeds(hours):
     return itertools.takewhile(lambda _: time.monotonic() < deadline, itertools.count(random.randrange(10**9)))
 
 
+def missing_prerequisites(released):
+    if os.geteuid() != 0:
+        yield "the campaign needs root"
+    files = {people.BROKER: f"run .ci/static {people.BROKER.parent}"}
+    files |= {Path("/dev", name): "a container needs --privileged" for name in ("loop-control", "fuse")}
+    files |= {operators.IMAGES / name: f"run .ci/images {operators.IMAGES}" for name in ("broker.tar", "operator.tar")}
+    if released:
+        files[released / "chart"] = f"run tests/cluster/released {released} $(cat tests/compatibility/release)"
+    yield from (f"no {path}: {advice}" for path, advice in files.items() if not path.exists())
+    yield from (f"no {name}: install {package}" for name, package in PROGRAMS.items() if not shutil.which(name))
+    if not shutil.which("micromamba"):
+        yield "no micromamba: install it from conda-forge"
+    if not shutil.which("pkg-config") or subprocess.call(["pkg-config", "--exists", "fuse3"]):
+        yield "no libfuse: install libfuse3-dev and pkgconf"
+
+
 @contextlib.contextmanager
 def kubernetes():
     """Starts the test cluster if necessary, and moves this process into its network, which has no route out."""
     programs.minio()
+    deployment.java_class_path()
     with contextlib.ExitStack() as stack:
         if not (machine.STATE / "kubeconfig").exists() or not etcd.is_ready():
             machine.tool("down")
@@ -62,6 +84,8 @@ def kubernetes():
         with open("/run/netns/milena") as network:
             if ctypes.CDLL(None, use_errno=True).setns(network.fileno(), CLONE_NEWNET):
                 sys.exit(f"cannot enter the test cluster's network: {os.strerror(ctypes.get_errno())}")
+        if not (machine.STATE / "strict").exists() or len(zones.api_addresses()) != 3:
+            sys.exit(f"the running test cluster lacks STRICT=1 or API_ADDRESSES=3: run {machine.TOOL} down")
         yield
 
 
@@ -77,10 +101,10 @@ def main():
     if arguments.dry_run:
         print(*plans, sep="\n")
         return False
-    if not (operators.IMAGES / "broker.tar").exists():
-        sys.exit(f"no images: run .ci/images {operators.IMAGES}")
-    if not people.BROKER.exists():
-        sys.exit(f"no {people.BROKER}: run .ci/static {people.BROKER.parent}")
+    if missing := list(missing_prerequisites(arguments.released)):
+        sys.exit("\n".join(missing))
+    if not arguments.released:
+        print("Upgrades and rollbacks are skipped without --released.")
 
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     totals, failed = Counter(), []

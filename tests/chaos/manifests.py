@@ -1,11 +1,16 @@
-"""The resources that a seed's user keeps in Git. Intervals are short, so that background work happens under faults."""
+"""The resources that a seed's user keeps in Git: the production example, and what the seed's features add to it."""
 
-from harness import kube, zoned
+import tempfile
+
+from harness import certificates, kube, production, zoned
 
 import checker
 from clients import common
 
 SHORT_RETENTION_MS, LONG_RETENTION_MS = 45_000, 86_400_000
+BULK_RETENTION_MS = 90_000
+EXTERNAL_PORT = 9100
+# Short intervals make background work happen under faults.
 BASE_CONFIG = {
     **kube.NO_REBALANCE_DELAY,
     "auto.create.topics.enable": False,
@@ -26,7 +31,6 @@ FEATURE_CONFIG = {
     "scrub": {"milena.log.scrub.interval.ms": 10_000},
     "transport": {"milena.replication.transport.retention.ms": 5000},
     "tiering": {
-        "log.remote.storage.enable": True,
         "log.local.retention.ms": 20_000,
         "remote.log.manager.task.interval.ms": 2000,
         "milena.backup.interval.ms": 15_000,
@@ -35,13 +39,17 @@ FEATURE_CONFIG = {
 }
 COMPACTED = {
     "cleanup.policy": "compact",
+    "segment.ms": 20_000,
     "min.cleanable.dirty.ratio": "0.01",
     "delete.retention.ms": checker.TOMBSTONE_SECONDS * 1000,
 }
+UNTIERED = {"remote.storage.enable": False}
 FEATURE_TOPICS = {
     "transactions": {"ledger": {}, "derived": {}},
     "compaction": {"keys": COMPACTED},
-    "retention": {"expiring": {"retention.ms": SHORT_RETENTION_MS}},
+    "retention": {"expiring": {"retention.ms": SHORT_RETENTION_MS, "segment.ms": 20_000}},
+    "streams": {"counted": {}},
+    "wide": {"wide": {}},
     "schemas": {"typed": {"confluent.value.schema.validation": "true"}},
 }
 
@@ -55,28 +63,57 @@ def secret(name, data):
 
 
 def topic(name, config):
-    return kube.topic(name, partitions=len(common.partitions(name)), replicas=3, config=dict(config))
+    return kube.topic(name, partitions=len(common.partitions(name)), replicas=None, config=dict(config))
 
 
-def guest(allowed, cluster="demo"):
-    password = {"valueFrom": {"secretKeyRef": {"name": "password", "key": "password"}}}
-    acl = {"resource": {"type": "topic", "name": "events" if allowed else "other"}, "operations": ["Read"]}
+def new_ca(name):
+    """Returns the Secret of the user's own CA, as cert-manager writes it."""
+    with tempfile.TemporaryDirectory() as folder:
+        return certificates.create_ca(folder, name).secret("demo-ca")
+
+
+def scram(name):
+    return {"type": "scram-sha-512", "password": {"valueFrom": {"secretKeyRef": {"name": "passwords", "key": name}}}}
+
+
+def scram_user(name, cluster, **spec):
     return resource(
-        "KafkaUser",
-        f"{cluster}-guest",
-        cluster=cluster,
-        userName="guest",
-        authentication={"type": "scram-sha-512", "password": password},
-        authorization={"acls": [acl]},
+        "KafkaUser", f"{cluster}-{name}", cluster=cluster, userName=name, authentication=scram(name), **spec
     )
 
 
-def cluster(features, bucket):
-    spec = {"config": dict(BASE_CONFIG)}
-    for feature in features:
-        spec["config"] |= FEATURE_CONFIG.get(feature, {})
-    if "bucket" in features:
-        spec["objectStorage"] = {**bucket, "region": "us-east-1", "credentialsSecret": "bucket"}
+def guest(allowed, cluster="demo"):
+    acl = {"resource": {"type": "topic", "name": "events" if allowed else "other"}, "operations": ["Read"]}
+    return scram_user("guest", cluster, authorization={"acls": [acl]})
+
+
+def example(features, bucket):
+    """Returns the production example's cluster and users, and one more user for the neighbors."""
+    resources, spec = production.scaled_down("demo")
+    spec["storage"] = {"size": "512Mi", "storageClassName": "by-hand"}
+    spec["resources"]["limits"]["memory"] = "256Mi"
+    spec["listeners"].append(spec["listeners"][0] | {"name": "external", "type": "loadbalancer", "port": EXTERNAL_PORT})
+    configure(spec, features, bucket)
+    resources.append(resource("KafkaUser", "neighbor", cluster="demo", authentication={"type": "tls"}))
+    users = {one["metadata"]["name"]: one["spec"] for one in resources if one["kind"] == "KafkaUser"}
+    for name in ("admin", "checkout"):
+        users[name]["authentication"] = scram(name)
+    everything = [{"type": kind, "name": "*"} for kind in ("topic", "group", "transactionalId")]
+    for name in ("checkout", "billing", "neighbor"):
+        users[name]["authorization"] = {"acls": [{"resource": one, "operations": ["All"]} for one in everything]}
+    return [one for one in resources if one["kind"] in ("KafkaCluster", "KafkaUser")]
+
+
+def configure(spec, features, bucket):
+    spec["objectStorage"] = {**bucket, "region": "us-east-1", "credentialsSecret": "bucket"}
+    if "bucket" not in features:
+        del spec["objectStorage"]
+    if "tiering" not in features:
+        del spec["config"]["log.remote.storage.enable"], spec["config"]["log.local.retention.ms"]
+    if "defaults" not in features:
+        spec["config"] |= BASE_CONFIG
+        for feature in features:
+            spec["config"] |= FEATURE_CONFIG.get(feature, {})
     if "transport" in features:
         spec["zones"] = {"ranges": {"zone-3": ["0.0.0.0/0"]}}
     if "schemas" in features:
@@ -85,18 +122,13 @@ def cluster(features, bucket):
         spec["quotas"] = {
             "clients": {"events-librdkafka": {"producerByteRate": 160}, "consumer": {"consumerByteRate": 4096}}
         }
-    if "acls" in features:
-        scram = {"name": "scram", "port": 9093, "tls": False, "authentication": {"type": "scram-sha-512"}}
-        spec["listeners"] = [{"name": "plain", "port": 9092, "tls": False}, scram]
-        spec["authorization"] = {"superUsers": ["ANONYMOUS"]}
-    return kube.cluster("demo", 3, storage={"size": "512Mi", "storageClassName": "by-hand"}, **spec)
 
 
 def mirror():
     selection = {field: ["mirrored"] for field in ("topics", "groups", "transactionalIds")}
     source = {"bootstrapServers": "source-bootstrap:9092"}
     return [
-        kube.cluster("source", 1, config=BASE_CONFIG),
+        kube.cluster("source", 1, config=BASE_CONFIG, resources=production.scaled_down("source")[1]["resources"]),
         # The mirror copies these configs.
         kube.topic("original", "source", topicName="mirrored", config={"flush.messages": 1, "min.insync.replicas": 2}),
         resource(
@@ -108,13 +140,15 @@ def mirror():
 def initial(features, bucket):
     """Returns the resources by name."""
     transport = {zoned.TRANSPORT: "object-storage"} if "transport" in features else {}
-    topics = {"events": {}, "scratch": {}}
+    bulk = {} if "defaults" in features else {"retention.ms": BULK_RETENTION_MS, "segment.bytes": 1 << 20}
+    topics = {"events": {}, "scratch": {}, common.BULK_TOPIC: bulk, "bystander": UNTIERED}
     for feature in sorted(features):
         topics |= FEATURE_TOPICS.get(feature, {})
     resources = [
         secret("bucket", zoned.KEYS),
-        secret("password", {"password": common.PASSWORD}),
-        cluster(features, bucket),
+        secret("passwords", dict.fromkeys(("admin", "checkout", "guest"), common.PASSWORD)),
+        *([new_ca("first")] if "own_ca" in features else []),
+        *example(features, bucket),
     ]
     resources += [
         topic(name, config | (transport if name in ("events", "ledger") else {})) for name, config in topics.items()

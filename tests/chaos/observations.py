@@ -11,11 +11,17 @@ from datetime import datetime
 from harness import disks, machine, processes
 from harness.wait import Refused, until
 
+import checker
+import schedule
+from clients.common import BULK_TOPIC, partitions
+
 LOSS_REASONS = ("PossibleLoss", "UncleanElection", "RestoredWithout")
 # Seconds without an acknowledgment after which the health is probed.
 STALL = 5
 # Seconds for which writes may fail unreported: twice the time in which a leader drops a lagging follower.
 DETECTION = 60
+# Seconds in which a bystander must succeed: the detection of a failure, and one attempt of a client.
+BYSTANDER_SECONDS = 90
 # A broker's cache of bucket reads keeps up to this many unlinked files open.
 MAX_CACHED_CHUNKS = 2048
 
@@ -35,7 +41,7 @@ def record_loss_reports(cluster):
 def probe_health(cluster):
     """If writes have stalled, records whether the health stays green while new producers keep failing."""
     recent = cluster.history.since(time.time() - STALL, "ack")
-    if "upgrade" in cluster.features or any(ack["client"].startswith("events") for ack in recent):
+    if any(ack["client"].startswith("events") for ack in recent):
         return
     deadline, writable = time.monotonic() + DETECTION, False
     while (green := cluster.milena("health").returncode == 0) and not writable and time.monotonic() < deadline:
@@ -43,8 +49,57 @@ def probe_health(cluster):
     cluster.record("health", green=green, writable=writable)
 
 
+def probe_bystanders(cluster, steps):
+    """Keeps tolerated faults in place until new clients and the running bulk producer have used every partition."""
+    names, lost_nodes = (
+        [step.name for step in steps],
+        {cluster.disks[step.broker].node for step in steps if "node" in step.claims},
+    )
+    # The scheduler only prefers to spread the replicas of the operator and of DNS.
+    placements = [{pod["spec"].get("nodeName") for pod in pods} for pods in (cluster.operators(), cluster.dns())]
+    if not schedule.is_tolerated(names) or any(nodes <= lost_nodes for nodes in placements):
+        return
+    began = time.time()
+    stalled = cluster.run_client("bystanders", seconds=BYSTANDER_SECONDS)
+
+    def idle_partitions():
+        acknowledged = {ack["id"] for ack in cluster.history.since(began, "ack") if ack["client"] == BULK_TOPIC}
+        sends = cluster.history.since(began, "send")
+        return set(partitions(BULK_TOPIC)) - {send["partition"] for send in sends if send["id"] in acknowledged}
+
+    while (idle := idle_partitions()) and time.time() < began + BYSTANDER_SECONDS:
+        time.sleep(0.5)
+    if idle:
+        stalled[BULK_TOPIC] = f"no acknowledgment from the partitions {sorted(idle)}"
+    cluster.record("bystanders", steps=names, began=began, stalled=stalled)
+
+
+def await_expiry(cluster):
+    """Repeats the audit of topics with overdue records, until those are gone or count as an anomaly."""
+    while True:
+        index = checker.Index(cluster.history.read())
+        overdue = list(checker.overdue_logs(index, index.of["audit"][-1]))
+        if not overdue or any(checker.check_expiry(index)):
+            return
+        time.sleep(10)
+        cluster.run_client("audit", topics=sorted({log["topic"] for log, _ in overdue}))
+
+
+@contextlib.contextmanager
+def counted_bucket_requests(cluster):
+    bucket = cluster.environment.bucket
+    began, before = time.time(), bucket.requests
+    yield
+    cluster.record(
+        "bucket", requests=bucket.requests - before, seconds=time.time() - began, features=sorted(cluster.features)
+    )
+
+
 def record_usage(cluster):
     for pod in [*cluster.space.list("pods"), *cluster.operators()]:
+        for container in pod["status"].get("containerStatuses", []):
+            if container["lastState"].get("terminated", {}).get("reason") == "OOMKilled":
+                cluster.record("leak", message=f"{pod['metadata']['name']} exceeded its memory limit")
         if pid := processes.of_pod(pod):
             with contextlib.suppress(*processes.GONE):
                 files = list(processes.open_files(pid))
@@ -58,7 +113,11 @@ def record_usage(cluster):
 def check_bucket_is_cleaned(cluster):
     """Deletes a topic and the restore points, and expects its objects and all transport objects to disappear."""
     folders = [cluster.objects_of("events"), cluster.objects / "transport"]
-    cluster.spec["config"] |= {"milena.backup.retention.ms": 0, "milena.backup.interval.ms": 2000}
+    cluster.spec["config"] |= {
+        "milena.backup.retention.ms": 0,
+        "milena.backup.interval.ms": 2000,
+        "milena.remote.delete.delay.ms": 5000,
+    }
     cluster.apply("demo")
 
     def is_clean():

@@ -29,9 +29,13 @@ class Reject(Fault):
 
 
 class Slow(Fault):
+    def __init__(self, selects, seconds):
+        super().__init__(selects)
+        self.seconds = seconds
+
     def before(self, request):
         self.hits += 1
-        self.healed.wait(3)
+        self.healed.wait(self.seconds)
 
 
 class Outage(Fault):

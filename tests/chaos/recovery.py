@@ -1,18 +1,20 @@
 """Waits for the cluster to recover. The only help that it gets is what its own conditions advise."""
 
-import contextlib
 import json
 import re
 import time
 
-from harness import clusters, kube, replicas
+from harness import clusters, faults, kube, replicas
 from harness.wait import Refused, until
 
 import observations
 import report
+import surroundings
 from clients import workload
+from clients.common import TIMEOUT
 
 ANNOTATION = re.compile(r"milena\.dev/(?:accept-restore|takes-over)=[\w:/-]+")
+ABORT_COMMAND = re.compile(r"`milena (transactions abort [^`]+)`")
 # Seconds after which the campaign prints what it waits for. A slow recovery is no anomaly, but may point to a bug.
 SLOW_RECOVERY = 60
 
@@ -37,12 +39,55 @@ def follow_advice(cluster):
             cluster.space.run("annotate", "--overwrite", "kafkacluster", "demo", annotation[0])
 
 
+def replace_rejected_volumes(cluster):
+    """Gives a broker an empty volume if it exits with an error about the data directory that a fault has damaged."""
+    for broker in list(cluster.damaged_brokers):
+        container = cluster.space.get("pod", cluster.pod(broker))["status"]["containerStatuses"][0]
+        if not container["ready"] and container["lastState"].get("terminated", {}).get("exitCode") == 1:
+            error = cluster.space.run("logs", cluster.pod(broker), "--container=broker", "--tail=1")
+            if "running" not in container["state"] and "/var/lib/milena" in error:
+                cluster.record("note", message=f"replacing the volume after: {error.strip()}")
+                with faults.volume_lost(cluster, broker):
+                    cluster.damaged_brokers.remove(broker)
+
+
+def delete_obsolete_topics(cluster):
+    for topic in list(cluster.obsolete_topics):
+        result = cluster.milena("topics", "delete", topic, "--yes")
+        require(not cluster.space.get("kafkatopic", topic), f"{topic} is not deleted: {result.stderr}")
+        cluster.obsolete_topics.remove(topic)
+
+
+def wait(cluster, what, check):
+    """Waits for a condition, and meanwhile does the work of the platform and the administrator."""
+    reported = time.time()
+
+    def holds():
+        nonlocal reported
+        try:
+            follow_advice(cluster)
+            surroundings.reconcile(cluster)
+            replace_rejected_volumes(cluster)
+            delete_obsolete_topics(cluster)
+            return check()
+        except Refused as problem:
+            if time.time() - reported > SLOW_RECOVERY:
+                reported = time.time()
+                print(report.line(reported, f"still recovering: {problem}"))
+            raise
+
+    until(what, holds, every=2)
+
+
 def require_resources(cluster):
     for name, manifest in cluster.manifests.items():
         if manifest["kind"] != "Secret":
             found = cluster.space.get(manifest["kind"].lower(), name)
             ready = kube.condition_of(found or {})
-            require(ready and ready["status"] == "True" and kube.is_observed(found), f"{name} is not ready: {ready}")
+            expected = str(not (name == "demo" and cluster.is_refused))
+            require(
+                ready and ready["status"] == expected and kube.is_observed(found), f"{name} has the condition {ready}"
+            )
             require(found["status"].get("serving") == manifest["spec"].get("serving"), f"{name} has not switched")
     pods, current = clusters.pods(cluster.space, "demo").values(), status(cluster)
     require(len(pods) == len(cluster.brokers) and all(map(kube.is_serving, pods)), "not all pods are ready")
@@ -54,18 +99,21 @@ def require_resources(cluster):
 
 
 def require_progress(cluster, since):
-    events = cluster.history.since(since, "ack", "commit", "accept", "access")
-    idle = set(workload.clients(cluster.features)) - {event["client"] for event in events}
+    events = cluster.history.since(since, "ack", "commit", "accept", "access", "progress", "durability")
+    idle = {*workload.clients(cluster.features), *workload.JAVA} - {event["client"] for event in events}
     require(not idle, f"these clients make no progress: {sorted(idle)}")
     if "acls" in cluster.features:
         allowed = {event["broker"]: event["allowed"] for event in events if event["type"] == "access"}
         require(allowed == dict.fromkeys(range(3), cluster.guest_allowed), f"the guest's access by broker is {allowed}")
 
 
-def require_repairs(cluster):
-    for segment, content in cluster.damaged.items():
-        with contextlib.suppress(FileNotFoundError):
-            require(segment.read_bytes() != content, f"{segment} is still damaged")
+def verify_damaged_topics(cluster):
+    """Stands in for the next scan, which is hours away unless the seed has shortened its interval."""
+    for topic in list(cluster.damaged_topics):
+        if "scrub" not in cluster.features or topic not in cluster.topics:
+            result = cluster.milena("topics", "verify", topic)
+            require(result.returncode == 0, f"{topic} is still damaged: {result.stdout[-500:]} {result.stderr}")
+        cluster.damaged_topics.remove(topic)
 
 
 def require_health(cluster):
@@ -73,6 +121,9 @@ def require_health(cluster):
     if result.returncode != 0:
         require(result.stdout, f"milena health failed: {result.stderr}")
         health = json.loads(result.stdout)
+        for command in ABORT_COMMAND.findall(result.stdout):
+            cluster.record("hanging_transaction", message=command)
+            cluster.milena(*command.split())
         unexpected = [one for one in health.get("conditions", []) if one["reason"] not in cluster.expected_reasons]
         problems = [*unexpected, *health["ailing"], *health.get("mirrors", [])]
         require(not problems, f"milena health reports {problems[:3]}")
@@ -80,29 +131,25 @@ def require_health(cluster):
 
 def settle(cluster):
     """Waits until the cluster is healthy, matches the user's intent, and serves every client."""
-    since = reported = time.time()
+    since = time.time()
 
     def has_recovered():
-        nonlocal reported
-        try:
-            follow_advice(cluster)
-            require_resources(cluster)
-            require_progress(cluster, since)
-            require_repairs(cluster)
+        require_resources(cluster)
+        verify_damaged_topics(cluster)
+        # The health report may have the advice that stalled clients need, but it is too costly for every attempt.
+        if time.time() - since > TIMEOUT:
             require_health(cluster)
-        except Refused as problem:
-            if time.time() - reported > SLOW_RECOVERY:
-                reported = time.time()
-                print(report.line(reported, f"still recovering: {problem}"))
-            raise
+        require_progress(cluster, since)
+        require_health(cluster)
         return True
 
     try:
-        until("the cluster has recovered", has_recovered, every=2)
+        wait(cluster, "the cluster has recovered", has_recovered)
     finally:
         observations.record_loss_reports(cluster)
     # The sync bounds what a later power failure can lose, so it covers everything before the event.
     cluster.record("settled")
+    cluster.damaged_brokers.clear()
     for broker in cluster.brokers:
         cluster.disks[broker].sync()
 
@@ -110,8 +157,15 @@ def settle(cluster):
 def finish_restore(cluster):
     """Lets the cluster run on its restored resources, and then applies the current ones, as the guide says."""
     since = time.time()
-    until("the restored cluster serves clients", lambda: require_progress(cluster, since) is None, every=1)
-    cluster.space.wait_ready("kafkacluster", "demo")
+
+    def serves_clients():
+        surroundings.reconcile(cluster)
+        require_progress(cluster, since)
+        return True
+
+    until("the restored cluster serves clients", serves_clients, every=2)
+    if not cluster.is_refused:
+        cluster.space.wait_ready("kafkacluster", "demo")
     # Several retention checks.
     time.sleep(10)
     cluster.run_client("audit", topics=[topic for topic in cluster.topics if topic in cluster.manifests])

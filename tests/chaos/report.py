@@ -20,7 +20,8 @@ def describe(events, anomalies):
     timeline = [
         line(event["time"], " ".join(str(value) for key, value in event.items() if key != "time"))
         for event in events
-        if event["type"] in ("step", "note", "loss_report", "settled") and event["time"] <= anomalies[0].time
+        if event["type"] in ("step", "note", "loss_report", "hanging_transaction", "settled")
+        and event["time"] <= anomalies[0].time
     ]
     lines = ["Timeline:", *timeline[-TIMELINE_LINES:]]
     for kind, total in Counter(anomaly.kind for anomaly in anomalies).items():
@@ -32,7 +33,8 @@ def describe(events, anomalies):
 def count(events):
     totals = Counter(seeds=1, seconds=events[-1]["time"] - events[0]["time"])
     for event in events:
-        totals["records"] += event["type"] == "ack"
+        if event["type"] == "ack":
+            totals["records"] += event.get("count", 1)
         if event["type"] == "step" and event["state"] == "ended":
             totals["faults" if event["name"] in schedule.FAULTS else "actions"] += 1
     return totals
@@ -40,4 +42,5 @@ def count(events):
 
 def describe_totals(totals):
     counts = (f"{totals[name]} {name}" for name in ("seeds", "faults", "actions", "records"))
-    return f"{totals['seconds'] / 3600:.2f} hours, {', '.join(counts)}"
+    rate = totals["records"] / totals["seconds"]
+    return f"{totals['seconds'] / 3600:.2f} hours, {', '.join(counts)} ({rate:.0f} per second)"

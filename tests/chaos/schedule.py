@@ -9,7 +9,7 @@ FEATURES = {
     "share": 0.4,
     "compaction": 0.5,
     "retention": 0.6,
-    "tiering": 0.6,
+    "tiering": 0.8,
     "transport": 0.25,
     "mirror": 0.25,
     "acls": 0.4,
@@ -18,11 +18,21 @@ FEATURES = {
     "flush": 0.5,
     "scrub": 0.4,
     "upgrade": 0.15,
+    # The cluster has only the configs of the production example.
+    "defaults": 0.25,
+    "strict": 0.4,
+    "cloud": 0.3,
+    "own_ca": 0.5,
+    # Enough partitions for several KafkaPartitions resources.
+    "wide": 0.4,
+    "streams": 0.6,
+    # The Java clients use the group protocols of KIP-848 and KIP-1071.
+    "new_protocols": 0.5,
 }
 
 
 class Kind(NamedTuple):
-    """The constraints on a step. Each field but the last is a list of words."""
+    """The constraints on a step. Each string is a list of words."""
 
     # The seed has all of these features, and none of those.
     needs: str = ""
@@ -31,6 +41,9 @@ class Kind(NamedTuple):
     claims: str = ""
     # Whether the step must start on a healthy cluster.
     first: bool = False
+    # Clients must make progress while the steps of a round add up to at most 1 failure. A broker counts as 1, and so
+    # does the control plane, or a change that needs either. A step that may stop clients by itself counts as 2.
+    failures: int = 1
 
 
 # The claim "data" keeps a round within the documented guarantees: only one of its steps destroys data.
@@ -40,51 +53,64 @@ FAULTS = {
     "pause": Kind(claims="broker"),
     "delete_pod": Kind(claims="broker"),
     "stop_node": Kind(claims="broker node"),
-    "kill_operator": Kind(),
-    "jump_clock": Kind(claims="broker"),
+    "lose_zone": Kind(claims="broker node"),
+    "drain_nodes": Kind(claims="node"),
+    "kill_operator": Kind(failures=0),
+    # A broker with a wrong clock rejects certificates.
+    "jump_clock": Kind(claims="broker", failures=2),
     "cut_from_brokers": Kind(claims="peers"),
     "cut_one_way": Kind(claims="peers"),
     "cut_from_operator": Kind(),
     "cut_from_api_server": Kind(),
     "cut_from_everything": Kind(),
     "fill_disk": Kind(claims="broker soft-deletion"),
-    "slow_disk": Kind(claims="broker"),
+    "slow_disk": Kind(claims="broker", failures=2),
+    "stall_disk": Kind(needs="cloud", claims="broker"),
     "cut_power_of_one": Kind(claims="broker data"),
-    "cut_power_of_two": Kind(needs="outages", claims="brokers data"),
-    "cut_power_of_all": Kind(needs="outages", claims="brokers data"),
+    "cut_power_of_two": Kind(needs="outages", claims="brokers data", failures=2),
+    "cut_power_of_all": Kind(needs="outages", claims="brokers data", failures=2),
     "lose_volume": Kind(claims="broker data", first=True),
     "roll_back_replica": Kind(claims="broker data"),
-    "damage_replica": Kind(needs="scrub", claims="broker data"),
+    "damage_segment": Kind(excludes="upgrade", claims="broker data"),
+    "damage_file": Kind(excludes="upgrade", claims="broker data"),
+    "neighbor_hoards_producers": Kind(excludes="upgrade", first=True, failures=0),
+    "neighbor_reads_slowly": Kind(excludes="upgrade", first=True, failures=0),
+    "neighbor_floods": Kind(excludes="upgrade", first=True, failures=0),
+    "api_slow": Kind(excludes="upgrade", first=True, failures=0),
     "api_lose_responses": Kind(),
     "api_delay_writes": Kind(),
     "api_freeze_watches": Kind(),
     "api_expire_watches": Kind(),
     "api_throttle": Kind(),
     "api_outage": Kind(),
-    "kill_operator_after_write": Kind(),
-    "bucket_slow": Kind(needs="bucket"),
-    "bucket_fail": Kind(needs="bucket"),
-    "bucket_read_only": Kind(needs="bucket"),
-    "bucket_lose_responses": Kind(needs="bucket"),
-    "bucket_delete_objects": Kind(needs="tiering", excludes="upgrade", first=True),
+    "kill_operator_after_write": Kind(failures=0),
+    "bucket_slow": Kind(needs="bucket", failures=0),
+    "bucket_fail": Kind(needs="bucket", failures=0),
+    "bucket_read_only": Kind(needs="bucket", failures=0),
+    "bucket_lose_responses": Kind(needs="bucket", failures=0),
+    "bucket_delete_objects": Kind(needs="tiering", first=True, failures=0),
 }
 ACTIONS = {
-    "change_retention": Kind(needs="retention", claims="manifests"),
-    "change_and_revert_config": Kind(claims="manifests"),
+    "change_retention": Kind(needs="retention", claims="manifests", failures=0),
+    "change_and_revert_config": Kind(claims="manifests", failures=0),
+    "refuse_change": Kind(excludes="upgrade", claims="manifests", failures=0),
     "restart_brokers": Kind(claims="manifests"),
     "scale": Kind(claims="manifests node data"),
-    "reassign": Kind(claims="manifests"),
-    "apply_force": Kind(claims="manifests"),
-    "change_access": Kind(needs="acls", claims="manifests"),
-    "recreate_topic": Kind(claims="manifests", first=True),
-    "undelete_topic": Kind(claims="manifests soft-deletion", first=True),
-    "delete_owned_resource": Kind(),
-    "recreate_cluster": Kind(claims="manifests data", first=True),
-    "recreate_crds": Kind(excludes="mirror", claims="manifests data", first=True),
-    "restore_etcd": Kind(excludes="upgrade", claims="manifests data", first=True),
-    "restore_like_velero": Kind(excludes="upgrade mirror", claims="manifests data", first=True),
-    "restore_to_point": Kind(needs="tiering", excludes="upgrade"),
-    "switch_mirror": Kind(needs="mirror", claims="manifests"),
+    "reassign": Kind(claims="manifests", failures=0),
+    "apply_force": Kind(claims="manifests", failures=0),
+    "change_access": Kind(needs="acls", claims="manifests", failures=0),
+    "rotate_password": Kind(excludes="upgrade", claims="manifests"),
+    "rotate_ca": Kind(needs="own_ca", excludes="upgrade", claims="manifests", first=True, failures=0),
+    "recreate_topic": Kind(claims="manifests", first=True, failures=0),
+    "undelete_topic": Kind(claims="manifests soft-deletion", first=True, failures=0),
+    "delete_owned_resource": Kind(failures=2),
+    "recreate_cluster": Kind(claims="manifests data", first=True, failures=2),
+    # The next two would also delete the mirror's source, which runs in the same namespace.
+    "recreate_crds": Kind(excludes="mirror", claims="manifests data", first=True, failures=2),
+    "restore_like_velero": Kind(excludes="mirror", claims="manifests data", first=True, failures=0),
+    "restore_etcd": Kind(claims="manifests data", first=True, failures=0),
+    "restore_to_point": Kind(needs="tiering", failures=0),
+    "switch_mirror": Kind(needs="mirror", claims="manifests", failures=0),
     "switch_release": Kind(needs="upgrade", claims="manifests", first=True),
 }
 KINDS = FAULTS | ACTIONS
@@ -132,12 +158,14 @@ class Plan(NamedTuple):
 def complete(features):
     """Adds the features that follow from others."""
     features = set(features)
-    if "upgrade" in features:
-        features.discard("scrub")
+    if "defaults" in features:
+        features = features - {"flush", "scrub"} | {"tiering"}
     if features & {"tiering", "transport"}:
         features.add("bucket")
-    # As in Kafka, losing unsynced records can leave a transaction open permanently.
-    if "flush" in features or "transactions" not in features:
+    # The previous release cannot roll under the strict policies, or end a transaction whose marker was lost.
+    if "upgrade" in features:
+        features.discard("strict")
+    if "upgrade" not in features or "flush" in features or features.isdisjoint({"transactions", "streams"}):
         features.add("outages")
     return frozenset(features)
 
@@ -146,14 +174,22 @@ def is_possible(name, features):
     return features.issuperset(KINDS[name].needs.split()) and features.isdisjoint(KINDS[name].excludes.split())
 
 
+def is_tolerated(names):
+    """Returns whether the failure modes page promises that clients keep working during these steps."""
+    return sum(KINDS[name].failures for name in names) <= 1
+
+
 def new_step(rng, name):
     return Step(name, rng.randrange(3), rng.choice((0, 1, 3, 6, 12)), rng.randrange(1 << 32))
 
 
 def new_round(rng, faults, actions):
-    steps = []
+    """Returns an action and its faults. A third of the rounds add further faults only if they are tolerated."""
+    steps, is_mild = [], rng.random() < 1 / 3
     for name in [rng.choice(actions), *rng.choices(faults, k=rng.randint(1, 3))]:
         step = new_step(rng, name)
+        if is_mild and len(steps) > 1 and not is_tolerated(one.name for one in [*steps, step]):
+            continue
         if all(step.claims.isdisjoint(other.claims) for other in steps):
             steps.append(step)
     rng.shuffle(steps)

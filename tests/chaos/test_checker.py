@@ -1,8 +1,11 @@
 """Small histories with one anomaly each, next to the closest history that has none."""
 
+import zlib
+
 import pytest
 
 import checker
+from bursts import Bursts
 
 
 class Builder:
@@ -27,11 +30,16 @@ class Builder:
         records = [[offset, name, self.checksums.get(name)] for offset, name in enumerate(names) if name != "."]
         return {"topic": topic, "partition": 0, "records": records}
 
-    def read(self, names, client="group"):
-        self.add("read", client=client, **self.log("events", names))
+    def read(self, names, client="group", **fields):
+        self.add("read", client=client, **fields, **self.log("events", names))
 
-    def commit(self, offset):
-        self.add("commit", client="group", topic="events", partition=0, offset=offset)
+    def commit(self, offset, **fields):
+        self.add("commit", client="group", topic="events", partition=0, offset=offset, **fields)
+
+    def lose_power(self, topic):
+        for broker in range(3):
+            self.add("hazard", broker=broker, loses="unsynced")
+        self.add("loss_report", topic=topic, reason="PossibleLoss")
 
     def audit(self, names, derived="", **fields):
         logs = [self.log("events", names), self.log("derived", derived)]
@@ -187,10 +195,10 @@ def test_compaction(history, checksum, offset, log, expected):
     ("age", "jump", "expected"), [(10, 0, "lost"), (100, 0, ""), (10, 100, ""), (10, checker.TRUSTED_JUMP + 1, "lost")]
 )
 def test_only_the_retention_in_effect_explains_a_missing_record(history, age, jump, expected):
-    history.add("retention", topic="events", ms=60_000)
+    history.add("retention", topic="events", ms=60_000, lag=60)
     history.send("a", 0)
     history.add("clock", seconds=jump)
-    history.add("retention", topic="events", ms=10**9)
+    history.add("retention", topic="events", ms=10**9, lag=60)
     history.now += age
     history.add("settled")
     history.now += 1000
@@ -202,7 +210,7 @@ def test_only_the_retention_in_effect_explains_a_missing_record(history, age, ju
     ("log", "age", "expected"), [("a", 1, ""), ("", 1, "lost"), ("", 100, ""), ("ab", 1, "future-record")]
 )
 def test_restored_records_age_from_the_restore(history, log, age, expected):
-    history.add("retention", topic="events", ms=60_000)
+    history.add("retention", topic="events", ms=60_000, lag=60)
     history.send("a", 0)
     history.now = 1000
     history.send("b", 1)
@@ -272,9 +280,145 @@ def test_schema_ids(history, schemas, expected):
         ("usage", {"pod": "demo-0", "memory": 1 << 20, "descriptors": 5000}, "leak"),
         ("client_error", {"message": "timeout"}, ""),
         ("client_error", {"message": "Commit failed: Broker: Unknown topic or partition"}, "falsely-unknown"),
+        ("bystanders", {"steps": ["api_slow", "pause"], "stalled": {}}, ""),
+        ("bystanders", {"steps": ["api_slow", "pause"], "stalled": {"mtls": ""}}, "bystander-stalled"),
+        ("bystanders", {"steps": ["api_outage", "pause"], "stalled": {"mtls": ""}}, ""),
+        ("durability", {"topics": {"events": [3, 2]}}, ""),
+        ("durability", {"topics": {"events": [3, 1]}}, "weakened-durability"),
+        ("durability", {"topics": {"events": [2, 2]}}, "weakened-durability"),
+        ("replicas", {"topic": "events", "partition": 0, "digests": {0: "a", 1: "a"}}, ""),
+        ("replicas", {"topic": "events", "partition": 0, "digests": {0: "a", 1: "b"}}, "replicas-differ"),
+        ("bucket", {"requests": 3000, "seconds": 100, "features": []}, ""),
+        ("bucket", {"requests": 3000, "seconds": 100, "features": ["defaults"]}, "bucket-flooded"),
+        ("bucket", {"requests": 30_000, "seconds": 100, "features": ["transport", "wide"]}, "bucket-flooded"),
+        ("hanging_transaction", {"message": ""}, "hanging-transaction"),
         *((kind, {"message": ""}, kind) for kind in ("stuck", "panic", "leak", "harness_error")),
     ],
 )
 def test_observations(history, kind, fields, expected):
     history.add(kind, **fields)
+    assert history.anomalies() == expected
+
+
+@pytest.mark.parametrize(
+    ("indexes", "payload", "offset", "expected"),
+    [
+        ("012", "x", 0, ""),
+        ("01", "x", None, ""),
+        ("02", "x", 0, "lost"),
+        ("012", "y", 0, "corrupt-record"),
+        ("021", "x", None, "corrupt-record"),
+        ("0122", "x", 0, "corrupt-record duplicate"),
+        ("012?", "x", 0, "corrupt-record"),
+    ],
+)
+def test_every_record_of_a_burst_counts(history, indexes, payload, offset, expected):
+    history.send("a", offset, checksum=zlib.crc32(b"a 0 3 xa 1 3 xa 2 3 x"))
+    log = history.log("events", "")
+    bursts = Bursts(log["records"])
+    for position, index in enumerate(indexes):
+        bursts.add(position, f"a {index} 3 {payload}".encode())
+    history.audit("", logs=[log])
+    assert history.anomalies() == expected
+
+
+def counts(text):
+    records = [[offset, word[0], int(word[1])] for offset, word in enumerate(text.split())]
+    return [{"topic": "counted", "partition": 0, "records": records}]
+
+
+@pytest.mark.parametrize(
+    ("output", "expected"),
+    [
+        ("a1 b2", ""),
+        ("a1 a2", "not-exactly-once"),
+        ("a1 c2", "not-exactly-once"),
+        ("a1 b3", "wrong-state"),
+        ("a2", "wrong-state"),
+    ],
+)
+def test_streams(history, output, expected):
+    for name in "abc":
+        history.send(name)
+    history.audit("abc", counts=counts(output))
+    assert history.anomalies() == expected
+
+
+@pytest.mark.parametrize(
+    ("member", "assigned", "expected"),
+    [("other", 0, ""), ("other", 9, "offset-went-backward"), ("owner", 0, "offset-went-backward")],
+)
+def test_only_a_replaced_member_may_read_below_the_committed_offset(history, member, assigned, expected):
+    history.send("a")
+    history.commit(1, member="owner")
+    history.now = 10
+    history.read("a", member=member, assigned=assigned)
+    assert history.anomalies() == expected
+
+
+def test_rules_apply_again_after_a_loss(history):
+    history.send("a")
+    history.commit(1)
+    history.lose_power(checker.OFFSETS)
+    history.read("a")
+    history.add("settled")
+    history.send("b")
+    history.audit("ab", counts=counts("a1 a1 b2"))
+    assert not history.anomalies()
+    history.commit(1)
+    history.read("a")
+    history.audit("ab", counts=counts("a1 a1 b2 b3"))
+    assert history.anomalies() == "not-exactly-once offset-went-backward"
+
+
+@pytest.mark.parametrize(
+    ("states", "is_synced", "expected"),
+    [
+        ("committing committed", False, ""),
+        ("committing committed", True, "lost torn-transaction"),
+        ("", False, "aborted-read"),
+    ],
+)
+def test_power_loss_may_tear_only_an_unsynced_transaction(history, states, is_synced, expected):
+    history.send("a", 0, transaction="t")
+    history.send("b", 1, transaction="t")
+    for state in states.split():
+        history.add("transaction", id="t", state=state)
+    if is_synced:
+        history.add("settled")
+    history.lose_power(checker.TRANSACTIONS)
+    history.add("hanging_transaction", message="")
+    history.add("settled")
+    history.audit("a")
+    assert history.anomalies() == expected
+
+
+def test_reassignment_lowers_the_replicas_only_in_its_round(history):
+    history.add("step", name="reassign", state="started")
+    history.add("durability", topics={"events": [2, 2]})
+    history.add("settled")
+    assert not history.anomalies()
+    history.add("durability", topics={"events": [2, 2]})
+    assert history.anomalies() == "weakened-durability"
+
+
+@pytest.mark.parametrize(
+    ("ms", "states", "calm", "log", "expected"),
+    [
+        (1000, "started ended", 100, "a", "not-expired"),
+        (1000, "started ended", 100, "", ""),
+        (1000, "started ended", 10, "a", ""),
+        (1000, "started", 100, "a", ""),
+        (10**9, "started ended", 100, "a", ""),
+    ],
+)
+def test_records_expire_on_an_undisturbed_cluster(history, ms, states, calm, log, expected):
+    history.add("retention", topic="events", ms=ms, lag=60)
+    history.send("a", 0)
+    for state in states.split():
+        history.add("step", name="restore_etcd", state=state)
+    history.now += 1000
+    history.add("settled")
+    history.now += calm
+    history.audit(log)
     assert history.anomalies() == expected

@@ -21,3 +21,14 @@ def test_rounds_obey_the_constraints_of_their_steps():
             assert all(schedule.is_possible(step.name, plan.features) for step in steps)
             assert all(one.claims.isdisjoint(other.claims) for one, other in itertools.combinations(steps, 2))
             assert not any(schedule.KINDS[step.name].first for step in steps[1:])
+
+
+def test_bystanders_meet_every_tolerated_step():
+    rounds = [[step.name for step in steps] for plan in PLANS for steps, _ in plan.rounds]
+    probed = {name for names in rounds if schedule.is_tolerated(names) for name in names}
+    assert probed == {name for name in schedule.KINDS if schedule.is_tolerated([name])}
+
+
+def test_power_fails_under_unsynced_transactions():
+    plans = [plan for plan in PLANS if "transactions" in plan.features and "flush" not in plan.features]
+    assert "cut_power_of_all" in {step.name for plan in plans for steps, _ in plan.rounds for step in steps}

@@ -8,10 +8,13 @@ import json
 import time
 
 from confluent_kafka import OFFSET_BEGINNING, KafkaError, KafkaException, TopicPartition
+from confluent_kafka.admin import AdminClient, ConfigResource
 from harness.wait import PATIENCE, Refused, until
 
-from clients.common import GROUPS, TIMEOUT, Session, identify_message, partitions
+from bursts import Bursts
+from clients.common import BULK_TOPIC, GROUPS, PAUSE, TIMEOUT, Session, identify_message, partitions, ticks
 from clients.consumers import new_consumer
+from clients.producers import FILLER
 
 
 def retry(what, operation):
@@ -34,24 +37,37 @@ def high_watermarks(session, topics):
         return {(topic, partition): query((topic, partition)) for topic in topics for partition in partitions(topic)}
 
 
+def collector(log):
+    """Returns a function that adds a message to the log."""
+    records, bursts = log["records"], Bursts(log["records"])
+
+    def add_record(message):
+        if log["topic"] == "counted":
+            records.append([*identify_message(message)[:2], int(message.value())])
+        elif not (message.key() or b"").startswith(FILLER):
+            records.append(identify_message(message))
+
+    return (lambda message: bursts.add(message.offset(), message.value())) if log["topic"] == BULK_TOPIC else add_record
+
+
 def read_logs(session, ends):
     logs = {
         key: {"topic": key[0], "partition": key[1], "records": [], "error": f"did not reach offset {end}"}
         for key, end in ends.items()
     }
-    deadline = time.monotonic() + PATIENCE
-    with new_consumer(session, enable_partition_eof=True, fetch_wait_max_ms=200) as consumer:
+    deadline, unfinished = time.monotonic() + PATIENCE, {key: collector(log) for key, log in logs.items()}
+    with new_consumer(session, enable_partition_eof=True, fetch_wait_max_ms=200, fetch_queue_backoff_ms=10) as consumer:
         consumer.assign([TopicPartition(*key, OFFSET_BEGINNING) for key in ends])
-        while any("error" in log for log in logs.values()) and time.monotonic() < deadline:
-            message = consumer.poll(1)
-            if message is None or "error" not in logs.get(key := (message.topic(), message.partition()), {}):
-                continue
-            if not message.error():
-                logs[key]["records"].append(identify_message(message))
-            elif message.error().code() != KafkaError._PARTITION_EOF:
-                logs[key]["error"] = str(message.error())
-            elif message.offset() >= ends[key]:
-                del logs[key]["error"]
+        while unfinished and time.monotonic() < deadline:
+            for message in consumer.consume(10_000, 0.2):
+                if not (collect := unfinished.get(key := (message.topic(), message.partition()))):
+                    continue
+                if not message.error():
+                    collect(message)
+                elif message.error().code() != KafkaError._PARTITION_EOF:
+                    logs[key]["error"] = str(message.error())
+                elif message.offset() >= ends[key]:
+                    del logs[key]["error"], unfinished[key]
     return list(logs.values())
 
 
@@ -69,7 +85,7 @@ def audit(session, topics, as_of=None, restored=None):
     if "mirrored" in topics:
         # Either cluster may lag behind the other.
         for cluster in ("source", "demo"):
-            other = high_watermarks(Session(session.history, session.namespace, cluster, "audit"), ["mirrored"])
+            other = high_watermarks(Session(session.history, cluster, "audit"), ["mirrored"])
             ends |= {key: max(end, ends[key]) for key, end in other.items()}
     if "events" in topics:
         found["offsets"] = {group: committed_offsets(session, group) for group in GROUPS}
@@ -77,6 +93,24 @@ def audit(session, topics, as_of=None, restored=None):
         schemas = retry("the schema registry responds", lambda: session.registry("schemas"))
         found["schemas"] = {one["id"]: json.dumps(json.loads(one["schema"]), sort_keys=True) for one in schemas}
     logs = read_logs(session, ends)
+    # The Streams application's records have a count in place of the checksum.
+    found["counts"] = [log for log in logs if log["topic"] == "counted"]
+    logs = [log | {"records": []} if log["topic"] == "counted" else log for log in logs]
     session.record(
         "audit", cluster=session.cluster, began=began, as_of=as_of or began, restored=restored, logs=logs, **found
     )
+
+
+def watch_durability(session):
+    """Records each topic's lowest replica count and its min.insync.replicas, as the brokers report them."""
+    admin = AdminClient(session.librdkafka())
+    for _ in ticks(10):
+        topics = {
+            name: one.partitions for name, one in admin.list_topics(timeout=TIMEOUT).topics.items() if one.partitions
+        }
+        found = {}
+        for topic, config in admin.describe_configs([ConfigResource("topic", name) for name in topics]).items():
+            replicas = min(len(partition.replicas) for partition in topics[topic.name].values())
+            found[topic.name] = replicas, int(config.result(TIMEOUT)["min.insync.replicas"].value)
+        session.record("durability", topics=found)
+        time.sleep(PAUSE)

@@ -1,22 +1,40 @@
 """What all clients share: addresses, the record format, and the recording of operations."""
 
+import base64
 import itertools
 import json
+import ssl
 import time
 import urllib.request
 import uuid
 import zlib
+from pathlib import Path
 
 PASSWORD = "only-for-tests"
 # Seconds after which a client retries a request, and after which it gives up on an operation.
 REQUEST_TIMEOUT, TIMEOUT = 5, 20
 # Seconds between a client's operations.
 PAUSE = 2
-GROUPS = ("classic", "consumer")
+GROUPS = ("classic", "consumer", "java")
+BULK_TOPIC = "orders"
+PARTITIONS = {
+    "events": 3,
+    "counted": 3,
+    "ledger": 2,
+    "derived": 2,
+    BULK_TOPIC: 6,
+    "bystander": 6,
+    "neighbor": 32,
+    "wide": 260,
+}
 
 
 def partitions(topic):
-    return range({"events": 3, "ledger": 2, "derived": 2}.get(topic, 1))
+    return range(PARTITIONS.get(topic, 1))
+
+
+def credentials_folder(history):
+    return history.path.with_name("credentials")
 
 
 def checksum(value):
@@ -42,11 +60,19 @@ def ticks(limit=None):
 class Session:
     """One instance of a client, from its start to its first error."""
 
-    def __init__(self, history, namespace, cluster, client):
-        self.history, self.namespace, self.cluster, self.client = history, namespace, cluster, client
-        self.host = f"{cluster}-bootstrap.{namespace}.svc.cluster.local."
-        self.bootstrap, self.name = f"{self.host}:9092", f"{client}.{uuid.uuid4().hex[:8]}"
+    def __init__(self, history, cluster, client, profile="admin"):
+        self.history, self.cluster, self.client = history, cluster, client
+        self.profile = json.loads((credentials_folder(history) / f"{cluster}.json").read_text())[profile]
+        self.bootstrap, self.name = self.profile["bootstrap"], f"{client}.{uuid.uuid4().hex[:8]}"
+        self.user = self.profile.get("user")
+        self.password = self.user and Path(self.profile["password"]).read_text()
         self._numbers = itertools.count()
+
+    def spawn(self, client, profile):
+        return Session(self.history, self.cluster, client, profile)
+
+    def broker_address(self, broker):
+        return self.bootstrap.replace("-bootstrap.", f"-broker-{broker}.")
 
     def new_id(self):
         return f"{self.name}.{next(self._numbers)}"
@@ -79,9 +105,34 @@ class Session:
     def acknowledge(self, record, offset):
         self.record("ack", id=record["headers"][0][1].decode(), offset=None if offset is None or offset < 0 else offset)
 
+    def security(self):
+        """Returns the security properties of librdkafka and the command line."""
+        if self.user:
+            login = {"sasl.mechanism": "SCRAM-SHA-512", "sasl.username": self.user, "sasl.password": self.password}
+            return {"security.protocol": "SASL_SSL", "ssl.ca.location": self.profile["ca"], **login}
+        if pem := self.profile.get("pem"):
+            login = {"ssl.certificate.location": pem, "ssl.key.location": pem}
+            return {"security.protocol": "SSL", "ssl.ca.location": self.profile["ca"], **login}
+        return {}
+
+    def tls(self):
+        context = ssl.create_default_context(cafile=self.profile["ca"])
+        if pem := self.profile.get("pem"):
+            context.load_cert_chain(pem)
+        return context
+
+    def python(self):
+        """Returns the connection options of kafka-python and aiokafka."""
+        options = {"bootstrap_servers": self.bootstrap, "security_protocol": "SSL", "ssl_context": self.tls()}
+        if self.user:
+            options |= {"security_protocol": "SASL_SSL", "sasl_mechanism": "SCRAM-SHA-512"}
+            options |= {"sasl_plain_username": self.user, "sasl_plain_password": self.password}
+        return options
+
     def librdkafka(self, **config):
         """Returns a librdkafka config. Underscores in the keys stand for dots."""
         defaults = {
+            **self.security(),
             "bootstrap_servers": self.bootstrap,
             "client_id": self.client,
             "broker_address_family": "v4",
@@ -94,6 +145,10 @@ class Session:
 
     def registry(self, path, body=None, method=None):
         data, headers = body and json.dumps(body).encode(), {"Content-Type": "application/json"}
-        request = urllib.request.Request(f"http://{self.host[:-1]}:8081/{path}", data, headers, method=method)
-        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=TIMEOUT) as response:
+        headers["Authorization"] = "Basic " + base64.b64encode(f"{self.user}:{self.password}".encode()).decode()
+        url = f"https://{self.bootstrap.partition(':')[0]}:8081/{path}"
+        opener = urllib.request.build_opener(
+            urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=self.tls())
+        )
+        with opener.open(urllib.request.Request(url, data, headers, method=method), timeout=TIMEOUT) as response:
             return json.load(response)

@@ -4,9 +4,9 @@ import contextlib
 import time
 from collections import defaultdict
 
-from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, ShareConsumer, TopicPartition
+from confluent_kafka import OFFSET_END, Consumer, KafkaError, KafkaException, Producer, ShareConsumer, TopicPartition
 
-from clients.common import PASSWORD, PAUSE, REQUEST_TIMEOUT, TIMEOUT, identify, identify_message, ticks
+from clients.common import PAUSE, REQUEST_TIMEOUT, TIMEOUT, identify, identify_message, partitions, ticks
 from clients.producers import Transactional
 
 # A member is replaced after this many ticks, so that its group rebalances and loads its offsets again.
@@ -55,7 +55,7 @@ def consume_classic(session):
 
     consumer = kafka.KafkaConsumer(
         "events",
-        bootstrap_servers=session.bootstrap,
+        **session.python(),
         group_id=session.client,
         auto_offset_reset="earliest",
         enable_auto_commit=False,
@@ -110,19 +110,23 @@ def transform(session):
                 session.record("commit", topic="ledger", partition=offset.partition, offset=offset.offset)
 
 
-def has_access(session, broker=0):
-    """Returns whether the broker shows `events` to the guest, or None if it does not say."""
-    errors = []
-    client = Producer(
-        session.librdkafka(
-            bootstrap_servers=f"{session.cluster}-broker-{broker}.{session.namespace}.svc.cluster.local.:9093",
-            security_protocol="SASL_PLAINTEXT",
-            sasl_mechanism="SCRAM-SHA-512",
-            sasl_username="guest",
-            sasl_password=PASSWORD,
-        ),
-        error_cb=errors.append,
-    )
+def watch_streams(session):
+    """Reports the progress of the Streams application. The audit checks its output."""
+    with new_consumer(session, **FETCH_CONFIG) as consumer:
+        consumer.assign([TopicPartition("counted", partition, OFFSET_END) for partition in partitions("counted")])
+        waiting = set()
+        for _ in ticks(MEMBER_TICKS):
+            waiting = waiting or set(partitions("counted"))
+            waiting -= {message.partition() for message in consumer.consume(10_000, 0) if not message.error()}
+            if not waiting:
+                session.record("progress")
+
+
+def has_access(parent, broker=0, profile="guest", password=None):
+    """Returns whether the broker shows `events` to a user, or None if it does not say."""
+    errors, session = [], parent.spawn(parent.client, profile)
+    session.password = password or session.password
+    client = Producer(session.librdkafka(bootstrap_servers=session.broker_address(broker)), error_cb=errors.append)
     for _ in range(REQUEST_TIMEOUT):
         with contextlib.suppress(KafkaException):
             if not (error := client.list_topics("events", 1).topics["events"].error):

@@ -14,6 +14,9 @@ import confluent_kafka
 
 from clients.common import PAUSE, REQUEST_TIMEOUT, TIMEOUT, partitions, ticks
 
+# The key prefix and the number per tick of records that give compaction work. They are not in the history.
+FILLER, FILLER_RECORDS = b"filler-", 300
+
 
 class Librdkafka:
     def __init__(self, session, **config):
@@ -68,7 +71,7 @@ class Transactional(Librdkafka):
 
 def python_options(session):
     return {
-        "bootstrap_servers": session.bootstrap,
+        **session.python(),
         "enable_idempotence": True,
         "request_timeout_ms": REQUEST_TIMEOUT * 1000,
         "retry_backoff_ms": 500,
@@ -121,10 +124,18 @@ def produce(session, topic, library=Librdkafka):
             producer.send([session.new_record(topic, partition) for partition in [*partitions(topic)] * 2])
 
 
+def produce_sparsely(session, topic):
+    with contextlib.closing(Librdkafka(session)) as producer:
+        for _ in ticks():
+            producer.send([session.new_record(topic, random.choice(partitions(topic)))])
+
+
 def produce_keys(session):
     """Writes each key, overwrites it, and then deletes every other key, in different segments."""
     with contextlib.closing(Librdkafka(session)) as producer:
         for tick in ticks():
+            for number in range(FILLER_RECORDS):
+                producer.producer.produce("keys", random.randbytes(100), b"%s%d" % (FILLER, number), 0)
             changes = [(tick, False), (tick - 5, False), (tick - 15, tick % 2 == 0)]
             producer.send(
                 [session.new_record("keys", 0, f"{session.name}/{key}", tombstone=deletes) for key, deletes in changes]

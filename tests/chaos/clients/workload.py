@@ -7,8 +7,8 @@ from functools import partial
 
 from confluent_kafka import KafkaException
 
-from clients import consumers, producers
-from clients.common import Session, partitions, ticks
+from clients import audit, consumers, producers
+from clients.common import BULK_TOPIC, partitions, ticks
 
 # These transactional IDs cover both coordinator partitions twice, so that a fault is likely to strike a commit.
 LEDGER_WRITERS = [f"ledger-{number}" for number in range(4)]
@@ -19,6 +19,7 @@ ALWAYS = {
     "scratch": partial(producers.produce, topic="scratch"),
     "classic": consumers.consume_classic,
     "consumer": consumers.consume,
+    "durability": audit.watch_durability,
 }
 BY_FEATURE = {
     "transactions": dict.fromkeys(LEDGER_WRITERS, producers.produce_transactions) | {"pipeline": consumers.transform},
@@ -28,7 +29,13 @@ BY_FEATURE = {
     "mirror": {"mirrored": partial(producers.produce, topic="mirrored")},
     "schemas": {"typed": producers.produce_typed},
     "acls": {"guest": consumers.probe_access},
+    "streams": {"counted": consumers.watch_streams},
+    "wide": {"wide": partial(producers.produce_sparsely, topic="wide")},
 }
+# The clients in java/ that record their progress.
+JAVA = {BULK_TOPIC, "java"}
+# The other clients use the SCRAM listener.
+PROFILES = {"classic": "mtls", "consumer": "external", "events-aiokafka": "mtls", "pipeline": "mtls", "share": "mtls"}
 
 
 def clients(features):
@@ -40,7 +47,7 @@ def run(parent, features):
 
     def supervise(name, client):
         for _ in ticks():
-            session = Session(parent.history, parent.namespace, parent.cluster, name)
+            session = parent.spawn(name, PROFILES.get(name, "scram"))
             try:
                 client(session)
             except Exception as error:

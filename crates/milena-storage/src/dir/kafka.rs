@@ -9,7 +9,7 @@ use crate::{epochs::LeaderEpochs, error::StorageError, fs, metadata};
 
 /// Topic of the KRaft metadata log. Kafka ignores all directories of this topic except partition 0, which
 /// only its controller reads and writes.
-const METADATA_TOPIC: &str = "__cluster_metadata";
+pub(super) const METADATA_TOPIC: &str = "__cluster_metadata";
 
 /// Directory of the KRaft metadata log.
 const METADATA_DIR: &str = "__cluster_metadata-0";

@@ -51,6 +51,8 @@ def pytest_collection_modifyitems(items):
         marker, params = item.get_closest_marker("feature"), getattr(item, "callspec", None)
         if marker and params and "client" in params.params:
             item.user_properties.append(("cell", (params.params["client"].name, marker.args[0])))
+        if item.get_closest_marker("upgrade") and not os.environ.get("MILENA_RELEASED_BIN"):
+            item.add_marker(pytest.mark.skip(reason="runs in `.ci/run all upgrades`"))
         if EXTERNAL and item.get_closest_marker("own_broker"):
             item.add_marker(pytest.mark.skip(reason="needs the broker binary; cannot run against an external server"))
 

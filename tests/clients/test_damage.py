@@ -457,7 +457,7 @@ class TestKubernetes:
         cluster.wait_for_reason("kc/demo", "NoGoodCopy", present=False)
         assert topic.offsets() == [*range(14), *range(15, 35)]
 
-    @pytest.mark.skipif(not RELEASED, reason="MILENA_RELEASED_BIN has no released broker")
+    @pytest.mark.upgrade(release="previous")
     def test_released_broker_provides_a_copy(self, scene, monkeypatch):
         cluster, topic = scene
         with monkeypatch.context() as patch:

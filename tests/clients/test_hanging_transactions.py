@@ -169,7 +169,7 @@ def test_coordinator_catches_up_with_the_partitions_coordinator_epoch(server):
     assert values(server) == [b"first"]
 
 
-@pytest.mark.skipif(not RELEASED, reason="MILENA_RELEASED_BIN has no released broker")
+@pytest.mark.upgrade(release="previous")
 def test_transactions_continue_across_a_rollback_and_an_upgrade(server, monkeypatch):
     producer = Transaction(server, "app")
     finish(producer.write("orders", b"first"), True)

@@ -121,7 +121,7 @@ def test_follower_saves_records_that_the_only_member_has_lost(start_broker, admi
     assert "Hold" not in cluster.wait_for_health("Healthy")
 
 
-@pytest.mark.skipif(not RELEASED, reason="MILENA_RELEASED_BIN has no released broker")
+@pytest.mark.upgrade(release="previous")
 def test_released_broker_shares_the_checksummed_files(start_broker, admin_of, monkeypatch):
     cluster = Cluster(start_broker, admin_of, 2, 0)
     topic = cluster.topic()
@@ -139,10 +139,8 @@ def test_released_broker_shares_the_checksummed_files(start_broker, admin_of, mo
 class TestKubernetes:
     pytestmark = operated.MARKS
 
-    @pytest.mark.parametrize("leader", ["current", "released"])
+    @pytest.mark.parametrize("leader", ["current", pytest.param("released", marks=pytest.mark.upgrade(release="previous"))])
     def test_eligible_follower_keeps_its_records_and_takes_over(self, tmp_path, admin_of, monkeypatch, leader):
-        if leader == "released" and not RELEASED:
-            pytest.skip("MILENA_RELEASED_BIN has no released broker")
         with operated.running(tmp_path) as cluster:
             cluster.bootstrap = f"{operated.HOSTS[0]}:{cluster.port}"
             folders = [tmp_path / f"data-{number}" for number in range(2)]

@@ -418,7 +418,7 @@ def test_producers_from_before_the_mirror_keep_their_local_transactions(source, 
 
 
 @pytest.mark.long
-@pytest.mark.skipif(not RELEASED, reason="MILENA_RELEASED_BIN has no released broker")
+@pytest.mark.upgrade(release="3ddcd84")
 def test_transaction_that_a_released_broker_began_waits_for_the_annotation(start_broker, name):
     source = start_broker(config=SMALL)
     Admin(source.bootstrap).create(name)

@@ -14,7 +14,7 @@ RELEASED = os.environ.get("MILENA_RELEASED_BIN")
 pytestmark = [
     pytest.mark.long,
     pytest.mark.own_broker,
-    pytest.mark.skipif(not RELEASED, reason="MILENA_RELEASED_BIN has no released broker"),
+    pytest.mark.upgrade(release="previous"),
 ]
 
 SMALL = {"offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1}

@@ -1,6 +1,7 @@
 """Counts the system calls that three brokers make to replicate and deliver single records."""
 
 import collections
+import os
 import re
 import shutil
 import signal
@@ -50,7 +51,7 @@ def test_each_message_and_each_reader_takes_one_read(three, exchange_records, tm
     with subprocess.Popen([*command, "-p", str(three.process.pid)], stderr=subprocess.PIPE, text=True) as strace:
         try:
             if "attached" not in (line := strace.stderr.readline()):
-                pytest.skip(f"cannot trace the broker: {line}")
+                (pytest.fail if os.environ.get("CI") else pytest.skip)(f"cannot trace the broker: {line}")
             exchange_records()
         finally:
             strace.send_signal(signal.SIGINT)

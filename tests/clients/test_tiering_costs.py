@@ -59,7 +59,7 @@ def test_each_byte_is_uploaded_once(busy):
     assert 1 <= metric(busy.http, "milena_bucket_written_bytes_total") / (24 * len(VALUE)) <= 1.15
 
 
-@pytest.mark.skipif(not RELEASED, reason="MILENA_RELEASED_BIN has no released broker")
+@pytest.mark.upgrade(release="previous")
 def test_previous_release_restores_and_continues_the_partition(busy, start_broker, admin_of, tmp_path, monkeypatch):
     monkeypatch.setattr("harness.broker.BINARY", Path(RELEASED) / "milena-broker")
     restored = start_broker(arguments=[f"--object-storage=file://{tmp_path}/new", f"--restore-from={busy.url}"])
@@ -91,7 +91,7 @@ def test_requests_do_not_grow_with_slow_partitions(start_broker, admin_of, tmp_p
     assert many <= 2 * few
 
 
-@pytest.mark.skipif(not RELEASED, reason="MILENA_RELEASED_BIN has no released broker")
+@pytest.mark.upgrade(release="previous")
 def test_rollback_keeps_packed_records(start_broker, admin_of, tmp_path, monkeypatch):
     def restore(prefix, point):
         return [f"--object-storage={url}-{prefix}", f"--restore-from={url}", f"--restore-point={point['moment']}"]

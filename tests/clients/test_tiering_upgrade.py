@@ -18,7 +18,7 @@ RELEASED = os.environ.get("MILENA_RELEASED_BIN")
 pytestmark = [
     pytest.mark.long,
     pytest.mark.own_broker,
-    pytest.mark.skipif(not RELEASED, reason="MILENA_RELEASED_BIN has no released broker and operator"),
+    pytest.mark.upgrade(release="previous"),
     pytest.mark.skipif(not control_plane.is_installed(), reason="KUBEBUILDER_ASSETS has no Kubernetes binaries"),
 ]
 

@@ -39,7 +39,7 @@ def page():
     external = os.environ.get("MILENA_TEST_BOOTSTRAP", "")
     if external:
         if not external.endswith(":9092"):
-            pytest.skip("the tutorial needs port 9092")
+            (pytest.fail if os.environ.get("CI") else pytest.skip)("the tutorial needs port 9092")
         yield External(external)
         return
     broker = Broker(port=9092)

@@ -10,7 +10,7 @@ from harness.wait import until
 
 # The directory where `tests/cluster/released DIR` wrote the release's chart and images.
 RELEASED = os.environ.get("MILENA_RELEASED")
-pytestmark = [pytest.mark.long, pytest.mark.skipif(not RELEASED, reason="MILENA_RELEASED names no release")]
+pytestmark = [pytest.mark.long, pytest.mark.skipif(not RELEASED, reason="runs in `.ci/run all upgrades`")]
 
 
 def tags(tag):
@@ -41,6 +41,8 @@ def await_all(space, tag):
     replicas.await_in_sync(space, "old")
 
 
+@pytest.mark.upgrade(release="previous")
+@pytest.mark.upgrade(release="a8ec6f4")
 def test_upgrade_and_rollback_lose_nothing(release, space):
     # The released version ignores this config key. Later versions use it and restart brokers when it changes.
     config = {"transaction.state.log.num.partitions": 5}
@@ -68,10 +70,8 @@ def test_upgrade_and_rollback_lose_nothing(release, space):
         checker.more()
 
 
+@pytest.mark.upgrade(release="3ddcd84")
 def test_bucket_carries_records_only_after_every_broker_is_upgraded(release, space):
-    if not any("objectStorage" in path.read_text() for path in Path(RELEASED).glob("chart/**/kafkaclusters.yaml")):
-        pytest.skip("this release has no object storage")
-
     checked = []
 
     def uploads():

@@ -192,6 +192,7 @@ async fn rejected_token_file_is_read_again() {
 #[tokio::test]
 async fn server_may_have_an_ipv6_address() {
     if TcpListener::bind("[::1]:0").await.is_err() {
+        assert!(std::env::var_os("CI").is_none(), "this system has no IPv6");
         return;
     }
     let server = Server::start(&Authority::new(), "::1", None).await;

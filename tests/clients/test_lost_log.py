@@ -139,7 +139,9 @@ def test_released_broker_shares_the_checksummed_files(start_broker, admin_of, mo
 class TestKubernetes:
     pytestmark = operated.MARKS
 
-    @pytest.mark.parametrize("leader", ["current", pytest.param("released", marks=pytest.mark.upgrade(release="previous"))])
+    @pytest.mark.parametrize(
+        "leader", ["current", pytest.param("released", marks=pytest.mark.upgrade(release="previous"))]
+    )
     def test_eligible_follower_keeps_its_records_and_takes_over(self, tmp_path, admin_of, monkeypatch, leader):
         with operated.running(tmp_path) as cluster:
             cluster.bootstrap = f"{operated.HOSTS[0]}:{cluster.port}"

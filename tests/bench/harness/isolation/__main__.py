@@ -122,10 +122,17 @@ def main() -> None:
         results = {}
         for kind in (kind for kind in options.servers if kind != "kafka" or not row.only_milena):
             found = results[kind] = run(kind, row, options)
-            cells = [row.name, kind, *(found.get(name, "") for name in [*COLUMNS, "work"]), "; ".join(found["failures"])]
+            cells = [
+                row.name,
+                kind,
+                *(found.get(name, "") for name in [*COLUMNS, "work"]),
+                "; ".join(found["failures"]),
+            ]
             print(f"| {' | '.join(map(str, cells))} |", flush=True)
         kafka = results.pop("kafka", None)
-        missed += [f"{row.name}, {kind}: {name}" for kind in results for name in missed_targets(row, results[kind], kafka)]
+        missed += [
+            f"{row.name}, {kind}: {name}" for kind in results for name in missed_targets(row, results[kind], kafka)
+        ]
     sys.exit("\n".join(missed) or 0)
 
 

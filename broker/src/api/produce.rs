@@ -25,7 +25,7 @@ use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use milena_control::quotas::Quota;
 use milena_coordinators::Guard;
-use milena_isolation::WritePacer;
+use milena_isolation::{WritePacer, aside};
 use milena_mirror_io::{ProduceProxy, ProxiedProduce};
 use milena_net::LazyTimer;
 use milena_node::{
@@ -50,6 +50,8 @@ pub(crate) use sequence_gaps::SequenceGaps;
 
 /// First version that identifies topics by ID (KIP-516).
 const BY_TOPIC_ID: i16 = 13;
+/// Number of batches above which appending takes too long for a request thread.
+const MANY_BATCHES: usize = 256;
 
 /// The next step of a request.
 enum Step {
@@ -175,6 +177,11 @@ impl Appended {
 
     /// Appends the batches with [`Destination::Log`], except those that have one of the coordinator's `errors`.
     fn append(&mut self, errors: &Codes) -> Step {
+        aside(self.outcomes.0.len() > MANY_BATCHES, || self.append_batches(errors));
+        if self.outcomes.routed().next().is_some() { Step::Divert } else { Step::Wait }
+    }
+
+    fn append_batches(&mut self, errors: &Codes) {
         let (call, acks) = (&self.call, self.request.acks);
         for outcome in &mut self.outcomes.0 {
             let Outcome::Routed(Batch { replica, records }, destination) = outcome else { continue };
@@ -189,7 +196,6 @@ impl Appended {
                 Err(error) => *outcome = Outcome::Rejected(error),
             }
         }
-        if self.outcomes.routed().next().is_some() { Step::Divert } else { Step::Wait }
     }
 
     /// Counts the appended batches against the connection's write rate, and reports the client if it must pause.

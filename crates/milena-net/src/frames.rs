@@ -22,6 +22,8 @@ const FIRST_READ: usize = 4 * 1024;
 /// Maximum size in bytes of the first socket read of a request. Up to this limit, the read is as large as the
 /// previous request, because a producer's requests tend to have similar sizes.
 const LARGEST_FIRST_READ: usize = 64 * 1024;
+/// Size in bytes above which reading and handling a request lets small requests go first.
+const LARGE_REQUEST_BYTES: usize = 128 * 1024;
 /// Maximum number of bytes to allocate based on the declared frame length alone. The rest is allocated after
 /// this many have arrived.
 const MAX_PREALLOCATION: usize = 2 * 1024 * 1024;
@@ -91,6 +93,9 @@ impl FrameReader {
             let wanted = self.wanted(limits);
             self.reserve_memory(wanted, limits).await;
             self.update_deadline(wanted, frame_limits.progress);
+            if self.counted > LARGE_REQUEST_BYTES {
+                milena_isolation::give_way().await;
+            }
             match self.fill(connection, wanted).await {
                 Some(Ok(0)) => return Ok(None),
                 Some(read) => drop(read?),

@@ -7,6 +7,7 @@ import time
 import uuid
 from collections.abc import Callable
 
+from ..machine import touch_memory
 from .protocol import PASSWORD, USER, Client, committing, fetching, frame, keyed_batch, producing, retry
 from .scene import Row, Scene
 
@@ -69,6 +70,7 @@ def slow_producers(scene: Scene) -> None:
     """400 slow producers of 1 MB requests."""
     scene.create("bulk", 10)
     batch = keyed_batch([(b"", bytes(100_000))])
+    touch_memory(scene.volumes[0], 1500 << 20)
     measure_slow_clients(scene, 400, frame("Produce", 8, **producing("bulk", batch, range(10))))
 
 

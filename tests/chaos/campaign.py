@@ -16,6 +16,7 @@ import recovery
 import replica_logs
 import report
 import schedule
+from clients.common import BULK_TOPIC
 from deployment import Deployment, NoTarget
 from history import History
 
@@ -96,10 +97,12 @@ def run_round(cluster, steps, aftershock):
     recovery.settle(cluster)
 
 
-def inspect(cluster):
+def inspect(cluster, is_last=False):
     observations.record_usage(cluster)
     replica_logs.record_replicas(cluster)
-    cluster.run_client("audit", topics=cluster.topics)
+    # With default configs, the bulk load never expires, so reading it once is enough.
+    has_bulk = is_last or "defaults" not in cluster.features
+    cluster.run_client("audit", topics=[topic for topic in cluster.topics if has_bulk or topic != BULK_TOPIC])
     observations.await_expiry(cluster)
     if "mirror" in cluster.features:
         cluster.run_client("audit", "source", topics=["mirrored"])
@@ -113,7 +116,7 @@ def run_plan(cluster, plan):
             print(report.line(time.time(), current))
             with observations.counted_bucket_requests(cluster):
                 run_round(cluster, *current)
-            inspect(cluster)
+            inspect(cluster, is_last=current is plan.rounds[-1])
             if checker.check(cluster.history.read()):
                 return
         end = time.time()

@@ -16,8 +16,8 @@ TRUSTED_JUMP = 15 * 60
 MAX_MEMORY, MAX_DESCRIPTORS = 128 << 20, 250
 # Bucket requests per second that a round may make, with default and with short intervals, and for the transport.
 DEFAULT_BUCKET_RATE, SHORT_BUCKET_RATE, TRANSPORT_BUCKET_RATE = 10, 60, 30
-# Further requests per round for the topic `wide`: each partition reads and writes objects when its leader changes.
-WIDE_BUCKET_REQUESTS = 5000
+# Further requests per round for leader changes and restores, with the usual topics and with the topic `wide`.
+BUCKET_BURST, WIDE_BUCKET_BURST = 1000, 3000
 OFFSETS, TRANSACTIONS = "__consumer_offsets", "__transaction_state"
 # These steps delete the resources of a topic that groups read.
 DELETING_STEPS = ("delete_owned_resource", "recreate_cluster", "recreate_crds", "restore_like_velero")
@@ -407,7 +407,7 @@ def check_bucket_requests(index):
         features = usage["features"]
         rate = DEFAULT_BUCKET_RATE if "defaults" in features else SHORT_BUCKET_RATE
         rate += TRANSPORT_BUCKET_RATE * ("transport" in features)
-        if usage["requests"] > rate * usage["seconds"] + WIDE_BUCKET_REQUESTS * ("wide" in features):
+        if usage["requests"] > rate * usage["seconds"] + (WIDE_BUCKET_BURST if "wide" in features else BUCKET_BURST):
             detail = f"{usage['requests']} requests in {usage['seconds']:.0f} s"
             yield Anomaly("bucket-flooded", usage["time"], detail)
 

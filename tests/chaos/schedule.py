@@ -114,6 +114,8 @@ ACTIONS = {
     "switch_release": Kind(needs="upgrade", claims="manifests", first=True),
 }
 KINDS = FAULTS | ACTIONS
+# The faults that keep one broker down until they heal.
+BROKER_OUTAGES = ("pause", "stop_node", "lose_zone", "cut_from_everything", "cut_power_of_one")
 # The faults that strike again while the cluster recovers.
 AFTERSHOCKS = ("kill", "pause", "kill_operator_after_write", "cut_from_brokers", "api_lose_responses")
 
@@ -184,12 +186,12 @@ def new_step(rng, name):
 
 
 def new_round(rng, faults, actions):
-    """Returns an action and its faults. A third of the rounds add further faults only if they are tolerated."""
-    steps, is_mild = [], rng.random() < 1 / 3
-    for name in [rng.choice(actions), *rng.choices(faults, k=rng.randint(1, 3))]:
+    """Returns an action and its faults. A third of the rounds pair a failover with a harmless fault."""
+    steps, names = [], [rng.choice(actions), *rng.choices(faults, k=rng.randint(1, 3))]
+    if (harmless := sorted({name for name in faults if not KINDS[name].failures})) and rng.random() < 1 / 3:
+        names[1:] = rng.choice(harmless), rng.choice(BROKER_OUTAGES)
+    for name in names:
         step = new_step(rng, name)
-        if is_mild and len(steps) > 1 and not is_tolerated(one.name for one in [*steps, step]):
-            continue
         if all(step.claims.isdisjoint(other.claims) for other in steps):
             steps.append(step)
     rng.shuffle(steps)

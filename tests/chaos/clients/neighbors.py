@@ -15,7 +15,7 @@ from clients.common import TIMEOUT, partitions
 
 TOPIC, FETCH = "neighbor", 1
 # Each count overfills a budget of the brokers' memory limit.
-PRODUCERS, READERS = 3000, 100
+PRODUCERS, READERS = 10_000, 100
 FLOOD_BYTES = 256 << 20
 PAUSE, MAX_SECONDS = 0.2, 300
 

@@ -256,7 +256,11 @@ def check_streams(index):
         since = index.intact_since(audit, "events", "counted", "streams-counts-changelog", OFFSETS, TRANSACTIONS)
         for output in audit.get("counts", []):
             yield from compare_with_input(index, audit, output, ids(output), since)
-            counts = [count for _, name, count in output["records"] if index.sent_after(since, [name])]
+            counts = []
+            for _, name, count in output["records"]:
+                # A record from before a loss may arrive among later ones.
+                if counts or index.sent_after(since, [name]):
+                    counts.append(count)
             for previous, count in itertools.pairwise([0] * (since == -math.inf) + counts):
                 if count != previous + 1:
                     yield Anomaly(

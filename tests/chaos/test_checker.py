@@ -356,6 +356,17 @@ def test_only_a_replaced_member_may_read_below_the_committed_offset(history, mem
     assert history.anomalies() == expected
 
 
+@pytest.mark.parametrize(("output", "expected"), [("b5 a6 c7", ""), ("b5 a6 c8", "wrong-state")])
+def test_streams_counts_a_record_that_a_loss_has_delayed(history, output, expected):
+    history.send("a", session="other")
+    history.lose_power("events")
+    history.add("settled")
+    history.send("b")
+    history.send("c")
+    history.audit("bac", counts=counts(output))
+    assert history.anomalies() == expected
+
+
 def test_rules_apply_again_after_a_loss(history):
     history.send("a")
     history.commit(1)

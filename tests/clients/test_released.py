@@ -1,11 +1,12 @@
 """Data directories written by released brokers open without loss, and can be read and written."""
 
+import os
 import re
 import tarfile
 
 import pytest
 
-from harness import released
+from harness import released, wait
 from harness.records import contents, in_order, numbered
 
 pytestmark = pytest.mark.own_broker
@@ -51,18 +52,18 @@ def test_released_data_is_intact(start_broker, admin_of, tmp_path, archive):
 
 
 def test_batch_headers_are_trusted_only_in_a_new_cluster(start_broker, admin_of, tmp_path):
-    def trusting(broker, count):
+    def assert_markers(broker, count, expected):
         admin_of(broker).call("create_topic", topic=f"t{count}", partitions=1, replicas=count, config={})
         admin_of(broker).produce(f"t{count}", numbered(1), acks="all")
-        return len(list(broker.data_dir.rglob("checked-timestamps")))
+        wait.until(lambda: sum("checked-timestamps" in files for *_, files in os.walk(broker.data_dir)) == expected)
 
     new = start_broker(arguments=released.BROKERS)
-    assert trusting(new, 3) == 3
+    assert_markers(new, 3, 3)
     new.restart()
-    assert trusting(new, 2) == 3
+    assert_markers(new, 2, 3)
     # The fourth broker starts empty, but can get old batches from the others.
     unpack(ARCHIVES[0], tmp_path)
-    assert trusting(start_broker(data_dir=tmp_path, arguments=["--brokers", "4"]), 4) == 0
+    assert_markers(start_broker(data_dir=tmp_path, arguments=["--brokers", "4"]), 4, 0)
 
 
 def test_there_are_archives():

@@ -62,15 +62,6 @@ use metrics::Metrics;
 /// Runs on two threads, which is enough because the operator mostly waits for the API server.
 #[tokio::main(worker_threads = 2)]
 async fn main() -> ExitCode {
-    run_boxed().await
-}
-
-/// Hides the type of the future, which `block_on` would otherwise compile three times.
-fn run_boxed() -> futures::future::LocalBoxFuture<'static, ExitCode> {
-    Box::pin(run_command())
-}
-
-async fn run_command() -> ExitCode {
     let args = Args::parse();
     let log_guard = match logging::start(&args.log, args.log_format) {
         Ok(logging) => logging,

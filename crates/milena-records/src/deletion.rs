@@ -88,7 +88,7 @@ pub fn may_truncate(offset: i64, high_watermark: i64, may_follow_lossy_election:
     offset >= high_watermark || may_follow_lossy_election
 }
 
-/// Returns the log start offset that a leader passes on to its followers. An offset that it merely found at
+/// Returns the log start offset that a leader forwards to its followers. An offset that it merely found at
 /// startup, without a checksummed record of the deletion, may result from damage (rule 6).
 pub fn replicated_log_start(log_start: i64, is_confirmed: bool) -> i64 {
     if is_confirmed { log_start } else { 0 }

@@ -1,17 +1,17 @@
 //! Slows heavy writers while a disk falls behind.
 //!
-//! Once a disk has too many dirty pages, the kernel stalls every writer, however little it writes. To stay below
-//! that limit, all connections get the same maximum rate, which falls as the backlog grows. It settles where the
-//! disk keeps up, and writers below that rate notice nothing.
+//! At half of its limit on dirty pages, the kernel fills the disk's queue, which delays every read and sync. Near
+//! the limit, it stalls every writer. To stay below both, all connections get the same maximum rate, which falls
+//! as the backlog grows. It settles where the disk keeps up, and writers below that rate notice nothing.
 
 use std::time::{Duration, Instant};
 
 use crate::background::note_write_backlog;
 
 /// Backlog at which pacing starts, in percent of the kernel's limit on dirty pages.
-const START_PERCENT: u32 = 25;
+const START_PERCENT: u32 = 12;
 /// Growth of the backlog that halves the rate, in percentage points.
-const HALVING_PERCENT: u32 = 3;
+const HALVING_PERCENT: u32 = 2;
 /// A byte takes 1 ns at first, so this many halvings leave about 500 kB/s.
 const MAX_HALVINGS: u32 = 11;
 /// Time for which a writer may run ahead of its rate.
@@ -77,7 +77,7 @@ mod tests {
             for (bytes, pacer) in writers.iter_mut().filter(|(_, pacer)| pacer.pause_at(now).is_none()) {
                 backlog += *bytes;
                 let percent = u32::try_from(backlog * 100 / DIRTY_LIMIT).unwrap();
-                assert!(percent < 60);
+                assert!(percent < 35);
                 if percent >= START_PERCENT {
                     pacer.charge(*bytes, percent, now);
                 }

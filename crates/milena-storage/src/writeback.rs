@@ -33,7 +33,7 @@ pub(crate) use state::WriteBackState;
 /// Interval between checks of growing segments.
 const INTERVAL: Duration = Duration::from_millis(50);
 /// Backlog from which the thread does not wait for the next interval, in percent of the limit on dirty pages.
-const URGENT_PERCENT: u32 = 10;
+const URGENT_PERCENT: u32 = 5;
 /// Idle time after which the thread exits. The next append starts a new one.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bytes at the end of a segment that are skipped, because the next append writes to the same pages. The

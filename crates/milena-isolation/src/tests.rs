@@ -109,10 +109,12 @@ fn blocked_time_is_counted_by_cause() {
 
 #[test]
 fn background_work_yields_to_waiting_clients_but_not_to_itself() {
-    let (runtime, gate, before) = (runtime(), GATE.write(), blocked_times()[0].1);
+    let (runtime, gate) = (runtime(), GATE.write());
     let yields = || !pause_for_clients(1 << 20).is_zero();
     let job = send(&runtime, Work::Background, || watched(blocked_work));
-    until("many samples find the job", || blocked_times()[0].1 > before + Duration::from_millis(200));
+    until("the job leaves the request threads", || ASIDE_THREADS.load(Ordering::Relaxed) > 0);
+    // Gives the watchdog the chance to mistake the job for a client.
+    std::thread::sleep(Duration::from_millis(200));
     assert!(!yields());
     let client = send(&runtime, Work::Data, || watched(blocked_work));
     until("the job yields", yields);

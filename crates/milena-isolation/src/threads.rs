@@ -113,7 +113,8 @@ pub fn watched<T>(work: impl FnOnce() -> T) -> T {
             return activity.watch(work);
         }
         let is_last = DIRECT_THREADS.fetch_add(1, Relaxed) >= sizes().cores;
-        let result = activity.watch(|| aside(is_last || is_disk_slow(), work));
+        let waits = is_last || is_disk_slow() || activity.is_background.load(Relaxed);
+        let result = activity.watch(|| aside(waits, work));
         DIRECT_THREADS.fetch_sub(1, Relaxed);
         result
     })
@@ -143,8 +144,8 @@ pub fn aside<T>(waits: bool, work: impl FnOnce() -> T) -> T {
     })
 }
 
-/// Runs `work`. If `is_background` is true, its waits do not count as a slow disk, because the job would otherwise
-/// yield to itself.
+/// Runs `work`. If `is_background` is true, its [`watched`] parts never run directly, and their waits do not count
+/// as a slow disk, because the job would otherwise yield to itself.
 pub fn in_background<T>(is_background: bool, work: impl FnOnce() -> T) -> T {
     if !is_background {
         return work();

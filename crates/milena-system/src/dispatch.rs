@@ -51,6 +51,7 @@ dispatch! {
     set_congestion_control(socket: impl AsFd, name: &str) -> io::Result<()>;
     set_unsent_limit(socket: &impl AsFd, bytes: u32) -> io::Result<()>;
     limit_malloc_arenas();
+    skip_access_time(file: &File);
     start_write_back(file: &File, position: u64, len: u64) -> io::Result<()>;
     subvolume_id(dir: &File) -> u64;
     sync_file_system(dir: &File, path: &Path) -> io::Result<()>;

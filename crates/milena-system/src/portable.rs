@@ -91,6 +91,9 @@ pub fn bypass_cache(_: &File) -> bool {
     false
 }
 
+/// Does nothing, because there is no portable way to keep reads from updating the access time.
+pub fn skip_access_time(_: &File) {}
+
 /// Syncs every file under `path` individually, because outside Linux a call that syncs everything may return
 /// before it is done.
 ///

@@ -29,6 +29,7 @@ pub(super) fn open(path: &Path, access: Access) -> io::Result<File> {
         Access::Replace => options.write(true).create(true).truncate(true),
     }
     .open(path)
+    .inspect(milena_system::skip_access_time)
 }
 
 /// Reads into the spare capacity of `buffer`.
@@ -90,4 +91,19 @@ pub(super) fn remove_dir_all(path: &Path) -> io::Result<()> {
 
 pub(super) fn read_dir(path: &Path) -> io::Result<ReadDir> {
     fs::read_dir(path)
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn read_after_a_write_keeps_the_access_time() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = open(&dir.path().join("segment"), Access::Create).unwrap();
+        file.set_times(fs::FileTimes::new().set_accessed(UNIX_EPOCH)).unwrap();
+        pwritev(&file, &[IoSlice::new(b"batch")], 0).unwrap();
+        assert_eq!(pread(&file, &mut Vec::with_capacity(5), 0), Ok(5));
+        assert_eq!(file.metadata().unwrap().accessed().unwrap(), UNIX_EPOCH);
+    }
 }

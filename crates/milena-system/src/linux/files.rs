@@ -104,6 +104,12 @@ pub fn bypass_cache(file: &File) -> bool {
     rustix::fs::fcntl_setfl(file, OFlags::DIRECT).is_ok()
 }
 
+/// Stops reads of an open file from updating its access time, for which they may wait for the file system's
+/// journal. Does nothing if another user owns the file.
+pub fn skip_access_time(file: &File) {
+    let _ = rustix::fs::fcntl_setfl(file, OFlags::NOATIME);
+}
+
 /// Evicts a file from the page cache, so that later reads come from the disk.
 ///
 /// # Errors

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use crate::codec::EncodeError;
 use crate::encoding::{Encoding, LeaderEndpoint, current_leader, leader_endpoints, varint};
-use crate::gather::{FileRange, FrameWriter, ResponseFrame};
+use crate::gather::{FileRange, FrameWriter, ResponseFrame, SHARE_THRESHOLD};
 
 /// First version with `throttle_time_ms`.
 const THROTTLE: i16 = 1;
@@ -55,6 +55,14 @@ impl Records {
     /// Returns whether there are no records.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
+    }
+
+    /// Returns the number of bytes that encoding copies into the frame's buffer.
+    fn copied_len(&self) -> usize {
+        match self {
+            Records::Memory(bytes) if bytes.len() < SHARE_THRESHOLD => bytes.len(),
+            _ => 0,
+        }
     }
 }
 
@@ -114,7 +122,9 @@ impl FetchResponseData {
     /// Fails if a value is too long for its length field.
     pub fn into_frame(self, version: i16, correlation_id: i32) -> Result<ResponseFrame, EncodeError> {
         let encoding = Encoding { flexible: version >= FLEXIBLE };
-        let mut out = Encoder { version, encoding, frame: FrameWriter::default() };
+        let partitions = self.topics.iter().flat_map(|topic| &topic.partitions);
+        let bytes = partitions.map(|partition| EMPTY_PARTITION_BYTES + partition.records.copied_len()).sum();
+        let mut out = Encoder { version, encoding, frame: FrameWriter::with_extra_capacity(bytes) };
         out.frame.tail().put_i32(correlation_id);
         out.no_tags();
         if version >= THROTTLE {
@@ -151,7 +161,6 @@ impl Encoder {
             self.encoding.string(self.frame.tail(), topic.name.as_bytes())?;
         }
         self.array(topic.partitions.len());
-        self.frame.tail().reserve(topic.partitions.len() * EMPTY_PARTITION_BYTES);
         for partition in topic.partitions {
             self.partition(partition)?;
         }

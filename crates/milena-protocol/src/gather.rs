@@ -36,13 +36,18 @@ pub struct FrameWriter {
 
 impl Default for FrameWriter {
     fn default() -> Self {
-        let mut tail = BytesMut::with_capacity(INITIAL_CAPACITY);
-        tail.resize(LENGTH_BYTES, 0);
-        Self { pieces: VecDeque::new(), sealed: 0, head: None, tail }
+        Self::with_extra_capacity(0)
     }
 }
 
 impl FrameWriter {
+    /// Creates a writer whose buffer has space for `bytes` more than a typical response needs.
+    pub(crate) fn with_extra_capacity(bytes: usize) -> Self {
+        let mut tail = BytesMut::with_capacity(INITIAL_CAPACITY + bytes);
+        tail.resize(LENGTH_BYTES, 0);
+        Self { pieces: VecDeque::new(), sealed: 0, head: None, tail }
+    }
+
     /// Returns the buffer to encode the next fields into.
     pub fn tail(&mut self) -> &mut BytesMut {
         &mut self.tail

@@ -16,6 +16,7 @@ pub struct HighWatermarkReader(pub(crate) Arc<AtomicI64>);
 
 impl HighWatermarkReader {
     /// Returns the current high watermark.
+    #[inline]
     pub fn get(&self) -> i64 {
         self.0.load(Ordering::Acquire)
     }

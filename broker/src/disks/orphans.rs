@@ -96,7 +96,7 @@ fn scan_dir(
             continue;
         }
         if is_deleted {
-            info!(partition = %topic_partition, topic_id = %id, "removing the log of a topic that was deleted while this broker was down");
+            info!(partition = %topic_partition, topic_id = %id, "removing the closed log of a deleted topic");
             remove_later(dir.delete_partition(&topic_partition)?);
             leftovers.deleted += 1;
         } else {

@@ -11,7 +11,7 @@ const RELEASES: [(&str, &str); 4] = [
     ("0.1.0-a8ec6f4", include_str!("../../../tests/releases/0.1.0-a8ec6f4.json")),
     ("0.1.0-90a49e8", include_str!("../../../tests/releases/0.1.0-90a49e8.json")),
     ("0.2.0", include_str!("../../../tests/releases/0.2.0.json")),
-    ("next", include_str!("../../../tests/releases/next.json")),
+    ("0.2.1", include_str!("../../../tests/releases/0.2.1.json")),
 ];
 
 /// A cluster's spec and the two objects that define its pods.

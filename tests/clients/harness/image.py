@@ -7,9 +7,12 @@ resolves to localhost.
 import contextlib
 import os
 import shlex
+import shutil
 import signal
 import subprocess
 import tempfile
+import uuid
+from collections.abc import Sequence
 from pathlib import Path
 
 from . import wait
@@ -37,24 +40,36 @@ class Container:
         self.options = [f"--env={name}={value}" for name, value in environment.items()]
         self.options += [f"--volume={source}:{place}" for place, source in (volumes or {}).items()]
         self.options += [f"--user={user}"] if user else []
-        self.log_file = tempfile.NamedTemporaryFile(prefix="milena-container-")
+        self.output = Path(tempfile.mkdtemp(prefix="milena-container-"))
+        self.output.chmod(0o755)
+        self.options.append(f"--volume={self.output}:/output")
+        self.log_file = self._output_file()
         self.process = None
 
-    def _command(self, words):
-        return ["buildah", "run", "--isolation", "chroot", *self.options, self.name, "--", *words]
+    def _output_file(self) -> Path:
+        path = self.output / uuid.uuid4().hex
+        path.touch()
+        path.chmod(0o666)
+        return path
+
+    def _command(self, words: Sequence[str], stdout: Path, stderr: Path) -> list[str]:
+        # buildah's pipes can lose the last output of a process that exits, so the process writes to files.
+        shell = ["/bin/sh", "-c", f'exec "$@" >>/output/{stdout.name} 2>>/output/{stderr.name}', "sh"]
+        return ["buildah", "run", "--isolation", "chroot", *self.options, self.name, "--", *shell, *words]
 
     def start(self, *words):
         """Starts the container with the command `words`, or with the image's default command."""
         words = words or buildah("inspect", "--format", "{{index .OCIv1.Config.Cmd 0}}", self.name).split()
-        self.log_file.truncate(0)
-        with open(self.log_file.name, "ab") as log:
+        self.log_file = self._output_file()
+        command = self._command(words, self.log_file, self.log_file)
+        with self.log_file.open("ab") as log:
             self.process = subprocess.Popen(
-                self._command(words), stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
+                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
             )
         return self
 
     def log(self):
-        return Path(self.log_file.name).read_text(errors="replace")
+        return self.log_file.read_text(errors="replace")
 
     def wait_for(self, text):
         def is_there():
@@ -69,8 +84,11 @@ class Container:
 
     def exec(self, line, stdin=""):
         """Runs a shell command in the container, as a health check does."""
-        command = self._command(["/bin/sh", "-c", line])
-        return subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=wait.PATIENCE, check=False)
+        stdout, stderr = self._output_file(), self._output_file()
+        command = self._command(["/bin/sh", "-c", line], stdout, stderr)
+        done = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=wait.PATIENCE, check=False)
+        done.stdout, done.stderr = stdout.read_text(), stderr.read_text() + done.stderr
+        return done
 
     def must(self, line, stdin=""):
         done = self.exec(line, stdin)
@@ -102,5 +120,5 @@ class Container:
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
             self.process.wait()
-        self.log_file.close()
+        shutil.rmtree(self.output)
         buildah("rm", self.name)

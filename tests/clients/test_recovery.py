@@ -207,13 +207,17 @@ def test_restore_points_of_idle_partitions_are_repaired(start_broker, admin_of, 
     assert [len(admin.read_all(topic)) for topic in ("orders", "payments")] == [5, 5]
 
 
+@pytest.mark.parametrize("has_late_write", [False, pytest.param(True, marks=pytest.mark.long)])
 @pytest.mark.parametrize("policy", ["delete", pytest.param("compact", marks=pytest.mark.long)])
-def test_records_stay_on_disk_if_the_bucket_is_emptied(uploaded, restoring, tmp_path, policy):
+def test_records_stay_on_disk_if_the_bucket_is_emptied(uploaded, restoring, tmp_path, policy, has_late_write):
     broker, admin = uploaded(cleanup_policy=policy, min_compaction_lag_ms=10**13)
     (tmp_path / "old").rename(tmp_path / "removed")
     (tmp_path / "old").mkdir(exist_ok=True)
+    # A write in progress may arrive afterward in any run. The broker then misses its manifests instead of all objects.
+    if has_late_write:
+        (tmp_path / "old/late").write_text("late")
     admin.call("alter_config", topic="orders", changes={"local.retention.ms": 1})
-    advice = wait_for_advice(broker, "Then use a new prefix")
+    advice = wait_for_advice(broker, "objects are permanently gone")
     assert int(broker.segments("orders")[0].stem) == 0
 
     admin.call("alter_config", topic="orders", changes=advised_configs(advice))

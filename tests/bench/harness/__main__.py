@@ -23,6 +23,7 @@ def arguments():
     parser.add_argument("--rounds", type=int, help="number of measurements per row and server")
     parser.add_argument("--steady", type=int, metavar="SECONDS", help="length of the load at 100 MB/s (300)")
     parser.add_argument("--everything-rate", type=int, metavar="N", help="records per second and producer (100)")
+    parser.add_argument("--small-batch-rate", type=int, metavar="N", help="small batches per second (200)")
     parser.add_argument("--without-kafka", action="store_true", help="measure only Milena, even if Kafka is available")
     parser.add_argument(
         "--write", action="store_true", help="measure the rows in docs/reference/benchmarks.md and update it"
@@ -48,6 +49,7 @@ def main():
     plan.rounds = options.rounds or plan.rounds
     plan.steady_seconds = options.steady or plan.steady_seconds
     plan.everything_rate = options.everything_rate or plan.everything_rate
+    plan.small_batch_rate = options.small_batch_rate or plan.small_batch_rate
     if any(row.group != "Small batches" for row in wanted):
         client.build()
     kinds = [servers.Milena]

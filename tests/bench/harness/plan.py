@@ -23,6 +23,7 @@ class Plan:
     everything_seconds: int = 120
     # Records per second from each of the two producers with everything on. Both servers must sustain it.
     everything_rate: int = 100
+    small_batch_rate: int = 200
     small_batch_warm_seconds: int = 90
     small_batch_seconds: int = 30
     open_bytes: int = 10_000_000_000

@@ -19,9 +19,9 @@ from .everything import APPLICATIONS, TIMEOUT, Group, run_client
 from .plan import QUICK, Plan
 from .servers import KAFKA_TOOLS
 
-BROKERS, GROUPS, RATE, SIZE = 3, 3, 200, 1000
+BROKERS, GROUPS, SIZE = 3, 3, 1000
 NOTE = (
-    f"*Small batches* is {RATE} batches per second, each with one 1 KB record, sent to the partitions in turn. "
+    "*Small batches* have one 1 KB record each, and are sent at a fixed rate to the partitions in turn. "
     f"{BROKERS} brokers store them, and {GROUPS} consumer groups of the named client read them. Latency includes "
     "`linger.ms=5`. Kafka's CPU time excludes JIT compilation."
 )
@@ -53,8 +53,9 @@ def run_load(
     bootstrap: str, topic: str, partitions: int, library: str, cpu_seconds: Callable[[], float], plan: Plan
 ) -> dict[str, float]:
     """Returns the brokers' CPU time per record and the latencies. Fails unless each group receives every record."""
-    first = RATE * plan.small_batch_warm_seconds
-    measured = range(first, first + RATE * plan.small_batch_seconds)
+    rate = plan.small_batch_rate
+    first = rate * plan.small_batch_warm_seconds
+    measured = range(first, first + rate * plan.small_batch_seconds)
     with contextlib.ExitStack() as stack:
         groups = []
         for name in (f"{topic}-{number}" for number in range(GROUPS)):
@@ -67,7 +68,7 @@ def run_load(
 
         def send(numbers: range) -> None:
             for number in numbers:
-                time.sleep(max(0, began + number / RATE - time.monotonic()))
+                time.sleep(max(0, began + number / rate - time.monotonic()))
                 producer.produce(topic, b"x" * SIZE, partition=number % partitions)
                 producer.poll(0)
 
@@ -78,7 +79,7 @@ def run_load(
         producer.flush(TIMEOUT)
         for group in groups:
             group.wait_until(lambda group: len(group.arrivals) == measured.stop, "receive every record")
-    arrivals = [(began + number / RATE, group.arrivals[number]) for group in groups for number in measured]
+    arrivals = [(began + number / rate, group.arrivals[number]) for group in groups for number in measured]
     percentiles = statistics.quantiles(((arrived - due) * 1000 for due, arrived in arrivals), n=100)
     return {
         "record_cpu": spent / len(measured) * 1e6,

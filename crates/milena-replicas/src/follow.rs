@@ -158,6 +158,16 @@ impl Partition {
         max_bytes: usize,
         at_least: usize,
     ) -> Result<Option<(Records, i64)>, StorageError> {
+        watched(|| self.read_follower_batches(offset, up_to, max_bytes, at_least))
+    }
+
+    fn read_follower_batches(
+        &self,
+        offset: i64,
+        up_to: i64,
+        max_bytes: usize,
+        at_least: usize,
+    ) -> Result<Option<(Records, i64)>, StorageError> {
         let reader = self.reader();
         if at_least == 0
             && offset >= self.high_watermark()
@@ -421,4 +431,28 @@ fn copy_from_leader(
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_isolation::in_background;
+    use tokio::spawn;
+
+    use crate::testing::{leads_in, until};
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn requests_continue_while_a_new_replica_reads() {
+        let dir = tempfile::tempdir().unwrap();
+        let partition = leads_in(dir.path(), 2);
+        let session = spawn(async move {
+            let request = spawn(async {});
+            until("the only request thread serves another request", || {
+                assert!(
+                    in_background(true, || partition.read_for_follower(0, 1 << 20, 0)).unwrap().is_some()
+                );
+                request.is_finished()
+            });
+        });
+        session.await.unwrap();
+    }
 }

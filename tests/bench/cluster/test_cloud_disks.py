@@ -1,6 +1,6 @@
 """Three brokers on cloud volumes of 40 MB/s, under the loads of ../harness/isolation/disks.py.
 
-A busy disk must slow the heavy clients, and cause no election, ISR change or failed probe.
+A busy disk must slow the heavy clients, and cause no election, ISR change or failed probe. Nor may it delay a failover.
 """
 
 import json
@@ -42,13 +42,14 @@ def failed_probes(space):
     return sum(event.get("count", 1) for event in space.list("events") if event["reason"] == "Unhealthy")
 
 
-def test_cloud_disks(space, volumes, figure):
+def test_cloud_disks(space, volumes, figure, monkeypatch):
     address = clusters.pods(space, "demo")["demo-0"]["status"]["podIP"] + ":9092"
 
     def run(row, seconds):
         results = json.loads(machine.inside(*LOAD, row, address, seconds, *volumes))
         figure(f"cloud disks, {row}, p99 in ms", results)
         assert not results["failures"]
+        return results
 
     # The first load creates the topics.
     run("half", 10)
@@ -60,3 +61,5 @@ def test_cloud_disks(space, volumes, figure):
         after = replicas.states(space, "demo")
         assert ({key: after[key] for key in states}, failed_probes(space)) == (states, probes)
         states = after
+    monkeypatch.setenv("FAILOVER_PID", str(machine.pid_of_pod("demo-1", space.name)))
+    assert run("overload", 15)["failover"] < 1000

@@ -5,16 +5,14 @@ tests/bench/run --module harness.isolation [--rows REGEX] [--servers milena limi
 import argparse
 import contextlib
 import re
-import subprocess
 import sys
 import tempfile
-import time
 from pathlib import Path
 
 from .. import servers, wire
 from . import budgets, disks, jobs
 from .bystander import TOPIC
-from .protocol import PASSWORD, USER, Client, fetching, frame, keyed_batch, producing, retry
+from .protocol import PASSWORD, USER, fetching, frame, keyed_batch, producing
 from .scene import Row, Scene
 
 ROWS = budgets.ROWS + jobs.ROWS + disks.ROWS
@@ -52,19 +50,9 @@ def start(kind: str, row: Row, home: Path, bucket: Path, stack: contextlib.ExitS
     if row.has_bucket:
         server.environment["MILENA_OBJECT_STORAGE"] = bucket.as_uri()
     server.start()
-    scene = Scene(address, [0], [home], seconds, sasl_address, f"http://{http}/metrics", lambda: fail_over(server))
-    retry(lambda: scene.create("failover", replicas=[1, 0], min_insync_replicas=1))
+    scene = Scene(address, [0], [home], seconds, sasl_address, f"http://{http}/metrics")
+    scene.prepare_failover(servers.BINARY, "stop", "1", "--data-dir", server.directories[0])
     return scene
-
-
-def fail_over(server: servers.Milena) -> float:
-    """Stops broker 1, and returns the seconds until broker 0 has acknowledged a write in its place."""
-    request, began = producing("failover", keyed_batch([(b"", b"x")])), time.monotonic()
-    command = [servers.BINARY, "stop", "1", "--data-dir", server.directories[0]]
-    with subprocess.Popen(command, stdout=subprocess.DEVNULL) as stopping, Client(server.plain) as client:
-        retry(lambda: client.call("Produce", 8, **request))
-        stopping.kill()
-        return time.monotonic() - began
 
 
 def warm_up(scene: Scene) -> None:

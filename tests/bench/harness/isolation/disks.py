@@ -1,6 +1,7 @@
 """Neighbors and background jobs that keep a cloud volume busy.
 
-`python -m harness.isolation.disks ROW ADDRESS SECONDS VOLUME...` runs one row against broker 0 of a running cluster."""
+`python -m harness.isolation.disks ROW ADDRESS SECONDS VOLUME...` runs one row against broker 0 of a running cluster.
+If FAILOVER_PID is set to the process of broker 1, it kills that broker at the end."""
 
 import contextlib
 import json
@@ -159,6 +160,8 @@ def main(name: str, address: str, seconds: str, *volumes: str) -> None:
     scene = Scene(address, list(range(len(volumes))), list(map(Path, volumes)), float(seconds))
     with contextlib.suppress(Refused):
         scene.create_bystander_topics()
+    if pid := os.environ.get("FAILOVER_PID"):
+        scene.prepare_failover("kill", "-9", pid)
     next(row for row in ROWS if row.run.__name__ == name).run(scene)
     print(json.dumps(scene.results | {unit: round(amount) for unit, amount in scene.work.items()}))
 

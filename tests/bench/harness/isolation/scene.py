@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from .bystander import TOPIC, TRANSACTION_TOPIC
-from .protocol import TIMEOUT, Client, Refused, fetching, frame, producing, retry
+from .protocol import TIMEOUT, Client, Refused, fetching, frame, keyed_batch, producing, retry
 
 # The neighbors stand for other machines, so they must not take CPU time from the broker or the bystander.
 NEIGHBOR_NICENESS = 19
@@ -48,8 +48,8 @@ class Scene:
     seconds: float
     sasl_address: str | None = None
     metrics_url: str | None = None
-    # Stops another broker, and returns the seconds until this one accepts writes in its place.
-    fail_over: Callable[[], float] | None = None
+    # The command that stops broker 1 at the end of the measurement, while the load continues.
+    stop_command: list | None = None
 
     def __post_init__(self) -> None:
         self.client, self.stopped = Client(self.address), threading.Event()
@@ -69,6 +69,18 @@ class Scene:
     def create_bystander_topics(self) -> None:
         self.create(TOPIC)
         self.create(TRANSACTION_TOPIC)
+
+    def prepare_failover(self, *stop_command) -> None:
+        retry(lambda: self.create("failover", replicas=[1, 0], min_insync_replicas=1))
+        self.stop_command = list(stop_command)
+
+    def fail_over(self) -> float:
+        """Stops broker 1, and returns the seconds until broker 0 has acknowledged a write in its place."""
+        request, began = producing("failover", keyed_batch([(b"", b"x")])), time.monotonic()
+        with subprocess.Popen(self.stop_command, stdout=subprocess.DEVNULL) as stopping, Client(self.address) as client:
+            retry(lambda: client.call("Produce", 8, **request))
+            stopping.kill()
+            return time.monotonic() - began
 
     def fill(self, topic: str, batch: bytes, megabytes: float, partitions: int = 1) -> None:
         self.client.call("Produce", 8, **producing(topic, batch, range(partitions)))
@@ -127,7 +139,7 @@ class Scene:
                 while (passed := time.monotonic() - began) < MAX_SECONDS and (passed < self.seconds or not until()):
                     time.sleep(0.2)
                 self.results = json.loads(bystander.communicate("\n")[0])
-                if self.fail_over:
+                if self.stop_command:
                     self.results["failover"] = round(self.fail_over() * 1000)
             finally:
                 self.stopped.set()

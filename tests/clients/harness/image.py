@@ -7,10 +7,8 @@ resolves to localhost.
 import contextlib
 import os
 import shlex
-import shutil
 import signal
 import subprocess
-import tempfile
 import uuid
 from collections.abc import Sequence
 from pathlib import Path
@@ -40,9 +38,9 @@ class Container:
         self.options = [f"--env={name}={value}" for name, value in environment.items()]
         self.options += [f"--volume={source}:{place}" for place, source in (volumes or {}).items()]
         self.options += [f"--user={user}"] if user else []
-        self.output = Path(tempfile.mkdtemp(prefix="milena-container-"))
-        self.output.chmod(0o755)
-        self.options.append(f"--volume={self.output}:/output")
+        # With another volume, buildah would sometimes mount the image's own volume in place of the test's.
+        self.output = Path(buildah("mount", self.name)) / "output"
+        self.output.mkdir()
         self.log_file = self._output_file()
         self.process = None
 
@@ -120,5 +118,4 @@ class Container:
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
             self.process.wait()
-        shutil.rmtree(self.output)
         buildah("rm", self.name)

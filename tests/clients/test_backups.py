@@ -3,7 +3,6 @@
 import json
 import os
 import shutil
-import tarfile
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -396,8 +395,7 @@ def test_damaged_record_does_not_stop_restore_points(start_broker, admin_of, url
 
 def test_restore_points_of_the_previous_release_restore_with_a_warning(admin_of, urls, restore, tmp_path):
     """The archive has two restore points. After the first, `prices` was overwritten and compacted."""
-    with tarfile.open(released.ARCHIVES / "buckets/restore-points-without-cuts.tar.xz") as packed:
-        packed.extractall(tmp_path / "main", filter="data")
+    shutil.unpack_archive(released.ARCHIVES / "buckets/restore-points-without-cuts.tar.xz", tmp_path / "main")
     first, last = list_restore_points(urls("main"))
     assert last["sequence"] is None
 

@@ -4,7 +4,6 @@ import json
 import os
 import re
 import shutil
-import tarfile
 
 import pytest
 
@@ -268,8 +267,7 @@ def test_an_empty_mount_point_gets_no_objects(original, tmp_path):
 
 
 def test_a_bucket_from_before_tokens_gets_one_owner(start, tmp_path):
-    with tarfile.open(released.ARCHIVES / "buckets/without-tokens.tar.xz") as packed:
-        packed.extractall(tmp_path, filter="data")
+    shutil.unpack_archive(released.ARCHIVES / "buckets/without-tokens.tar.xz", tmp_path)
     # Delete the broker's saved clock reading, which is as old as this test archive. Otherwise the broker
     # would treat the time since then as a clock jump, and local retention would not count that time.
     (tmp_path / "data/last-known-time").unlink()

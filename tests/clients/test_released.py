@@ -2,7 +2,7 @@
 
 import os
 import re
-import tarfile
+import shutil
 
 import pytest
 
@@ -18,8 +18,7 @@ def unpack(archive, folder):
 
     Removes the inode numbers that the broker recorded in it, or the broker would treat it as a restored backup.
     """
-    with tarfile.open(archive) as packed:
-        packed.extractall(folder, filter="data")
+    shutil.unpack_archive(archive, folder)
     for noted in folder.rglob("log-generation"):
         noted.write_text(re.sub(r"(?m)^inode=.*\n", "", noted.read_text()))
 

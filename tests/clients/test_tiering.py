@@ -9,7 +9,6 @@ import re
 import shutil
 import struct
 import subprocess
-import tarfile
 import threading
 import time
 import urllib.request
@@ -522,8 +521,7 @@ def released_cluster(admin_of, tmp_path):
     with contextlib.ExitStack() as cleanup:
 
         def unpack(archive, brokers=1):
-            with tarfile.open(released.ARCHIVES / "buckets" / f"{archive}.tar.xz") as packed:
-                packed.extractall(tmp_path, filter="data")
+            shutil.unpack_archive(released.ARCHIVES / "buckets" / f"{archive}.tar.xz", tmp_path)
             data, url = tmp_path / "data", f"file://{tmp_path / 'bucket'}"
             for noted in data.rglob("log-generation"):
                 noted.write_text(re.sub(r"(?m)^inode=.*\n", "", noted.read_text()))

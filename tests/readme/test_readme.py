@@ -281,6 +281,23 @@ def test_kind_up_names_all_missing_programs(tmp_path):
     assert "Install these programs first: docker kind kubectl helm" in result.stderr
 
 
+@pytest.mark.parametrize(("tool", "deletion"), [("kind", "cluster --name"), ("minikube", "--profile")])
+def test_down_removes_only_its_own_cluster(tmp_path, tool, deletion):
+    link(tmp_path, "Makefile", "hack")
+    (tmp_path / "target").mkdir()
+    kubeconfig = tmp_path / f"target/{tool}.kubeconfig"
+    kubeconfig.touch()
+    for program in ("docker", tool):
+        (tmp_path / program).write_text('#!/bin/sh\necho "$KUBECONFIG $*" >>calls\n[ "$2" != ls ] || echo listed\n')
+        (tmp_path / program).chmod(0o755)
+    environment = {"PATH": f"{tmp_path}:{os.environ['PATH']}", "KUBECONFIG": "production"}
+    subprocess.run(["make", f"{tool}-down"], cwd=tmp_path, env=environment, check=True)
+    listing = "image ls --format {{.Repository}}:{{.Tag}} " + f"milena.dev/*:{tool}*"
+    expected = ["info", f"delete {deletion} milena", listing, "image rm listed"]
+    assert (tmp_path / "calls").read_text().splitlines() == [f"{kubeconfig} {call}" for call in expected]
+    assert not kubeconfig.exists()
+
+
 def test_operations(walk):
     """Runs the guides' commands in the quickstart's cluster, then validates all YAML while the CRDs are installed."""
     setup = itertools.takewhile(lambda block: block.language == "sh", steps("kubernetes"))

@@ -21,6 +21,8 @@ jobs:
           fetch-depth: 0
       - name: Free disk space
         run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet /usr/local/.ghcup
+      # The container has no kernel modules of its own.
+      - run: sudo modprobe br_netfilter
       - run: docker build --file .devcontainer/Dockerfile --tag dev .ci
       - name: ${{ inputs.command }}
         env:

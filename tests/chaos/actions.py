@@ -14,7 +14,7 @@ from harness.wait import until
 import manifests
 import recovery
 import surroundings
-from clients.common import partitions
+from clients.common import partitions, short_transactions_flag
 from deployment import NoTarget
 
 OWNED_KINDS = (
@@ -29,7 +29,7 @@ OWNED_KINDS = (
     "poddisruptionbudgets",
 )
 # The resources that a backup restores, in Velero's order. The operator re-creates the others.
-BACKED_UP_KINDS = ("kafkaclusters", "kafkapartitions", "kafkatopics", "kafkausers", "leases")
+BACKED_UP_KINDS = ("kafkaclusters", "kafkamirrors", "kafkapartitions", "kafkatopics", "kafkausers", "leases")
 SINGLE_REPLICA = {"min.insync.replicas": 1, "default.replication.factor": 1}
 
 
@@ -225,6 +225,9 @@ def recreate_crds(cluster, _step):
         yield
     finally:
         create_again(cluster, saved)
+    # The operator re-creates the other kinds.
+    if "mirror" in cluster.features:
+        cluster.apply("mirror")
 
 
 def create_again(cluster, resources):
@@ -268,7 +271,7 @@ def restore_like_velero(cluster, _step):
     recovery.settle(cluster)
     cluster.space.delete("kafkacluster", "demo")
     until("the brokers are gone", lambda: not clusters.pods(cluster.space, "demo"), every=1)
-    cluster.space.run("delete", "kafkapartitions,kafkatopics,kafkausers", "--all")
+    cluster.space.run("delete", "kafkamirrors,kafkapartitions,kafkatopics,kafkausers", "--all")
     for broker in cluster.brokers:
         # A broker cannot know that a snapshot is complete, so it may warn of a loss.
         cluster.record("hazard", broker=broker, loses="process")
@@ -342,9 +345,13 @@ def restore_to_point(cluster, step):
 @contextlib.contextmanager
 def switch_mirror(cluster, _step):
     """Cuts over, or fails back."""
-    toggle(cluster.manifests["mirror"]["spec"], "serving", "Source", "Here")
+    flag = short_transactions_flag(cluster.history)
+    if toggle(cluster.manifests["mirror"]["spec"], "serving", "Source", "Here") == "Source":
+        flag.touch()
     cluster.apply("mirror")
     yield
+    recovery.wait(cluster, "the mirror has switched", lambda: recovery.require_resources(cluster) is None)
+    flag.unlink(missing_ok=True)
 
 
 @contextlib.contextmanager

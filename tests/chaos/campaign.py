@@ -125,6 +125,8 @@ def run_plan(cluster, plan):
             lambda: not checker.undelivered(cluster.history.read(), "share", end),
             every=2,
         )
+        if "tiering" in cluster.features and "defaults" not in cluster.features:
+            observations.await_local_expiry(cluster)
     if "bucket" in cluster.features:
         observations.check_bucket_is_cleaned(cluster)
 

@@ -270,7 +270,7 @@ def check_streams(index):
 
 def check_groups(index):
     """A group reads forward, never returns to a record that it has committed or accepted, and skips none."""
-    topics = "events", "ledger", OFFSETS, TRANSACTIONS, "__share_group_state"
+    topics = "events", "ledger", "mirrored", OFFSETS, TRANSACTIONS, "__share_group_state"
     for start, end in index.intact_periods(*topics):
         events = [event for event in index.events if start < event["time"] <= end]
         audits = [audit for audit in index.of["audit"] if index.intact_since(audit, *topics) == start]

@@ -18,6 +18,7 @@ from tests.clients.harness.clients import compiled
 import manifests
 import surroundings
 from clients.common import TIMEOUT, Session
+from kafka_source import KafkaSource
 
 DISK_SIZE = 2 << 30
 
@@ -48,6 +49,10 @@ class Deployment(Scene):
         self.objects = environment.minio.folder / "records" / space.name / "demo"
         topics = [(name, one["spec"]) for name, one in self.manifests.items() if one["kind"] == "KafkaTopic"]
         self.topics = [spec.get("topicName", name) for name, spec in topics]
+        self.kafka_source = None
+        if "kafka_source" in features:
+            self.kafka_source = KafkaSource(history.path.with_name("source"), manifests.BASE_CONFIG)
+            self.topics.append("mirrored")
         self.guest_allowed, self.seen_events = True, set()
         # Whether the KafkaCluster has a refused change on top of its manifest.
         self.is_refused = False
@@ -96,10 +101,16 @@ class Deployment(Scene):
             return address
         raise NoTarget
 
-    def process(self, broker):
-        if (pod := self.space.get("pod", self.pod(broker))) and (pid := processes.of_pod(pod)):
+    def process_in(self, name):
+        if (pod := self.space.get("pod", name)) and (pid := processes.of_pod(pod)):
             return pid
         raise NoTarget
+
+    def process(self, broker):
+        return self.process_in(self.pod(broker))
+
+    def source_process(self):
+        return self.kafka_source.process() if self.kafka_source else self.process_in("source-0")
 
     def await_restart(self, broker, process):
         """Returns at once, because another fault may prevent the restart."""
@@ -160,6 +171,9 @@ class Deployment(Scene):
         for name, manifest in self.manifests.items():
             if "retention.ms" in manifest.get("spec", {}).get("config", {}):
                 self.record_retention(name)
+        if self.kafka_source:
+            self.kafka_source.start()
+            self.kafka_source.create_topic("mirrored", manifests.MIRRORED)
         surroundings.set_policies(self)
         self.apply()
         until("the clients have their credentials", lambda: surroundings.reconcile(self) is None)
@@ -174,6 +188,8 @@ class Deployment(Scene):
             )
 
     def destroy(self):
+        if self.kafka_source:
+            self.kafka_source.destroy()
         self.space.run("delete", "kafkaclusters,statefulsets", "--all", "--wait=false")
 
         def are_pods_gone():

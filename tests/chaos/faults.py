@@ -297,6 +297,21 @@ def kill_operator_after_write(cluster, step):
     return cluster.environment.api.injecting(fault)
 
 
+# A mirror's source
+
+
+@contextlib.contextmanager
+def kill_source(cluster, _step):
+    processes.send(cluster.source_process(), signal.SIGKILL)
+    yield
+    if cluster.kafka_source:
+        cluster.kafka_source.start()
+
+
+def pause_source(cluster, _step):
+    return processes.stopped(cluster.source_process())
+
+
 # The bucket
 
 

@@ -5,6 +5,7 @@ import tempfile
 from harness import certificates, kube, production, zoned
 
 import checker
+import kafka_source
 from clients import common
 
 SHORT_RETENTION_MS, LONG_RETENTION_MS = 45_000, 86_400_000
@@ -44,6 +45,8 @@ COMPACTED = {
     "delete.retention.ms": checker.TOMBSTONE_SECONDS * 1000,
 }
 UNTIERED = {"remote.storage.enable": False}
+# The mirror copies these configs from its source.
+MIRRORED = {"flush.messages": 1, "min.insync.replicas": 2}
 FEATURE_TOPICS = {
     "transactions": {"ledger": {}, "derived": {}},
     "compaction": {"keys": COMPACTED},
@@ -124,13 +127,20 @@ def configure(spec, features, bucket):
         }
 
 
-def mirror():
-    selection = {field: ["mirrored"] for field in ("topics", "groups", "transactionalIds")}
-    source = {"bootstrapServers": "source-bootstrap:9092"}
+def milena_source():
+    resources, partitions = production.scaled_down("source")[1]["resources"], len(common.partitions("mirrored"))
     return [
-        kube.cluster("source", 1, config=BASE_CONFIG, resources=production.scaled_down("source")[1]["resources"]),
-        # The mirror copies these configs.
-        kube.topic("original", "source", topicName="mirrored", config={"flush.messages": 1, "min.insync.replicas": 2}),
+        kube.cluster("source", 1, config=BASE_CONFIG, resources=resources),
+        kube.topic("original", "source", partitions, topicName="mirrored", config=MIRRORED),
+    ]
+
+
+def mirror(features):
+    is_kafka = "kafka_source" in features
+    selection = {field: ["mirrored*"] for field in ("topics", "groups", "transactionalIds")}
+    source = {"bootstrapServers": kafka_source.BOOTSTRAP if is_kafka else "source-bootstrap:9092"}
+    return [
+        *([] if is_kafka else milena_source()),
         resource(
             "KafkaMirror", "mirror", cluster="demo", source=source, serving="Source", keepSourceInStep=True, **selection
         ),
@@ -154,5 +164,5 @@ def initial(features, bucket):
         topic(name, config | (transport if name in ("events", "ledger") else {})) for name, config in topics.items()
     ]
     resources += [guest(allowed=True)] if "acls" in features else []
-    resources += mirror() if "mirror" in features else []
+    resources += mirror(features) if "mirror" in features else []
     return {one["metadata"]["name"]: one for one in resources}

@@ -110,6 +110,21 @@ def record_usage(cluster):
                 cluster.record("usage", pod=pod["metadata"]["name"], **usage)
 
 
+def await_local_expiry(cluster):
+    """Expects every replica of a tiered topic to delete the segments that were last written a minute ago or earlier."""
+    deadline = time.time() - 60
+
+    def are_deleted():
+        for broker in cluster.brokers:
+            for segment in cluster.disks[broker].path.glob("events-?/*.log"):
+                with contextlib.suppress(FileNotFoundError):
+                    if segment.stat().st_mtime < deadline:
+                        raise Refused(f"broker {broker} has {segment.parent.name}/{segment.name}")
+        return True
+
+    until("the local copies of tiered segments are deleted", are_deleted, every=2)
+
+
 def check_bucket_is_cleaned(cluster):
     """Deletes a topic and the restore points, and expects its objects and all transport objects to disappear."""
     folders = [cluster.objects_of("events"), cluster.objects / "transport"]
@@ -176,6 +191,8 @@ def keep_evidence(cluster, folder):
         if disk.path.exists():
             with contextlib.suppress(OSError), disk.frozen():
                 disks.run("cp", "--sparse=always", disk.image, folder / f"disk-{broker}.ext4")
-    # Objects may disappear during the copy.
+    # Files may disappear during the copies.
+    with contextlib.suppress(OSError):
+        shutil.copytree(folder / "source", folder / "kafka", ignore=shutil.ignore_patterns("*index"))
     with contextlib.suppress(OSError):
         shutil.copytree(cluster.objects.parent, folder / "bucket")

@@ -12,6 +12,7 @@ import checker
 
 # Seconds for which replicas may differ, because an append, a repair or a move is in progress.
 CONVERGENCE = 60
+INTERNAL_TOPICS = (checker.OFFSETS, checker.TRANSACTIONS, "_schemas")
 
 
 def digest(entries):
@@ -19,12 +20,16 @@ def digest(entries):
 
 
 def newest_values(directory):
-    """Returns the offset and value of each key's newest record."""
+    """Returns the offset and value of each key's newest record.
+
+    A transactional record has an infinite offset, which excludes its key: compaction removes it if it was aborted.
+    """
     newest = {}
     for segment in sorted(directory.glob("*.log")):
         batches = MemoryRecords(segment.read_bytes())
         while batches.has_next():
-            newest |= {record.key: (record.offset, record.value) for record in batches.next_batch()}
+            batch = batches.next_batch()
+            newest |= {one.key: (math.inf if batch.is_transactional else one.offset, one.value) for one in batch}
     return newest
 
 
@@ -36,7 +41,7 @@ class Partition:
 
     def is_trimmed(self):
         """Returns whether replicas may start at different offsets."""
-        is_tiered = "tiering" in self.cluster.features and self.topic != "bystander"
+        is_tiered = "tiering" in self.cluster.features and self.topic not in ("bystander", *INTERNAL_TOPICS)
         return is_tiered or self.topic in ("expiring", "orders")
 
     def digests(self, brokers):
@@ -44,7 +49,7 @@ class Partition:
         starts = [min((int(path.stem) for path in one.glob("*.log")), default=0) for one in directories]
         start, logs = max(starts) if self.is_trimmed() else 0, [list(replicas.batches(one)) for one in directories]
         self.end = min(self.end, max(log[-1][1] if log else 0 for log in logs))
-        if self.topic != "keys":
+        if self.topic not in ("keys", *INTERNAL_TOPICS):
             return [digest([batch for batch in log if start <= batch[0] < self.end]) for log in logs]
         # Replicas compact independently, so only the live keys must match.
         tables = [newest_values(one) for one in directories]
@@ -64,7 +69,7 @@ def record_replicas(cluster):
     """Stops at the first partition whose replicas keep differing."""
     for resource in cluster.space.list("kafkatopics", fields="spec.cluster=demo"):
         name, topic = resource["metadata"]["name"], resource.get("status", {}).get("topicName")
-        states = replicas.of_topic(cluster.space, name) if topic in cluster.topics else {}
+        states = replicas.of_topic(cluster.space, name) if topic in (*cluster.topics, *INTERNAL_TOPICS) else {}
         for number in list(states):
             partition, deadline = Partition(cluster, topic, number), time.monotonic() + CONVERGENCE
             while (

@@ -11,7 +11,7 @@ FEATURES = {
     "retention": 0.6,
     "tiering": 0.8,
     "transport": 0.25,
-    "mirror": 0.25,
+    "mirror": 0.5,
     "acls": 0.4,
     "quotas": 0.3,
     "schemas": 0.4,
@@ -28,6 +28,8 @@ FEATURES = {
     "streams": 0.6,
     # The Java clients use the group protocols of KIP-848 and KIP-1071.
     "new_protocols": 0.5,
+    # The mirror's source is Apache Kafka instead of a second KafkaCluster.
+    "kafka_source": 0.6,
 }
 
 
@@ -84,6 +86,8 @@ FAULTS = {
     "api_throttle": Kind(),
     "api_outage": Kind(),
     "kill_operator_after_write": Kind(failures=0),
+    "kill_source": Kind(needs="mirror", claims="source", failures=0),
+    "pause_source": Kind(needs="mirror", claims="source", failures=0),
     "bucket_slow": Kind(needs="bucket", failures=0),
     "bucket_fail": Kind(needs="bucket", failures=0),
     "bucket_read_only": Kind(needs="bucket", failures=0),
@@ -106,8 +110,8 @@ ACTIONS = {
     "delete_owned_resource": Kind(failures=2),
     "recreate_cluster": Kind(claims="manifests data", first=True, failures=2),
     # The next two would also delete the mirror's source, which runs in the same namespace.
-    "recreate_crds": Kind(excludes="mirror", claims="manifests data", first=True, failures=2),
-    "restore_like_velero": Kind(excludes="mirror", claims="manifests data", first=True, failures=0),
+    "recreate_crds": Kind(excludes="milena_source", claims="manifests data", first=True, failures=2),
+    "restore_like_velero": Kind(excludes="milena_source", claims="manifests data", first=True, failures=0),
     "restore_etcd": Kind(claims="manifests data", first=True, failures=0),
     "restore_to_point": Kind(needs="tiering", failures=0),
     "switch_mirror": Kind(needs="mirror", claims="manifests", failures=0),
@@ -116,6 +120,8 @@ ACTIONS = {
 KINDS = FAULTS | ACTIONS
 # The faults that keep one broker down until they heal.
 BROKER_OUTAGES = ("pause", "stop_node", "lose_zone", "cut_from_everything", "cut_power_of_one")
+# These faults are more frequent, because each has dozens of combinations of a file and its damage.
+DAMAGE = ("damage_segment", "damage_file")
 # The faults that strike again while the cluster recovers.
 AFTERSHOCKS = ("kill", "pause", "kill_operator_after_write", "cut_from_brokers", "api_lose_responses")
 
@@ -164,6 +170,10 @@ def complete(features):
         features = features - {"flush", "scrub"} | {"tiering"}
     if features & {"tiering", "transport"}:
         features.add("bucket")
+    if "mirror" not in features:
+        features.discard("kafka_source")
+    elif "kafka_source" not in features:
+        features.add("milena_source")
     # The previous release cannot roll under the strict policies, or end a transaction whose marker was lost.
     if "upgrade" in features:
         features.discard("strict")
@@ -215,6 +225,7 @@ def plan(seed, rounds, features=None, steps=None):
         return rng.sample(possible, len(possible) // 2) + [name for name in possible if kinds[name].needs]
 
     faults, actions = subset(FAULTS), subset(ACTIONS)
+    faults += [name for name in DAMAGE * 2 if is_possible(name, features)]
     # A cutover and an upgrade each get a round to do them and a round to undo them.
     switches = [[name] for name in ("switch_mirror", "switch_release") if is_possible(name, features)] * 2
     choices = rng.sample((switches + [actions] * rounds)[:rounds], rounds)

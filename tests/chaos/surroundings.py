@@ -4,6 +4,7 @@ import json
 
 from harness.secrets import entries
 
+import kafka_source
 import manifests
 from clients.common import credentials_folder
 
@@ -47,7 +48,8 @@ def mount_credentials(cluster, name="demo"):
     """Writes the profiles with which clients connect to a KafkaCluster. Each new session reads them."""
     host = f"{name}-bootstrap.{cluster.space.name}.svc"
     if name == "source":
-        mount(cluster, "source.json", json.dumps({"admin": {"bootstrap": f"{host}:9092"}}))
+        bootstrap = kafka_source.BOOTSTRAP if cluster.kafka_source else f"{host}:9092"
+        mount(cluster, "source.json", json.dumps({"admin": {"bootstrap": bootstrap}}))
         return
     ca = mount(cluster, f"{name}.crt", entries(cluster.space, "configmap", f"{name}-ca")["ca.crt"])
 

@@ -56,14 +56,22 @@ def read_logs(session, ends):
         for key, end in ends.items()
     }
     deadline, unfinished = time.monotonic() + PATIENCE, {key: collector(log) for key, log in logs.items()}
+    positions = dict.fromkeys(ends, OFFSET_BEGINNING)
     with new_consumer(session, enable_partition_eof=True, fetch_wait_max_ms=200, fetch_queue_backoff_ms=10) as consumer:
         consumer.assign([TopicPartition(*key, OFFSET_BEGINNING) for key in ends])
         while unfinished and time.monotonic() < deadline:
+            rewound = set()
             for message in consumer.consume(10_000, 0.2):
-                if not (collect := unfinished.get(key := (message.topic(), message.partition()))):
+                if not (collect := unfinished.get(key := (message.topic(), message.partition()))) or key in rewound:
                     continue
                 if not message.error():
                     collect(message)
+                    positions[key] = message.offset() + 1
+                elif message.error().code() == KafkaError._BAD_MSG:
+                    # librdkafka would skip a batch with a wrong checksum. The Java consumer fetches it again.
+                    logs[key]["error"] = str(message.error())
+                    consumer.seek(TopicPartition(*key, positions[key]))
+                    rewound.add(key)
                 elif message.error().code() != KafkaError._PARTITION_EOF:
                     logs[key]["error"] = str(message.error())
                 elif message.offset() >= ends[key]:
@@ -105,12 +113,16 @@ def watch_durability(session):
     """Records each topic's lowest replica count and its min.insync.replicas, as the brokers report them."""
     admin = AdminClient(session.librdkafka())
     for _ in ticks(10):
-        topics = {
-            name: one.partitions for name, one in admin.list_topics(timeout=TIMEOUT).topics.items() if one.partitions
+        # A partition that the operator has not assigned yet has no replicas, and accepts no writes.
+        replicas = {
+            name: min(counts)
+            for name, topic in admin.list_topics(timeout=TIMEOUT).topics.items()
+            if (counts := [len(partition.replicas) for partition in topic.partitions.values() if partition.replicas])
         }
-        found = {}
-        for topic, config in admin.describe_configs([ConfigResource("topic", name) for name in topics]).items():
-            replicas = min(len(partition.replicas) for partition in topics[topic.name].values())
-            found[topic.name] = replicas, int(config.result(TIMEOUT)["min.insync.replicas"].value)
+        configs = admin.describe_configs([ConfigResource("topic", name) for name in replicas])
+        found = {
+            topic.name: (replicas[topic.name], int(config.result(TIMEOUT)["min.insync.replicas"].value))
+            for topic, config in configs.items()
+        }
         session.record("durability", topics=found)
         time.sleep(PAUSE)

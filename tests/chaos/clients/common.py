@@ -22,6 +22,7 @@ PARTITIONS = {
     "counted": 3,
     "ledger": 2,
     "derived": 2,
+    "mirrored": 2,
     BULK_TOPIC: 6,
     "bystander": 6,
     "neighbor": 32,
@@ -35,6 +36,11 @@ def partitions(topic):
 
 def credentials_folder(history):
     return history.path.with_name("credentials")
+
+
+def short_transactions_flag(history):
+    """Returns the file that exists during a failback, which waits for long transactions."""
+    return history.path.with_name("short-transactions")
 
 
 def checksum(value):

@@ -41,13 +41,13 @@ def batches(session, consumer, topic):
         batch.clear()
 
 
-def consume(session):
+def consume(session, topic="events"):
     with new_consumer(session, group_protocol="consumer", **FETCH_CONFIG) as consumer:
-        for _, offsets in batches(session, consumer, "events"):
+        for _, offsets in batches(session, consumer, topic):
             for result in consumer.commit(offsets=offsets, asynchronous=False):
                 if result.error:
                     raise KafkaException(result.error)
-                session.record("commit", topic="events", partition=result.partition, offset=result.offset)
+                session.record("commit", topic=topic, partition=result.partition, offset=result.offset)
 
 
 def consume_classic(session):

@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import confluent_kafka
 
-from clients.common import PAUSE, REQUEST_TIMEOUT, TIMEOUT, partitions, ticks
+from clients.common import PAUSE, REQUEST_TIMEOUT, TIMEOUT, partitions, short_transactions_flag, ticks
 
 # The key prefix and the number per tick of records that give compaction work. They are not in the history.
 FILLER, FILLER_RECORDS = b"filler-", 300
@@ -154,11 +154,12 @@ def produce_typed(session):
             producer.send([session.new_record("typed", 0, prefix=struct.pack(">bi", 0, schema))])
 
 
-def produce_transactions(session):
+def produce_transactions(session, topic="ledger"):
     """Aborts every other transaction. It pauses after each write, so that faults also strike before a commit."""
     with contextlib.closing(Transactional(session)) as producer:
         for commit in itertools.cycle([True, False]):
+            is_short = topic == "mirrored" and short_transactions_flag(session.history).exists()
             with producer.transaction(commit) as name:
-                for targets in ([0], partitions("ledger")):
-                    producer.send([session.new_record("ledger", one, transaction=name) for one in targets])
-                    time.sleep(random.uniform(0, 2 * PAUSE))
+                for targets in ([0], partitions(topic)):
+                    producer.send([session.new_record(topic, one, transaction=name) for one in targets])
+                    time.sleep(random.uniform(0, 0.3 if is_short else 2 * PAUSE))

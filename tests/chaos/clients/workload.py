@@ -26,7 +26,11 @@ BY_FEATURE = {
     "share": {"share": consumers.consume_shared},
     "compaction": {"keys": producers.produce_keys},
     "retention": {"expiring": partial(producers.produce, topic="expiring")},
-    "mirror": {"mirrored": partial(producers.produce, topic="mirrored")},
+    "mirror": {
+        "mirrored": partial(producers.produce, topic="mirrored"),
+        "mirrored-transactions": partial(producers.produce_transactions, topic="mirrored"),
+        "mirrored-group": partial(consumers.consume, topic="mirrored"),
+    },
     "schemas": {"typed": producers.produce_typed},
     "acls": {"guest": consumers.probe_access},
     "streams": {"counted": consumers.watch_streams},

@@ -428,6 +428,10 @@ def check_reports(index):
     for error in index.of["client_error"]:
         if "Commit failed: Broker: Unknown topic" in error["message"] and index.round_of(error) not in deletions:
             yield Anomaly("falsely-unknown", error["time"], error["message"])
+    restores = {index.round_of(step) for step in index.of["step"] if step["name"] == "restore_etcd"}
+    for advice in index.of["takeover"]:
+        if index.round_of(advice) not in deletions | restores:
+            yield Anomaly("false-takeover-advice", advice["time"], advice["message"])
     for probe in index.of["health"]:
         if probe["green"] and not probe["writable"]:
             yield Anomaly("green-while-failing", probe["time"], "milena health succeeded while writes kept failing")

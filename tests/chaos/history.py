@@ -29,7 +29,7 @@ loss_report  topic, reason: an Event about lost records
 settled      the cluster has recovered, has applied the user's intent, and its disks are synced
 health       green, writable: see observations.probe_health
 usage        pod, memory, descriptors
-stuck, panic, leak, note, hanging_transaction, client_error and harness_error have a message.
+stuck, panic, leak, note, hanging_transaction, takeover, client_error and harness_error have a message.
 """
 
 import json

@@ -28,9 +28,13 @@ def status(cluster):
     return cluster.space.get("kafkacluster", "demo")["status"]
 
 
-def follow_advice(cluster):
+def follow_advice(cluster, only=None):
+    """Follows the advice in the KafkaCluster's conditions, or only in the condition of one type."""
     for condition in status(cluster)["conditions"]:
-        message = condition["message"] if condition["status"] == "False" else ""
+        message = condition["message"] if condition["status"] == "False" and only in (None, condition["type"]) else ""
+        # The previous release also advises a takeover when a broker's watch lags.
+        if "takes-over=" in message and "upgrade" not in cluster.features:
+            cluster.record("takeover", message=message)
         if "topics restore --missing" in message:
             cluster.record("note", message=f"following the advice of {condition['reason']}")
             cluster.milena("topics", "restore", "--missing")
@@ -163,6 +167,10 @@ def finish_restore(cluster):
 
     def serves_clients():
         surroundings.reconcile(cluster)
+        if "bucket" in cluster.features:
+            follow_advice(cluster, only="ObjectStorage")
+            reason = {one["type"]: one["reason"] for one in status(cluster)["conditions"]}.get("ObjectStorage")
+            require(reason in {"Ready", *cluster.expected_reasons}, f"ObjectStorage has the reason {reason}")
         require_progress(cluster, since)
         return True
 

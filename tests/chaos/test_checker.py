@@ -291,6 +291,7 @@ def test_schema_ids(history, schemas, expected):
         ("bucket", {"requests": 3000, "seconds": 100, "features": []}, ""),
         ("bucket", {"requests": 3000, "seconds": 100, "features": ["defaults"]}, "bucket-flooded"),
         ("bucket", {"requests": 30_000, "seconds": 100, "features": ["transport", "wide"]}, "bucket-flooded"),
+        ("takeover", {"message": ""}, "false-takeover-advice"),
         ("hanging_transaction", {"message": ""}, "hanging-transaction"),
         *((kind, {"message": ""}, kind) for kind in ("stuck", "panic", "leak", "harness_error")),
     ],

@@ -17,6 +17,7 @@ from conftest import Admin
 from harness import wait, wire
 from harness.broker import BINARY
 from harness.mirror import NAME, ApacheKafka, Mirroring, offset
+from harness.source_proxy import SourceProxy
 from harness.transactions import ADD_PARTITIONS_TO_TXN, CONCURRENT_TRANSACTIONS, END_TXN, Transaction, one_partition
 from test_mirror_groups import SMALL, mirroring, source  # noqa: F401
 from test_mirror_topics import AUTHORIZERS, CREATE_ACLS, WITH_ACLS, ask
@@ -136,6 +137,47 @@ def test_sinks_with_overlapping_transactions_are_cut_over_and_failed_back(source
         for partition in BOTH:
             assert sorted(values(here, name, partition)) == sorted(done["a"] + done["b"])
             assert committed(source, name, partition) == committed(here, name, partition)
+
+
+class SourceThatHoldsAdds(SourceProxy):
+    """Holds AddPartitionsToTxn requests until `released` is set."""
+
+    def __init__(self, broker):
+        super().__init__(broker)
+        self.received, self.released = Event(), Event()
+
+    def rewrite_request(self, request):
+        if struct.unpack_from(">h", request) == (ADD_PARTITIONS_TO_TXN,):
+            self.received.set()
+            self.released.wait(wait.PATIENCE)
+        return request
+
+
+def test_no_transaction_begins_at_the_source_during_a_cutover(own_broker, name):
+    Admin(own_broker.bootstrap).create(name)
+    with (
+        SourceThatHoldsAdds(own_broker) as proxy,
+        mirroring(proxy, name, keepSourceInStep=True) as here,
+        ThreadPoolExecutor() as pool,
+    ):
+        here.has(own_broker, name)
+        early, late = Transaction(here, f"{name}-early"), Transaction(here, f"{name}-late")
+        writes = [pool.submit(early.write, name, b"early")]
+        wait.until(proxy.received.is_set, "the request that keeps the cutover in its first phase")
+        proxy.received.clear()
+        here.set_serving("Here")
+        wait.until(lambda: here.status()["phase"] == "Draining" or "CutGivenUp" in here.output(), "the cutover")
+        writes.append(pool.submit(late.write, name, b"late"))
+        is_proxied = proxy.received.wait(1)
+        proxy.released.set()
+        here.serves("Here")
+        # Requests are proxied again if a slow machine makes the attempt time out.
+        assert not is_proxied or "CutGivenUp" in here.output()
+
+        assert [one.result().end(True) for one in writes] == [0, 0]
+        fail_back(here)
+        assert sorted(values(here, name)) == [b"early", b"late"]
+        assert committed(own_broker, name) == committed(here, name)
 
 
 @pytest.mark.parametrize("pending", ["records", "offsets"])

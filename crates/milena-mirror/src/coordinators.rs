@@ -25,8 +25,8 @@ pub use crate::deprecated::coordinators::*;
 pub enum Stage {
     /// Requests are proxied to the source.
     Following,
-    /// First phase of a cutover. Requests that may end a transaction wait, and all others are proxied to the
-    /// source.
+    /// First phase of a cutover. Requests that may end a transaction or add a partition to it wait, and all
+    /// others are proxied to the source.
     Draining,
     /// Second phase of a cutover. All new requests wait. The source's responses to requests that were already
     /// proxied are still applied.

@@ -74,10 +74,10 @@ impl Drop for InFlightGuard {
 }
 
 impl CoordinatorProxy {
-    /// Waits until a request that may end a transaction can be proxied to the source, and counts it as in
-    /// flight. Such requests wait while a cutover is in progress. Otherwise a transaction could be complete
-    /// in some partitions and open in others when the cutover is decided.
-    async fn admit_ending(&self, id: &str) -> Result<InFlightGuard, NotProxied> {
+    /// Waits until a request that may change a transaction can be proxied to the source, and counts it as in
+    /// flight. Such requests wait while a cutover is in progress. Otherwise a transaction could end or gain a
+    /// partition after the cutover has checked it.
+    async fn admit(&self, id: &str) -> Result<InFlightGuard, NotProxied> {
         let deadline = Instant::now() + MAX_HOLD;
         loop {
             let link = self.route(CoordinatorKind::Transaction, id).await?;
@@ -151,7 +151,7 @@ impl CoordinatorProxy {
     }
 
     async fn proxy_init(&self, version: i16, requested: &Init) -> Result<Producer, NotProxied> {
-        let counted = self.admit_ending(&requested.id).await?;
+        let counted = self.admit(&requested.id).await?;
         let link = &counted.0;
         let timeout_ms = requested.timeout_ms.ok_or(ResponseError::UnsupportedVersion)?;
         // If the outcome of this id's last commit is unknown, resolve it first. InitProducerId bumps the
@@ -227,22 +227,13 @@ impl CoordinatorProxy {
         request: &Add,
         group_id: Option<&str>,
     ) -> Result<(), NotProxied> {
-        let (id, deadline) = (request.id.as_str(), Instant::now() + MAX_HOLD);
-        let (link, here, _counted) = loop {
-            let link = self.route(CoordinatorKind::Transaction, id).await?;
-            if link.is_aborting(id, request.producer).await? {
-                return Err(Error::ProducerFenced.into());
-            }
-            let here = link.look_up_settled(id).await?;
-            let counted = InFlightGuard::new(&link);
-            let stage = link.stage();
-            if matches!(stage, Stage::Following | Stage::Draining) {
-                break (link, here, counted);
-            }
-            drop(counted);
-            let left = deadline.saturating_duration_since(Instant::now());
-            self.node.wait_for(left, |_| (link.stage() != stage).then_some(())).await.ok_or(UNAVAILABLE)?;
-        };
+        let id = request.id.as_str();
+        let counted = self.admit(id).await?;
+        let link = &counted.0;
+        if link.is_aborting(id, request.producer).await? {
+            return Err(Error::ProducerFenced.into());
+        }
+        let here = link.look_up_settled(id).await?;
         let known = here.as_ref().map(|here| here.producer);
         if known.is_some_and(|known| known.id == request.producer.id && known.epoch > request.producer.epoch)
         {
@@ -332,7 +323,7 @@ impl CoordinatorProxy {
         ) {
             return Err(NotProxied::Here);
         }
-        let (counted, request) = (self.admit_ending(&request.id).await?, request.clone());
+        let (counted, request) = (self.admit(&request.id).await?, request.clone());
         // Proxy the request in a separate task, which keeps running if the client disconnects. The outcome of
         // the transaction at the source is then always recorded in this cluster too.
         tokio::spawn(async move { counted.0.end(version, request).await }).await.unwrap_or(Err(UNAVAILABLE))

@@ -8,6 +8,7 @@ import signal
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 from harness import cuts, disks, faults, kube, processes, zones
 from harness.wait import until
@@ -185,44 +186,45 @@ def used_logs(cluster, broker, rng):
     return [rng.choice(found) for found in logs.values() if found]
 
 
-def damage_one_of(cluster, step, candidates):
-    """Damages one of the files that `candidates` selects, given the log directories and a random generator."""
-    rng, pid = random.Random(step.seed), cluster.process(step.broker)
+def damage_files(cluster, step, select):
+    """Damages one file of each group that `select` returns, given the log directories and a random generator."""
+    rng, pid, victims = random.Random(step.seed), cluster.process(step.broker), {}
     with processes.stopped(pid):
-        logs = used_logs(cluster, step.broker, rng)
-        if not logs or not (paths := [path for path in candidates(logs, rng) if path.stat().st_size]):
+        if not (logs := used_logs(cluster, step.broker, rng)):
             raise NoTarget
-        path, how = rng.choice(paths), rng.choice(damage.DAMAGE)
-        older, foreign = damage.read(path), damage.read(min(rng.choice(logs).glob("*.log")))
-    if how == "older copy":
-        time.sleep(6)
+        for group in select(logs, rng):
+            if paths := [path for path in group if path.stat().st_size]:
+                path = rng.choice(paths)
+                victims[path] = damage.read(path), damage.read(min(rng.choice(logs).glob("*.log")))
+    # The copies become outdated meanwhile.
+    time.sleep(6)
     with processes.stopped(pid):
-        if not path.exists():
-            raise NoTarget
         cluster.record("hazard", broker=step.broker, loses="synced")
-        cluster.record("note", message=damage.damage(path, how, rng, older, foreign))
-    if path.parent in logs:
-        cluster.damaged_topics.add(path.parent.name.rpartition("-")[0])
-    else:
-        cluster.damaged_brokers.add(step.broker)
+        for path in filter(Path.exists, victims):
+            cluster.record("note", message=damage.damage(path, rng.choice(damage.DAMAGE), rng, *victims[path]))
+            if path.parent in logs:
+                cluster.damaged_topics.add(path.parent.name.rpartition("-")[0])
+            else:
+                cluster.damaged_brokers.add(step.broker)
     return pid
 
 
 @contextlib.contextmanager
 def damage_segment(cluster, step):
-    """Damages an open or closed segment of a running broker."""
-    damage_one_of(cluster, step, lambda logs, rng: sorted(rng.choice(logs).glob("*.log")))
+    """Damages an open or closed segment of each topic on a running broker."""
+    damage_files(cluster, step, lambda logs, _: [sorted(log.glob("*.log")) for log in logs])
     yield
 
 
 @contextlib.contextmanager
 def damage_file(cluster, step):
-    """Damages any kind of file, and kills the broker, because it reads most files only at startup."""
+    """Damages any kind of file of each topic, and kills the broker, because it reads most files only at startup."""
 
-    def candidates(logs, rng):
-        return damage.kinds(rng.choice(logs) if rng.random() < 0.6 else logs[0].parent).values()
+    def select(logs, rng):
+        root = [logs[0].parent] if rng.random() < 0.5 else []
+        return [damage.kinds(folder).values() for folder in logs + root]
 
-    processes.send(damage_one_of(cluster, step, candidates), signal.SIGKILL)
+    processes.send(damage_files(cluster, step, select), signal.SIGKILL)
     yield
 
 

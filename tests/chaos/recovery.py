@@ -113,10 +113,10 @@ def require_progress(cluster, since):
 
 def verify_damaged_topics(cluster):
     """Stands in for the next scan, which is hours away unless the seed has shortened its interval."""
+    # A consumer must get past the damage before that scan.
+    if topics := sorted(cluster.damaged_topics & set(cluster.topics)):
+        cluster.run_client("audit", topics=topics)
     for topic in list(cluster.damaged_topics):
-        # A consumer must get past the damage before that scan.
-        if topic in cluster.topics:
-            cluster.run_client("audit", topics=[topic])
         if "scrub" not in cluster.features or topic not in cluster.topics:
             result = cluster.milena("topics", "verify", topic)
             require(result.returncode == 0, f"{topic} is still damaged: {result.stdout[-500:]} {result.stderr}")

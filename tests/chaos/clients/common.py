@@ -72,7 +72,12 @@ class Session:
         self.bootstrap, self.name = self.profile["bootstrap"], f"{client}.{uuid.uuid4().hex[:8]}"
         self.user = self.profile.get("user")
         self.password = self.user and Path(self.profile["password"]).read_text()
-        self._numbers = itertools.count()
+        self._numbers, self._last_event = itertools.count(), time.monotonic()
+
+    def is_locked_out(self):
+        """Returns whether the session hangs with a replaced password. librdkafka then blocks in a commit or a close."""
+        is_silent = time.monotonic() - self._last_event > 3 * TIMEOUT
+        return is_silent and self.user and self.password != Path(self.profile["password"]).read_text()
 
     def spawn(self, client, profile):
         return Session(self.history, self.cluster, client, profile)
@@ -84,6 +89,7 @@ class Session:
         return f"{self.name}.{next(self._numbers)}"
 
     def record(self, kind, **fields):
+        self._last_event = time.monotonic()
         self.history.record(kind, client=self.client, **fields)
 
     def new_record(self, topic, partition, key=None, prefix=b"", tombstone=False, **fields):

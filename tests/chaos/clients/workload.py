@@ -8,7 +8,7 @@ from functools import partial
 from confluent_kafka import KafkaException
 
 from clients import audit, consumers, producers
-from clients.common import BULK_TOPIC, partitions, ticks
+from clients.common import BULK_TOPIC, PAUSE, partitions, ticks
 
 # These transactional IDs cover both coordinator partitions twice, so that a fault is likely to strike a commit.
 LEDGER_WRITERS = [f"ledger-{number}" for number in range(4)]
@@ -49,13 +49,19 @@ def clients(features):
 def run(parent, features):
     """Runs the clients until standard input closes, and restarts each after any error, as Kubernetes would."""
 
+    def run_session(client, session):
+        try:
+            client(session)
+        except Exception as error:
+            session.record("client_error", message=repr(error))
+
     def supervise(name, client):
         for _ in ticks():
             session = parent.spawn(name, PROFILES.get(name, "scram"))
-            try:
-                client(session)
-            except Exception as error:
-                session.record("client_error", message=repr(error))
+            thread = threading.Thread(target=run_session, args=[client, session], daemon=True)
+            thread.start()
+            while thread.is_alive() and not session.is_locked_out():
+                thread.join(PAUSE)
 
     for item in clients(features).items():
         threading.Thread(target=supervise, args=item, daemon=True).start()

@@ -16,7 +16,7 @@ import recovery
 import replica_logs
 import report
 import schedule
-from clients.common import BULK_TOPIC
+from clients.common import BULK_TOPIC, MIRRORED_TOPICS
 from deployment import Deployment, NoTarget
 from history import History
 
@@ -105,7 +105,7 @@ def inspect(cluster, is_last=False):
     cluster.run_client("audit", topics=[topic for topic in cluster.topics if has_bulk or topic != BULK_TOPIC])
     observations.await_expiry(cluster)
     if "mirror" in cluster.features:
-        cluster.run_client("audit", "source", topics=["mirrored"])
+        cluster.run_client("audit", "source", topics=MIRRORED_TOPICS)
 
 
 def run_plan(cluster, plan):

@@ -17,7 +17,7 @@ from tests.clients.harness.clients import compiled
 
 import manifests
 import surroundings
-from clients.common import TIMEOUT, Session
+from clients.common import MIRRORED_TOPICS, TIMEOUT, Session
 from kafka_source import KafkaSource
 
 DISK_SIZE = 2 << 30
@@ -52,7 +52,7 @@ class Deployment(Scene):
         self.kafka_source = None
         if "kafka_source" in features:
             self.kafka_source = KafkaSource(history.path.with_name("source"), manifests.BASE_CONFIG)
-            self.topics.append("mirrored")
+            self.topics.extend(MIRRORED_TOPICS)
         self.guest_allowed, self.seen_events = True, set()
         # Whether the KafkaCluster has a refused change on top of its manifest.
         self.is_refused = False
@@ -173,15 +173,17 @@ class Deployment(Scene):
                 self.record_retention(name)
         if self.kafka_source:
             self.kafka_source.start()
-            self.kafka_source.create_topic("mirrored", manifests.MIRRORED)
+            for name in MIRRORED_TOPICS:
+                self.kafka_source.create_topic(name, manifests.MIRRORED)
         surroundings.set_policies(self)
         self.apply()
         until("the clients have their credentials", lambda: surroundings.reconcile(self) is None)
         self.space.wait_ready("kafkacluster", "demo")
         if "mirror" in self.features:
-            # The topic starts with the source's replication factor of 1.
-            self.space.wait_ready("kafkatopic", "mirrored")
-            self.space.patch("kafkatopic", "mirrored", {"spec": {"replicas": 3}})
+            # The topics start with the source's replication factor of 1.
+            for name in MIRRORED_TOPICS:
+                self.space.wait_ready("kafkatopic", name)
+                self.space.patch("kafkatopic", name, {"spec": {"replicas": 3}})
             until(
                 "all topics have 3 replicas",
                 lambda: all(len(one.isr) == 3 for one in replicas.states(self.space, "demo").values()),

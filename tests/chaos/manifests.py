@@ -128,10 +128,10 @@ def configure(spec, features, bucket):
 
 
 def milena_source():
-    resources, partitions = production.scaled_down("source")[1]["resources"], len(common.partitions("mirrored"))
-    return [
-        kube.cluster("source", 1, config=BASE_CONFIG, resources=resources),
-        kube.topic("original", "source", partitions, topicName="mirrored", config=MIRRORED),
+    resources = production.scaled_down("source")[1]["resources"]
+    return [kube.cluster("source", 1, config=BASE_CONFIG, resources=resources)] + [
+        kube.topic(f"source-{name}", "source", len(common.partitions(name)), topicName=name, config=MIRRORED)
+        for name in common.MIRRORED_TOPICS
     ]
 
 
@@ -160,9 +160,8 @@ def initial(features, bucket):
         *([new_ca("first")] if "own_ca" in features else []),
         *example(features, bucket),
     ]
-    resources += [
-        topic(name, config | (transport if name in ("events", "ledger") else {})) for name, config in topics.items()
-    ]
+    transported = "events", "ledger", common.BULK_TOPIC
+    resources += [topic(name, config | (transport if name in transported else {})) for name, config in topics.items()]
     resources += [guest(allowed=True)] if "acls" in features else []
     resources += mirror(features) if "mirror" in features else []
     return {one["metadata"]["name"]: one for one in resources}

@@ -104,7 +104,7 @@ def require_resources(cluster):
 
 def require_progress(cluster, since):
     events = cluster.history.since(since, "ack", "commit", "accept", "access", "progress", "durability")
-    idle = {*workload.clients(cluster.features), *workload.JAVA} - {event["client"] for event in events}
+    idle = workload.client_names(cluster.features) - {event["client"] for event in events}
     require(not idle, f"these clients make no progress: {sorted(idle)}")
     if "acls" in cluster.features:
         allowed = {event["broker"]: event["allowed"] for event in events if event["type"] == "access"}

@@ -12,7 +12,8 @@ from confluent_kafka.admin import AdminClient, ConfigResource
 from harness.wait import PATIENCE, Refused, until
 
 from bursts import Bursts
-from clients.common import BULK_TOPIC, GROUPS, PAUSE, TIMEOUT, Session, identify_message, partitions, ticks
+from clients import common
+from clients.common import GROUPS, PAUSE, TIMEOUT, Session, identify_message, partitions, ticks
 from clients.consumers import new_consumer
 from clients.producers import FILLER
 
@@ -47,7 +48,8 @@ def collector(log):
         elif not (message.key() or b"").startswith(FILLER):
             records.append(identify_message(message))
 
-    return (lambda message: bursts.add(message.offset(), message.value())) if log["topic"] == BULK_TOPIC else add_record
+    is_bulk = log["topic"] in (common.BULK_TOPIC, common.MIRRORED_BULK_TOPIC)
+    return (lambda message: bursts.add(message.offset(), message.value())) if is_bulk else add_record
 
 
 def read_logs(session, ends):
@@ -93,7 +95,7 @@ def audit(session, topics, as_of=None, restored=None):
     if "mirrored" in topics:
         # Either cluster may lag behind the other.
         for cluster in ("source", "demo"):
-            other = high_watermarks(Session(session.history, cluster, "audit"), ["mirrored"])
+            other = high_watermarks(Session(session.history, cluster, "audit"), common.MIRRORED_TOPICS)
             ends |= {key: max(end, ends[key]) for key, end in other.items()}
     if "events" in topics:
         found["offsets"] = {group: committed_offsets(session, group) for group in GROUPS}

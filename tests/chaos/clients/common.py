@@ -16,13 +16,15 @@ REQUEST_TIMEOUT, TIMEOUT = 5, 20
 # Seconds between a client's operations.
 PAUSE = 2
 GROUPS = ("classic", "consumer", "java")
-BULK_TOPIC = "orders"
+BULK_TOPIC, MIRRORED_BULK_TOPIC = "orders", "mirrored-orders"
+MIRRORED_TOPICS = ("mirrored", MIRRORED_BULK_TOPIC)
 PARTITIONS = {
     "events": 3,
     "counted": 3,
     "ledger": 2,
     "derived": 2,
     "mirrored": 2,
+    MIRRORED_BULK_TOPIC: 3,
     BULK_TOPIC: 6,
     "bystander": 6,
     "neighbor": 32,

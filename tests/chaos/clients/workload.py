@@ -8,7 +8,7 @@ from functools import partial
 from confluent_kafka import KafkaException
 
 from clients import audit, consumers, producers
-from clients.common import BULK_TOPIC, PAUSE, partitions, ticks
+from clients.common import BULK_TOPIC, MIRRORED_BULK_TOPIC, PAUSE, partitions, ticks
 
 # These transactional IDs cover both coordinator partitions twice, so that a fault is likely to strike a commit.
 LEDGER_WRITERS = [f"ledger-{number}" for number in range(4)]
@@ -36,14 +36,17 @@ BY_FEATURE = {
     "streams": {"counted": consumers.watch_streams},
     "wide": {"wide": partial(producers.produce_sparsely, topic="wide")},
 }
-# The clients in java/ that record their progress.
-JAVA = {BULK_TOPIC, "java"}
 # The other clients use the SCRAM listener.
 PROFILES = {"classic": "mtls", "consumer": "external", "events-aiokafka": "mtls", "pipeline": "mtls", "share": "mtls"}
 
 
 def clients(features):
     return ALWAYS | {name: client for feature in features for name, client in BY_FEATURE.get(feature, {}).items()}
+
+
+def client_names(features):
+    """Returns the clients that record their progress, including those in java/."""
+    return {*clients(features), "java", BULK_TOPIC} | ({MIRRORED_BULK_TOPIC} if "mirror" in features else set())
 
 
 def run(parent, features):

@@ -13,10 +13,10 @@ import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.clients.producer.RecordMetadata;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
-/** Writes 4,000 records per second in the format of bursts.py. Each session lasts a minute and picks a codec. */
+/** Writes bursts (see bursts.py) to the topic with the client's name. Each session lasts a minute and picks a codec. */
 class BulkProducer {
     static final String TOPIC = "orders";
-    static final int BURST_RECORDS = 1000, BURST_MS = 250, SESSION_BURSTS = 240;
+    static final int BURST_RECORDS = 1000, SESSION_SECONDS = 60;
     static final int SMALL_BYTES = 50, LARGE_BYTES = 900_000, BURSTS_PER_LARGE_RECORD = 41;
     static final List<String> CODECS = List.of("gzip", "snappy", "lz4", "zstd");
     static final Random RANDOM = new Random();
@@ -29,29 +29,29 @@ class BulkProducer {
         }
     }
 
-    static void run(Session session) throws Exception {
+    static void run(Session session, int recordsPerSecond) throws Exception {
         var config = session.config(Map.of("compression.type", CODECS.get(RANDOM.nextInt(CODECS.size())),
             "compression.gzip.level", 1, "linger.ms", 20, "batch.size", 32_768,
             "delivery.timeout.ms", Session.TIMEOUT_MS, "max.block.ms", Session.TIMEOUT_MS));
         var producer = new KafkaProducer<>(config, new ByteArraySerializer(), new ByteArraySerializer());
         var failure = new AtomicReference<Exception>();
         try {
-            int partitions = producer.partitionsFor(TOPIC).size();
-            long start = System.currentTimeMillis();
-            for (int number = 0; number < SESSION_BURSTS; number++) {
-                Session.sleep(start + number * BURST_MS - System.currentTimeMillis());
+            int partitions = producer.partitionsFor(session.client).size();
+            long start = System.currentTimeMillis(), interval = 1000 * BURST_RECORDS / recordsPerSecond;
+            for (int number = 0; number < SESSION_SECONDS * recordsPerSecond / BURST_RECORDS; number++) {
+                Session.sleep(start + number * interval - System.currentTimeMillis());
                 String id = session.name + "." + number;
                 List<byte[]> values = values(id, number % BURSTS_PER_LARGE_RECORD == 0);
                 CRC32 checksum = new CRC32();
                 values.forEach(checksum::update);
-                session.record("send", Map.of("id", id, "session", session.name, "topic", TOPIC,
+                session.record("send", Map.of("id", id, "session", session.name, "topic", session.client,
                     "partition", number % partitions, "checksum", checksum.getValue()));
                 Callback callback = acknowledgment(session, id, failure);
                 for (byte[] value : values) {
                     if (failure.get() != null) {
                         throw failure.get();
                     }
-                    producer.send(new ProducerRecord<>(TOPIC, number % partitions, null, value), callback);
+                    producer.send(new ProducerRecord<>(session.client, number % partitions, null, value), callback);
                 }
             }
             producer.close(Duration.ofMillis(Session.TIMEOUT_MS));

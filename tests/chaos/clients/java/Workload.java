@@ -12,7 +12,10 @@ public class Workload {
         Path history = Path.of(arguments[0]);
         List<String> features = List.of(arguments);
         boolean newProtocols = features.contains("new_protocols");
-        supervise(history, BulkProducer.TOPIC, "external", BulkProducer::run);
+        supervise(history, BulkProducer.TOPIC, "external", session -> BulkProducer.run(session, 4000));
+        if (features.contains("mirror")) {
+            supervise(history, "mirrored-orders", "mtls", session -> BulkProducer.run(session, 500));
+        }
         for (int member = 0; member < 3; member++) {
             supervise(history, "java", "mtls", session -> new Member().run(session, newProtocols));
         }

@@ -125,7 +125,9 @@ def run_plan(cluster, plan):
             lambda: not checker.undelivered(cluster.history.read(), "share", end),
             every=2,
         )
-        if "tiering" in cluster.features and "defaults" not in cluster.features:
+        # A leader that has missed an object keeps its local segments for 15 minutes.
+        keeps_segments = "defaults" in cluster.features or "ObjectsMissing" in cluster.expected_reasons
+        if "tiering" in cluster.features and not keeps_segments:
             observations.await_local_expiry(cluster)
     if "bucket" in cluster.features:
         observations.check_bucket_is_cleaned(cluster)

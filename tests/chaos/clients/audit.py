@@ -92,10 +92,10 @@ def audit(session, topics, as_of=None, restored=None):
     """Records an audit. `restored` has the times at which the restore `point` was written and the restore `began`."""
     began, found = time.time(), {}
     ends = high_watermarks(session, topics)
-    if "mirrored" in topics:
+    if mirrored := set(topics) & set(common.MIRRORED_TOPICS):
         # Either cluster may lag behind the other.
         for cluster in ("source", "demo"):
-            other = high_watermarks(Session(session.history, cluster, "audit"), common.MIRRORED_TOPICS)
+            other = high_watermarks(Session(session.history, cluster, "audit"), mirrored)
             ends |= {key: max(end, ends[key]) for key, end in other.items()}
     if "events" in topics:
         found["offsets"] = {group: committed_offsets(session, group) for group in GROUPS}

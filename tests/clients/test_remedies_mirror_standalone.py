@@ -132,6 +132,21 @@ def test_repair_topic_that_the_source_cannot_describe(source, mirror, faulty):
     is_same(here, source, "orders")
 
 
+def test_repair_log_that_cannot_be_compared(source, mirror, faulty):
+    def edit(response):
+        for partition in (one for topic in response["Topics"] for one in topic["Partitions"]):
+            partition["ErrorCode"] = LEADER_NOT_AVAILABLE
+
+    proxy = faulty("ListOffsets", edit)
+    here = mirror(proxy, topics=["other"])
+    create(here, "orders")
+    here.apply(topics=["orders"])
+    here.wait_for_condition("TopicNotFollowed", "Cannot compare the logs of topic orders")
+    proxy.is_faulty = False
+    here.wait_until_cleared("TopicNotFollowed")
+    is_same(here, source, "orders")
+
+
 @pytest.mark.parametrize("raised", ["retention", "rate"])
 def test_stop_missing_records(source, mirror, raised):
     def write_segments(topic):

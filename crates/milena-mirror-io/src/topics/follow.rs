@@ -62,6 +62,8 @@ pub struct Follower {
     /// The existing local topics that the mirror could not start mirroring into, by topic id. Each has the
     /// time and the reason of the last rejection.
     refused: HashMap<Uuid, (Instant, MirrorIssue)>,
+    /// The errors from the latest attempt to compare existing local topics' logs with the source's, by name.
+    comparison_errors: BTreeMap<Arc<str>, Error>,
     settings: Rotation,
     /// For each topic, the configs that cannot be mirrored, or the error from reading its configs.
     unmirrored_configs: BTreeMap<Arc<str>, std::result::Result<Vec<String>, Error>>,
@@ -130,6 +132,7 @@ impl Follower {
             guard: DeletionGuard::default(),
             recreated: BTreeMap::new(),
             refused: HashMap::new(),
+            comparison_errors: BTreeMap::new(),
             settings: Rotation::default(),
             unmirrored_configs: BTreeMap::new(),
             acls: AclSync::default(),
@@ -199,9 +202,12 @@ impl Follower {
         self.differing = unresolved(differences).map(|name| (name.to_owned(), since(name))).collect();
         let overdue = self.differing.iter().filter(|(_, since)| since.elapsed() >= OVERDUE);
         let names = Some(first_few(overdue.map(|(name, _)| name))).filter(|names| !names.is_empty())?;
+        let cause = self.comparison_errors.first_key_value().map_or_else(String::new, |(name, error)| {
+            format!(" Cannot compare the logs of topic {name}: {error}.")
+        });
         let message = format!(
-            "these topics have differed from the source's for a minute: {names}. Check the conditions of their \
-             KafkaTopics, and that every source broker is reachable"
+            "these topics have differed from the source's for a minute: {names}.{cause} Check the conditions of \
+             their KafkaTopics, and that every source broker is reachable"
         );
         Some(blocking_trouble("TopicNotFollowed", message))
     }
@@ -227,6 +233,7 @@ impl Follower {
             }
         }
         let mut candidates = BTreeSet::new();
+        self.comparison_errors.clear();
         for (here, outcome) in run_concurrently(jobs).await {
             match outcome {
                 Ok(Ok(())) => {
@@ -235,7 +242,8 @@ impl Follower {
                 }
                 Ok(Err(trouble)) => drop(refused.insert(here.id, (Instant::now(), trouble))),
                 Err(error) => {
-                    debug!(topic = &*here.name, %error, "cannot compare logs with the source; retrying")
+                    debug!(topic = &*here.name, %error, "cannot compare logs with the source; retrying");
+                    self.comparison_errors.insert(here.name.clone(), error);
                 }
             }
         }

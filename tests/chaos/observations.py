@@ -150,7 +150,7 @@ def check_bucket_is_cleaned(cluster):
 
 @contextlib.contextmanager
 def collected_logs(cluster, folder):
-    """Copies the logs of all containers while the block runs, because the kubelet deletes them, and records panics."""
+    """Copies the logs of all containers while the block runs, because the kubelet deletes them, and records alarms."""
     sources, done = {}, threading.Event()
 
     def open_new_logs(start):
@@ -180,6 +180,8 @@ def collected_logs(cluster, folder):
                     log.write(line)
                     if "panicked" in line:
                         cluster.record("panic", message=f"{pod}: {line.strip()}")
+                    elif "milena transactions abort" in line:
+                        cluster.record("hanging_transaction", message=f"{pod}: {line.strip()}")
 
 
 def keep_evidence(cluster, folder):

@@ -62,10 +62,9 @@ def values(server, partition=0):
 
 
 def advice(server, topic="orders"):
-    """Returns the arguments of the command that `milena health` and the log recommend."""
+    """Returns the arguments of the command that `milena health` recommends."""
     pattern = f"HangingTransaction.*`milena (transactions abort --topic {topic} .*?)`"
     command = wait.until(lambda: re.search(pattern, milena("-b", server.bootstrap, "health", check=False).stdout))[1]
-    server.wait_for_output(command)
     return ["-b", server.bootstrap, *command.split()]
 
 
@@ -121,7 +120,7 @@ def test_unknown_outcome_is_reported_with_a_command(server, kept):
     finish(producer.write("orders", b"first"), True)
     producer.write("orders", b"unknown").send_offset("readers", "orders", 1)
     lose_power(server, {STATE: kept})
-    advice(server)
+    server.wait_for_output(" ".join(advice(server)[2:]))
     server.restart()
     for topic in ("orders", OFFSETS):
         milena(*advice(server, topic))

@@ -1,7 +1,12 @@
 //! Ends or reports the transactions that stay open because a partition or a coordinator has lost the tail of its
 //! log (safety rule 27).
 
-use std::{collections::HashSet, pin::pin, sync::Arc, time::Duration};
+use std::{
+    collections::HashSet,
+    pin::pin,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use milena_coordinators::transactions::{Marker, Producer};
 use milena_crds::partition::PartitionKey;
@@ -22,6 +27,9 @@ const MIN_PAUSE: Duration = Duration::from_millis(20);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// Time for which a write waits for a check before it gets a retriable error.
 const CHECK_WAIT: Duration = Duration::from_secs(1);
+/// Time for which a transaction must hang before it is logged. A leader that does not know yet that it was
+/// replaced lacks its successor's markers.
+const WARNING_DELAY: Duration = Duration::from_secs(10);
 
 /// Connects waiting writes with the task that checks transactions.
 #[derive(Default)]
@@ -156,7 +164,7 @@ impl Checker {
     async fn apply(
         &self,
         coordinators: &Coordinators,
-        partition: &Partition,
+        partition: &Arc<Partition>,
         open: &OpenTransaction,
         verdict: Verdict,
     ) -> bool {
@@ -172,7 +180,7 @@ impl Checker {
             (Verdict::Unknown, _) => {
                 let doubt = Doubt::Hanging(self.coordinator_epochs.clone());
                 if partition.set_doubt(open, Some(doubt)) && !open.is_hanging() {
-                    warn!("{}", describe_hanging(partition, open.producer.id, open.first_offset));
+                    tokio::spawn(warn_if_still_hanging(Arc::downgrade(partition), open.clone()));
                 }
             }
             // The same coordinator did not know the transaction before, so it now describes a later one.
@@ -182,6 +190,15 @@ impl Checker {
             (Verdict::Current { .. } | Verdict::Unsupported, _) => _ = partition.set_doubt(open, None),
         }
         true
+    }
+}
+
+async fn warn_if_still_hanging(partition: Weak<Partition>, open: OpenTransaction) {
+    sleep(WARNING_DELAY).await;
+    if let Some(partition) = partition.upgrade()
+        && partition.hanging_transactions().contains(&(open.producer.id, open.first_offset))
+    {
+        warn!("{}", describe_hanging(&partition, open.producer.id, open.first_offset));
     }
 }
 

@@ -11,6 +11,7 @@ from harness.mirror import RELEASES, ApacheKafka, Mirroring, offset
 from harness.records import contents, numbered
 from harness.source_proxy import SourceProxy
 from harness.transactions import Transaction
+from test_hanging_transactions import CONFIG, STATE, lose_power
 
 pytestmark = pytest.mark.own_broker
 
@@ -103,6 +104,30 @@ def test_failback_is_refused_after_a_direct_write_to_the_source(own_broker, admi
         there.call("delete_topic", topic="orders")
         here.serves("Source")
         assert committed(there, "orders") == committed(admin_of(here), "orders")
+
+
+@pytest.mark.long
+def test_failback_is_refused_after_the_source_repeats_a_marker(start_broker, admin_of):
+    source = start_broker(config=CONFIG)
+    admin_of(source).produce(admin_of(source).create("orders"), numbered(1))
+    with Mirroring(source, keepSourceInStep=True) as here:
+        here.has(source, "orders")
+        here.cut()
+        assert Transaction(here, "app").write("orders", b"first").end(True) == 0
+        wait.until(lambda: offset(source, "orders") == 3, "the marker at the source")
+        source.kill()
+        admin_of(here).produce("orders", numbered(1, "displaced"))
+        here.kill()
+        # The source's coordinator is back in PrepareAbort.
+        lose_power(source, {STATE: 3})
+        wait.until(lambda: offset(source, "orders") == 4, "the repeated marker")
+        here.start()
+        here.apply(serving="Source")
+        here.wait_for_condition("SourceNotInStep", "repeated a transaction marker")
+        assert here.status()["serving"] == "Here"
+        admin_of(source).call("delete_topic", topic="orders")
+        here.serves("Source")
+        assert [one.value for one in admin_of(source).read_all("orders", [0])] == [b"r0", b"first", b"displaced0"]
 
 
 @pytest.mark.long

@@ -442,7 +442,8 @@ impl Writer {
 
 pub fn foreign_records_message(end: i64) -> String {
     format!(
-        "the source has records before offset {end} that did not come from this cluster. Delete the topic at the source to \
-         have it written again, or exclude it from spec.topics"
+        "the source has records before offset {end} that did not come from this cluster: another client wrote \
+         there, or the source repeated a transaction marker when its coordinator moved. Delete the topic at the source \
+         to have it written again, or exclude it from spec.topics"
     )
 }

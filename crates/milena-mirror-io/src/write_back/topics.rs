@@ -3,8 +3,9 @@
 
 use std::sync::Arc;
 
-use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use milena_admin::{Cluster, Error, Result};
+use milena_config::MinInSync;
 use milena_control::{Mirrored, cluster::Topic};
 use milena_crds::mirror::{MirrorFindings, MirrorPlan, Phase};
 use milena_mirror::topics::{
@@ -103,6 +104,24 @@ impl TopicSync {
         Ok(report)
     }
 
+    /// Returns a topic for the source that is as durable as the local topic, as far as `source_brokers` allow. A
+    /// failback would otherwise give both topics the source's default `min.insync.replicas`. Returns `None` until
+    /// the local topic has replicas.
+    fn topic_to_create(&self, topic: &Topic, source_brokers: usize) -> Option<CreatableTopic> {
+        let state = topic.partition(0)?;
+        let replicas = state.target().len().min(source_brokers);
+        let min_in_sync =
+            MinInSync::resolve(&self.mirror.node.config(), &topic.config).of(state).min(replicas);
+        let config = CreatableTopicConfig::default()
+            .with_name(requests::text("min.insync.replicas"))
+            .with_value(Some(requests::text(&min_in_sync.to_string())));
+        let new = CreatableTopic::default()
+            .with_name(requests::topic_name(&topic.name))
+            .with_num_partitions(topic.partition_count())
+            .with_replication_factor(i16::try_from(replicas).unwrap_or(1));
+        Some(if min_in_sync > 1 { new.with_configs(vec![config]) } else { new })
+    }
+
     /// Takes the next step to sync a topic that differs. Returns the reason if the topic cannot be synced.
     async fn sync_topic(
         &self,
@@ -121,11 +140,7 @@ impl TopicSync {
                     return Ok(Some(why.to_owned()));
                 }
             }
-            let replicas = topic.partition(0).map_or(1, |state| state.target().len()).min(listing.brokers);
-            let new = CreatableTopic::default()
-                .with_name(requests::topic_name(name))
-                .with_num_partitions(count)
-                .with_replication_factor(i16::try_from(replicas).unwrap_or(1));
+            let Some(new) = self.topic_to_create(topic, listing.brokers) else { return Ok(None) };
             return match requests::create_topic(source, new, false).await {
                 Err(error) if is_already_created(&error) => Ok(None),
                 made => made.map(|()| None),

@@ -21,6 +21,8 @@ BUCKET_BURST, WIDE_BUCKET_BURST = 1000, 3000
 OFFSETS, TRANSACTIONS = "__consumer_offsets", "__transaction_state"
 # These steps delete the resources of a topic that groups read.
 DELETING_STEPS = ("delete_owned_resource", "recreate_cluster", "recreate_crds", "restore_like_velero")
+# These steps can restart the transaction coordinator of a mirror's source, which then repeats its last markers.
+SOURCE_FAILOVERS = ("kill_source", "pause_source", "stop_node", "lose_zone", "drain_nodes", "switch_release")
 
 
 class Anomaly(NamedTuple):
@@ -366,10 +368,12 @@ def check_bystanders(index):
 def check_accepted_durability(index):
     """No topic has fewer replicas or a lower minimum ISR than the accepted spec, unless the user reassigns it."""
     reassignments = {index.round_of(step) for step in index.of["step"] if step["name"] == "reassign"}
+    # The mirror copies the minimum ISR of a topic that it has re-created at its single-broker source.
+    rewritten = {report["topic"] for report in index.of["diverged_source"]}
     for probe in index.of["durability"]:
         for topic, (replicas, min_isr) in probe["topics"].items():
             is_reassigned = topic == "events" and index.round_of(probe) in reassignments
-            if replicas < REPLICAS - is_reassigned or min_isr < MIN_ISR:
+            if replicas < REPLICAS - is_reassigned or min_isr < MIN_ISR - (topic in rewritten):
                 detail = f"{topic} has {replicas} replicas and min.insync.replicas={min_isr}"
                 yield Anomaly("weakened-durability", probe["time"], detail)
 
@@ -432,6 +436,11 @@ def check_reports(index):
     for advice in index.of["takeover"]:
         if index.round_of(advice) not in deletions | restores:
             yield Anomaly("false-takeover-advice", advice["time"], advice["message"])
+    failovers = {index.round_of(step) for step in index.of["step"] if step["name"] in SOURCE_FAILOVERS}
+    for report in index.of["diverged_source"]:
+        has_markers = any(send.get("transaction") for send in index.of["send"] if send["topic"] == report["topic"])
+        if not has_markers or index.round_of(report) not in failovers:
+            yield Anomaly("diverged-source", report["time"], report["message"])
     for probe in index.of["health"]:
         if probe["green"] and not probe["writable"]:
             yield Anomaly("green-while-failing", probe["time"], "milena health succeeded while writes kept failing")

@@ -62,6 +62,8 @@ class Deployment(Scene):
         self.obsolete_topics = set()
         # Topics that some restore points rightly lack.
         self.not_backed_up = {"scratch", "bystander"}
+        # The mirror's advice that the user has followed.
+        self.followed_advice = set()
         # Reasons of conditions that rightly outlast their fault.
         self.expected_reasons = set()
 
@@ -129,9 +131,9 @@ class Deployment(Scene):
     def run_client(self, command, cluster="demo", **arguments):
         return json.loads(machine.inside(*self.client_command(command, cluster, arguments)))
 
-    def milena(self, *arguments):
+    def milena(self, *arguments, cluster="demo"):
         """Runs the command line."""
-        session = Session(self.history, "demo", "cli")
+        session = Session(self.history, cluster, "cli")
         options = [word for item in session.security().items() for word in ("-X", "=".join(item))]
         command = [machine.TOOL, "exec", "timeout", str(TIMEOUT), people.MILENA, "-b", session.bootstrap]
         command += [*options, *arguments]

@@ -30,6 +30,7 @@ settled      the cluster has recovered, has applied the user's intent, and its d
 health       green, writable: see observations.probe_health
 usage        pod, memory, descriptors
 stuck, panic, leak, note, hanging_transaction, takeover, client_error and harness_error have a message.
+diverged_source has a topic and a message.
 """
 
 import json

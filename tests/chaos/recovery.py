@@ -15,6 +15,7 @@ from clients.common import TIMEOUT
 
 ANNOTATION = re.compile(r"milena\.dev/(?:accept-restore|takes-over)=[\w:/-]+")
 ABORT_COMMAND = re.compile(r"`milena (transactions abort [^`]+)`")
+DIVERGED_SOURCE = re.compile(r"partition (\S+)-\d+ back to the source: the source has records before offset \d+")
 # Seconds after which the campaign prints what it waits for. A slow recovery is no anomaly, but may point to a bug.
 SLOW_RECOVERY = 60
 
@@ -41,6 +42,19 @@ def follow_advice(cluster, only=None):
         elif annotation := ANNOTATION.search(message):
             cluster.record("note", message=f"following the advice of {condition['reason']}")
             cluster.space.run("annotate", "--overwrite", "kafkacluster", "demo", annotation[0])
+
+
+def rewrite_diverged_source(cluster):
+    """Deletes a topic at the source if the mirror advises that, so that the mirror writes it again."""
+    ready = kube.condition_of(cluster.space.get("kafkamirror", "mirror") or {})
+    if ready and (advice := DIVERGED_SOURCE.search(ready["message"])) and advice[0] not in cluster.followed_advice:
+        cluster.record("diverged_source", topic=advice[1], message=ready["message"])
+        if cluster.manifests.pop(f"source-{advice[1]}", None):
+            cluster.space.delete("kafkatopic", f"source-{advice[1]}")
+        else:
+            result = cluster.milena("topics", "delete", advice[1], "--yes", cluster="source")
+            require(result.returncode == 0, result.stderr)
+        cluster.followed_advice.add(advice[0])
 
 
 def replace_rejected_volumes(cluster):
@@ -73,6 +87,8 @@ def wait(cluster, what, check):
             surroundings.reconcile(cluster)
             replace_rejected_volumes(cluster)
             delete_obsolete_topics(cluster)
+            if "mirror" in cluster.features:
+                rewrite_diverged_source(cluster)
             return check()
         except Refused as problem:
             if time.time() - reported > SLOW_RECOVERY:

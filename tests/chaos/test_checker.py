@@ -434,3 +434,14 @@ def test_records_expire_on_an_undisturbed_cluster(history, ms, states, calm, log
     history.now += calm
     history.audit(log)
     assert history.anomalies() == expected
+
+
+@pytest.mark.parametrize(
+    ("step", "transaction", "expected"),
+    [("kill_source", "t", ""), ("kill_source", None, "diverged-source"), ("kill", "t", "diverged-source")],
+)
+def test_source_diverges_only_by_a_repeated_marker(history, step, transaction, expected):
+    history.send("a", topic="mirrored", transaction=transaction)
+    history.add("step", name=step, state="started")
+    history.add("diverged_source", topic="mirrored", message="")
+    assert history.anomalies() == expected

@@ -7,11 +7,12 @@ import urllib.request
 
 import pytest
 
-from harness import clients, tools, wait
+from harness import clients, messages, tools, wait
 from harness.broker import BINARY
 
 RACK_AWARE = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
 RECORDS, SIZE = 500, 4000
+NOT_LEADER_OR_FOLLOWER = 6
 
 
 @pytest.fixture
@@ -111,6 +112,35 @@ def test_consumer_without_a_rack_reads_in_the_zone_of_its_address(start_broker, 
     assert shop["application"] == "shop" and shop["in"]["acrossZones"] >= RECORDS * SIZE
     assert reader["out"]["withinZone"] >= RECORDS * SIZE and reader["out"]["acrossZones"] == 0
     assert milena(brokers, "consume", name).count("x" * (SIZE - 4)) == RECORDS
+
+
+@pytest.mark.own_broker
+def test_consumer_returns_to_the_leader_for_tiered_records(start_broker, admin_of, name, tmp_path):
+    def fetch_from_follower(software, version):
+        partitions = [{"Partition": 0, "FetchOffset": 0, "PartitionMaxBytes": 1}]
+        with messages.Client(brokers.addresses[0]) as client:
+            client.call("ApiVersions", 4, ClientSoftwareName=software, ClientSoftwareVersion=version)
+            response = client.call("Fetch", 12, RackId="a", Topics=[{"Topic": name, "Partitions": partitions}])
+        (partition,) = response["Responses"][0]["Partitions"]
+        return partition["ErrorCode"], partition["PreferredReadReplica"]
+
+    config = {"broker.rack": "a,b,c", "replica.selector.class": RACK_AWARE, "log.remote.storage.enable": "true"}
+    config |= {"remote.log.manager.task.interval.ms": 200, "milena.remote.segment.ms": 1000}
+    brokers = start_broker(config=config, arguments=["--brokers", "3", "--object-storage", f"file://{tmp_path}"])
+    led_elsewhere(admin_of(brokers), name)
+    at = "-b", brokers.bootstrap, "-t", name, "-p", "0"
+    lines = [f"{i:04}".ljust(SIZE, "x") + "\n" for i in range(RECORDS)]
+    run(*at, "-P", "-X", "acks=all", "-X", "batch.num.messages=50", input="".join(lines))
+    # This consumer stops fetching while nobody reads its output.
+    options = "-Xclient.rack=a", "-Xqueued.min.messages=1", f"-Xfetch.message.max.bytes={SIZE}"
+    command = ["timeout", str(wait.PATIENCE), tools.kcat(), *at, "-C", "-q", "-o", "0", "-c", str(RECORDS), *options]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as consumer:
+        first = consumer.stdout.readline()
+        admin_of(brokers).call("alter_config", topic=name, changes={"local.retention.bytes": 0})
+        rejected = NOT_LEADER_OR_FOLLOWER, -1
+        wait.until(lambda: fetch_from_follower("apache-kafka-java", "4.1.0") == rejected, "local retention")
+        assert [first, *consumer.stdout] == lines
+    assert fetch_from_follower("librdkafka", "2.12.1") == fetch_from_follower("kafka-python", "3.0.12") == (0, 1)
 
 
 def test_invalid_address_range_is_rejected(start_broker, tmp_path):

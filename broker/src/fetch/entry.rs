@@ -193,9 +193,24 @@ impl Entry {
     ) -> Outcome {
         self.check_permissions(view, &params.permissions)?;
         let replica = self.watched_replica(view, watch)?;
+        match (self.read_replica(view, &replica, params, limits), &params.nearby) {
+            (Err(error), Some(nearby)) if error.code == ResponseError::NotLeaderOrFollower => {
+                nearby.redirect_to_leader(&replica, self.from(params)).ok_or(error)
+            }
+            (outcome, _) => outcome,
+        }
+    }
+
+    fn read_replica(
+        &mut self,
+        view: &View,
+        replica: &Partition,
+        params: &FetchParams,
+        limits: ReadLimits,
+    ) -> Outcome {
         let from = self.from(params);
         if let Some(nearby) = &params.nearby
-            && let Some(nearer) = nearby.refer(view, &replica, from.offset)?
+            && let Some(nearer) = nearby.refer(view, replica, from.offset)?
         {
             return Ok(Fetched { nearer: Some(nearer), ..replica.check_fetch(from)? });
         }
@@ -204,7 +219,7 @@ impl Entry {
         if self.may_be_ingress {
             replica.check_in_sync()?;
         }
-        let found = match convert::fetch(params.version, &replica, from, limits) {
+        let found = match convert::fetch(params.version, replica, from, limits) {
             Err(error) if params.any_replica && !params.verifies => {
                 let other = replica.undamaged_replica(from.offset)?.ok_or(error)?;
                 return Ok(Fetched { nearer: Some(other), ..replica.check_fetch(from)? });
@@ -218,7 +233,7 @@ impl Entry {
             replica.verify_read(from.offset, found.records.len())?;
         }
         if let Some(nearby) = &params.nearby {
-            nearby.count(&replica, found.records.len());
+            nearby.count(replica, found.records.len());
         }
         let aborted = replica.aborted(from, &found)?;
         Ok(Fetched { aborted, ..found })

@@ -7,7 +7,7 @@ use milena_config::ReplicaSelector;
 use milena_control::cluster::NEARBY_READS;
 use milena_net::Peer;
 use milena_node::node::Node;
-use milena_replicas::{Partition, PartitionError, View};
+use milena_replicas::{FetchFrom, Fetched, Partition, PartitionError, View};
 
 /// Client libraries that need special handling for follower fetching.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +21,9 @@ enum Library {
     /// librdkafka before 2.6. It keeps fetching from a follower even after NOT_LEADER_OR_FOLLOWER, and sends
     /// ListOffsets to that follower instead of the leader.
     OldLibrdkafka,
+    /// Later librdkafka. It ignores NOT_LEADER_OR_FOLLOWER too if new metadata arrived during its move to the
+    /// follower (librdkafka pull request 5593).
+    Librdkafka,
     Other,
 }
 
@@ -33,10 +36,8 @@ impl Library {
         match peer.software.lock().as_ref().map(|(name, version)| (name.as_str(), version)) {
             Some(("milena", _)) => Library::Own,
             Some(("kafka-python", _)) => Library::KafkaPython,
-            Some((name, version))
-                if (name == "librdkafka" || name.starts_with("confluent-kafka")) && is_old(version) =>
-            {
-                Library::OldLibrdkafka
+            Some((name, version)) if name == "librdkafka" || name.starts_with("confluent-kafka") => {
+                if is_old(version) { Library::OldLibrdkafka } else { Library::Librdkafka }
             }
             _ => Library::Other,
         }
@@ -115,6 +116,18 @@ impl Nearby {
             Ok(()) => Ok(self.nearer(view, replica, offset)),
             Err(error) => replica.state().leader.filter(|_| ignores_errors).map(Some).ok_or(error),
         }
+    }
+
+    /// Returns a redirect to the leader, if the consumer might stay with this follower after NOT_LEADER_OR_FOLLOWER.
+    pub(super) fn redirect_to_leader(&self, replica: &Partition, from: FetchFrom) -> Option<Fetched> {
+        let obeys_error = matches!(self.library, Library::Own | Library::Other);
+        // The consumer of an ingress needs the error, which makes it refresh its metadata.
+        if obeys_error || replica.is_leader() || replica.may_be_ingress() {
+            return None;
+        }
+        let found =
+            replica.check_fetch(FetchFrom { offset: replica.reader().log_end_offset(), ..from }).ok()?;
+        Some(Fetched { nearer: Some(replica.state().leader?), ..found })
     }
 
     fn nearer(&self, view: &View, replica: &Partition, offset: i64) -> Option<i32> {

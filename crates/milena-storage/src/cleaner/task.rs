@@ -350,14 +350,14 @@ impl CleanTask {
             self.check_content(segment, content)?;
         }
         let Some(writer) = writer else { return Ok(None) };
-        let (content, aborted) =
-            (Some(writer.content), aborted_at_markers(&sources, &filter.needed_markers)?);
+        let (content, first_crc) = (Some(writer.content), writer.first_crc);
+        let aborted = aborted_at_markers(&sources, &filter.needed_markers)?;
         let (size, index) = writer.finish(last.modified_ms()?, meter)?;
         let summary = Summary::new(size, content, Some(Digest::of_aborted(&aborted)), self.now_ms);
         // The log's first segment is kept even if empty, because compaction must not move the log start
         // offset.
         let is_first = self.sources.first().is_some_and(|first| first.base_offset == base_offset);
-        let replacement = (size > 0 || is_first).then_some((summary, index));
+        let replacement = (size > 0 || is_first).then_some((Summary { first_crc, ..summary }, index));
         if replacement.is_none() {
             discard(&self.shared.dir, base_offset)?;
         }

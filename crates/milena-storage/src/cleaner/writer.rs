@@ -22,6 +22,7 @@ pub(super) struct Writer {
     index: IndexBuilder,
     /// Digest of the batches so far.
     pub(super) content: Digest,
+    pub(super) first_crc: Option<u32>,
     buffer: Vec<u8>,
     buffer_bytes: usize,
     written: u64,
@@ -44,6 +45,7 @@ impl Writer {
             base_offset,
             index,
             content: Digest::EMPTY,
+            first_crc: None,
             buffer: Vec::new(),
             buffer_bytes,
             written: 0,
@@ -58,6 +60,7 @@ impl Writer {
             return Err(StorageError::Corrupt { path: self.path.clone(), position, reason });
         }
         self.content = self.content.with_batch(&header);
+        self.first_crc.get_or_insert(header.crc);
         self.buffer.extend_from_slice(batch);
         if self.buffer.len() >= self.buffer_bytes { self.write(meter) } else { Ok(()) }
     }

@@ -378,6 +378,9 @@ impl Log {
         if self.snapshots.due() {
             self.take_snapshot(header.next_offset());
         }
+        if position == 0 {
+            self.save_summary(&self.active.clone());
+        }
     }
 }
 

@@ -204,7 +204,7 @@ impl Log {
             .map(|(&base_offset, &size)| Arc::new(Segment::existing(&dir, base_offset, size)))
             .collect();
         segments.iter().for_each(|segment| listing.note_index_files(segment, start.mode));
-        summaries.mark_missing(&segments);
+        summaries.prepare_recovery(&segments);
         let last_batch = witnessed.or(summaries.last_batch).filter(|_| complete_to > i64::MIN);
         if let Some((segment, expected)) = segments.last().zip(last_batch) {
             restore_header(segment, expected)?;

@@ -147,6 +147,18 @@ pub(super) fn recover_segment(
     if let Some(error) = result.newer_format.take() {
         return Err(error);
     }
+    // A segment that keeps a hole needs no check, because its repair does not trust the local batches.
+    let decides_log_end = pass.start == 0 && (depth == ScanDepth::Whole || result.bad.is_some());
+    if decides_log_end && result.holes.is_empty() && starts_with_foreign_batch(segment)? {
+        result = PassResult {
+            index: SegmentIndex::new(),
+            epochs: Vec::new(),
+            next_offset: segment.base_offset,
+            good: 0,
+            bad: Some("the first batch is not the one that was written".to_owned()),
+            ..result
+        };
+    }
     if result.bad.is_some() {
         cut_writer.keep_tail(segment, result.good, result.next_offset, placement.is_last)?;
     }
@@ -164,6 +176,14 @@ pub(super) fn recover_segment(
         }
     }
     Ok(recovery)
+}
+
+/// Returns whether the segment starts with a valid batch that was not written to it. Every segment file starts with
+/// a batch, so that is where a misplaced disk block passes all other checks.
+fn starts_with_foreign_batch(segment: &Segment) -> Result<bool, StorageError> {
+    let Some(expected) = segment.first_crc() else { return Ok(false) };
+    let mut scan = segment.scan(0, segment.size())?.chunk(0);
+    Ok(scan.next_verified()?.is_some_and(|(batch, _)| batch.header.crc != expected))
 }
 
 /// Returns an error if the log's newest records use a newer release's format. Call this before modifying

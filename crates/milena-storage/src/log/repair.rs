@@ -289,7 +289,7 @@ impl Log {
 
 impl Replacement {
     fn summary(&self, now_ms: i64) -> Summary {
-        Summary::new(self.survey.size, Some(self.survey.content), self.aborted, now_ms)
+        self.survey.summary(self.aborted, now_ms)
     }
 
     /// Renames the new files over the old ones, and returns the new segment.

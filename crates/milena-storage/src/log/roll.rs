@@ -133,7 +133,7 @@ impl Log {
             let (known, size) = (self.active.active_summary(), self.active.size());
             let content = (known.size == size).then_some(known.content);
             let summary = Summary::new(size, content, self.active.active_aborted_digest(), known.verified_ms);
-            self.active.integrity.lock().summary = Some(summary);
+            self.active.integrity.lock().summary = Some(Summary { first_crc: known.first_crc, ..summary });
         }
         segments.push(segment.clone());
         self.shared.set_segments(segments);

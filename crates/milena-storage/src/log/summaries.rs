@@ -13,7 +13,7 @@ use crate::{
     epochs::LeaderEpochs,
     error::StorageError,
     fs::{self, Durability},
-    num::to_u64,
+    num::{to_u32, to_u64},
     segment::{ActiveSummary, Digest, LastBatch, SUMMARIES_FILE, Segment, Span, Summary, with_ends},
 };
 
@@ -55,23 +55,20 @@ impl Entry {
     }
 
     fn of_active(segment: &Segment) -> Option<Entry> {
-        let ActiveSummary { size, content, aborted, verified_ms, last } = segment.active_summary();
-        let entry = Entry::sealed(
-            segment.base_offset,
-            Summary::new(size, Some(content), aborted, verified_ms),
-            false,
-            false,
-        );
+        let ActiveSummary { size, content, aborted, verified_ms, first_crc, last } = segment.active_summary();
+        let summary = Summary { first_crc, ..Summary::new(size, Some(content), aborted, verified_ms) };
+        let entry = Entry::sealed(segment.base_offset, summary, false, false);
         (segment.size() > 0).then_some(Entry { is_active: true, last, ..entry })
     }
 
     fn encode(&self, salt: u64) -> Vec<u8> {
-        let Summary { size, content, aborted, verified_ms, is_replacing } = self.summary;
+        let Summary { size, content, aborted, verified_ms, is_replacing, first_crc } = self.summary;
         let [content, aborted] = [content, aborted].map(|digest| digest.map_or(0, |digest| digest.0));
         let (end, last) = self.last.map_or((0, 0), |last| (last.end, last.pack()));
         let [base, verified, end] = [self.base_offset, verified_ms, end].map(i64::cast_unsigned);
         let flags = [self.is_damaged, self.is_requested, self.is_active, is_replacing];
         let flags = flags.into_iter().rfold(0, |bits, flag| bits << 1 | u64::from(flag));
+        let flags = u64::from(first_crc.unwrap_or(0)) << 32 | flags;
         let mut bytes =
             [FORMAT, base, size, content, aborted, verified, flags, end, last].map(u64::to_be_bytes).concat();
         bytes.extend((salt | u64::from(crc32c(&bytes))).to_be_bytes());
@@ -84,7 +81,9 @@ impl Entry {
         };
         let [is_damaged, is_requested, is_active, is_replacing] = [1, 2, 4, 8].map(|bit| flags & bit != 0);
         let (content, aborted) = (digest(content), digest(aborted));
-        let summary = Summary { size, content, aborted, verified_ms: verified.cast_signed(), is_replacing };
+        let (verified_ms, first_crc) =
+            (verified.cast_signed(), Some(to_u32(flags >> 32)).filter(|crc| *crc != 0));
+        let summary = Summary { size, content, aborted, verified_ms, is_replacing, first_crc };
         let (base_offset, last) = (i64::try_from(base).ok()?, LastBatch::unpack(end.cast_signed(), last));
         Some(Entry { base_offset, summary, is_damaged, is_requested, is_active, last })
     }
@@ -120,6 +119,8 @@ pub(super) struct StoredSummaries {
     entries: BTreeMap<i64, Entry>,
     /// The entry of the active segment, if it still applies.
     active: Option<Entry>,
+    /// The CRC of the first batch of each segment that is not in `entries`, by base offset.
+    first_crcs: BTreeMap<i64, u32>,
     /// The log's last batch, unless the log may have grown since the entry was written.
     pub(super) last_batch: Option<LastBatch>,
     /// Number of entries in the file.
@@ -151,6 +152,8 @@ impl StoredSummaries {
             .filter(|it| start.mode == OpenMode::Clean || it.summary.size == size)
             .and_then(|it| it.last);
         let active = active.filter(|_| start.mode != OpenMode::Recover);
+        let mut first_crcs: BTreeMap<_, _> =
+            stored.iter().filter_map(|(base, entry)| Some((*base, entry.summary.first_crc?))).collect();
         let (mut entries, distinct) = (BTreeMap::new(), stored.len());
         for (base, mut entry) in stored.into_iter().rev().filter(|(_, entry)| !entry.is_active) {
             let Some((&end, _)) = sizes.range(base.saturating_add(1)..).next() else { continue };
@@ -163,7 +166,8 @@ impl StoredSummaries {
             if may_have_changed && !entry.is_damaged {
                 // Apache Kafka may have changed the log, and does not know this file.
                 let Some(&size) = sizes.get(&base) else { continue };
-                entry.summary = Summary { size, content: None, aborted: None, ..entry.summary };
+                entry.summary =
+                    Summary { size, content: None, aborted: None, first_crc: None, ..entry.summary };
             }
             if let std::collections::btree_map::Entry::Vacant(missing) = sizes.entry(base) {
                 missing.insert(Segment::create(dir, base)?.size());
@@ -171,24 +175,30 @@ impl StoredSummaries {
             entries.insert(base, entry);
         }
         let is_outdated = is_outdated || entries.len() + usize::from(active.is_some()) < distinct;
-        Ok(StoredSummaries { entries, active, last_batch, count, is_outdated })
+        first_crcs.retain(|base, _| !may_have_changed && !entries.contains_key(base));
+        Ok(StoredSummaries { entries, active, first_crcs, last_batch, count, is_outdated })
     }
 
     /// Returns the stored summary of the active segment, unless recovery has removed batches that it covers.
     fn active_summary(&self, segment: &Segment) -> Option<ActiveSummary> {
         let entry = self.active.filter(|entry| entry.base_offset == segment.base_offset)?;
-        let Summary { size, content, aborted, verified_ms, .. } = entry.summary;
-        (size <= segment.size()).then_some(ActiveSummary {
+        let Summary { size, content, aborted, verified_ms, first_crc, .. } = entry.summary;
+        (size.max(1) <= segment.size()).then_some(ActiveSummary {
             size,
             content: content?,
             aborted,
             verified_ms,
+            first_crc,
             last: None,
         })
     }
 
-    /// Marks the missing segments as holes, so that recovery keeps the segments after them.
-    pub(super) fn mark_missing(&self, segments: &[Arc<Segment>]) {
+    /// Tells recovery which batch each segment starts with. Marks the missing segments as holes, so that recovery
+    /// keeps the segments after them.
+    pub(super) fn prepare_recovery(&self, segments: &[Arc<Segment>]) {
+        for segment in segments {
+            segment.integrity.lock().active.first_crc = self.first_crcs.get(&segment.base_offset).copied();
+        }
         for (segment, end) in with_ends(segments).filter(|(segment, _)| segment.size() == 0) {
             if self.entries.get(&segment.base_offset).is_some_and(|entry| entry.summary.size > 0) {
                 segment.integrity.lock().holes =
@@ -207,7 +217,12 @@ impl StoredSummaries {
         if let Some(active) = segments.last().filter(|active| active.size() > 0) {
             let summary = self.active_summary(active).unwrap_or_else(|| {
                 let verified_ms = active.modified_ms().unwrap_or(0);
-                ActiveSummary { aborted: None, verified_ms, ..ActiveSummary::default() }
+                ActiveSummary {
+                    aborted: None,
+                    verified_ms,
+                    first_crc: active.first_crc(),
+                    ..ActiveSummary::default()
+                }
             });
             active.integrity.lock().active = ActiveSummary { last, ..summary };
         }
@@ -215,8 +230,9 @@ impl StoredSummaries {
             let Some(entry) = self.entries.get(&segment.base_offset) else {
                 let verified_ms = segment.modified_ms().unwrap_or(0);
                 segment.close_file();
+                let first_crc = segment.first_crc();
                 segment.integrity.lock().summary =
-                    Some(Summary::new(segment.size(), None, None, verified_ms));
+                    Some(Summary { first_crc, ..Summary::new(segment.size(), None, None, verified_ms) });
                 continue;
             };
             let mut state = segment.integrity.lock();

@@ -73,6 +73,7 @@ impl Log {
         let segments = self.shared.segments();
         let (kept, gone) = segments.split_at(kept.min(segments.len()));
         let Some(active) = kept.last().cloned() else { return Ok(self.log_end_offset()) };
+        let first_crc = active.first_crc().filter(|_| position > 0);
         if !gone.is_empty() {
             self.forget_summaries(segments.get(kept.len().saturating_sub(1)..).unwrap_or_default())?;
         }
@@ -95,7 +96,9 @@ impl Log {
         }
         self.shared.count_truncation();
         self.preallocation = Preallocation::default();
-        self.active = active;
+        self.active = active.clone();
+        active.integrity.lock().active.first_crc = first_crc;
+        self.save_summary(&active);
         self.clock = RollClock::new(now_ms);
         self.first_dirty = end.min(self.first_dirty);
         self.shared.epochs.write().truncate_from_end(end);

@@ -353,7 +353,8 @@ impl Log {
         let segment = &self.active;
         let (mut summary, entries) = (segment.active_summary(), segment.aborted()?);
         if summary.size < segment.size() {
-            (summary.size, summary.content) = (survey.size, survey.content);
+            (summary.size, summary.content, summary.first_crc) =
+                (survey.size, survey.content, survey.first_crc);
             let mut scan = segment.scan(survey.size, segment.size())?;
             while let Some(batch) = scan.next_header()? {
                 summary.add(&batch.header, batch.position, now_ms);
@@ -379,6 +380,9 @@ fn apply_to_sealed(verification: Verification, now_ms: i64) -> Result<Findings, 
     let is_whole = survey.holes.is_empty();
     let mut state = segment.integrity.lock();
     let mut summary = state.summary.unwrap_or(Summary::new(segment.size(), None, None, now_ms));
+    if is_whole {
+        summary = survey.summary(summary.aborted, now_ms);
+    }
     let has_changed = state.holes != survey.holes;
     let damaged_records = !is_whole && (has_changed || !state.is_reported);
     (state.holes, state.is_reported) = (survey.holes, true);
@@ -400,9 +404,6 @@ fn apply_to_sealed(verification: Verification, now_ms: i64) -> Result<Findings, 
             segment.restore_aborted(&entries)?;
         }
         TransactionIndex::IntactInMemory | TransactionIndex::AwaitingRepair => {}
-    }
-    if is_whole {
-        summary = Summary::new(survey.size, Some(survey.content), summary.aborted, now_ms);
     }
     segment.integrity.lock().summary = Some(Summary { verified_ms: now_ms, ..summary });
     Ok(Findings { damaged_records, damaged_index })

@@ -91,6 +91,8 @@ pub(crate) struct Summary {
     pub(crate) verified_ms: i64,
     /// Whether a repair is replacing several segments. If this one has other content, none of it is served.
     pub(crate) is_replacing: bool,
+    /// CRC of the first batch. Unlike the digest, it still identifies the file after a power loss has shortened it.
+    pub(crate) first_crc: Option<u32>,
 }
 
 impl Summary {
@@ -100,7 +102,7 @@ impl Summary {
         aborted: Option<Digest>,
         verified_ms: i64,
     ) -> Summary {
-        Summary { size, content, aborted, verified_ms, is_replacing: false }
+        Summary { size, content, aborted, verified_ms, is_replacing: false, first_crc: None }
     }
 }
 
@@ -116,6 +118,8 @@ pub(crate) struct ActiveSummary {
     pub(crate) aborted: Option<Digest>,
     /// Time of the first append or the last verification, in milliseconds since the Unix epoch.
     pub(crate) verified_ms: i64,
+    /// See [`Summary::first_crc`].
+    pub(crate) first_crc: Option<u32>,
     pub(crate) last: Option<LastBatch>,
 }
 
@@ -126,6 +130,7 @@ impl Default for ActiveSummary {
             content: Digest::EMPTY,
             aborted: Some(Digest::EMPTY),
             verified_ms: 0,
+            first_crc: None,
             last: None,
         }
     }
@@ -135,7 +140,7 @@ impl ActiveSummary {
     /// Adds the batch at `position`.
     pub(crate) fn add(&mut self, header: &BatchHeader, position: u64, now_ms: i64) {
         if position == 0 {
-            self.verified_ms = now_ms;
+            (self.verified_ms, self.first_crc) = (now_ms, Some(header.crc));
         }
         if position == self.size {
             self.size = position.saturating_add(to_u64(header.size_in_bytes()));
@@ -210,6 +215,12 @@ impl Segment {
     /// Returns the digest that a sealed segment's batches must have, if it is known.
     pub(crate) fn expected_content(&self) -> Option<Digest> {
         self.summary()?.content
+    }
+
+    /// Returns the CRC that the first batch must have, if it is known.
+    pub(crate) fn first_crc(&self) -> Option<u32> {
+        let state = self.integrity.lock();
+        state.summary.map_or(state.active.first_crc, |summary| summary.first_crc)
     }
 
     pub(crate) fn active_summary(&self) -> ActiveSummary {

@@ -7,7 +7,8 @@ use std::{
 };
 
 use super::{
-    Digest, IndexBuilder, Scanned, Segment, Span, Step, UncachedFile, Walk, rebuild::DEFAULT_INTERVAL,
+    Digest, IndexBuilder, Scanned, Segment, Span, Step, Summary, UncachedFile, Walk,
+    rebuild::DEFAULT_INTERVAL,
 };
 use crate::{epochs::LeaderEpochs, error::StorageError, index::SegmentIndex};
 
@@ -19,10 +20,19 @@ pub(crate) struct Survey {
     pub(crate) holes: Vec<Span>,
     /// Digest of the intact batches.
     pub(crate) content: Digest,
+    /// CRC of the file's first batch, if that is intact.
+    pub(crate) first_crc: Option<u32>,
     /// Indexes of the intact batches.
     pub(crate) index: SegmentIndex,
     /// The offset after the last intact batch.
     pub(crate) next_offset: i64,
+}
+
+impl Survey {
+    /// Returns the summary of a segment that has the surveyed content.
+    pub(crate) fn summary(&self, aborted: Option<Digest>, now_ms: i64) -> Summary {
+        Summary { first_crc: self.first_crc, ..Summary::new(self.size, Some(self.content), aborted, now_ms) }
+    }
 }
 
 /// How a file is surveyed.
@@ -46,7 +56,7 @@ impl Surveyor<'_> {
         span.bytes.end = span.bytes.end.min(file.len);
         let (size, mut next_offset) = (span.bytes.end, span.offsets.start);
         let mut index = IndexBuilder::new(next_offset, self.interval, SegmentIndex::new());
-        let (mut holes, mut content) = (Vec::new(), Digest::EMPTY);
+        let (mut holes, mut content, mut first_crc) = (Vec::new(), Digest::EMPTY, None);
         let walk =
             Walk { source: Arc::new(file), path: path.to_owned(), span, epochs: self.epochs, trusts_epochs };
         walk.run(|step| match step {
@@ -57,11 +67,14 @@ impl Surveyor<'_> {
             }
             Step::Batch(batch) => {
                 index.add(&batch);
+                if batch.position == 0 {
+                    first_crc = Some(batch.header.crc);
+                }
                 (content, next_offset) = (content.with_batch(&batch.header), batch.header.next_offset());
                 (self.visit)(&batch)
             }
         })?;
-        Ok(Survey { size, holes, content, index: index.into_index(), next_offset })
+        Ok(Survey { size, holes, content, first_crc, index: index.into_index(), next_offset })
     }
 }
 

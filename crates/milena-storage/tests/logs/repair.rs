@@ -475,6 +475,49 @@ fn batches_of_another_log_are_replaced() {
 }
 
 #[test]
+fn recovery_does_not_keep_batches_of_another_log() {
+    let start =
+        LogStart { mode: OpenMode::Recover, recovery_point: 0, log_start_offset: 0, may_have_gaps: false };
+    let recover = |log: &Log| Log::open(log.dir(), log.config().clone(), start, NOW).unwrap();
+    for state in ["active", "sealed", "compacted", "truncated", "recovered", "repaired", "rewritten"] {
+        let new = || Replica::new(&with_tombstone(), if state == "active" { 99 } else { 4 }, true);
+        let mut replica = new();
+        match state {
+            "compacted" => replica.compact(NOW),
+            "truncated" => assert_eq!(replica.log.truncate_to(3, NOW).unwrap(), 3),
+            "recovered" => replica.log = recover(&replica.log).0,
+            "repaired" => {
+                replica.change(0, "log", |bytes| bytes[65] ^= 1);
+                replica.repair_from(&new());
+            }
+            "rewritten" => {
+                replica.log.truncate_to(0, NOW).unwrap();
+                replica.log.append_as_follower(&placed(&keyed("z", Some(&[7; 99])), 0, 6), NOW).unwrap();
+            }
+            _ => {}
+        }
+        let summaries = fs::read(replica.summaries()).unwrap();
+        assert_eq!(read_all(&recover(&replica.log).0, 0, 1 << 20), replica.content(), "{state}");
+
+        fs::write(replica.summaries(), summaries).unwrap();
+        let foreign = placed(&in_transaction(7, 0, &[b"other"]), 1, 5);
+        replica.change(0, "log", |bytes| bytes[..foreign.len()].copy_from_slice(&foreign));
+        let damaged = fs::read(replica.path(0, "log")).unwrap();
+        let (log, report) = recover(&replica.log);
+        assert_eq!(log.log_end_offset(), 0, "{state}");
+        assert_eq!(fs::read(&report.set_aside[0]).unwrap(), damaged, "{state}");
+    }
+}
+
+#[test]
+fn batch_of_another_log_does_not_become_the_log_end_after_a_crash() {
+    let replica = Replica::plain(99);
+    let foreign = placed(&batch(NOW, &[b"a longer value"]), 500, 5);
+    replica.change(0, "log", |bytes| bytes[..foreign.len()].copy_from_slice(&foreign));
+    assert_eq!(replica.crash_and_restart().log.log_end_offset(), 0);
+}
+
+#[test]
 fn aborted_record_stays_hidden_after_compaction_was_turned_off() {
     let filler = |key| keyed(key, Some(b"value"));
     let later = |sequence| in_transaction(7, sequence, &[b"later"]);

@@ -86,18 +86,20 @@ def test_excluded_topic_is_not_failed_back(own_broker, admin_of):
 
 
 @pytest.mark.long
-def test_new_topics_keep_their_min_isr_after_a_failback(start_broker, admin_of):
+def test_topics_keep_their_min_isr_after_a_failback(start_broker, admin_of):
     source = start_broker(arguments=["--brokers", "2"])
-    admin_of(source).produce(admin_of(source).create("orders"), numbered(1))
+    admin_of(source).call("create_topic", topic="orders", partitions=1, replicas=2, config={"min.insync.replicas": "1"})
+    admin_of(source).produce("orders", numbered(1))
     with Mirroring(source, brokers=3, config={"min.insync.replicas": 2}, keepSourceInStep=True) as here:
         here.has(source, "orders")
         here.cut()
+        admin_of(here).call("alter_config", topic="orders", changes={"min.insync.replicas": 2})
         topics = {"inherited": {}, "capped": {"min.insync.replicas": "3"}}
         for topic, config in topics.items():
             admin_of(here).call("create_topic", topic=topic, partitions=1, replicas=3, config=config)
         here.set_serving("Source")
         here.serves("Source")
-        for topic in topics:
+        for topic in "orders", *topics:
             assert admin_of(source).call("describe_config", topic=topic)["min.insync.replicas"][0] == "2"
 
 

@@ -9,7 +9,8 @@ use milena_config::MinInSync;
 use milena_control::{Mirrored, cluster::Topic};
 use milena_crds::mirror::{MirrorFindings, MirrorPlan, Phase};
 use milena_mirror::topics::{
-    Listing, active_mirror, blocking_trouble, first_few, selects_topic, warning_trouble,
+    Listing, SourceTopic, active_mirror, blocking_trouble, configs::SourceConfigs, first_few, selects_topic,
+    warning_trouble,
 };
 use milena_node::peers::Peers;
 
@@ -21,6 +22,8 @@ use crate::{
         requests,
     },
 };
+
+const MIN_IN_SYNC: &str = "min.insync.replicas";
 
 /// Keeps the source's topics in sync with the local ones.
 pub struct TopicSync {
@@ -87,7 +90,7 @@ impl TopicSync {
         }
         let next = self.settings.next(plan.phase, &image, &|topic| is_kept(topic) && is_in_step(topic));
         for some in next.chunks(TOPICS_PER_REQUEST) {
-            match write_configs(&source, some).await {
+            match write_configs(&source, &listing, some).await {
                 // Delay the failback until the topic configs are written to the source. Mirroring resumes
                 // after the failback, and would otherwise overwrite the local configs with the source's
                 // outdated configs.
@@ -113,7 +116,7 @@ impl TopicSync {
         let min_in_sync =
             MinInSync::resolve(&self.mirror.node.config(), &topic.config).of(state).min(replicas);
         let config = CreatableTopicConfig::default()
-            .with_name(requests::text("min.insync.replicas"))
+            .with_name(requests::text(MIN_IN_SYNC))
             .with_value(Some(requests::text(&min_in_sync.to_string())));
         let new = CreatableTopic::default()
             .with_name(requests::topic_name(&topic.name))
@@ -168,7 +171,7 @@ impl TopicSync {
         }
         // Write the topic's configs before any records, because the source's default configs might reject or
         // delete the records. Ignore a failure: a later sync compares the configs again and reports it.
-        let _ = write_configs(source, &[topic]).await;
+        let _ = write_configs(source, listing, &[topic]).await;
         let given = self.mirror.node.control.give_to_mirror(topic.id, listing.mirrored(plan, there)).await;
         Ok(given.err().map(|refusal| refusal.message))
     }
@@ -181,13 +184,26 @@ fn is_already_created(error: &Error) -> bool {
     error.kafka().is_some_and(|error| error.is(TopicAlreadyExists) || error.is(InvalidPartitions))
 }
 
+/// Returns the local topic's own `min.insync.replicas`, capped at the source's replication factor, if the source's
+/// value is lower. A higher value stays, because the local value may be capped too.
+fn raised_min_in_sync(topic: &Topic, there: &SourceTopic, theirs: &SourceConfigs) -> Option<usize> {
+    let parse = |value: &str| value.trim().parse::<usize>().ok();
+    let wanted = parse(topic.config.get(MIN_IN_SYNC)?.as_str())?.min(there.replicas);
+    (wanted > parse(&theirs.0.get(MIN_IN_SYNC)?.value)?).then_some(wanted)
+}
+
 /// Writes the configs of these topics to the source. Returns the first error.
-async fn write_configs(source: &Cluster, topics: &[&Topic]) -> Result<()> {
+async fn write_configs(source: &Cluster, listing: &Listing, topics: &[&Topic]) -> Result<()> {
     let names: Vec<&str> = topics.iter().map(|topic| &*topic.name).collect();
     let (described, mut outcome) = (requests::describe_configs(source, &names, None).await?, Ok(()));
     for topic in topics {
         let Some(Ok(theirs)) = described.get(&*topic.name) else { continue };
-        let changes = theirs.changes_there(&topic.config);
+        let mut changes = theirs.changes_there(&topic.config);
+        if let Some(raised) =
+            listing.topic(&topic.name).and_then(|there| raised_min_in_sync(topic, there, theirs))
+        {
+            changes.insert(MIN_IN_SYNC.to_owned(), Some(raised.to_string()));
+        }
         if !changes.is_empty() {
             outcome =
                 outcome.and(requests::alter_configs(source, &topic.name, (theirs, &changes), false).await);

@@ -98,8 +98,13 @@ class Workload(contextlib.ExitStack):
                 if error.args[0].code() != KafkaError._STATE:
                     raise
                 break
-        if producer.flush(TIMEOUT_SECONDS):
-            raise TimeoutError
+        deadline = time.monotonic() + TIMEOUT_SECONDS
+        while producer.flush(0.1):
+            # librdkafka neither sends nor purges a record that is being queued just as the transaction fails.
+            if self.transactional and any(error and error.code() > 0 for error in errors):
+                break
+            if time.monotonic() > deadline:
+                raise TimeoutError
         # Local errors have negative codes, and may only be the consequence of a broker's error.
         if error := min(filter(None, errors), key=lambda error: error.code() < 0, default=None):
             raise KafkaException(error)

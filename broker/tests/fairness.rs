@@ -1,10 +1,7 @@
 //! A client that sends at full speed does not starve other clients.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
-use std::{
-    io::{ErrorKind, Write},
-    process::Command,
-};
+use std::io::{ErrorKind, Write};
 
 use kafka_protocol::{
     messages::{ProduceRequest, ProduceResponse, produce_request::*},
@@ -14,6 +11,7 @@ use milena_test_support::{
     skip::{report_skipped, skip_without},
     wire::{Client, Process, TEST_TIMEOUT_MS, batch, create, frame, until},
 };
+use rustix::process::Signal;
 use uuid::Uuid;
 
 /// Size of the busy client's requests, in bytes. One such request makes its connection yield to other tasks.
@@ -25,11 +23,6 @@ const BEFORE: usize = 100;
 /// request may be handled. Without fair scheduling, the broker would first handle all of the busy client's
 /// queued requests (about 12).
 const SOON: i64 = 8;
-
-fn signal(broker: &Process, signal: &str) {
-    let pid = broker.pid().to_string();
-    assert!(Command::new("kill").args([signal, &pid]).status().unwrap().success());
-}
 
 fn has_stopped(broker: &Process) -> bool {
     let mut threads = std::fs::read_dir(format!("/proc/{}/task", broker.pid())).unwrap().flatten();
@@ -81,11 +74,11 @@ fn busy_client_does_not_starve_others() {
     (0..BEFORE).for_each(|_| many.stream.write_all(&large).unwrap());
     let before = (0..BEFORE).map(|_| offset(&mut many)).max().unwrap();
 
-    signal(&broker, "-STOP");
+    broker.signal(Signal::STOP);
     until("every thread has stopped", || has_stopped(&broker));
     let waiting = fill(&many, &large);
     others.iter_mut().for_each(|other| other.stream.write_all(&small).unwrap());
-    signal(&broker, "-CONT");
+    broker.signal(Signal::CONT);
     let taken = others.map(|mut other| offset(&mut other) - before);
     println!("{taken:?} of {waiting}");
     if waiting <= 10 {

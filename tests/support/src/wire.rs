@@ -22,6 +22,7 @@ use kafka_protocol::{
     protocol::{Encodable, Request, StrBytes},
 };
 use milena_records::BatchBuilder;
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
 use uuid::Uuid;
@@ -124,10 +125,13 @@ impl Process {
         self.wait();
     }
 
+    pub fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.child), signal).unwrap();
+    }
+
     /// Sends SIGTERM and returns whether the process exited cleanly.
     pub fn terminate(&mut self) -> bool {
-        let pid = self.child.id().to_string();
-        assert!(Command::new("kill").args(["-TERM", &pid]).status().unwrap().success());
+        self.signal(Signal::TERM);
         self.child.wait().unwrap().success()
     }
 

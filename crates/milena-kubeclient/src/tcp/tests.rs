@@ -1,5 +1,6 @@
 use std::{cell::Cell, future::pending};
 
+use milena_test_support::skip::report_skipped;
 use socket2::{SockFilter, SockRef};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -26,9 +27,15 @@ async fn connect(pool: &BoxCloneSyncService<Uri, TokioIo<Stream>, io::Error>) ->
     }
 }
 
-/// Makes the kernel drop every packet for this socket, with the BPF program `ret #0`.
-fn drop_packets(server: &TcpStream) {
-    SockRef::from(server).attach_filter(&[SockFilter::new(0x06, 0, 0, 0)]).unwrap();
+/// Makes the kernel drop every packet for this socket, with the BPF program `ret #0`. Returns false and reports the
+/// test as skipped if that is not permitted.
+fn drop_packets(server: &TcpStream) -> bool {
+    let Err(error) = SockRef::from(server).attach_filter(&[SockFilter::new(0x06, 0, 0, 0)]) else {
+        return true;
+    };
+    assert_eq!(error.kind(), io::ErrorKind::PermissionDenied);
+    report_skipped("this kernel lets only root filter a TCP socket");
+    false
 }
 
 async fn read_error(client: &mut Stream) -> io::ErrorKind {
@@ -38,7 +45,9 @@ async fn read_error(client: &mut Stream) -> io::ErrorKind {
 #[tokio::test]
 async fn request_to_a_dead_server_times_out() {
     let (mut client, server) = connect(&connector(Network::Cluster)).await;
-    drop_packets(&server);
+    if !drop_packets(&server) {
+        return;
+    }
     client.write_all(b"GET").await.unwrap();
     assert_eq!(read_error(&mut client).await, io::ErrorKind::TimedOut);
 }
@@ -47,7 +56,9 @@ async fn request_to_a_dead_server_times_out() {
 async fn watch_on_a_dead_server_closes_older_connections_of_its_pool() {
     let pool = connector(Network::Cluster);
     let ((mut watch, dead), (mut pooled, _server)) = (connect(&pool).await, connect(&pool).await);
-    drop_packets(&dead);
+    if !drop_packets(&dead) {
+        return;
+    }
     let errors = tokio::join!(read_error(&mut watch), read_error(&mut pooled));
     assert_eq!(errors, (io::ErrorKind::TimedOut, io::ErrorKind::ConnectionAborted));
 
@@ -75,7 +86,9 @@ async fn large_request_waits_for_a_slow_server() {
 #[tokio::test]
 async fn remote_connection_survives_a_pause() {
     let (mut client, mut server) = connect(&connector(Network::Remote)).await;
-    drop_packets(&server);
+    if !drop_packets(&server) {
+        return;
+    }
     client.write_u8(7).await.unwrap();
     sleep(DEAD_AFTER + KEEPALIVE).await;
     SockRef::from(&server).detach_filter().unwrap();

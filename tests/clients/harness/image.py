@@ -26,7 +26,8 @@ def buildah(*arguments):
 
 
 def load():
-    """Loads the image and returns its ID."""
+    """Loads the image in place of the previous run's, and returns its ID."""
+    subprocess.run(["buildah", "rmi", "milena.dev/kafka:dev"], capture_output=True, check=False)
     return buildah("pull", "--quiet", f"docker-archive:{ARCHIVE}")
 
 

@@ -1,4 +1,7 @@
 """Restoring etcd from a backup that is older than the brokers' data."""
+import os
+import signal
+
 import pytest
 from harness import etcd, machine, operators, replicas
 from harness.checker import Checker
@@ -116,8 +119,11 @@ class Nodes:
     def __init__(self):
         self.stopped = set()
 
-    def kill_all(self):
+    def kill_all(self, space):
         """To the brokers this is a power failure, so they come back through recovery elections."""
+        # The nodes stop one by one. A broker that still ran would learn that another one has left the ISR.
+        for pid in [machine.pid_of_pod(f"{NAME}-{broker}", space.name) for broker in range(3)]:
+            os.kill(pid, signal.SIGSTOP)
         for node in kubectl("get", "nodes", "-o", "jsonpath={.items[*].metadata.name}").split():
             machine.tool("stop-node", node.removeprefix("node-"))
             self.stopped.add(node)
@@ -149,7 +155,7 @@ def test_brokers_are_stopped_and_the_restore_is_declared(three, operator, nodes)
     busy = operators.busy_nodes(operator)
     brokers = {pod["metadata"]["name"]: pod["spec"]["nodeName"] for pod in three.list("pods")}
     away, node = next((name, node) for name, node in brokers.items() if node not in busy)
-    nodes.kill_all()
+    nodes.kill_all(three)
     etcd.restore(copy)
     assert "note" not in three.get("kafkacluster", NAME)["metadata"].get("annotations", {})
     three.run("annotate", "kafkacluster", NAME, "milena.dev/restored=true")
@@ -182,7 +188,7 @@ def test_restore_without_a_missing_broker(three, operator, nodes):
     brokers = {pod["metadata"]["name"]: pod["spec"]["nodeName"] for pod in three.list("pods")}
     away, node = next((name, node) for name, node in brokers.items() if node not in busy)
     missing = away.rpartition("-")[2]
-    nodes.kill_all()
+    nodes.kill_all(three)
     etcd.restore(copy)
     three.run("annotate", "kafkacluster", NAME, "milena.dev/restored=true")
     nodes.start(without=node)

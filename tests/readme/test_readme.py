@@ -28,8 +28,8 @@ ELSEWHERE = {
     "cargo run -- --data-dir /var/lib/kafka/data": "tests/clients/test_kafka_directories.py",
     "cargo run ": "test_cargo_run_starts_the_broker",
     "cargo test --workspace": "test_gate_runs_the_documented_test_command",
-    "cargo install --path crates/milena": "crates/milena/tests",
-    "cargo install --path broker": "the packages stage of .ci/run",
+    "cargo install --path crates/milena --locked": "crates/milena/tests",
+    "cargo install --path broker --locked": "the packages stage of .ci/run",
     "make kind-": "test_kind_up_picks_up_new_images without Docker and kind, and the gate's workflow with them",
     "pip install kafka-python": "the walks' Python blocks, which use an installed kafka-python",
     "pip install ./pytest-milena": "tests/clients/test_fixture.py",
@@ -287,13 +287,17 @@ def test_down_removes_only_its_own_cluster(tmp_path, tool, deletion):
     (tmp_path / "target").mkdir()
     kubeconfig = tmp_path / f"target/{tool}.kubeconfig"
     kubeconfig.touch()
+    cache = 'ID: {}\nDescription: cached mount /target from exec /bin/sh -c make with id "/{}"\n\n'
+    (tmp_path / "du").write_text(cache.format("theirs", "target") + cache.format("ours", "milena-target"))
+    (tmp_path / "ls").write_text("listed")
     for program in ("docker", tool):
-        (tmp_path / program).write_text('#!/bin/sh\necho "$KUBECONFIG $*" >>calls\n[ "$2" != ls ] || echo listed\n')
+        (tmp_path / program).write_text('#!/bin/sh\necho "$KUBECONFIG $*" >>calls\n[ ! -f "$2" ] || cat "$2"\n')
         (tmp_path / program).chmod(0o755)
     environment = {"PATH": f"{tmp_path}:{os.environ['PATH']}", "KUBECONFIG": "production"}
     subprocess.run(["make", f"{tool}-down"], cwd=tmp_path, env=environment, check=True)
     listing = "image ls --format {{.Repository}}:{{.Tag}} " + f"milena.dev/*:{tool}*"
     expected = ["info", f"delete {deletion} milena", listing, "image rm listed"]
+    expected += ["buildx du --verbose", "buildx prune --force --filter id=ours"]
     assert (tmp_path / "calls").read_text().splitlines() == [f"{kubeconfig} {call}" for call in expected]
     assert not kubeconfig.exists()
 

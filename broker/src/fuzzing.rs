@@ -14,8 +14,7 @@ use milena_node::peers::{
 };
 use milena_protocol::{FramePiece, Records};
 
-/// Decodes an inter-broker message, whose type the first byte selects, and checks that it re-encodes to the
-/// same bytes.
+/// Decodes an inter-broker message, whose type the first byte selects, and checks the round trip.
 ///
 /// # Panics
 /// If the round trip fails, which is a bug.
@@ -39,10 +38,9 @@ pub fn exchange(input: &[u8]) {
             if let Ok(requests) = wire::decode_requests(frame.clone(), member) {
                 let mut written = wire::RequestFrame::default();
                 requests.iter().for_each(|(slot, request)| written.push(*slot, request));
-                assert!(
-                    requests.is_empty() || frame.starts_with(&written.take_frame()),
-                    "requests do not round-trip"
-                );
+                // The bytes can differ, because `decode_requests` drops a fetch's committed offset.
+                let decoded = wire::decode_requests(written.take_frame().freeze(), member);
+                assert!(requests.is_empty() || decoded == Ok(requests), "requests do not round-trip");
             }
         }
         4 => transport(&frame),
@@ -95,7 +93,8 @@ fn written(all: Vec<PartitionResponse<Bytes>>) -> Vec<u8> {
 /// Returns a seed input of each message type for [`exchange`].
 pub fn exchange_examples() -> Vec<Vec<u8>> {
     let hello = [&[0, 0x4d, 0x49, 0, 1][..], &[0; 16]].concat();
-    let request = [&[2, 0, 0, 0, 2, 0, 0, 0, 1, 1][..], &[1; 36], &[0, 0, 0, 2, 2]].concat();
+    let request =
+        |kind: u8, rest: &[u8]| [&[2, 0, 0, 0, 2, 0, 0, 0, 1, kind], rest, &[0, 0, 0, 2, 2]].concat();
     let response_frame = |kind: u8, rest: &[u8]| [&[3, 0, 0, 0, 1][..], &[1; 16], &[kind], rest].concat();
     let records = [&[0; 16][..], &[0, 0, 0, 2, b'a', b'b']].concat();
     let welcome = [&[1][..], &wire::Welcome::new(3).encode()].concat();
@@ -110,7 +109,8 @@ pub fn exchange_examples() -> Vec<Vec<u8>> {
     [
         hello,
         welcome,
-        request,
+        request(1, &[1; 44]),
+        request(7, &[1; 52]),
         response_frame(0, &[]),
         response_frame(1, &[1; 12]),
         response_frame(2, &[1; 8]),

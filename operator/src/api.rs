@@ -34,8 +34,9 @@ const USER_AGENT: &str = concat!("milena-operator/", env!("CARGO_PKG_VERSION"));
 /// Read timeout of a request. It must be longer than the timeout of a watch request, which may stay silent
 /// that long.
 const READ_TIMEOUT: Duration = Duration::from_secs(40);
-/// Timeout for a write, or for reading one object.
-static REQUEST_TIMEOUT: WriteTimeout = WriteTimeout::new(Duration::from_secs(10));
+/// Timeout for a write, or for reading one object. It outlasts an admission webhook's default timeout of 10
+/// seconds, or the operator would abandon writes just as they succeed.
+static REQUEST_TIMEOUT: WriteTimeout = WriteTimeout::new(Duration::from_secs(12));
 
 /// Awaits a request to the API server with a timeout.
 ///

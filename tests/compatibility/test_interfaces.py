@@ -17,8 +17,6 @@ from schemas import breaks
 HERE = Path(__file__).resolve().parent
 REPOSITORY = HERE.parents[1]
 RELEASE = (HERE / "release").read_text().strip()
-# The rules that reject unknown config keys. The release pruned such keys, so no stored resource has one.
-UNKNOWN_CONFIG_KEYS = re.compile(r"\.spec: new rule !has\(self\.config(ByBroker|ByGroup)?\) \|\| size\(\{'keys': ")
 
 
 def output(*command):
@@ -40,7 +38,7 @@ def test_custom_resources_stay_valid(path):
         current = served[version["name"]]
         assert version.get("subresources", {}).items() <= current.get("subresources", {}).items()
         found = breaks(version["schema"]["openAPIV3Schema"], current["schema"]["openAPIV3Schema"])
-        assert [one for one in found if not UNKNOWN_CONFIG_KEYS.match(one)] == []
+        assert list(found) == []
 
 
 def test_chart_values_stay_valid():

@@ -458,6 +458,7 @@ class TestKubernetes:
         assert topic.offsets() == [*range(14), *range(15, 35)]
 
     @pytest.mark.upgrade(release="previous")
+    @pytest.mark.upgrade(release="b974200c")
     def test_released_broker_provides_a_copy(self, scene, monkeypatch):
         cluster, topic = scene
         with monkeypatch.context() as patch:

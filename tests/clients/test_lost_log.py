@@ -122,6 +122,7 @@ def test_follower_saves_records_that_the_only_member_has_lost(start_broker, admi
 
 
 @pytest.mark.upgrade(release="previous")
+@pytest.mark.upgrade(release="b974200c")
 def test_released_broker_shares_the_checksummed_files(start_broker, admin_of, monkeypatch):
     cluster = Cluster(start_broker, admin_of, 2, 0)
     topic = cluster.topic()
@@ -140,7 +141,7 @@ class TestKubernetes:
     pytestmark = operated.MARKS
 
     @pytest.mark.parametrize(
-        "leader", ["current", pytest.param("released", marks=pytest.mark.upgrade(release="previous"))]
+        "leader", ["current", pytest.param("released", marks=pytest.mark.upgrade(release="b974200c"))]
     )
     def test_eligible_follower_keeps_its_records_and_takes_over(self, tmp_path, admin_of, monkeypatch, leader):
         with operated.running(tmp_path) as cluster:

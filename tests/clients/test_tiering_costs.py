@@ -60,6 +60,7 @@ def test_each_byte_is_uploaded_once(busy):
 
 
 @pytest.mark.upgrade(release="previous")
+@pytest.mark.upgrade(release="b974200c")
 def test_previous_release_restores_and_continues_the_partition(busy, start_broker, admin_of, tmp_path, monkeypatch):
     monkeypatch.setattr("harness.broker.BINARY", Path(RELEASED) / "milena-broker")
     restored = start_broker(arguments=[f"--object-storage=file://{tmp_path}/new", f"--restore-from={busy.url}"])
@@ -92,6 +93,7 @@ def test_requests_do_not_grow_with_slow_partitions(start_broker, admin_of, tmp_p
 
 
 @pytest.mark.upgrade(release="previous")
+@pytest.mark.upgrade(release="b974200c")
 def test_rollback_keeps_packed_records(start_broker, admin_of, tmp_path, monkeypatch):
     def restore(prefix, point):
         return [f"--object-storage={url}-{prefix}", f"--restore-from={url}", f"--restore-point={point['moment']}"]

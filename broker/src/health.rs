@@ -15,6 +15,8 @@ use std::{
 use milena_admin::BrokerCondition;
 use milena_crds::mirror::Phase;
 use milena_node::{coordinators::describe_hanging, memory::ClientState, node::Node, peers::Peers};
+use milena_reasons::condition_type::{LOAD, MEMORY, RESTORED, TRANSACTIONS};
+use milena_reasons::{AnyReason, Reason, Relayed};
 use milena_replicas::{Partition, View, stalls::aside};
 use milena_replication::PeerHealth;
 
@@ -45,7 +47,7 @@ enum Blocker {
 
 impl Blocker {
     /// Returns the condition's reason, and the cause with its remedy.
-    fn describe(self, has_api_server: bool) -> (&'static str, String) {
+    fn describe(self, has_api_server: bool) -> (Reason, String) {
         let (reason, cause) = match self {
             Blocker::Follower(id) => {
                 let remedy = match has_api_server {
@@ -57,28 +59,34 @@ impl Blocker {
                     }
                 };
                 return (
-                    "WaitingForReplica",
+                    Reason::WaitingForReplica,
                     format!("acks=all writes wait for broker {id}, which is down or stalled. {remedy}"),
                 );
             }
-            Blocker::IsrChange => ("IsrChangePending", "the API server has not stored an ISR change yet"),
-            Blocker::DiskFull => {
-                ("DiskFull", "the disk is full. Expand the volume, or lower the topics' retention")
+            Blocker::IsrChange => {
+                (Reason::IsrChangePending, "the API server has not stored an ISR change yet")
             }
-            Blocker::DiskStalled => ("DiskStalled", "the disk does not complete writes. Check the volume"),
-            Blocker::LogFailing => ("LogFailing", "the log has I/O errors. The broker's log gives the cause"),
+            Blocker::DiskFull => {
+                (Reason::DiskFull, "the disk is full. Expand the volume, or lower the topics' retention")
+            }
+            Blocker::DiskStalled => {
+                (Reason::DiskStalled, "the disk does not complete writes. Check the volume")
+            }
+            Blocker::LogFailing => {
+                (Reason::LogFailing, "the log has I/O errors. The broker's log gives the cause")
+            }
             Blocker::Manifest => {
-                ("WaitingForBucket", "the log is empty, and needs its start offset from the bucket")
+                (Reason::WaitingForBucket, "the log is empty, and needs its start offset from the bucket")
             }
             Blocker::NotLeading => (
-                "WaitingForElection",
+                Reason::WaitingForElection,
                 "the leader has stepped down. Electing another needs the operator and the API server",
             ),
             Blocker::MirrorMissing => {
-                ("MirrorMissing", "their KafkaMirror was deleted before the cutover. Create it again")
+                (Reason::MirrorMissing, "their KafkaMirror was deleted before the cutover. Create it again")
             }
             Blocker::MirrorSwitching => (
-                "MirrorSwitching",
+                Reason::MirrorSwitching,
                 "a mirror is switching between clusters, which needs the operator and the API server",
             ),
         };
@@ -95,36 +103,37 @@ struct Blocked {
 /// Returns the conditions that affect writes and failover, root causes first.
 pub fn conditions(peers: &Peers) -> Vec<BrokerCondition> {
     let (node, mut conditions) = (&peers.node, Vec::new());
-    let mut add = |kind: &str, reason: &str, message: String| {
+    let mut add = |kind: &str, reason: &dyn AnyReason, message: String| {
         conditions.push(BrokerCondition {
             broker: node.id,
             kind: kind.to_owned(),
-            reason: reason.to_owned(),
+            reason: reason.to_string(),
             message,
         });
     };
     if !has_api_server(node) {
         let message = "the Kubernetes API server is unreachable or rejects this broker's Lease, so leaders and ISRs \
                        cannot change. Do not restart brokers until that is fixed";
-        add(BrokerCondition::CONTROL_PLANE, "ApiServerUnreachable", message.to_owned());
+        add(BrokerCondition::CONTROL_PLANE, &Reason::ApiServerUnreachable, message.to_owned());
     }
     if let held @ 1.. = node.view().image.held.len() {
         let message = format!(
             "{held} partitions have no leader until their latest state is recovered; see the KafkaCluster's Restored condition"
         );
-        add("Restored", "Restoring", message);
+        add(RESTORED, &Reason::Restoring, message);
     }
     for (blocker, Blocked { count, example }) in blocked_partitions(peers) {
         let (reason, cause) = blocker.describe(has_api_server(node));
         let partitions = if count == 1 { example } else { format!("{count} partitions, such as {example}") };
-        add(BrokerCondition::WRITES, reason, format!("{partitions}: {cause}"));
+        add(BrokerCondition::WRITES, &reason, format!("{partitions}: {cause}"));
     }
     for state in ClientState::ALL.into_iter().filter(|state| state.is_full()) {
-        add("Memory", "MemoryBudgetFull", state.explain_to_administrator());
+        add(MEMORY, &Reason::MemoryBudgetFull, state.explain_to_administrator());
     }
-    let disk = milena_isolation::disk_overload().map(|message| ("DiskOverloaded", message.to_owned()));
+    let disk = milena_isolation::disk_overload()
+        .map(|message| (Reason::DiskOverloaded.as_str(), message.to_owned()));
     for (reason, message) in disk.into_iter().chain(node.limits.overloads.list(Instant::now())) {
-        add("Load", reason, message);
+        add(LOAD, &Relayed(reason), message);
     }
     conditions.extend(crate::scrub::conditions(node));
     conditions.extend(disputes::conditions(node));
@@ -136,20 +145,22 @@ fn hanging_transactions(node: &Node) -> Vec<BrokerCondition> {
     let view = node.view();
     let messages = view.hosted.replicas().flat_map(|replica| {
         let hanging = replica.hanging_transactions().into_iter();
-        hanging.map(|(producer, offset)| ("HangingTransaction", describe_hanging(replica, producer, offset)))
+        hanging.map(|(producer, offset)| {
+            (Reason::HangingTransaction, describe_hanging(replica, producer, offset))
+        })
     });
-    summarize(node, "Transactions", messages)
+    summarize(node, TRANSACTIONS, messages)
 }
 
 /// Combines the messages about partitions into one condition per reason.
 fn summarize(
     node: &Node,
     kind: &str,
-    messages: impl Iterator<Item = (&'static str, String)>,
+    messages: impl Iterator<Item = (Reason, String)>,
 ) -> Vec<BrokerCondition> {
     let mut by_reason = BTreeMap::<_, Vec<_>>::new();
     messages.for_each(|(reason, message)| by_reason.entry(reason).or_default().push(message));
-    let condition = |(reason, mut messages): (&str, Vec<String>)| {
+    let condition = |(reason, mut messages): (Reason, Vec<String>)| {
         messages.sort();
         if let omitted @ 1.. = messages.len().saturating_sub(MAX_LISTED) {
             messages.truncate(MAX_LISTED);
@@ -158,7 +169,7 @@ fn summarize(
         BrokerCondition {
             broker: node.id,
             kind: kind.to_owned(),
-            reason: reason.to_owned(),
+            reason: reason.to_string(),
             message: messages.join("; "),
         }
     };

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, LabelSelectorRequirement, ObjectMeta};
 use kube::core::Selector;
+use milena_reasons::condition_type;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +22,7 @@ pub const ACCEPTED_SPEC: &str = "milena.dev/accepted-spec";
 /// until the operator moves them to [`ACCEPTED_SPEC`]. It is separate because brokers may change nothing else.
 pub const ACCEPTED_CONFIG: &str = "milena.dev/accepted-config";
 /// Type of the condition that is present while the accepted spec is not the resource's current generation.
-pub const CONDITION: &str = "Accepted";
+pub const CONDITION: &str = condition_type::ACCEPTED;
 /// Maximum size of either annotation. They share 256 KiB with kubectl's copy of the manifest.
 const MAX_BYTES: usize = 64 * 1024;
 

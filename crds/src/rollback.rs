@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_reasons::Reason;
+use milena_reasons::condition_type::{PARTITIONS_RECOVERED, RESTORE_ACCEPTED, TOPICS_RECOVERED};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -145,9 +147,9 @@ impl RollbackReport {
         let mut conditions = Vec::new();
         if self.number > 0 {
             let reason = if self.kept.is_empty() && self.unlisted.is_empty() {
-                "ResourcesRolledBack"
+                Reason::ResourcesRolledBack.as_str()
             } else {
-                "RetentionKept"
+                Reason::RetentionKept.as_str()
             };
             let message = format!(
                 "{}. Apply your current manifests, then accept the resources as they are: `{annotate} \
@@ -155,7 +157,7 @@ impl RollbackReport {
                 self.findings().join(". "),
                 self.number
             );
-            conditions.push(("RestoreAccepted", reason, message));
+            conditions.push((RESTORE_ACCEPTED, reason, message));
         }
         if !self.missing.is_empty() {
             let message = format!(
@@ -165,7 +167,7 @@ impl RollbackReport {
                 list(self.missing.iter().map(|(id, name)| format!("{name} (ID {id})"))),
                 names::DROP_TOPICS
             );
-            conditions.push(("TopicsRecovered", "TopicsMissing", message));
+            conditions.push((TOPICS_RECOVERED, Reason::TopicsMissing.as_str(), message));
         }
         if !self.shrunk.is_empty() {
             let commands = list(self.shrunk.values().map(|(name, count)| {
@@ -177,7 +179,7 @@ impl RollbackReport {
                 "Partitions that were added after the backup have records but are not served, and keys map to \
                  other partitions. Bring them back: {commands}"
             );
-            conditions.push(("PartitionsRecovered", "PartitionsMissing", message));
+            conditions.push((PARTITIONS_RECOVERED, Reason::PartitionsMissing.as_str(), message));
         }
         conditions
     }

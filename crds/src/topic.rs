@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::{CustomResource, ResourceExt as _};
+use milena_reasons::Reason;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -218,7 +219,7 @@ impl KafkaTopic {
         if spec.cluster != cluster {
             let message = format!("spec.cluster is {}, but the topic belongs to {cluster}", spec.cluster);
             all.push((
-                "ClusterStays",
+                Reason::ClusterStays.as_str(),
                 format!("{message}: revert it, and create a new KafkaTopic to use another cluster"),
             ));
         }
@@ -226,7 +227,7 @@ impl KafkaTopic {
             let message =
                 format!("spec.topicName is {}, but the topic is named {name}", self.requested_name());
             all.push((
-                "NameStays",
+                Reason::NameStays.as_str(),
                 format!("{message}: revert it, and create a new KafkaTopic to use another name"),
             ));
         }
@@ -234,7 +235,7 @@ impl KafkaTopic {
         if requested < partitions {
             let message = format!("spec.partitions is {requested}, but the topic has {partitions}");
             all.push((
-                "PartitionsStay",
+                Reason::PartitionsStay.as_str(),
                 format!("{message}: the partition count cannot be reduced, so revert it"),
             ));
         } else if requested > partitions && names::is_internal(name) {
@@ -242,7 +243,7 @@ impl KafkaTopic {
                 format!("spec.partitions is {requested}, but this internal topic keeps {partitions}");
             let why = "changing the count would move groups and transactions to other coordinators, so \
                  revert it";
-            all.push(("PartitionsStay", format!("{message}: {why}")));
+            all.push((Reason::PartitionsStay.as_str(), format!("{message}: {why}")));
         }
         let (reason, _) = all.first().filter(|_| partitions > 0)?;
         Some((*reason, all.iter().map(|(_, message)| message.as_str()).collect::<Vec<_>>().join("; ")))

@@ -6,6 +6,7 @@ use k8s_openapi::NamespaceResourceScope;
 use kube::api::{Api, Patch, PatchParams};
 use kube::{Resource, ResourceExt as _};
 use milena_crds::accepted::{ACCEPTED_CONFIG, ACCEPTED_SPEC, Accepted};
+use milena_reasons::Reason;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
@@ -50,13 +51,13 @@ pub fn condition<S: PartialEq>(
     requested: &S,
     generation: Option<i64>,
     is_paused: bool,
-) -> Option<(bool, &'static str, String)> {
+) -> Option<(bool, Reason, String)> {
     let message = format!("the spec of generation {} stays in effect", accepted.generation);
     if accepted.spec == *requested {
-        (Some(accepted.generation) != generation).then_some((true, "Unchanged", message))
+        (Some(accepted.generation) != generation).then_some((true, Reason::Unchanged, message))
     } else if is_paused {
-        Some((false, "Paused", format!("{message} while reconciliation is paused")))
+        Some((false, Reason::Paused, format!("{message} while reconciliation is paused")))
     } else {
-        Some((false, "SpecRefused", format!("{message}: see the Ready condition")))
+        Some((false, Reason::SpecRefused, format!("{message}: see the Ready condition")))
     }
 }

@@ -19,6 +19,7 @@ use kube::runtime::events::EventType;
 use kube::{Resource as _, ResourceExt as _};
 use milena_controller::roll::Next;
 use milena_crds::{KafkaCluster, names};
+use milena_reasons::Reason;
 use serde_json::json;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -222,7 +223,13 @@ async fn restart(
         format_nodes(&free)
     );
     context
-        .publish_event(&cluster.object_ref(&()), EventType::Normal, "BrokerLeavesNode", "RestartBroker", note)
+        .publish_event(
+            &cluster.object_ref(&()),
+            EventType::Normal,
+            Reason::BrokerLeavesNode,
+            "RestartBroker",
+            note,
+        )
         .await;
     Ok(format!("broker {broker} is restarting to move to another node"))
 }

@@ -42,6 +42,7 @@ use kube::ResourceExt as _;
 use kube::core::DynamicObject;
 use milena_crds::accepted::Accepted;
 use milena_crds::{KafkaCluster, KafkaClusterSpec, names};
+use milena_reasons::Reason;
 use tokio::time::timeout;
 use tracing::Instrument as _;
 
@@ -143,7 +144,7 @@ struct ReconcilerState {
     applied: HashMap<OwnedName, diff::Applied>,
     dry_run: admission::LastDryRun,
     roll: roll::Waiting,
-    last_reason: Option<String>,
+    last_reason: Option<Reason>,
     listeners: listeners::ListenersState,
     upgrade: upgrade::UpgradeState,
     volumes: volumes::ClaimCache,

@@ -10,6 +10,7 @@ use kube::{
     runtime::events::EventType,
 };
 use milena_crds::{KafkaCluster, names, restore::named_cluster_id};
+use milena_reasons::Reason;
 use serde_json::json;
 
 use crate::{
@@ -43,7 +44,7 @@ pub async fn write_cluster_id(
             .publish_event(
                 &cluster.object_ref(&()),
                 EventType::Warning,
-                "InvalidClusterId",
+                Reason::InvalidClusterId,
                 "KeepClusterId",
                 note,
             )

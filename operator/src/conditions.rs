@@ -7,34 +7,35 @@ use kube::runtime::events::EventType;
 use milena_crds::{
     KafkaCluster, KafkaConnect, KafkaConnector, KafkaMirror, KafkaSchema, KafkaTopic, KafkaUser,
 };
+use milena_reasons::{Reason, Relayed};
 
 use crate::context::Context;
 use crate::metrics::Metrics;
 use crate::watch::{Change, name_of};
 
 /// The reasons of false conditions that occur in normal operation. Any other reason is a failure.
-const ROUTINE_REASONS: &[&str] = &[
-    "Balancing",
-    "CatchingUp",
-    "Changing",
-    "Emptying",
-    "FirstBroker",
-    "Paused",
-    "PuttingBack",
-    "Replacing",
-    "Restoring",
-    "Starting",
-    "Uneven",
-    "Upgrading",
-    "VolumesGrow",
-    "WaitingForOtherClusters",
-    "WaitingForWindow",
-    "WorkersNotReady",
+const ROUTINE_REASONS: &[Reason] = &[
+    Reason::Balancing,
+    Reason::CatchingUp,
+    Reason::Changing,
+    Reason::Emptying,
+    Reason::FirstBroker,
+    Reason::Paused,
+    Reason::PuttingBack,
+    Reason::Replacing,
+    Reason::Restoring,
+    Reason::Starting,
+    Reason::Uneven,
+    Reason::Upgrading,
+    Reason::VolumesGrow,
+    Reason::WaitingForOtherClusters,
+    Reason::WaitingForWindow,
+    Reason::WorkersNotReady,
 ];
 
 /// Returns whether a condition needs a user's attention.
 pub fn is_failure(condition: &Condition) -> bool {
-    condition.status == "False" && !ROUTINE_REASONS.contains(&condition.reason.as_str())
+    condition.status == "False" && !ROUTINE_REASONS.iter().any(|routine| condition.reason == routine.as_str())
 }
 
 /// Publishes a Warning Event for each failure in `now` that `before` does not have.
@@ -49,7 +50,9 @@ pub async fn publish_new_failures(
             before.iter().any(|old| old.type_ == condition.type_ && old.reason == condition.reason);
         if is_failure(condition) && !is_known {
             let (about, message) = (object.object_ref(&()), condition.message.clone());
-            context.publish_event(&about, EventType::Warning, &condition.reason, "Reconcile", message).await;
+            context
+                .publish_event(&about, EventType::Warning, Relayed(&condition.reason), "Reconcile", message)
+                .await;
         }
     }
 }

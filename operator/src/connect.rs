@@ -31,6 +31,7 @@ use backon::ExponentialBuilder;
 use futures::{StreamExt as _, stream};
 use kube::{Resource, ResourceExt as _};
 use milena_crds::{KafkaConnect, KafkaConnector, names};
+use milena_reasons::Reason;
 
 use crate::cache::Cache;
 use crate::cluster::Invalid;
@@ -58,12 +59,12 @@ const NOT_READY_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
 /// The reason and message of a false `Ready` condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct NotReady {
-    reason: &'static str,
+    reason: Reason,
     message: String,
 }
 
 impl NotReady {
-    fn new(reason: &'static str, message: impl Into<String>) -> Self {
+    fn new(reason: Reason, message: impl Into<String>) -> Self {
         Self { reason, message: message.into() }
     }
 }

@@ -6,6 +6,7 @@ use kube::api::{Patch, PatchParams};
 use kube::core::object::HasStatus;
 use kube::runtime::events::{Event, EventType, Recorder};
 use kube::{Api, Client, Resource};
+use milena_reasons::AnyReason;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -128,19 +129,19 @@ impl Context {
         &self,
         about: &ObjectReference,
         type_: EventType,
-        reason: &str,
+        reason: impl AnyReason,
         action: &str,
         note: String,
     ) {
         let event = Event {
             type_,
-            reason: reason.to_owned(),
+            reason: reason.to_string(),
             action: action.to_owned(),
             note: Some(shorten(note)),
             secondary: None,
         };
         if let Err(error) = self.recorder.publish(&event, about).await {
-            tracing::debug!(%error, reason, "failed to publish an Event");
+            tracing::debug!(%error, reason = event.reason, "failed to publish an Event");
         }
     }
 }

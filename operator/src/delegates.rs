@@ -11,6 +11,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::{Resource, ResourceExt as _};
 use milena_crds::namespaces::{self, DELEGATE_OF};
 use milena_crds::{KafkaTopic, KafkaTopicSpec, KafkaUser, names};
+use milena_reasons::condition_type::READY;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -39,7 +40,7 @@ pub trait Kind:
 
     /// Returns the `Ready` condition, unless it was set for an earlier `metadata.generation` of the object.
     fn ready(&self) -> Option<&Condition> {
-        let ready = self.conditions().iter().find(|condition| condition.type_ == "Ready");
+        let ready = self.conditions().iter().find(|condition| condition.type_ == READY);
         ready.filter(|ready| ready.observed_generation == self.meta().generation)
     }
 

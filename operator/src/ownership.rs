@@ -14,6 +14,7 @@ use kube::runtime::events::EventType;
 use kube::{Resource as _, ResourceExt as _};
 use milena_crds::{GROUP, KafkaCluster, names};
 use milena_internal::introduction::members;
+use milena_reasons::Reason;
 use serde_json::json;
 
 use crate::api::{MANAGER, with_timeout};
@@ -147,7 +148,7 @@ pub async fn adopt(
         tracing::info!(namespace = owner.namespace, kind = kind.kind, name, "adopting an object");
         let note = format!("Adopted the {} {name}, which was restored or orphaned", kind.kind);
         context
-            .publish_event(&cluster, EventType::Normal, "Adopted", &format!("Adopt{}", kind.kind), note)
+            .publish_event(&cluster, EventType::Normal, Reason::Adopted, &format!("Adopt{}", kind.kind), note)
             .await;
     }
     Ok(got)

@@ -23,6 +23,7 @@ use futures::StreamExt as _;
 use futures::stream;
 use kube::{Resource as _, ResourceExt as _};
 use milena_crds::{KafkaUser, names};
+use milena_reasons::Reason;
 use tokio::sync::watch::Receiver;
 use tokio::time::timeout;
 
@@ -277,7 +278,7 @@ async fn reconcile_batch(
             Err(why @ (Error::Refused(_) | Error::Api(_))) => {
                 for one in done.iter_mut().filter(|one| one.entry.is_some()) {
                     one.result = Err(UserProblem::new(
-                        "PasswordNotStored",
+                        Reason::PasswordNotStored,
                         format!("{why}. If the Secret is full, delete unused users"),
                     ));
                 }
@@ -331,7 +332,7 @@ async fn reconcile_user(
             Ok(authority) => certificate::issue(&secrets, &owner, &user, authority)
                 .await
                 .map(|issued| issued.map(remember)),
-            Err(why) => Ok(Err(UserProblem::new("AuthorityNotUsable", why.clone()))),
+            Err(why) => Ok(Err(UserProblem::new(Reason::AuthorityNotUsable, why.clone()))),
         },
     };
     let result = response.or_else(|error| UserProblem::of_error(&error).map(Err).ok_or(error))?;

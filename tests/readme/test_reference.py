@@ -6,43 +6,12 @@ from pathlib import Path
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 TROUBLESHOOTING = REPOSITORY / "docs/production/troubleshooting.md"
-CONDITIONS = REPOSITORY / "docs/reference/conditions.md"
+REASONS = REPOSITORY / "crates/milena-reasons/src/table.rs"
 METRICS = REPOSITORY / "docs/reference/metrics.md"
 ALERTS = REPOSITORY / "charts/milena/files/alerts.yaml"
 
-# Reasons are plain strings, so every PascalCase string in these sources counts as one unless NOT_REASONS lists it.
-REASON_SOURCES = (
-    "operator/src",
-    "crds/src",
-    "crates/milena-archive-io/src",
-    "crates/milena-control-kubernetes/src",
-    "crates/milena-controller/src",
-    "crates/milena-internal/src",
-    "crates/milena-mirror*/src",
-)
-NOT_REASONS = {
-    "Kubernetes values": """
-        True False Unknown Always Never IfNotPresent PreferNoSchedule Exists In NotIn DoesNotExist Local Cluster None
-        LoadBalancer NodePort ClusterIP SingleStack PreferDualStack RequireDualStack ExternalDNS ExternalIP InternalDNS
-        InternalIP Hostname AlwaysAllow IfHealthyBudget OnRootMismatch RuntimeDefault ScheduleAnyway Parallel OnDelete
-        Retain ReadWriteOnce Failed Succeeded Pending PodScheduled ResizeError FileSystemResizePending Ingress Failure
-        FallbackToLogsOnError NamespaceTerminating IgnoreExtraneous Helm Apply Ki Mi Gi Ti Pi Ei KiB MiB GiB TiB""",
-    "conditions of routes": "Accepted Admitted ResolvedRefs",
-    "kinds and schema names": """
-        Pod Role Route ClusterRole ServiceAccount Secret ConfigMap Service NetworkPolicy PodDisruptionBudget StatefulSet
-        Namespace Status ExternalMetricValueList KafkaCluster KafkaClusterStatus KafkaTopic KafkaTopicStatus KafkaUser
-        KafkaUserStatus KafkaConnect KafkaConnectStatus KafkaConnector KafkaConnectorStatus KafkaMirror KafkaMirrorStatus
-        KafkaSchema KafkaSchemaStatus KafkaPartitions PodPart Setting ScramCredential ServerCertificate ConfigValue
-        EndpointSlices PersistentVolumeClaims ValidatingAdmissionPolicy""",
-    "printer columns": """
-        Age Authentication Brokers Class Differs Id Image Lag Offline Partitions Reason Replicas Restarts Serving Subject
-        Tasks Topics Upgrade Version Workers""",
-    "Event actions": "AdoptKafkaUser Connect GiveWay KeepClusterId Plan Reconcile ReplaceBroker Resize RestartBroker StandBack",
-    "Kafka names": "Create Delete Describe DescribeConfigs Read Write CreateTime LogAppendTime ScramLoginModule",
-    "other": "Cutover Failback Draining Holding Unsure Error Exception Milena PartialEq PascalCase",
-}
-# `"Reason"`, or `"Reason: {message}"` as brokers report it to the operator.
-REASON = re.compile(r'"([A-Z][a-z]+(?:[A-Z][a-z0-9]*)*|[A-Z][a-z]+[A-Z]{2,})(?:"|: \{)')
+# Released signatures take a reason as a string, so the compiler cannot require a `Reason` there.
+LITERAL_REASON = re.compile(r'(?:\breason: |(?:_trouble|Blocker::new|Outcome::refused|\.report|Relayed)\(\s*)"([A-Z]\w+)"')
 
 # A metric is registered as `("name", help, …)`, in a file that uses the Prometheus client or writes the text format.
 METRIC_FILE = re.compile(r"prometheus_client|# HELP ")
@@ -91,14 +60,12 @@ def test_every_alert_links_to_its_entry() -> None:
         assert f"runbook_url: docs/production/troubleshooting.md#{name.lower()}\n" in rule, name
 
 
-def test_every_reason_is_documented() -> None:
-    found = {name: path for path, code in rust_sources(*REASON_SOURCES) for name in REASON.findall(code)}
-    assert {"TooFewBrokers", "SourceUnreachable", "CannotBegin"} <= found.keys(), "the search no longer finds reasons"
-    known = table_entries(CONDITIONS) | {name for names in NOT_REASONS.values() for name in names.split()}
-    missing = {name: path for name, path in found.items() if name not in known}
-    assert not missing, f"add these to crds/src/bin/gen/conditions.rs, or to NOT_REASONS: {missing}"
-    unused = table_entries(CONDITIONS) - found.keys()
-    assert not unused, f"the source does not report these: {unused}"
+def test_reasons_come_from_the_table_and_all_are_used() -> None:
+    code = "".join(code for _, code in rust_sources("broker/src", "operator/src", "crds/src", "crates/*/src"))
+    assert LITERAL_REASON.findall(code) == [], f"add these to {REASONS}"
+    defined = set(" ".join(re.findall(r"(?m)^ +(\w[\w ]*).* => ", REASONS.read_text())).split())
+    assert defined
+    assert defined - set(re.findall(r"\bReason::(\w+)", code)) == set(), "the source does not report these"
 
 
 def test_every_metric_is_documented() -> None:

@@ -34,6 +34,7 @@ use milena_node::{
     transport_state::PendingResults,
 };
 use milena_protocol::{ProduceRequest, ProducedTopic};
+use milena_reasons::Reason;
 use milena_replicas::{Acks, Partition, PartitionError, ProduceVersion, Produced, Waiter};
 use tokio::time::Instant;
 
@@ -207,7 +208,7 @@ impl Appended {
         }
         if pacer.pause().is_some() {
             let peer = self.call.peer();
-            self.call.node.limits.overloads.report("HeavyWriters", Instant::now().into_std(), || {
+            self.call.node.limits.overloads.report(Reason::HeavyWriters.as_str(), Instant::now().into_std(), || {
                 format!(
                     "producers write faster than the disk, so the heaviest are slowed down, such as client {:?} of \
                      user {} at {}; raise the volume's throughput, or add brokers",

@@ -6,6 +6,7 @@ use milena_auth::Denied;
 use milena_net::{Connection, FairShare, Frame, FrameLimits, FrameReader, Limits, Peer};
 use milena_node::{auth::Requester, write::write_frame};
 use milena_protocol::FrameError;
+use milena_reasons::Reason;
 use tokio::{
     io::{AsyncReadExt as _, join, split},
     time::{Instant, sleep, sleep_until, timeout},
@@ -76,7 +77,7 @@ async fn until_evicted(broker: &Broker, peer: &Peer) -> io::Error {
         if broker.logins.pending.count() > config.max_pending_logins
             && (since.elapsed() >= MAX_SILENCE || limits.connections.is_nearly_full(config.max_connections))
         {
-            limits.overloads.report("StalledLogins", Instant::now().into_std(), || {
+            limits.overloads.report(Reason::StalledLogins.as_str(), Instant::now().into_std(), || {
                 format!("{MESSAGE}, so silent ones are closed; check the clients at {}", peer.remote.ip())
             });
             return io::Error::new(io::ErrorKind::ConnectionAborted, MESSAGE);

@@ -5,6 +5,8 @@ use k8s_openapi::jiff::Timestamp;
 use milena_admin::BrokerCondition;
 use milena_archive::tier::RestoreHold;
 use milena_node::node::Node;
+use milena_reasons::Reason;
+use milena_reasons::condition_type::HOLD;
 use milena_replicas::{Partition, clock};
 use milena_storage::clock::{doubted_ms, lead_ms, trusted_now_ms};
 
@@ -16,14 +18,14 @@ pub fn holds(node: &Node) -> Vec<BrokerCondition> {
         let config = replica.config();
         if let Some(manifest) = replica.manifest() {
             let restored = RestoreHold::in_effect(&manifest, &config.log, now_ms);
-            holds.extend(restored.into_iter().map(|hold| ("RestoredRecords", describe(replica, hold))));
+            holds.extend(restored.into_iter().map(|hold| (Reason::RestoredRecords, describe(replica, hold))));
         }
         holds.extend(unconfirmed_start(replica).into_iter().chain(truncated_records(replica)));
         if config.log.cleanup_compact {
             holds.extend(paused_compaction(replica));
         }
     }
-    super::summarize(node, "Hold", holds.into_iter())
+    super::summarize(node, HOLD, holds.into_iter())
 }
 
 fn describe(replica: &Partition, RestoreHold { deletion, config, end, until_ms, .. }: RestoreHold) -> String {
@@ -37,18 +39,18 @@ fn describe(replica: &Partition, RestoreHold { deletion, config, end, until_ms, 
     )
 }
 
-fn paused_compaction(replica: &Partition) -> Option<(&'static str, String)> {
+fn paused_compaction(replica: &Partition) -> Option<(Reason, String)> {
     let (reason, end) = if !replica.damage().is_empty() {
-        ("DamagedLog", "its damaged records are repaired or given up")
+        (Reason::DamagedLog, "its damaged records are repaired or given up")
     } else if replica.reader().is_cleaning_paused() {
-        ("MovingLog", "its move to another log directory completes or is canceled")
+        (Reason::MovingLog, "its move to another log directory completes or is canceled")
     } else {
         return None;
     };
     Some((reason, format!("{} is not compacted until {end}", replica.name())))
 }
 
-fn unconfirmed_start(replica: &Partition) -> Option<(&'static str, String)> {
+fn unconfirmed_start(replica: &Partition) -> Option<(Reason, String)> {
     let (follower, start) =
         (replica.follower_below_unconfirmed_start()?, replica.reader().log_start_offset());
     let message = format!(
@@ -56,10 +58,10 @@ fn unconfirmed_start(replica: &Partition) -> Option<(&'static str, String)> {
          Make that broker the leader to read them, or delete them with `kafka-delete-records.sh`",
         replica.name()
     );
-    Some(("UnconfirmedLogStart", message))
+    Some((Reason::UnconfirmedLogStart, message))
 }
 
-fn truncated_records(replica: &Partition) -> Option<(&'static str, String)> {
+fn truncated_records(replica: &Partition) -> Option<(Reason, String)> {
     let reader = replica.reader();
     let bytes = Some(reader.set_aside_bytes()).filter(|bytes| *bytes > 0)?;
     let message = format!(
@@ -67,14 +69,14 @@ fn truncated_records(replica: &Partition) -> Option<(&'static str, String)> {
         replica.name(),
         reader.dir().display()
     );
-    Some(("TruncatedRecords", message))
+    Some((Reason::TruncatedRecords, message))
 }
 
-fn clock_jump() -> Option<(&'static str, String)> {
+fn clock_jump() -> Option<(Reason, String)> {
     let minutes = Some(doubted_ms() / 60_000).filter(|minutes| *minutes > 0)?;
     let end = match lead_ms() {
         0 => "24 hours after the clock jump or long downtime",
         _ => "this node's clock agrees with the API server's",
     };
-    Some(("ClockJump", format!("retention keeps records up to {minutes} minutes longer until {end}")))
+    Some((Reason::ClockJump, format!("retention keeps records up to {minutes} minutes longer until {end}")))
 }

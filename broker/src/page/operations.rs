@@ -12,6 +12,7 @@ use milena_auth::{
 use milena_crds::{KafkaConnector, listeners::AuthenticationType};
 use milena_node::node::Node;
 use milena_page::{Credentials, Operations};
+use milena_reasons::condition_type::READY;
 use serde_json::{Value, json};
 
 use crate::local_client::choose;
@@ -129,7 +130,7 @@ fn describe_connector(KafkaConnector { metadata, spec, status }: KafkaConnector)
         "connect": spec.connect,
         "class": spec.class,
         "state": status.state,
-        "ready": status.conditions.iter().find(|condition| condition.type_ == "Ready"),
+        "ready": status.conditions.iter().find(|condition| condition.type_ == READY),
         "tasks": status.tasks,
         "lag": status.lag,
         "restarts": status.restarts,

@@ -2,6 +2,7 @@
 
 use milena_admin::{BrokerCondition, DamagedRange, ReplicaIntegrity};
 use milena_node::node::Node;
+use milena_reasons::condition_type::RECORDS_INTACT;
 use milena_replicas::{Damage, Partition, RepairState};
 
 /// Maximum number of damaged ranges that one condition names.
@@ -49,7 +50,7 @@ pub fn conditions(node: &Node) -> Vec<BrokerCondition> {
         parts.extend(
             (same.len() > MAX_LISTED).then(|| format!("and {} more ranges", same.len() - MAX_LISTED)),
         );
-        let (kind, reason) = ("RecordsIntact".to_owned(), same.first()?.0.to_owned());
+        let (kind, reason) = (RECORDS_INTACT.to_owned(), same.first()?.0.to_owned());
         Some(BrokerCondition { broker: node.id, kind, reason, message: parts.join("; ") })
     };
     // The reasons sort by severity.

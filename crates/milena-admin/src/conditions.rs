@@ -5,6 +5,7 @@ use std::{fmt, time::Duration};
 use bytes::Bytes;
 use futures::future::join_all;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
+use milena_reasons::condition_type;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
@@ -33,9 +34,9 @@ pub struct BrokerCondition {
 
 impl BrokerCondition {
     /// Type of the condition of a broker that cannot use the Kubernetes API server.
-    pub const CONTROL_PLANE: &str = "ControlPlane";
+    pub const CONTROL_PLANE: &str = condition_type::CONTROL_PLANE;
     /// Type of the conditions of a leader that cannot acknowledge writes.
-    pub const WRITES: &str = "Writes";
+    pub const WRITES: &str = condition_type::WRITES;
 
     /// Encodes conditions as the value of [`CONDITIONS_TAG`].
     #[must_use]

@@ -8,6 +8,8 @@ use bytes::Bytes;
 use futures::future::join_all;
 use kafka_protocol::messages::ListPartitionReassignmentsRequest;
 use milena_protocol::client::{EARLIEST, list_offsets_request, offset_at};
+use milena_reasons::Reason;
+use milena_reasons::condition_type::CONNECTION;
 use serde::Serialize;
 use tokio::time::timeout;
 
@@ -251,7 +253,12 @@ fn unresponsive_condition(broker: i32, cause: &str) -> BrokerCondition {
         "{cause}. The cluster still lists this broker as live: either it is unreachable only from here, or it is \
          down and has not been failed over, which in Kubernetes needs the operator and the API server"
     );
-    BrokerCondition { broker, kind: "Connection".to_owned(), reason: "NotResponding".to_owned(), message }
+    BrokerCondition {
+        broker,
+        kind: CONNECTION.to_owned(),
+        reason: Reason::NotResponding.to_string(),
+        message,
+    }
 }
 
 /// Corrects a partition's metadata for brokers that do not respond. A follower counts as offline only if its

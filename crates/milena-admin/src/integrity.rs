@@ -10,6 +10,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
+use milena_reasons::Reason;
 use serde::{Deserialize, Serialize};
 
 use crate::{Cluster, Error, Resource, Result};
@@ -69,11 +70,11 @@ pub struct DamagedRange {
 
 impl DamagedRange {
     /// Neither a replica nor the bucket has the records.
-    pub const NO_GOOD_COPY: &str = "NoGoodCopy";
+    pub const NO_GOOD_COPY: &str = Reason::NoGoodCopy.as_str();
     /// The repair cannot proceed now.
-    pub const BLOCKED: &str = "RepairBlocked";
+    pub const BLOCKED: &str = Reason::RepairBlocked.as_str();
     /// The repair is in progress.
-    pub const REPAIRING: &str = "Repairing";
+    pub const REPAIRING: &str = Reason::Repairing.as_str();
 
     /// Creates a range.
     #[must_use]

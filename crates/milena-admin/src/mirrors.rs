@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use milena_reasons::condition_type::READY;
 use serde::{Deserialize, Serialize};
 
 use crate::{Cluster, Error, Resource, Result};
@@ -101,7 +102,7 @@ impl Mirror {
     /// Returns the `Ready` condition.
     #[must_use]
     pub fn ready(&self) -> Option<&MirrorCondition> {
-        self.conditions.iter().find(|condition| condition.kind == "Ready")
+        self.conditions.iter().find(|condition| condition.kind == READY)
     }
 
     /// Returns true if the `Ready` condition is true.

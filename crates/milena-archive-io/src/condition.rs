@@ -9,6 +9,8 @@ use milena_admin::{
 use milena_archive::bucket::BucketError;
 use milena_config::compacted_deletion_refusal;
 use milena_node::node::Node;
+use milena_reasons::Reason;
+use milena_reasons::condition_type::OBJECT_STORAGE;
 use milena_replicas::ReplicaScanner;
 use tokio::{
     task::block_in_place,
@@ -32,13 +34,9 @@ const MAX_LAG_SECONDS: u64 = 15 * 60;
 const RESTORE_POINT_FAILURE_GRACE: Duration = Duration::from_secs(60);
 /// Time for which partitions must keep failing before the condition reports it. A leader change causes brief failures.
 const PARTITION_FAILURE_GRACE: Duration = Duration::from_secs(5);
-/// The reason in the `ObjectStorage` condition while the bucket is healthy.
-const READY: &str = "Ready";
-pub(super) const RESTORING: &str = "Restoring";
-const TRANSPORT_FALLBACK: &str = "TransportFallback";
 
 /// The reason and message of a false `ObjectStorage` condition.
-pub(super) type Problem = (&'static str, String);
+pub(super) type Problem = (Reason, String);
 
 /// The bucket's health, as used by alerts and `milena health`.
 #[derive(Clone, Default)]
@@ -53,7 +51,7 @@ pub(super) struct BucketHealth {
 /// Logs each change of the bucket's health, and reports it to the Kubernetes operator for the `ObjectStorage`
 /// condition.
 pub(super) async fn report(storage: &Storage, node: &Node) {
-    let (mut reported, mut reported_at) = ("", Instant::now());
+    let (mut reported, mut reported_at) = (None, Instant::now());
     let mut free_before: Option<(Instant, Vec<u64>)> = None;
     let (mut missing_since, mut failing_since) = (None, None);
     let mut had_fallback = false;
@@ -70,9 +68,9 @@ pub(super) async fn report(storage: &Storage, node: &Node) {
         let failing = failing.filter(|_| bad_manifest.is_none());
         let state =
             find_problem(storage, node, lag_seconds, failing, missed.filter(|_| bad_manifest.is_none()))
-                .or_else(|| Some(("RemoteDataUnavailable", bad_manifest?)))
+                .or_else(|| Some((Reason::RemoteDataUnavailable, bad_manifest?)))
                 .or_else(|| missing_object(storage))
-                .or_else(|| Some(("DeletionRefused", compacted_deletion_refusal(&kept_compacted?))));
+                .or_else(|| Some((Reason::DeletionRefused, compacted_deletion_refusal(&kept_compacted?))));
         let fallback = node.transport.fallback_reason();
         let state = add_fallback(state, fallback.as_deref());
         let is_due = std::mem::replace(&mut had_fallback, fallback.is_some()) != had_fallback
@@ -81,33 +79,33 @@ pub(super) async fn report(storage: &Storage, node: &Node) {
             sleep(CHECK_INTERVAL).await;
             continue;
         }
-        let reason = state.as_ref().map_or(READY, |(reason, _)| reason);
+        let reason = state.as_ref().map_or(Reason::Ready, |(reason, _)| *reason);
         match state {
-            None if reason != reported => {
+            None if Some(reason) != reported => {
                 if free_before.take().is_some() {
                     info!(url = %storage.bucket.location(), "object storage is healthy again");
                 }
                 *storage.outlook.lock() = BucketHealth::default();
-                node.control.report_object_storage(READY.to_owned());
+                node.control.report_object_storage(Reason::Ready.to_string());
             }
-            Some((_, mut message)) if reason != reported || is_due => {
+            Some((_, mut message)) if Some(reason) != reported || is_due => {
                 let mut until_full_ms = None;
-                if reason != RESTORING && reason != TRANSPORT_FALLBACK {
+                if reason != Reason::Restoring && reason != Reason::TransportFallback {
                     let free = block_in_place(|| free_space(node));
                     let (since, before) = free_before.get_or_insert_with(|| (Instant::now(), free.clone()));
                     until_full_ms = time_until_full(before, &free, since.elapsed());
                     message += &describe_lag(lag_bytes, lag_seconds, until_full_ms);
-                    warn!(url = %storage.bucket.location(), reason, "{message}");
+                    warn!(url = %storage.bucket.location(), reason = reason.as_str(), "{message}");
                 }
                 node.control.report_object_storage(format!("{reason}: {message}"));
-                let (kind, reason) = ("ObjectStorage".to_owned(), reason.to_owned());
+                let (kind, reason) = (OBJECT_STORAGE.to_owned(), reason.to_string());
                 let condition = Some(BrokerCondition { broker: node.id, kind, reason, message });
                 *storage.outlook.lock() = BucketHealth { condition, until_full_ms };
                 reported_at = Instant::now();
             }
             _ => {}
         }
-        reported = reason;
+        reported = Some(reason);
         sleep(CHECK_INTERVAL).await;
     }
 }
@@ -119,7 +117,7 @@ fn add_fallback(problem: Option<Problem>, fallback: Option<&str>) -> Option<Prob
     let (reason, cause) = problem.unwrap_or_else(|| {
         let advice = "Check the bucket's latency, and that nothing else deletes its objects. If it is always \
                       slow, raise milena.replication.transport.timeout.ms";
-        (TRANSPORT_FALLBACK, format!("{cause}. {advice}"))
+        (Reason::TransportFallback, format!("{cause}. {advice}"))
     });
     Some((reason, format!("object-storage topics fall back to direct replication across zones: {cause}")))
 }
@@ -142,7 +140,8 @@ fn find_problem(
 ) -> Option<Problem> {
     let obstacle = storage.obstacle.lock().clone();
     if storage.is_restoring() {
-        return obstacle.or_else(|| Some((RESTORING, "restoring topics, ACLs and offsets".to_owned())));
+        return obstacle
+            .or_else(|| Some((Reason::Restoring, "restoring topics, ACLs and offsets".to_owned())));
     }
     if let Some(trouble) = storage.bucket.trouble() {
         return Some(bucket_problem(&trouble.error));
@@ -158,20 +157,23 @@ fn find_problem(
         .or_else(|| {
             Some(ownership_problem(storage, node, &BucketError::Denied(storage.ownership.fenced()?.reason)))
         })
-        .or_else(|| Some(("PartitionFailing", failing_partition?)))
-        .or_else(|| Some(("Behind", behind()?)))
-        .or_else(|| Some(("NoMoment", restore_point_error?)))
-        .or_else(|| Some(("RestoreIncomplete", super::restore::incomplete_topics(storage)?)))
+        .or_else(|| Some((Reason::PartitionFailing, failing_partition?)))
+        .or_else(|| Some((Reason::Behind, behind()?)))
+        .or_else(|| Some((Reason::NoMoment, restore_point_error?)))
+        .or_else(|| Some((Reason::RestoreIncomplete, super::restore::incomplete_topics(storage)?)))
         .or_else(|| {
-            Some(("OriginIgnored", ignored_origin(storage).filter(|_| storage.claimed.borrow().is_some())?))
+            Some((
+                Reason::OriginIgnored,
+                ignored_origin(storage).filter(|_| storage.claimed.borrow().is_some())?,
+            ))
         })
 }
 
 /// Describes a failed bucket request.
 pub(super) fn bucket_problem(error: &BucketError) -> Problem {
     match error {
-        BucketError::Denied(_) => ("Denied", error.to_string()),
-        _ => ("Unavailable", format!("{error}. Brokers retry; check the endpoint and the network")),
+        BucketError::Denied(_) => (Reason::Denied, error.to_string()),
+        _ => (Reason::Unavailable, format!("{error}. Brokers retry; check the endpoint and the network")),
     }
 }
 
@@ -186,9 +188,9 @@ pub(super) fn ownership_problem(storage: &Storage, node: &Node, error: &BucketEr
         _ if is_cut_off => {
             let message = "uploads are paused because this broker cannot reach the Kubernetes API server, and resume \
                            when it is back";
-            ("ApiServerUnavailable", message.to_owned())
+            (Reason::ApiServerUnavailable, message.to_owned())
         }
-        BucketError::Denied(_) => ("PrefixRefused", error.to_string()),
+        BucketError::Denied(_) => (Reason::PrefixRefused, error.to_string()),
         _ => bucket_problem(error),
     }
 }
@@ -201,7 +203,7 @@ fn missing_object(storage: &Storage) -> Option<Problem> {
          minutes after the last finding",
         MISSING_OBJECT_PERIOD.as_secs() / 60
     );
-    Some(("ObjectsMissing", message))
+    Some((Reason::ObjectsMissing, message))
 }
 
 /// Returns a message if the cluster's config asks for a restore or copy from another cluster's bucket, and

@@ -23,13 +23,14 @@ use milena_archive::{
 use milena_control::{ConfigChanges, NewTopic, Refusal};
 use milena_crds::{moves::Moves, settings::Config};
 use milena_node::{coordinators::OFFSETS_TOPIC, node::Node, topics};
+use milena_reasons::Reason;
 use milena_replicas::View;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 pub(super) use access::check_authorization;
 
-use super::{RETRY_DELAYS, Storage, claim, condition::RESTORING, offsets, runs_cluster_tasks};
+use super::{RETRY_DELAYS, Storage, claim, offsets, runs_cluster_tasks};
 use crate::Services;
 
 /// Interval at which waiting brokers read `cluster.json` to see whether the restore is done.
@@ -58,7 +59,7 @@ pub(super) async fn run(storage: &Storage, broker: &Services) {
         };
         let failure = step.await.err();
         let has_failed = failure.is_some();
-        storage.note_obstacle(failure.map(|message| (RESTORING, message)));
+        storage.note_obstacle(failure.map(|message| (Reason::Restoring, message)));
         if has_failed {
             sleep(delays.next().unwrap_or_default()).await;
         }

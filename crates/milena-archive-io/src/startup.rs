@@ -10,6 +10,7 @@ use milena_archive::{
 };
 use milena_crds::rollback::BACKUPS_UNKNOWN;
 use milena_node::node::Node;
+use milena_reasons::Reason;
 use tokio::time::{sleep, timeout};
 
 use super::{
@@ -37,7 +38,7 @@ pub(super) async fn wait_for_own_prefix(storage: &Storage, node: &Node) -> Resul
                      an unused prefix and {origin} to {url}. To leave them alone, only set {own} to an unused prefix",
                     show_time(newest_ms)
                 );
-                ("BackupsFound", message)
+                (Reason::BackupsFound, message)
             }
             // A standalone broker has no status in which to report a wait, and is easy to start over.
             Err(_) if storage.claimant.is_none() => break,
@@ -56,7 +57,7 @@ pub(super) async fn wait_for_own_prefix(storage: &Storage, node: &Node) -> Resul
 pub(super) async fn wait_for_restore_plan(storage: &Storage, node: &Node) -> Result<(), String> {
     let mut delays = RETRY_DELAYS.build();
     while let Err(error) = claim::acquire_claim(storage, node).await {
-        block(storage, node, ("CannotBegin", error.to_string()))?;
+        block(storage, node, (Reason::CannotBegin, error.to_string()))?;
         sleep(delays.next().unwrap_or_default()).await;
     }
     Ok(())

@@ -8,6 +8,7 @@ use std::{
 use kube::ResourceExt as _;
 use milena_control::mirrored::{Origin, read_annotations};
 use milena_crds::{KafkaTopic, accepted::TopicSettings};
+use milena_reasons::Reason;
 use uuid::Uuid;
 
 /// The KafkaTopics of this cluster, as delivered by the watch.
@@ -92,7 +93,10 @@ impl Index {
     fn may_use_id(&self, object: &KafkaTopic, name: &str, id: Uuid) -> bool {
         let served = object.status.as_ref().filter(|status| {
             let mut reasons = status.conditions.iter().map(|one| one.reason.as_str());
-            status.partitions > 0 && !reasons.any(|reason| matches!(reason, "NameTaken" | "InvalidName"))
+            status.partitions > 0
+                && !reasons.any(|reason| {
+                    matches!(Reason::parse(reason), Some(Reason::NameTaken | Reason::InvalidName))
+                })
         });
         self.by_id.get(&id).is_none_or(|holder| holder == name)
             || served.is_some_and(|status| status.topic_id == Some(id.to_string()))

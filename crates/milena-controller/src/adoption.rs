@@ -10,6 +10,7 @@ use milena_crds::KafkaTopic;
 use milena_crds::names;
 use milena_crds::partition::{Generation, PartitionKey};
 use milena_internal::disk_topics::DiskTopic;
+use milena_reasons::Reason;
 use uuid::Uuid;
 
 use crate::broker::Liveness;
@@ -157,7 +158,7 @@ impl Controller {
                 "{} not reported yet which topics are on disk",
                 brokers(self.disks.unheard.keys().copied().collect())
             );
-            return Some(TopicReadiness::not_ready("WaitingForBrokers", message));
+            return Some(TopicReadiness::not_ready(Reason::WaitingForBrokers, message));
         }
         let is_named =
             object.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(names::TOPIC_ID));
@@ -182,19 +183,19 @@ impl Controller {
                     self.list(&found),
                     brokers(unheard)
                 );
-                Some(TopicReadiness::not_ready("WaitingForRecords", message))
+                Some(TopicReadiness::not_ready(Reason::WaitingForRecords, message))
             }
             [id] => {
                 let message =
                     format!("adopting the records of an earlier topic with this name: {}", self.list(&found));
-                Some(TopicReadiness::not_ready("RecordsFound", message).with_id(*id))
+                Some(TopicReadiness::not_ready(Reason::RecordsFound, message).with_id(*id))
             }
             _ => {
                 let message = format!(
                     "found records of several earlier topics with this name on disk: {}; {choose}",
                     self.list(&found)
                 );
-                Some(TopicReadiness::not_ready("SeveralRecordsFound", message))
+                Some(TopicReadiness::not_ready(Reason::SeveralRecordsFound, message))
             }
         }
     }

@@ -8,6 +8,7 @@ use milena_crds::KafkaTopic;
 use milena_crds::moves::Moves;
 use milena_crds::names;
 use milena_crds::own::OwnReplicas;
+use milena_reasons::Reason;
 
 use crate::broker::Liveness;
 use crate::chunks::StoredPartition;
@@ -42,7 +43,7 @@ impl Controller {
             .map_err(|error| {
                 assigned.values().for_each(|replicas| writes.load().remove(replicas));
                 let message = format!("partitions {} and above are waiting for brokers: {error}", new.start);
-                TopicReadiness::not_ready("WaitingForBrokers", message)
+                TopicReadiness::not_ready(Reason::WaitingForBrokers, message)
             })?
             .into_iter();
         Ok(new.map_while(|partition| assigned.remove(&partition).or_else(|| placed.next())).collect())
@@ -60,7 +61,7 @@ impl Controller {
         };
         let wrong = |why: String| {
             let message = format!("the annotation {} {why}; correct or remove it", names::ASSIGN);
-            TopicReadiness::not_ready("InvalidAssignment", message)
+            TopicReadiness::not_ready(Reason::InvalidAssignment, message)
         };
         let moves: Moves = text.parse().map_err(|error| wrong(format!("is invalid: {error}")))?;
         if let Some(other) = moves.0.keys().find(|partition| **partition >= new.end) {
@@ -93,7 +94,7 @@ impl Controller {
                 let message = format!(
                     "partition {partition} is waiting for one of its assigned brokers {replicas:?} to start"
                 );
-                return Err(TopicReadiness::not_ready("WaitingForBrokers", message));
+                return Err(TopicReadiness::not_ready(Reason::WaitingForBrokers, message));
             }
         }
         Ok(assigned)
@@ -122,7 +123,7 @@ impl Controller {
             plan.notes.push(Note {
                 topic: Some(name.to_owned()),
                 warning: true,
-                reason: "InvalidAssignment",
+                reason: Reason::InvalidAssignment.as_str(),
                 message: format!("the annotation {} {why}", names::ASSIGN),
             });
         }

@@ -15,6 +15,7 @@ use milena_crds::deleted::DeletedTopic;
 use milena_crds::partition::{PartitionKey, PartitionState};
 use milena_crds::restore::COPIED;
 use milena_crds::{KafkaPartitionsSpec, KafkaTopic, KafkaTopicSpec, names};
+use milena_reasons::Reason;
 use milena_records::deletion;
 use uuid::Uuid;
 
@@ -206,7 +207,7 @@ impl Controller {
         }
         if self.cluster.as_ref().is_some_and(|cluster| cluster.restored.is_some()) {
             let message = "the topic will be restored once all partition states have been recovered after the etcd restore";
-            return Some(Undelete::Waits(TopicReadiness::not_ready("Restoring", message.to_owned())));
+            return Some(Undelete::Waits(TopicReadiness::not_ready(Reason::Restoring, message.to_owned())));
         }
         writes.undelete_states(id, object.mirror().is_some(), self.rollback.may_be_missing(id));
         Some(Undelete::Now)
@@ -255,7 +256,7 @@ pub(crate) fn note_deleted(
         controller.kept_until(&Time(now)),
         controller.cli_flags()
     );
-    plan.notes.push(Note { topic: None, warning: false, reason: "TopicsDeleted", message });
+    plan.notes.push(Note { topic: None, warning: false, reason: Reason::TopicsDeleted.as_str(), message });
 }
 
 impl Writes<'_> {

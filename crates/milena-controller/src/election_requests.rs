@@ -7,6 +7,7 @@ use std::collections::{HashMap, HashSet};
 use milena_crds::elections::{ElectionRequest, ElectionType, parse};
 use milena_crds::names;
 use milena_crds::partition::{PartitionKey, PartitionState};
+use milena_reasons::Reason;
 use uuid::Uuid;
 
 use crate::chunks::Chunks;
@@ -152,7 +153,7 @@ impl Controller {
                 plan.notes.push(Note {
                     topic: Some(name.clone()),
                     warning: true,
-                    reason: "ElectionNotHeld",
+                    reason: Reason::ElectionNotHeld.as_str(),
                     message,
                 });
             }

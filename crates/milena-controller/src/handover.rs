@@ -3,12 +3,11 @@
 
 use milena_crds::namespaces::NAMESPACE;
 use milena_crds::{KafkaTopic, names};
+use milena_reasons::Reason;
 use uuid::Uuid;
 
 use crate::controller::Controller;
 use crate::status::TopicReadiness;
-
-const NAME_TAKEN: &str = "NameTaken";
 
 impl Controller {
     /// Returns the status of a KafkaTopic whose topic belongs to the KafkaTopic `holder`. The topic id in the
@@ -19,7 +18,7 @@ impl Controller {
             "the topic {topic} belongs to the older KafkaTopic {holder} (topic id {id}); edit that one, and \
              delete this one. To rename the resource instead, delete {holder} with kubectl"
         );
-        TopicReadiness::not_ready(NAME_TAKEN, message)
+        TopicReadiness::not_ready(Reason::NameTaken, message)
     }
 
     /// Remembers which KafkaTopics were waiting for the topic of a KafkaTopic that has just been removed.
@@ -65,12 +64,13 @@ impl Controller {
     pub(crate) fn take_over_topic(&self, object: &KafkaTopic) -> Option<TopicReadiness> {
         let awaited = || {
             let conditions = &object.status.as_ref()?.conditions;
-            let taken = conditions.iter().find(|condition| condition.reason == NAME_TAKEN)?;
+            let taken = conditions.iter().find(|condition| condition.reason == Reason::NameTaken.as_str())?;
             self.orphans.keys().find(|id| taken.message.contains(&format!("(topic id {id})")))
         };
         let id = *self.offered_topics.get(&object.own_id()?).or_else(awaited)?;
         let message = format!("taking over the topic with id {id} from its deleted KafkaTopic");
-        self.may_take_over(object, id).then(|| TopicReadiness::not_ready("TakingOver", message).with_id(id))
+        self.may_take_over(object, id)
+            .then(|| TopicReadiness::not_ready(Reason::TakingOver, message).with_id(id))
     }
 
     /// Returns false if `object` asks for a topic id of its own or stands for a KafkaTopic in another

@@ -23,6 +23,7 @@ use std::time::Duration;
 use k8s_openapi::jiff::Timestamp;
 use milena_crds::mirror::{Blocker, ClientProperties, MirrorRecord, MirrorRecords, MirrorReport, Phase};
 use milena_crds::{KafkaMirror, KafkaMirrorStatus, names};
+use milena_reasons::{AnyReason, Reason};
 
 use crate::controller::Controller;
 use claims::Claimer;
@@ -99,8 +100,8 @@ struct Obstacle {
 }
 
 impl Obstacle {
-    fn new(reason: &str, message: impl Into<String>) -> Self {
-        Self { reason: reason.to_owned(), message: message.into() }
+    fn new(reason: impl AnyReason, message: impl Into<String>) -> Self {
+        Self { reason: reason.to_string(), message: message.into() }
     }
 }
 
@@ -230,7 +231,7 @@ fn end_deleted(record: &MirrorRecord, snapshot: &MirrorSnapshot<'_>, step: &mut 
     step.records.remove(name);
     if following > 0 {
         let message = format!("{following} partitions reject writes because {}", advice_without_mirror(name));
-        let reason = "MirrorMissing".to_owned();
+        let reason = Reason::MirrorMissing.to_string();
         step.notes.push(MirrorNote { mirror: name.clone(), warning: true, reason, message });
     }
 }

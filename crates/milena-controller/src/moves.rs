@@ -11,6 +11,7 @@ use milena_crds::moves::Moves;
 use milena_crds::names;
 use milena_crds::own::OwnReplicas;
 use milena_crds::partition::{PartitionKey, PartitionState};
+use milena_reasons::Reason;
 use uuid::Uuid;
 
 use crate::chunks::StoredPartition;
@@ -54,7 +55,7 @@ impl Controller {
             let message = format!(
                 "cannot apply spec.replicas: {wanted}, because {error}; use fewer replicas or add brokers"
             );
-            TopicReadiness::not_ready("TooFewBrokers", message)
+            TopicReadiness::not_ready(Reason::TooFewBrokers, message)
         })
     }
 
@@ -75,7 +76,12 @@ impl Controller {
         let (mut done, mut placed) = (true, BTreeSet::new());
         let mut complain = |message: String| {
             let topic = Some(name.to_owned());
-            plan.notes.push(Note { topic, warning: true, reason: "ReassignmentRefused", message });
+            plan.notes.push(Note {
+                topic,
+                warning: true,
+                reason: Reason::ReassignmentRefused.as_str(),
+                message,
+            });
         };
         match text.parse::<Moves>() {
             Err(error) => complain(format!("the annotation {} is invalid: {error}", names::REASSIGN)),

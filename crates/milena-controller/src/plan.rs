@@ -15,6 +15,7 @@ use milena_crds::{
     partition::{PartitionKey, PartitionState},
     topic::KafkaTopicStatus,
 };
+use milena_reasons::Reason;
 use milena_records::deletion;
 use uuid::Uuid;
 
@@ -488,5 +489,5 @@ fn missing_note(id: Uuid) -> Note {
         milena_crds::names::TOPIC_ID,
         milena_crds::names::DROP_TOPICS,
     );
-    Note { topic: None, warning: true, reason: "TopicMissing", message }
+    Note { topic: None, warning: true, reason: Reason::TopicMissing.as_str(), message }
 }

@@ -16,6 +16,7 @@ use milena_crds::elections::ElectionType;
 use milena_crds::partition::{Generation, MAX_REPLICAS, PartitionKey, PartitionState, RememberedState};
 use milena_crds::restore::COPIED;
 use milena_internal::known_states::PartitionRequest;
+use milena_reasons::Reason;
 use uuid::Uuid;
 
 use crate::broker::Liveness;
@@ -399,7 +400,7 @@ impl Controller {
             "{why}: {count} of {all} partitions have no leader until every replica has reported its last known \
              state{waits}"
         );
-        Some(TopicReadiness::not_ready("Restoring", message))
+        Some(TopicReadiness::not_ready(Reason::Restoring, message))
     }
 }
 

@@ -11,6 +11,7 @@ use std::fmt::Write as _;
 use milena_crds::KafkaSchema;
 use milena_crds::schema::{Compatibility, SchemaReference};
 use milena_internal::schemas::{Request, Response};
+use milena_reasons::Reason;
 use serde_json::{Value, json};
 
 pub use status::status;
@@ -129,7 +130,7 @@ impl<'a> Registration<'a> {
                 let message = format!(
                     "spec.references[{name}]: {said} Register that schema first, for example with a KafkaSchema with the subject {subject}"
                 );
-                return Some(Outcome::refused("ReferenceNotFound", message));
+                return Some(Outcome::refused(Reason::ReferenceNotFound.as_str(), message));
             }
             (Stage::ReadCompatibility, 200 | 404) => {
                 let holds = |level: &Compatibility| text("compatibilityLevel") == Some(level.name());
@@ -163,15 +164,15 @@ impl<'a> Registration<'a> {
             (Stage::LookUp, _) => Stage::Register,
             (Stage::Register, 409) => {
                 let message = format!("{said}. Change the schema or spec.compatibility");
-                return Some(Outcome::refused("Incompatible", message));
+                return Some(Outcome::refused(Reason::Incompatible.as_str(), message));
             }
             _ if number("error_code") == Some(INVALID_SCHEMA) => {
                 return Some(Outcome::refused(
-                    "InvalidSchema",
+                    Reason::InvalidSchema.as_str(),
                     format!("{said} (spec.type is {})", self.object.spec.kind.name()),
                 ));
             }
-            _ => return Some(Outcome::refused("RegistryRefused", said)),
+            _ => return Some(Outcome::refused(Reason::RegistryRefused.as_str(), said)),
         };
         None
     }
@@ -248,5 +249,5 @@ pub fn refuse_foreign_subject(
         "this namespace may not use the subject {subject}: {why}. Move the KafkaSchema to the cluster's namespace, or set \
          spec.namespaces.rights: Any in the KafkaCluster"
     );
-    Some(Outcome::refused("SubjectNotAllowed", message))
+    Some(Outcome::refused(Reason::SubjectNotAllowed.as_str(), message))
 }

@@ -6,6 +6,8 @@ use milena_crds::balance::Pinned;
 use milena_crds::partition::{PartitionKey, PartitionState};
 use milena_crds::topic::KafkaTopicStatus;
 use milena_crds::{KafkaTopic, names};
+use milena_reasons::Reason;
+use milena_reasons::condition_type::{PAUSED, READY, SPEC_APPLIED};
 use uuid::Uuid;
 
 use crate::broker::Brokers;
@@ -14,14 +16,7 @@ use crate::election::explain;
 use crate::paused::is_paused;
 use crate::plan::Note;
 
-/// Type of the condition that every KafkaTopic has.
-const READY: &str = "Ready";
-/// Type of the condition that reports a spec that is not applied and needs user action.
-const SPEC_APPLIED: &str = "SpecApplied";
-/// Type of the condition of a paused topic. Also the reason of other conditions that a pause causes.
-const PAUSED: &str = "Paused";
-/// Reason and message for a tiered topic in a cluster without a bucket.
-const NO_BUCKET: &str = "NoObjectStorage";
+/// Message for a tiered topic in a cluster without a bucket.
 const NO_BUCKET_MESSAGE: &str = "remote.storage.enable is true, but the cluster has no bucket, so the topic is \
     neither tiered nor backed up: set spec.objectStorage of the KafkaCluster";
 
@@ -29,7 +24,7 @@ const NO_BUCKET_MESSAGE: &str = "remote.storage.enable is true, but the cluster 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TopicReadiness {
     ready: bool,
-    reason: &'static str,
+    reason: Reason,
     message: String,
     /// A topic id to write to the KafkaTopic's status in place of its current id. Set in two cases: the topic
     /// adopts the records of an earlier topic, or its current id came from another KafkaTopic and must not be
@@ -44,7 +39,7 @@ pub(crate) struct TopicReadiness {
 }
 
 impl TopicReadiness {
-    pub(crate) fn not_ready(reason: &'static str, message: String) -> Self {
+    pub(crate) fn not_ready(reason: Reason, message: String) -> Self {
         Self {
             ready: false,
             reason,
@@ -98,7 +93,7 @@ pub(crate) fn note_earlier_records(name: &str, object: &KafkaTopic) -> Note {
         earlier_records(object),
         names::TOPIC_ID
     );
-    Note { topic: Some(name.to_owned()), warning: false, reason: "EarlierRecords", message }
+    Note { topic: Some(name.to_owned()), warning: false, reason: Reason::EarlierRecords.as_str(), message }
 }
 
 /// Returns the readiness of a topic whose partitions all exist.
@@ -110,29 +105,29 @@ pub(crate) fn of_partitions(topic_id: Uuid, found: &[StoredPartition], brokers: 
             1 => "1 partition has a leader".to_owned(),
             all => format!("all {all} partitions have a leader"),
         };
-        return TopicReadiness { ready: true, ..TopicReadiness::not_ready(READY, message) };
+        return TopicReadiness { ready: true, ..TopicReadiness::not_ready(Reason::Ready, message) };
     };
     let key = PartitionKey { topic_id, partition: first.partition };
     let why = first.state.as_ref().map(|state| explain(key, state, brokers)).unwrap_or_default();
     let message =
         format!("{count} of {} partitions have no leader; partition {}: {why}", found.len(), first.partition);
-    TopicReadiness::not_ready("PartitionsOffline", message)
+    TopicReadiness::not_ready(Reason::PartitionsOffline, message)
 }
 
 /// Returns the readiness of a topic that was paused before its partitions were created.
 pub(crate) fn of_paused() -> TopicReadiness {
     TopicReadiness::not_ready(
-        PAUSED,
+        Reason::Paused,
         format!("partitions will be created once the annotation {} is removed", names::PAUSED),
     )
 }
 
 /// Returns a condition reason and message if the `milena.dev/pinned` annotation, which excludes partitions
 /// from load balancing, is invalid.
-fn invalid_pin_annotation(object: &KafkaTopic) -> Option<(&'static str, String)> {
+fn invalid_pin_annotation(object: &KafkaTopic) -> Option<(Reason, String)> {
     let error = object.metadata.annotations.as_ref()?.get(names::PINNED)?.parse::<Pinned>().err()?;
     Some((
-        "AllPinned",
+        Reason::AllPinned,
         format!(
             "the annotation {} is invalid: {error}; all partitions are treated as pinned until you correct \
              it",
@@ -162,16 +157,22 @@ pub(crate) fn of_topic(
             last_transition_time: before.map_or(Time(now), |before| before.last_transition_time.clone()),
         }
     };
-    let mut ready = condition(READY, readiness.ready, readiness.reason, readiness.message.clone());
+    let mut ready = condition(READY, readiness.ready, readiness.reason.as_str(), readiness.message.clone());
     if readiness.ready && readiness.lacks_bucket {
         ready.message = format!("{}; {NO_BUCKET_MESSAGE}", ready.message);
     }
-    let held_back = || readiness.held_back.clone().map(|message| (PAUSED, message));
-    let differs = object
-        .unapplied_spec(size(found.len()))
-        .or_else(held_back)
-        .or_else(|| readiness.lacks_bucket.then(|| (NO_BUCKET, NO_BUCKET_MESSAGE.to_owned())))
-        .or_else(|| invalid_pin_annotation(object));
+    let other_cause = || {
+        let (reason, message) = readiness
+            .held_back
+            .clone()
+            .map(|message| (Reason::Paused, message))
+            .or_else(|| {
+                readiness.lacks_bucket.then(|| (Reason::NoObjectStorage, NO_BUCKET_MESSAGE.to_owned()))
+            })
+            .or_else(|| invalid_pin_annotation(object))?;
+        Some((reason.as_str(), message))
+    };
+    let differs = object.unapplied_spec(size(found.len())).or_else(other_cause);
     let differs = differs.map(|(reason, message)| condition(SPEC_APPLIED, false, reason, message));
     let paused = is_paused(object).then(|| {
         let message = format!(
@@ -179,14 +180,14 @@ pub(crate) fn of_topic(
              continue. Remove the annotation to resume",
             names::PAUSED
         );
-        condition(PAUSED, true, PAUSED, message)
+        condition(PAUSED, true, Reason::Paused.as_str(), message)
     });
     let states = || found.iter().filter_map(|found| found.state.as_ref());
     let count = |wanted: fn(&PartitionState) -> bool| size(states().filter(|state| wanted(state)).count());
     // If a partition's state was lost, do not lower `status.partitions`. With a lower count, the lost
     // partition would look as if it had never existed, and the controller would create it again with its
     // initial epochs.
-    let lost = readiness.reason == "StateLost";
+    let lost = readiness.reason == Reason::StateLost;
     let known = there.filter(|_| lost).map_or(0, |status| status.partitions);
     KafkaTopicStatus {
         conditions: std::iter::once(ready).chain(differs).chain(paused).collect(),
@@ -211,15 +212,26 @@ pub(crate) fn note(name: &str, readiness: &TopicReadiness, there: Option<&KafkaT
     let has_warned = before.is_some_and(|before| before.message.contains(NO_BUCKET_MESSAGE));
     if readiness.ready && readiness.lacks_bucket && !has_warned {
         let message = NO_BUCKET_MESSAGE.to_owned();
-        return Some(Note { topic: Some(name.to_owned()), warning: true, reason: NO_BUCKET, message });
+        return Some(Note {
+            topic: Some(name.to_owned()),
+            warning: true,
+            reason: Reason::NoObjectStorage.as_str(),
+            message,
+        });
     }
-    let same = before.is_some_and(|condition| condition.reason == readiness.reason);
-    let quiet = ["PartitionsOffline", "ClusterNotFound", "WaitingForBrokers", "TakingOver", PAUSED];
+    let same = before.is_some_and(|condition| condition.reason == readiness.reason.as_str());
+    let quiet = [
+        Reason::PartitionsOffline,
+        Reason::ClusterNotFound,
+        Reason::WaitingForBrokers,
+        Reason::TakingOver,
+        Reason::Paused,
+    ];
     if readiness.ready || same || quiet.contains(&readiness.reason) {
         return None;
     }
     let message = readiness.message.clone();
-    Some(Note { topic: Some(name.to_owned()), warning: true, reason: readiness.reason, message })
+    Some(Note { topic: Some(name.to_owned()), warning: true, reason: readiness.reason.as_str(), message })
 }
 
 fn condition<'a>(status: &'a KafkaTopicStatus, type_: &str) -> Option<&'a Condition> {

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_crds::partition::{PartitionKey, PartitionState};
+use milena_reasons::Reason;
 use uuid::Uuid;
 
 use crate::controller::Controller;
@@ -16,9 +17,9 @@ const MAX_LISTED: usize = 10;
 /// The leader elections of one call to [`Controller::plan`], counted for Events and metrics.
 #[derive(Debug, Default)]
 pub(crate) struct ElectionTally {
-    counts: BTreeMap<&'static str, usize>,
+    counts: BTreeMap<Reason, usize>,
     /// By topic and reason: partitions that may have lost records, with their leaders.
-    losses: BTreeMap<(Uuid, &'static str), Vec<(i32, i32)>>,
+    losses: BTreeMap<(Uuid, Reason), Vec<(i32, i32)>>,
     /// Number of partitions whose stored state may be outdated, because an administrator declared an etcd
     /// restore. They have no leader until their latest state is recovered from the brokers.
     pub(crate) declared: usize,
@@ -38,21 +39,21 @@ impl ElectionTally {
             self.losses.entry((key.topic_id, reason)).or_default().push((key.partition, leader));
         };
         let reason = match why {
-            ElectionReason::Elected => "LeadersElected",
-            ElectionReason::Preferred => "PreferredLeadersElected",
-            ElectionReason::Restarted => "LeadersRestarted",
-            ElectionReason::Offline => "PartitionsOffline",
-            ElectionReason::Restored => "StatesRestored",
-            ElectionReason::RestoredWithout => return lossy("RestoredWithout"),
-            ElectionReason::Recovered => return lossy("PossibleLoss"),
-            ElectionReason::Unclean => return lossy("UncleanElection"),
+            ElectionReason::Elected => Reason::LeadersElected,
+            ElectionReason::Preferred => Reason::PreferredLeadersElected,
+            ElectionReason::Restarted => Reason::LeadersRestarted,
+            ElectionReason::Offline => Reason::PartitionsOffline,
+            ElectionReason::Restored => Reason::StatesRestored,
+            ElectionReason::RestoredWithout => return lossy(Reason::RestoredWithout),
+            ElectionReason::Recovered => return lossy(Reason::PossibleLoss),
+            ElectionReason::Unclean => return lossy(Reason::UncleanElection),
         };
         *self.counts.entry(reason).or_default() += 1;
     }
 
     /// Returns the number of unclean elections.
     pub(crate) fn unclean(&self) -> u64 {
-        let unclean = self.losses.iter().filter(|((_, reason), _)| *reason == "UncleanElection");
+        let unclean = self.losses.iter().filter(|((_, reason), _)| *reason == Reason::UncleanElection);
         unclean.map(|(_, partitions)| u64::try_from(partitions.len()).unwrap_or(u64::MAX)).sum()
     }
 
@@ -62,40 +63,40 @@ impl ElectionTally {
         for ((_, reason), partitions) in &self.losses {
             *elections.entry(*reason).or_default() += partitions.len();
         }
-        elections
+        elections.into_iter().map(|(reason, count)| (reason.as_str(), count)).collect()
     }
 
     /// Returns the Kubernetes Events that report the elections. Partitions with the same outcome share one
     /// Event.
     pub(crate) fn notes(&self, controller: &Controller) -> Vec<Note> {
-        let count = |(reason, count): (&&'static str, &usize)| {
+        let count = |(reason, count): (&Reason, &usize)| {
             let (warning, message) = match *reason {
-                "PartitionsOffline" => {
+                Reason::PartitionsOffline => {
                     (true, format!("{count} partitions have no leader: no eligible replica is available"))
                 }
-                "LeadersRestarted" => (
+                Reason::LeadersRestarted => (
                     false,
                     format!("{count} partitions have a new leader epoch because their leader restarted"),
                 ),
-                "StatesRestored" => {
+                Reason::StatesRestored => {
                     let what =
                         "after an etcd restore, recovered the latest partition state from the replicas";
                     (false, format!("{what} for {count} partitions"))
                 }
-                "PreferredLeadersElected" => {
+                Reason::PreferredLeadersElected => {
                     (false, format!("{count} partitions moved back to their preferred leader"))
                 }
                 _ => (false, format!("{count} partitions have a new leader")),
             };
-            Note { topic: None, warning, reason, message }
+            Note { topic: None, warning, reason: reason.as_str(), message }
         };
-        let loss = |((topic, reason), partitions): (&(Uuid, &'static str), &Vec<(i32, i32)>)| {
+        let loss = |((topic, reason), partitions): (&(Uuid, Reason), &Vec<(i32, i32)>)| {
             let how = match *reason {
-                "UncleanElection" => {
+                Reason::UncleanElection => {
                     "elected an out-of-sync replica because no in-sync replica was available; acknowledged records that it \
                      did not have are lost"
                 }
-                "RestoredWithout" => {
+                Reason::RestoredWithout => {
                     "after an etcd restore, recovered the partition state without the brokers that were \
                      excluded from the restore; records that only those brokers have are lost"
                 }
@@ -105,17 +106,22 @@ impl ElectionTally {
                 }
             };
             let owner = controller.ids.get(topic).and_then(BTreeSet::first).cloned();
-            Note { topic: owner, warning: true, reason, message: format!("{}: {how}", named(partitions)) }
+            Note {
+                topic: owner,
+                warning: true,
+                reason: reason.as_str(),
+                message: format!("{}: {how}", named(partitions)),
+            }
         };
-        let held = |reason, count: usize, why: &str| {
+        let held = |reason: Reason, count: usize, why: &str| {
             let message = format!(
                 "{why}: {count} partitions have no leader until every replica has reported its last known state"
             );
-            (count > 0).then_some(Note { topic: None, warning: true, reason, message })
+            (count > 0).then_some(Note { topic: None, warning: true, reason: reason.as_str(), message })
         };
-        let declared = held("RestoreDeclared", self.declared, "etcd was restored from a backup");
+        let declared = held(Reason::RestoreDeclared, self.declared, "etcd was restored from a backup");
         let older = "brokers know newer partition states than the API server, possibly because etcd was restored from a backup";
-        let older = held("OlderStates", self.found_older, older);
+        let older = held(Reason::OlderStates, self.found_older, older);
         let held = declared.into_iter().chain(older);
         self.counts.iter().map(count).chain(self.losses.iter().map(loss)).chain(held).collect()
     }

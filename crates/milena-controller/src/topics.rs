@@ -10,6 +10,7 @@ use milena_crds::{
     settings::check_topic_config,
     topic::{KafkaTopicStatus, MAX_PARTITIONS},
 };
+use milena_reasons::Reason;
 use uuid::Uuid;
 
 use crate::{
@@ -102,11 +103,11 @@ impl Controller {
                 "KafkaCluster {} does not exist in this namespace; create it, or correct spec.cluster",
                 object.cluster_name()
             );
-            return not_ready("ClusterNotFound", message);
+            return not_ready(Reason::ClusterNotFound, message);
         }
         let Some(id) = id else {
             return not_ready(
-                "InvalidTopicId",
+                Reason::InvalidTopicId,
                 format!("the annotation {} is not a valid UUID; remove it", names::TOPIC_ID),
             );
         };
@@ -125,7 +126,7 @@ impl Controller {
     ) -> Option<TopicReadiness> {
         let topic = object.topic_name();
         if let Err(error) = check_topic_name(topic) {
-            return not_ready("InvalidName", format!("{error}; create a KafkaTopic with a valid name"));
+            return not_ready(Reason::InvalidName, format!("{error}; create a KafkaTopic with a valid name"));
         }
         if let Some(holder) = self.first(self.claims.get(topic), chunks).filter(|first| *first != name) {
             return Some(self.name_taken(topic, holder));
@@ -135,13 +136,13 @@ impl Controller {
         }
         if let Some(holder) = self.first(self.ids.get(&id), chunks).filter(|first| *first != name) {
             let message = format!("the data of topic id {id} belongs to the KafkaTopic {holder}");
-            return Some(with_new_id(object, id, "TopicIdTaken", message));
+            return Some(with_new_id(object, id, Reason::TopicIdTaken, message));
         }
         if object.own_id() != Some(id) && writes.is_deleted(id) {
             return Some(with_new_id(
                 object,
                 id,
-                "TopicDeleted",
+                Reason::TopicDeleted,
                 format!("the topic with id {id} was deleted, so only a backup can have its records"),
             ));
         }
@@ -208,7 +209,7 @@ impl Controller {
         }
         if cluster.restored.is_some() {
             let message = "partitions will be created once all partition states have been recovered after the etcd restore";
-            return Created::Wait(TopicReadiness::not_ready("Restoring", message.to_owned()));
+            return Created::Wait(TopicReadiness::not_ready(Reason::Restoring, message.to_owned()));
         }
         let replicas = cluster.replicas_for(object, found);
         if replicas > cluster.size() {
@@ -217,7 +218,7 @@ impl Controller {
                 "spec.replicas is {replicas}, but the cluster has only {brokers} broker(s); use at most {brokers} replicas or \
                  add brokers"
             );
-            return Created::Wait(TopicReadiness::not_ready("TooFewBrokers", message));
+            return Created::Wait(TopicReadiness::not_ready(Reason::TooFewBrokers, message));
         }
         if self.startup_wait.deadline().is_some() {
             let (alive, wanted) = (alive(&self.brokers, cluster.ids()), cluster.size());
@@ -225,7 +226,7 @@ impl Controller {
                 "{alive} of {wanted} brokers are up; the first topics of a cluster wait up to {} s for all of them",
                 FIRST_BROKERS_TIMEOUT.as_secs()
             );
-            return Created::Wait(TopicReadiness::not_ready("WaitingForBrokers", message));
+            return Created::Wait(TopicReadiness::not_ready(Reason::WaitingForBrokers, message));
         }
         if let Some(readiness) =
             found.is_empty().then(|| self.find_records(cluster, object, writes)).flatten()
@@ -297,7 +298,7 @@ impl Controller {
 /// Returns the not-ready status for a KafkaTopic that must give up the topic id `id`, because the resource
 /// was copied from another KafkaTopic or re-created. The status assigns it a new id, so it starts as an empty
 /// topic.
-fn with_new_id(object: &KafkaTopic, id: Uuid, reason: &'static str, message: String) -> TopicReadiness {
+fn with_new_id(object: &KafkaTopic, id: Uuid, reason: Reason, message: String) -> TopicReadiness {
     match object.own_id().filter(|own| *own != id) {
         Some(own) => TopicReadiness::not_ready(
             reason,
@@ -308,7 +309,7 @@ fn with_new_id(object: &KafkaTopic, id: Uuid, reason: &'static str, message: Str
     }
 }
 
-fn not_ready(reason: &'static str, message: String) -> Option<TopicReadiness> {
+fn not_ready(reason: Reason, message: String) -> Option<TopicReadiness> {
     Some(TopicReadiness::not_ready(reason, message))
 }
 
@@ -319,17 +320,17 @@ fn refuse_spec(object: &KafkaTopic, id: Uuid, found: &[StoredPartition]) -> Opti
         let message = format!(
             "the state of partition {lost} is missing; restore the KafkaPartitions from a backup, or delete the topic"
         );
-        return not_ready("StateLost", message);
+        return not_ready(Reason::StateLost, message);
     }
     if let Some(refused) = spec.replicas.and_then(refuse_replicas) {
         return Some(refused);
     }
     if let Err(error) = check_topic_config(&spec.config) {
-        return not_ready("InvalidConfig", error.to_string());
+        return not_ready(Reason::InvalidConfig, error.to_string());
     }
     if !(1..=MAX_PARTITIONS).contains(&spec.partitions) {
         return not_ready(
-            "InvalidPartitions",
+            Reason::InvalidPartitions,
             format!("spec.partitions is {}, but must be between 1 and {MAX_PARTITIONS}", spec.partitions),
         );
     }
@@ -341,7 +342,7 @@ fn refuse_replicas(replicas: i32) -> Option<TopicReadiness> {
     let wanted = usize::try_from(replicas).unwrap_or_default();
     if !(1..=MAX_REPLICAS).contains(&wanted) {
         return not_ready(
-            "InvalidReplicas",
+            Reason::InvalidReplicas,
             format!("spec.replicas is {replicas}, but must be between 1 and {MAX_REPLICAS}"),
         );
     }
@@ -410,7 +411,7 @@ fn write_status(
         plan.notes.push(Note {
             topic: Some(name.to_owned()),
             warning: false,
-            reason: "EarlierTopicDeleted",
+            reason: Reason::EarlierTopicDeleted.as_str(),
             message,
         });
     }

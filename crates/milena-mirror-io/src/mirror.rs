@@ -6,6 +6,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use milena_admin::{Cluster, Config, Properties};
 use milena_crds::mirror::{ClientProperties, MirrorFindings, MirrorIssue, MirrorPlan, MirrorReport, Phase};
 use milena_node::node::Node;
+use milena_reasons::Reason;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -130,7 +131,7 @@ fn unknown_keys(client: &ClientProperties) -> Option<MirrorIssue> {
     let shown = properties.unknown().map(|name| if is_key_like(name) { name } else { "(not shown)" });
     let names = shown.take(MAX_LISTED).collect::<Vec<_>>().join(", ");
     (!names.is_empty()).then(|| MirrorIssue {
-        reason: "UnknownSourceConfig".to_owned(),
+        reason: Reason::UnknownSourceConfig.to_string(),
         message: format!(
             "spec.source has unknown config keys, which are ignored: {names}. Correct or remove them"
         ),

@@ -22,6 +22,7 @@ use milena_mirror::{
     },
     topics::warning_trouble,
 };
+use milena_reasons::Reason;
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep},
@@ -130,7 +131,7 @@ impl Preflight {
                      DescribeConfigs on the cluster, or compare {MAX_TRANSACTION_TIMEOUT}, message.max.bytes and \
                      allow.everyone.if.no.acl.found yourself before the cutover"
                 );
-                report.troubles.push(warning_trouble("PreflightIncomplete", message));
+                report.troubles.push(warning_trouble(Reason::PreflightIncomplete.as_str(), message));
             }
         }
         self.mirror.note(PART, plan, report);

@@ -16,6 +16,7 @@ use milena_admin::Error;
 use milena_crds::mirror::{MirrorFindings, MirrorPlan, Phase};
 use milena_mirror::topics::{blocking_trouble, limit_per_reason};
 use milena_node::peers::Peers;
+use milena_reasons::Reason;
 use tokio::{task::JoinSet, time::sleep};
 
 use super::{Mirror, write_back};
@@ -119,8 +120,8 @@ impl Comparer {
 
 fn source_error_report(error: &Error) -> MirrorFindings {
     let reason = match error {
-        Error::Unreachable { .. } | Error::Lost { .. } => "SourceUnreachable",
-        _ => "SourceRefuses",
+        Error::Unreachable { .. } | Error::Lost { .. } => Reason::SourceUnreachable.as_str(),
+        _ => Reason::SourceRefuses.as_str(),
     };
     MirrorFindings {
         waits_for: vec!["waiting for the source's topic list".to_owned()],

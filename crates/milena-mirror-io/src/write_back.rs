@@ -11,6 +11,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use milena_crds::mirror::{Lag, MirrorFindings, MirrorPlan, Phase, ReadyPartition};
 use milena_mirror::topics::{blocking_trouble, limit_per_reason, selects_topic};
+use milena_reasons::Reason;
 use milena_replicas::View;
 use tokio::{
     task::{AbortHandle, JoinSet},
@@ -110,7 +111,7 @@ impl Writers {
             report.lag.entry(replica.topic.to_string()).or_default().add(lag);
             if let Some(why) = status.trouble {
                 let message = format!("cannot write partition {} back to the source: {why}", replica.name());
-                report.troubles.push(blocking_trouble("SourceNotInStep", message));
+                report.troubles.push(blocking_trouble(Reason::SourceNotInStep.as_str(), message));
             } else if plan.phase == Phase::Returning && status.ready_in == Some(plan.round) {
                 report.ready.push(ReadyPartition(*id, *index, replica.state().leader_epoch));
             }

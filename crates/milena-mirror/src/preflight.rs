@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use milena_auth::acl::{AclPatternType, AclResourceType, Binding};
 use milena_crds::mirror::{Blocker, MirrorPlan};
+use milena_reasons::Reason;
 
-/// Condition type of a config difference.
-const REASON: &str = "PreflightFailed";
 /// Config key for the longest transaction timeout that a producer may request.
 pub const MAX_TRANSACTION_TIMEOUT: &str = "transaction.max.timeout.ms";
 /// Config key that opens resources without ACLs to all principals.
@@ -103,7 +102,7 @@ impl SourceLimits {
                 "Transactional id {id} uses a timeout of {timeout} at the source, and the limit here is {limit}: set \
                  {MAX_TRANSACTION_TIMEOUT}={timeout} on this cluster"
             );
-            blockers.push(Blocker::new(REASON, MAX_TRANSACTION_TIMEOUT, message));
+            blockers.push(Blocker::new(Reason::PreflightFailed.as_str(), MAX_TRANSACTION_TIMEOUT, message));
         }
         let is_restricted = checks_acls && Permissive::True.rank(local(ALLOW_EVERYONE)) == Some(0);
         if is_restricted && self.hides_allow_everyone() && !self.requires_acls {
@@ -111,7 +110,7 @@ impl SourceLimits {
                 "The source sets this config but hides its value, and may allow access to resources without ACLs. This \
                  cluster denies it: set {ALLOW_EVERYONE}=true on this cluster, or create the missing ACLs and skip this check"
             );
-            blockers.push(Blocker::new(REASON, ALLOW_EVERYONE, message));
+            blockers.push(Blocker::new(Reason::PreflightFailed.as_str(), ALLOW_EVERYONE, message));
         }
         blockers
     }
@@ -124,7 +123,7 @@ impl SourceLimits {
             let message = format!(
                 "The source has {source} and this cluster {local}: set {key}={source} on this cluster"
             );
-            Blocker::new(REASON, key, message)
+            Blocker::new(Reason::PreflightFailed.as_str(), key, message)
         })
     }
 }
@@ -150,7 +149,7 @@ pub fn idle_groups_blocker(plan: &MirrorPlan) -> Option<Blocker> {
     let message = "Event Hubs lists only groups that have members, so a wildcard misses the offsets of idle groups: list every \
                    group by its full name in spec.groups";
     (is_event_hubs && plan.groups.has_wildcard())
-        .then(|| Blocker::new("IdleGroupsNotListed", "idle-groups", message.to_owned()))
+        .then(|| Blocker::new(Reason::IdleGroupsNotListed.as_str(), "idle-groups", message.to_owned()))
 }
 
 #[cfg(test)]

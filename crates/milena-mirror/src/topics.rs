@@ -22,6 +22,7 @@ use milena_crds::{
     mirror::{MirrorFindings, MirrorIssue, MirrorPlan, Phase, TopicsReport},
     names,
 };
+use milena_reasons::Reason;
 use uuid::Uuid;
 
 pub use crate::deprecated::topics::*;
@@ -181,7 +182,7 @@ pub fn skipped_after_cutover(differences: &[Difference<'_>]) -> Option<MirrorIss
          another mirror again, list it in the annotation {}",
         names::RECLAIM_TOPICS
     );
-    Some(warning_trouble("TopicsCutOver", message))
+    Some(warning_trouble(Reason::TopicsCutOver.as_str(), message))
 }
 
 /// Detects that the operator's instructions for a mirror (`plan`) may be outdated, as when they were restored
@@ -219,7 +220,7 @@ pub fn check_source(plan: &MirrorPlan, image: &ClusterImage, listing: &Listing) 
             "the source has this cluster's own id, {}: point spec.source.bootstrapServers at a different cluster",
             listing.cluster
         );
-        return Err(blocking_trouble("SourceIsThisCluster", message));
+        return Err(blocking_trouble(Reason::SourceIsThisCluster.as_str(), message));
     }
     let ours =
         image.topics.values().filter(|topic| belongs_to(plan, topic) && selects_topic(plan, &topic.name));
@@ -232,7 +233,7 @@ pub fn check_source(plan: &MirrorPlan, image: &ClusterImage, listing: &Listing) 
                  delete their KafkaTopics to mirror the new cluster",
                 listing.cluster, origin.cluster, plan.name
             );
-            Err(blocking_trouble("SourceMadeAnew", message))
+            Err(blocking_trouble(Reason::SourceMadeAnew.as_str(), message))
         }
     }
 }

@@ -5,6 +5,7 @@ use std::{io, time::Duration};
 use milena_isolation::{Work, give_way};
 use milena_net::{Connection, FairShare, QueuedResponse, Responses};
 use milena_protocol::ResponseFrame;
+use milena_reasons::Reason;
 use milena_system::path_of;
 use tokio::{
     task::yield_now,
@@ -157,7 +158,7 @@ impl<'a> Unread<'a> {
 
     fn report(&self) {
         let peer = self.connection.peer();
-        self.node.limits.overloads.report("SlowReaders", Instant::now().into_std(), || {
+        self.node.limits.overloads.report(Reason::SlowReaders.as_str(), Instant::now().into_std(), || {
             format!(
                 "unread responses fill their part of milena.queued.max.response.bytes, such as those to client {:?} \
                  of user {} at {}; check these clients, or raise that config and the memory limit",

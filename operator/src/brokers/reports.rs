@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_crds::partition::Offline;
 use milena_crds::rollback::{BACKUPS_UNKNOWN, RollbackReport};
+use milena_reasons::Reason;
 
 use super::Brokers;
 use super::lease::ParsedLease;
@@ -51,7 +52,8 @@ impl Brokers {
         let is_blocked = |parsed: &ParsedLease| {
             let status = parsed.published.object_storage.as_deref().unwrap_or_default();
             status.split_once(": ").is_some_and(|(reason, message)| {
-                matches!(reason, "BackupsFound" | "CannotBegin") || message.starts_with(BACKUPS_UNKNOWN)
+                matches!(Reason::parse(reason), Some(Reason::BackupsFound | Reason::CannotBegin))
+                    || message.starts_with(BACKUPS_UNKNOWN)
             })
         };
         self.parsed_leases().filter(|(_, parsed)| is_blocked(parsed)).map(|(id, _)| id).collect()

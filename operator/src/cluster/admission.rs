@@ -7,6 +7,7 @@ use milena_controller::{Cluster, Evictable};
 use milena_crds::accepted::{ACCEPTED_SPEC, Accepted};
 use milena_crds::topic::requests::HasCompletedRequests as _;
 use milena_crds::{KafkaCluster, KafkaClusterSpec};
+use milena_reasons::Reason;
 
 use super::build::{self, DesiredObject};
 use super::failures::{Failure, describe};
@@ -130,7 +131,7 @@ fn check_scale_down(
         ..Summary::default()
     };
     let Some(why) = drain::blocked_reason(&summary) else { return Ok(()) };
-    Err(Invalid { reason: "ScaleDownBlocked", message: status::scale_down_blocked(cluster, &why) })
+    Err(Invalid { reason: Reason::ScaleDownBlocked, message: status::scale_down_blocked(cluster, &why) })
 }
 
 /// Repeats a failed dry run only at intervals, so that a slow webhook does not delay every reconcile.

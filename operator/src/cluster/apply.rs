@@ -8,9 +8,10 @@ use kube::core::{ApiResource, DynamicObject};
 use kube::runtime::events::EventType;
 use kube::{Resource as _, ResourceExt as _};
 use milena_crds::names;
+use milena_reasons::Reason;
 
 use super::build::DesiredObject;
-use super::diff::{self, Applied, Reason};
+use super::diff::{self, Applied, ApplyCause};
 use super::failures::Failure;
 use super::validate::{Invalid, ResolvedCluster};
 use super::{Observed, roll, volumes};
@@ -191,7 +192,7 @@ fn name_taken(resource: &ApiResource, present: &DynamicObject) -> Failure {
         "the {kind} {name} exists and does not belong to this KafkaCluster; delete it, or create the KafkaCluster \
          under another name"
     );
-    Invalid { reason: "NameTaken", message }.into()
+    Invalid { reason: Reason::NameTaken, message }.into()
 }
 
 /// Deletes an object if the cluster owns it.
@@ -218,13 +219,18 @@ pub async fn delete(
 }
 
 /// Publishes an Event about an object in which the operator reverted another writer's change.
-async fn publish_drift_event(context: &Context, observed: &Observed, object: &DynamicObject, reason: Reason) {
+async fn publish_drift_event(
+    context: &Context,
+    observed: &Observed,
+    object: &DynamicObject,
+    reason: ApplyCause,
+) {
     let kind = object.types.as_ref().map_or("object", |types| types.kind.as_str());
-    let what = if reason == Reason::Absent { "deleted" } else { "modified outside the operator" };
+    let what = if reason == ApplyCause::Absent { "deleted" } else { "modified outside the operator" };
     let note = format!("The {kind} {} was {what} and has been restored", object.name_any());
     // Events with the same reason and action are merged into a series that keeps the first message.
     let action = format!("Apply{kind}");
     context
-        .publish_event(&observed.cluster.object_ref(&()), EventType::Warning, "PutBack", &action, note)
+        .publish_event(&observed.cluster.object_ref(&()), EventType::Warning, Reason::PutBack, &action, note)
         .await;
 }

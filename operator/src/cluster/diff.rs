@@ -20,7 +20,7 @@ pub struct Applied {
 
 /// Why an object must be applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reason {
+pub enum ApplyCause {
     /// The object does not exist.
     Absent,
     /// The desired state has changed.
@@ -39,38 +39,38 @@ pub fn decide(
     sent: u64,
     live: Option<&DynamicObject>,
     last: Option<Applied>,
-) -> Option<Reason> {
-    let Some(live) = live else { return Some(Reason::Absent) };
+) -> Option<ApplyCause> {
+    let Some(live) = live else { return Some(ApplyCause::Absent) };
     let known = last.filter(|last| last.sent == sent);
     if live.annotations().get(names::APPLIED) != Some(&format_hash(sent)) {
         // The live object's `milena.dev/applied` annotation is not the hash of the desired object. If this
         // process has already applied the desired object, another writer changed the annotation. Otherwise
         // the spec changed.
-        return Some(if known.is_some() { Reason::Edited } else { Reason::SpecChanged });
+        return Some(if known.is_some() { ApplyCause::Edited } else { ApplyCause::SpecChanged });
     }
     let right = match known {
         Some(last) => last.got == fingerprint(live),
         None => covers(live, desired),
     };
-    (!right).then_some(Reason::Edited)
+    (!right).then_some(ApplyCause::Edited)
 }
 
 /// Returns whether an apply undid another writer's edit or deletion of an object. `live` is the object before
 /// the apply, and `got` the object after it. `was_applied` says whether this process has applied the object
 /// before; if not, a missing object counts as new and not as deleted.
 pub fn reverted_drift(
-    reason: Reason,
+    reason: ApplyCause,
     was_applied: bool,
     live: Option<&DynamicObject>,
     got: &DynamicObject,
 ) -> bool {
     match reason {
-        Reason::Absent => was_applied,
+        ApplyCause::Absent => was_applied,
         // Server-side apply does not remove fields that other writers added, such as the annotation from
         // `kubectl rollout restart`. So the other writer's edit was undone only if the apply changed the
         // object.
-        Reason::Edited => live.is_some_and(|live| fingerprint(live) != fingerprint(got)),
-        Reason::SpecChanged => false,
+        ApplyCause::Edited => live.is_some_and(|live| fingerprint(live) != fingerprint(got)),
+        ApplyCause::SpecChanged => false,
     }
 }
 

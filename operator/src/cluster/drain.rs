@@ -4,28 +4,22 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt as _;
 use milena_crds::topic::requests::plain;
 use milena_crds::{KafkaCluster, names};
+use milena_reasons::Reason;
+use milena_reasons::condition_type::BROKERS_EMPTY;
 
 use super::{is_paused, status};
 use crate::state::Summary;
-
-/// Type of the condition that says whether the brokers being drained have no replicas left. It is present
-/// only while the KafkaCluster has the `milena.dev/empty-brokers` annotation.
-const EMPTY: &str = "BrokersEmpty";
 
 /// Returns the `BrokersEmpty` condition.
 pub fn condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition> {
     let text = cluster.annotations().get(names::EMPTY_BROKERS)?;
     let (value, reason, message) = drain_state(cluster, text, summary);
-    Some(status::condition(cluster, EMPTY, value, reason, message))
+    Some(status::condition(cluster, BROKERS_EMPTY, value, reason, message))
 }
 
-fn drain_state(
-    cluster: &KafkaCluster,
-    text: &str,
-    summary: &Summary,
-) -> (&'static str, &'static str, String) {
+fn drain_state(cluster: &KafkaCluster, text: &str, summary: &Summary) -> (&'static str, Reason, String) {
     if let Some(message) = check_broker_ids(cluster, names::EMPTY_BROKERS, text) {
-        return ("False", "UnknownBrokers", message);
+        return ("False", Reason::UnknownBrokers, message);
     }
     let left: Vec<String> = summary
         .emptying
@@ -39,13 +33,13 @@ fn drain_state(
              volumes can be deleted. Remove the annotation to move replicas back to it",
             names::EMPTY_BROKERS
         );
-        return ("True", "BrokersEmpty", message);
+        return ("True", Reason::BrokersEmpty, message);
     }
     let left = left.join(", ");
     if is_paused(cluster) {
         return (
             "False",
-            "EmptyingBlocked",
+            Reason::EmptyingBlocked,
             format!(
                 "{left}, but the cluster is paused: remove the annotation {} from the cluster",
                 names::PAUSED
@@ -53,7 +47,7 @@ fn drain_state(
         );
     }
     if let Some(why) = blocked_reason(summary) {
-        return ("False", "EmptyingBlocked", format!("{left}: {why}"));
+        return ("False", Reason::EmptyingBlocked, format!("{left}: {why}"));
     }
     if summary.moving == 0 && !summary.away.is_empty() {
         let ids: Vec<String> = summary.away.iter().map(ToString::to_string).collect();
@@ -61,9 +55,9 @@ fn drain_state(
             "{left}; waiting for broker {} to become available as a target. Start it if it is down",
             ids.join(", ")
         );
-        return ("False", "WaitingForBrokers", message);
+        return ("False", Reason::WaitingForBrokers, message);
     }
-    ("False", "Emptying", format!("{left}: {}", progress(summary)))
+    ("False", Reason::Emptying, format!("{left}: {}", progress(summary)))
 }
 
 /// Returns an error message if an annotation lists ids that are not brokers of the cluster.

@@ -4,8 +4,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::runtime::events::EventType;
 use milena_crds::KafkaCluster;
 use milena_crds::cluster::KafkaClusterStatus;
+use milena_reasons::Reason;
+use milena_reasons::condition_type::{BALANCED, BROKERS_APART, READY};
 
-use super::status::{BALANCED, BROKERS_APART, READY, previous_condition};
+use super::status::previous_condition;
 use crate::conditions::is_failure;
 
 /// Returns the conditions whose new reason needs an Event, each with the Event's type. The caller handles `Ready`.
@@ -17,8 +19,8 @@ pub fn changed_conditions<'a>(
         previous_condition(cluster, &now.type_).is_none_or(|before| before.reason != now.reason)
     };
     status.conditions.iter().filter(|now| now.type_ != READY).filter(is_new).filter_map(|now| {
-        match now.reason.as_str() {
-            "BrokersEmpty" | "FirstBroker" => Some((EventType::Normal, now)),
+        match Reason::parse(&now.reason) {
+            Some(Reason::BrokersEmpty | Reason::FirstBroker) => Some((EventType::Normal, now)),
             _ => is_failure(now).then_some((EventType::Warning, now)),
         }
     })
@@ -35,6 +37,7 @@ pub fn sort_by_importance(conditions: &mut [Condition]) {
 
 #[cfg(test)]
 mod tests {
+    use milena_reasons::Relayed;
     use serde_json::json;
 
     use super::*;
@@ -51,7 +54,7 @@ mod tests {
             ("BrokersEmpty", "True", "BrokersEmpty"),
             ("ObjectStorage", "False", "AnyNewReason"),
         ]
-        .map(|(type_, value, reason)| condition(&cluster, type_, value, reason, String::new()));
+        .map(|(type_, value, reason)| condition(&cluster, type_, value, Relayed(reason), String::new()));
         sort_by_importance(&mut conditions);
         let reasons = conditions.each_ref().map(|condition| condition.reason.as_str());
         assert_eq!(reasons, [READY, "AnyNewReason", "Upgrading", "BrokersEmpty", "Uneven"]);

@@ -1,5 +1,7 @@
 //! Collects the failures of independent steps, so that one condition can name them all.
 
+use milena_reasons::Reason;
+
 use super::validate::Invalid;
 use crate::error::Error;
 
@@ -82,8 +84,10 @@ impl Failures {
 /// Converts a failed request about `subject` into a condition's reason and message.
 pub fn describe(subject: &str, error: &Error) -> Invalid {
     let (reason, advice) = match error {
-        Error::Refused(_) => ("Refused", ""),
-        _ => ("ApiServerTrouble", ". The operator retries; check the API server and admission webhooks"),
+        Error::Refused(_) => (Reason::Refused, ""),
+        _ => {
+            (Reason::ApiServerTrouble, ". The operator retries; check the API server and admission webhooks")
+        }
     };
     Invalid { reason, message: format!("{subject}: {error}{advice}") }
 }

@@ -28,6 +28,8 @@ use milena_crds::{
     listeners::{LISTENERS_KEY, Listener, ListenerType, ServedListeners},
     names,
 };
+use milena_reasons::Reason;
+use milena_reasons::condition_type::LISTENERS;
 use serde_json::json;
 
 use super::{
@@ -48,10 +50,6 @@ pub use routes::check_routes;
 pub use slice_migration::REWRITE_DELAY;
 pub use token_reviews::revoke_orphaned_bindings;
 
-/// Condition type: whether the listeners are served as specified.
-pub const LISTENERS: &str = "Listeners";
-/// Reason of that condition while a gateway or router has not accepted a route.
-const ROUTE_NOT_ACCEPTED: &str = "RouteNotAccepted";
 /// Polling interval while a route is not accepted.
 const PENDING_ROUTE_INTERVAL: Duration = Duration::from_secs(3);
 /// Polling interval for user-provided Secrets and accepted routes.
@@ -109,7 +107,7 @@ impl ResolvedListeners {
     pub fn next_check(&self, cluster: &ResolvedCluster) -> Duration {
         let has_secrets =
             cluster.spec.listeners.iter().flatten().any(|one| !plan::secrets_of(one).is_empty());
-        if self.plan.problems.iter().any(|problem| problem.reason == ROUTE_NOT_ACCEPTED) {
+        if self.plan.problems.iter().any(|problem| problem.reason == Reason::RouteNotAccepted) {
             return PENDING_ROUTE_INTERVAL;
         }
         let has_routes = cluster.spec.listeners.iter().flatten().any(|one| one.kind.is_routed());
@@ -248,7 +246,7 @@ fn without_secret_access(reason: &str) -> ResolvedListeners {
         "spec.listeners is ignored because the operator has no permission to read Secrets: reinstall its \
          RBAC roles with the matching chart version ({reason})"
     );
-    let problem = ListenerProblem { reason: "NoRightToSecrets", message, is_unserved: true };
+    let problem = ListenerProblem { reason: Reason::NoRightToSecrets, message, is_unserved: true };
     let plan = Plan { problems: vec![problem], ..Plan::default() };
     ResolvedListeners { plan, lacks_secret_access: true, ..ResolvedListeners::default() }
 }

@@ -7,17 +7,14 @@ use k8s_openapi::api::core::v1::{SecretVolumeSource, Volume, VolumeMount};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::Timestamp;
 use milena_crds::{KafkaCluster, KafkaClusterSpec};
+use milena_reasons::condition_type::OBJECT_STORAGE;
+use milena_reasons::{Reason, Relayed};
 
 use super::status;
 
-/// Condition type: whether brokers can reach the bucket and keep up with uploads. Only present if the cluster
-/// has a bucket.
-const OBJECT_STORAGE: &str = "ObjectStorage";
 /// Name of the credentials volume. Unlike environment variables, its files are updated while the pod runs.
 const CREDENTIALS: &str = "object-storage-credentials";
 const CREDENTIALS_DIR: &str = "/etc/milena-object-storage";
-/// The status that a healthy broker reports.
-const READY: &str = "Ready";
 /// Maximum number of characters of a broker's message in the condition.
 const MAX_MESSAGE: usize = 2000;
 
@@ -103,12 +100,14 @@ pub fn condition(cluster: &KafkaCluster, reported: &BTreeMap<i32, String>) -> Op
     // reports that it needs one.
     let url = || cluster.spec.object_storage.as_ref().map(|storage| &storage.url);
     let brokers = cluster.spec.broker_ids();
-    let mut failing_brokers = reported.iter().filter(|(id, text)| brokers.contains(id) && *text != READY);
+    let mut failing_brokers =
+        reported.iter().filter(|(id, text)| brokers.contains(id) && *text != Reason::Ready.as_str());
     let (value, reason, message) = if let Some((id, text)) = failing_brokers.next() {
         let is_reason = |(reason, _): &(&str, &str)| {
             (1..64).contains(&reason.len()) && reason.chars().all(|one| one.is_ascii_alphabetic())
         };
-        let (reason, message) = text.split_once(": ").filter(is_reason).unwrap_or(("Failing", text));
+        let (reason, message) =
+            text.split_once(": ").filter(is_reason).unwrap_or((Reason::Failing.as_str(), text));
         let others = match failing_brokers.count() {
             0 => String::new(),
             count => format!(" (and {count} more)"),
@@ -119,18 +118,18 @@ pub fn condition(cluster: &KafkaCluster, reported: &BTreeMap<i32, String>) -> Op
             format!("broker {id}{others}: {}", message.chars().take(MAX_MESSAGE).collect::<String>()),
         )
     } else if brokers.iter().any(|id| reported.contains_key(id)) {
-        ("True", READY, format!("brokers write to {}", url()?))
+        ("True", Reason::Ready.as_str(), format!("brokers write to {}", url()?))
     } else {
         url()?;
         (
             "Unknown",
-            "Waiting",
+            Reason::Waiting.as_str(),
             "no broker has reported its status yet; images of earlier releases do not support object \
              storage"
                 .to_owned(),
         )
     };
-    Some(status::condition(cluster, OBJECT_STORAGE, value, reason, message))
+    Some(status::condition(cluster, OBJECT_STORAGE, value, Relayed(reason), message))
 }
 
 #[cfg(test)]

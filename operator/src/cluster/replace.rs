@@ -13,6 +13,8 @@ use milena_controller::replace::{Claim, Step};
 use milena_crds::cluster::Replacing;
 use milena_crds::topic::requests::plain;
 use milena_crds::{KafkaCluster, names};
+use milena_reasons::Reason;
+use milena_reasons::condition_type::BROKERS_REPLACED;
 
 use super::validate::ResolvedCluster;
 use super::{drain, status, volumes};
@@ -22,17 +24,13 @@ use crate::error::Error;
 use crate::requests::{HandledRequest, finish};
 use crate::state::Handle;
 
-/// Type of the condition that reports the replacement of brokers' volumes. The condition is present only
-/// while the `milena.dev/replace-brokers` annotation lists brokers, or a broker's node is lost.
-pub const REPLACED: &str = "BrokersReplaced";
-
 /// The state of the replacement of a broker's volumes, for the status.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Replacement {
     /// The replacement in progress.
     pub replacing: Option<Replacing>,
     /// The condition's reason and message. None if no replacement is requested.
-    progress: Option<(&'static str, String)>,
+    progress: Option<(Reason, String)>,
 }
 
 impl Replacement {
@@ -44,7 +42,7 @@ impl Replacement {
         let requested = is_lost || cluster.annotations().contains_key(names::REPLACE_BROKERS);
         Self {
             replacing: stored_replacement(cluster),
-            progress: requested.then(|| ("ReplaceBlocked", why.to_owned())),
+            progress: requested.then(|| (Reason::ReplaceBlocked, why.to_owned())),
         }
     }
 
@@ -56,10 +54,10 @@ impl Replacement {
     /// Returns the `BrokersReplaced` condition.
     pub fn condition(&self, cluster: &KafkaCluster) -> Option<Condition> {
         let (reason, message) = self.progress.clone()?;
-        Some(status::condition(cluster, REPLACED, "False", reason, message))
+        Some(status::condition(cluster, BROKERS_REPLACED, "False", reason, message))
     }
 
-    fn new(replacing: Option<Replacing>, reason: &'static str, message: String) -> Self {
+    fn new(replacing: Option<Replacing>, reason: Reason, message: String) -> Self {
         Self { replacing, progress: Some((reason, message)) }
     }
 }
@@ -81,7 +79,7 @@ pub async fn step(
     if let Some(message) =
         text.and_then(|text| drain::check_broker_ids(&cluster, names::REPLACE_BROKERS, text))
     {
-        return Ok(Replacement::new(known, "UnknownBrokers", message));
+        return Ok(Replacement::new(known, Reason::UnknownBrokers, message));
     }
     let requested: Vec<i32> =
         text.iter().flat_map(|text| text.split(',')).filter_map(|one| plain(one).parse().ok()).collect();
@@ -115,15 +113,17 @@ pub async fn step(
         Step::Blocked(why) => {
             let gone = lost_node.map(|node| format!("the node {node} is lost, and ")).unwrap_or_default();
             let message = format!("{gone}the volumes of broker {broker} cannot be replaced now: {why}");
-            Ok(Replacement::new(known, "ReplaceBlocked", message))
+            Ok(Replacement::new(known, Reason::ReplaceBlocked, message))
         }
         Step::Remember(next) => {
             let message = format!("the volumes and the pod of broker {broker} are about to be deleted");
             Ok(match lost_node {
-                Some(node) => {
-                    Replacement::new(Some(next), "NodeLost", format!("the node {node} is lost: {message}"))
-                }
-                None => Replacement::new(Some(next), "Replacing", message),
+                Some(node) => Replacement::new(
+                    Some(next),
+                    Reason::NodeLost,
+                    format!("the node {node} is lost: {message}"),
+                ),
+                None => Replacement::new(Some(next), Reason::Replacing, message),
             })
         }
         Step::Delete(claims) => {
@@ -132,14 +132,14 @@ pub async fn step(
                 "deleting the volumes and the pod of broker {broker}; it will restart with empty \
                      volumes"
             );
-            Ok(Replacement::new(known, "Replacing", message))
+            Ok(Replacement::new(known, Reason::Replacing, message))
         }
         Step::CatchUp(missing) => {
             let message = format!(
                 "broker {broker} is catching up on new volumes: {missing} partitions are not in sync \
                      yet"
             );
-            Ok(Replacement::new(known, "CatchingUp", message))
+            Ok(Replacement::new(known, Reason::CatchingUp, message))
         }
         Step::Done => {
             if let Some(text) = text.filter(|_| requested.contains(&broker)) {
@@ -147,7 +147,9 @@ pub async fn step(
             }
             let note = format!("broker {broker} runs on new volumes, and all its replicas are in sync");
             let about = cluster.object_ref(&());
-            context.publish_event(&about, EventType::Normal, "BrokerReplaced", "ReplaceBroker", note).await;
+            context
+                .publish_event(&about, EventType::Normal, Reason::BrokerReplaced, "ReplaceBroker", note)
+                .await;
             Ok(Replacement::default())
         }
     }

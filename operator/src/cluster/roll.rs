@@ -14,6 +14,7 @@ use kube::runtime::events::EventType;
 use kube::{Resource as _, ResourceExt as _};
 use milena_controller::Evictable;
 use milena_controller::roll::{Next, Pods, Stage};
+use milena_reasons::Reason;
 use serde_json::{Value, json};
 
 use super::Observed;
@@ -117,7 +118,9 @@ pub async fn step(
             ignore_already_deleted(with_timeout(api.delete(&name, &delete_params(uid))).await)?;
             let note = format!("Restarting {name} to apply the current configuration");
             let about = observed.cluster.object_ref(&());
-            context.publish_event(&about, EventType::Normal, "BrokerRestarts", "RestartBroker", note).await;
+            context
+                .publish_event(&about, EventType::Normal, Reason::BrokerRestarts, "RestartBroker", note)
+                .await;
             Ok(RollStatus {
                 progress: describe(&format!("{name} is restarting")),
                 is_restarting_broker: true,

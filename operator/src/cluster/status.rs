@@ -10,20 +10,23 @@ use milena_crds::restore::DeclaredRestore;
 use milena_crds::topic::requests::HasCompletedRequests as _;
 use milena_crds::{KafkaCluster, names};
 use milena_internal::introduction::members;
+use milena_reasons::condition_type::{
+    BALANCED, BROKERS_APART, LISTENERS, LOG_DIRECTORIES, PAUSED, READY, RECORDS_INTACT, RESTORED,
+    SPEC_APPLIED, UPGRADED, VOLUMES_RESIZED,
+};
+use milena_reasons::{AnyReason, Reason, Relayed};
 use std::collections::BTreeMap;
 use std::iter;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::failures::Failures;
-use super::listeners::{self, LISTENERS, ResolvedListeners};
+use super::listeners::{self, ResolvedListeners};
 use super::pod_diagnostics::PodFailure;
 use super::replace::Replacement;
 use super::roll::RollStatus;
 use super::stateful_sets::StatefulSets;
-use super::upgrade::UPGRADED;
 use super::validate::ResolvedCluster;
-use super::volumes::{SPEC_APPLIED, VOLUMES_RESIZED};
 use super::{build, drain, events, is_paused, object_storage};
 use crate::accepted;
 use crate::api::{MANAGER, status_patch, with_timeout};
@@ -31,26 +34,13 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::state::{Handle, State, Summary, summarize};
 
-/// Condition type: whether the cluster is available.
-pub(super) const READY: &str = "Ready";
-/// Condition type: whether brokers can use all their log directories.
-const LOG_DIRECTORIES: &str = "LogDirectories";
-/// Condition type: whether every partition has recovered its latest state after an etcd restore.
-const RESTORED: &str = "Restored";
-/// Condition type: whether reconciliation is paused. Only present while it is.
-const PAUSED: &str = "Paused";
-/// Condition type: whether each broker has its own node. Only present while brokers share a node.
-pub(super) const BROKERS_APART: &str = "BrokersApart";
-/// Condition type: whether disk usage and traffic are balanced. Only present with several brokers.
-pub(super) const BALANCED: &str = "Balanced";
-
 /// A status condition that is listed only while its status is `False`, and omitted otherwise.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FalseCondition {
     /// Condition type.
     pub type_: &'static str,
     /// Condition reason.
-    pub reason: &'static str,
+    pub reason: Reason,
     /// Condition message.
     pub message: String,
 }
@@ -91,7 +81,7 @@ struct Readiness {
     ready: bool,
     /// Whether the cluster is healthy or making progress, so that the Event is Normal and not a Warning.
     is_normal: bool,
-    reason: &'static str,
+    reason: Reason,
     message: String,
 }
 
@@ -106,7 +96,7 @@ pub async fn report(
     context: &Context,
     acted_on: &KafkaCluster,
     findings: &ReconcileResult,
-    last_reason: &mut Option<String>,
+    last_reason: &mut Option<Reason>,
 ) -> Result<(), Error> {
     let (cluster, summary, sets, shared, accepted) = {
         let state = handle.state();
@@ -123,10 +113,11 @@ pub async fn report(
     {
         verdict.message = format!("{}. {}", verdict.message, pod_failure.message);
         if pod_failure.is_refusal {
-            (verdict.reason, verdict.is_normal) = ("PodsRefused", false);
+            (verdict.reason, verdict.is_normal) = (Reason::PodsRefused, false);
         }
     }
-    let apart = shared.map(|message| FalseCondition { type_: BROKERS_APART, reason: "SharedNode", message });
+    let apart =
+        shared.map(|message| FalseCondition { type_: BROKERS_APART, reason: Reason::SharedNode, message });
     let notes = findings.notes.iter().cloned().chain(apart);
     let more = notes.map(|note| condition(&cluster, note.type_, "False", note.reason, note.message));
     let mut wanted = status(&cluster, summary, &sets, &verdict, findings, more.chain(accepted));
@@ -144,16 +135,18 @@ pub async fn report(
     handle.state().apply_status_response(got.with_open_requests());
     for (type_, changed) in events::changed_conditions(&cluster, &wanted) {
         let message = changed.message.clone();
-        context.publish_event(&cluster.object_ref(&()), type_, &changed.reason, "Reconcile", message).await;
+        context
+            .publish_event(&cluster.object_ref(&()), type_, Relayed(&changed.reason), "Reconcile", message)
+            .await;
     }
     if let Some(failure) = findings.pod_failure.as_ref().filter(|failure| !failure.is_refusal)
         && previous_condition(&cluster, READY).is_none_or(|before| !before.message.contains(&failure.message))
     {
         let (about, message) = (cluster.object_ref(&()), failure.message.clone());
-        context.publish_event(&about, EventType::Warning, "PodNotRunning", "Reconcile", message).await;
+        context.publish_event(&about, EventType::Warning, Reason::PodNotRunning, "Reconcile", message).await;
     }
-    if last_reason.as_deref() != Some(verdict.reason) {
-        *last_reason = Some(verdict.reason.to_owned());
+    if *last_reason != Some(verdict.reason) {
+        *last_reason = Some(verdict.reason);
         let type_ = if verdict.is_normal { EventType::Normal } else { EventType::Warning };
         context
             .publish_event(&cluster.object_ref(&()), type_, verdict.reason, "Reconcile", verdict.message)
@@ -192,7 +185,7 @@ fn keep_previous_fields(cluster: &KafkaCluster, findings: &ReconcileResult, want
              continue. Remove the annotation to resume",
             names::PAUSED
         );
-        wanted.conditions.push(condition(cluster, PAUSED, "True", PAUSED, message));
+        wanted.conditions.push(condition(cluster, PAUSED, "True", Reason::Paused, message));
         wanted.observed_generation = before.observed_generation;
     }
 }
@@ -211,8 +204,8 @@ fn readiness(
     }
     if let Some(blocked) = findings.built.as_ref().filter(|built| built.scale_down_blocked()) {
         return match drain::blocked_reason(summary) {
-            None => soon("ScalingDown", scaling_down(blocked, summary)),
-            Some(why) => no("ScaleDownBlocked", scale_down_blocked(blocked, &why)),
+            None => soon(Reason::ScalingDown, scaling_down(blocked, summary)),
+            Some(why) => no(Reason::ScaleDownBlocked, scale_down_blocked(blocked, &why)),
         };
     }
     // While a cluster is paused, the operator does not apply its spec. Take the expected number of brokers
@@ -223,10 +216,10 @@ fn readiness(
     };
     let (pods, ready) = (sets.total("replicas"), sets.total("readyReplicas"));
     if !sets.are_observed() || pods != wanted {
-        return soon("Scaling", format!("{pods} of {wanted} brokers have a pod"));
+        return soon(Reason::Scaling, format!("{pods} of {wanted} brokers have a pod"));
     }
     if let Some(progress) = &findings.roll.progress {
-        return soon("RollingUpdate", progress.clone());
+        return soon(Reason::RollingUpdate, progress.clone());
     }
     if ready < wanted {
         let pods = format!("{} get pods -l {}={}", kubectl(cluster), names::CLUSTER, cluster.name_any());
@@ -236,10 +229,10 @@ fn readiness(
         let bucket =
             bucket.map(|it| format!("the {} condition ({}) and ", it.type_, it.reason)).unwrap_or_default();
         let message = format!("{ready} of {wanted} brokers are ready; check {bucket}the pods: `{pods}`");
-        return match previous_reason(cluster) {
-            None | Some("Scaling" | "Starting" | "PodsRefused") => soon("Starting", message),
-            Some("RollingUpdate") => soon("RollingUpdate", message),
-            Some(_) => no("BrokersNotReady", message),
+        return match previous_reason(cluster).map_or(Some(Reason::Starting), Reason::parse) {
+            Some(Reason::Scaling | Reason::Starting | Reason::PodsRefused) => soon(Reason::Starting, message),
+            Some(Reason::RollingUpdate) => soon(Reason::RollingUpdate, message),
+            _ => no(Reason::BrokersNotReady, message),
         };
     }
     if summary.held > 0 {
@@ -248,7 +241,7 @@ fn readiness(
              condition",
             summary.held
         );
-        return no("Restoring", message);
+        return no(Reason::Restoring, message);
     }
     if summary.offline > 0 {
         let message = format!(
@@ -256,12 +249,12 @@ fn readiness(
             summary.offline,
             kubectl(cluster)
         );
-        return no("OfflinePartitions", message);
+        return no(Reason::OfflinePartitions, message);
     }
     Readiness {
         ready: true,
         is_normal: true,
-        reason: "Ready",
+        reason: Reason::Ready,
         message: format!("all {wanted} brokers are ready"),
     }
 }
@@ -323,7 +316,9 @@ fn status(
             .chain(damage_condition(cluster, &summary.damage))
             .chain(restored_condition(cluster, &summary))
             .chain(
-                rollback.map(|(type_, reason, message)| condition(cluster, type_, "False", reason, message)),
+                rollback.map(|(type_, reason, message)| {
+                    condition(cluster, type_, "False", Relayed(reason), message)
+                }),
             )
             .chain(drain::condition(cluster, &summary))
             .chain(findings.replacement.condition(cluster))
@@ -386,7 +381,7 @@ fn log_directories_condition(
         last_reason.collect::<Vec<_>>().join("; "),
         kubectl(cluster)
     );
-    Some(condition(cluster, LOG_DIRECTORIES, "False", "PartitionsNotServed", message))
+    Some(condition(cluster, LOG_DIRECTORIES, "False", Reason::PartitionsNotServed, message))
 }
 
 /// Returns the `Restored` condition. It is present only after an etcd restore, while the operator recovers
@@ -398,7 +393,7 @@ fn restored_condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condi
     let ids: Vec<String> = summary.awaited.iter().map(ToString::to_string).collect();
     let (held, ids) = (summary.held, ids.join(","));
     let (reason, message) = match ids.is_empty() {
-        true => ("PuttingBack", format!("recovering the latest state of {held} partitions")),
+        true => (Reason::PuttingBack, format!("recovering the latest state of {held} partitions")),
         false => {
             let name = cluster.name_any();
             let message = format!(
@@ -409,7 +404,7 @@ fn restored_condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condi
                 names::RESTORED,
                 suggest_restore_id(cluster)
             );
-            ("WaitingForBrokers", message)
+            (Reason::WaitingForBrokers, message)
         }
     };
     Some(condition(cluster, RESTORED, "False", reason, message))
@@ -440,7 +435,7 @@ fn members_condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condit
         let message = format!(
             "brokers and the operator authenticate each other with the keys in the KafkaPartitions {object}"
         );
-        condition(cluster, members::CONDITION, "True", "Known", message)
+        condition(cluster, members::CONDITION, "True", Reason::Known, message)
     })
 }
 
@@ -449,7 +444,7 @@ pub(super) fn condition(
     cluster: &KafkaCluster,
     type_: &str,
     value: &str,
-    reason: &str,
+    reason: impl AnyReason,
     message: String,
 ) -> Condition {
     let before = previous_condition(cluster, type_);
@@ -458,7 +453,7 @@ pub(super) fn condition(
     Condition {
         type_: type_.to_owned(),
         status: value.to_owned(),
-        reason: reason.to_owned(),
+        reason: reason.to_string(),
         message,
         observed_generation: cluster.metadata.generation,
         last_transition_time: since.unwrap_or_else(now),
@@ -476,21 +471,27 @@ fn balanced_condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condi
     // After an operator leader change, keep the previous `Balanced` condition until the new leader has
     // received load measurements from the brokers.
     if let Some(before) = previous_condition(cluster, BALANCED).filter(|_| status.is_passing()) {
-        return Some(condition(cluster, BALANCED, &before.status, &before.reason, before.message.clone()));
+        return Some(condition(
+            cluster,
+            BALANCED,
+            &before.status,
+            Relayed(&before.reason),
+            before.message.clone(),
+        ));
     }
     let value = status.is_even.map_or("Unknown", |is_even| if is_even { "True" } else { "False" });
-    Some(condition(cluster, BALANCED, value, status.reason, status.message.clone()))
+    Some(condition(cluster, BALANCED, value, Relayed(status.reason), status.message.clone()))
 }
 
 /// Builds the `RecordsIntact` condition from the most severe damage. It is present only while there is damage.
 fn damage_condition(cluster: &KafkaCluster, reported: &BTreeMap<i32, String>) -> Option<Condition> {
     const MAX_MESSAGE_CHARS: usize = 8000;
-    ["NoGoodCopy", "RepairBlocked", "Repairing"].into_iter().find_map(|reason| {
+    [Reason::NoGoodCopy, Reason::RepairBlocked, Reason::Repairing].into_iter().find_map(|reason| {
         let describe =
-            |(id, text): (&i32, &String)| Some(format!("broker {id}{}", text.strip_prefix(reason)?));
+            |(id, text): (&i32, &String)| Some(format!("broker {id}{}", text.strip_prefix(reason.as_str())?));
         let parts: Vec<String> = reported.iter().filter_map(describe).collect();
         let message = parts.join("; ").chars().take(MAX_MESSAGE_CHARS).collect();
-        (!parts.is_empty()).then(|| condition(cluster, "RecordsIntact", "False", reason, message))
+        (!parts.is_empty()).then(|| condition(cluster, RECORDS_INTACT, "False", reason, message))
     })
 }
 

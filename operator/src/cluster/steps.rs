@@ -8,9 +8,10 @@ use std::time::{Duration, Instant};
 use kube::ResourceExt as _;
 use milena_crds::topic::requests::HasCompletedRequests as _;
 use milena_crds::{KafkaClusterSpec, names};
+use milena_reasons::condition_type::{LISTENERS, SPEC_APPLIED, UPGRADED, VOLUMES_RESIZED};
 
 use super::build::{self, DesiredObject};
-use super::listeners::{self, LISTENERS, PodLocation, ResolvedListeners};
+use super::listeners::{self, PodLocation, ResolvedListeners};
 use super::replace::{self, Replacement};
 use super::stateful_sets::{STATEFUL_SETS, list_pods};
 use super::status::ReconcileResult;
@@ -193,7 +194,7 @@ impl Steps<'_> {
         template_revisions::choose(cluster, &before, &observed.sets)?;
         self.findings.check_again_in(upgrade.next_check);
         self.findings.notes.extend(upgrade.note);
-        self.findings.evaluated.push(upgrade::UPGRADED);
+        self.findings.evaluated.push(UPGRADED);
         Ok(upgrade.is_suspended)
     }
 
@@ -202,7 +203,7 @@ impl Steps<'_> {
         let mut outcome = self.findings.failures.check("PersistentVolumeClaims", outcome)?;
         self.findings.failures.problems.extend(outcome.refused.take());
         self.findings.notes.append(&mut outcome.notes);
-        self.findings.evaluated.extend([volumes::SPEC_APPLIED, volumes::VOLUMES_RESIZED]);
+        self.findings.evaluated.extend([SPEC_APPLIED, VOLUMES_RESIZED]);
         self.findings.check_again_in(outcome.in_progress.then_some(POLL_INTERVAL));
         Some(outcome)
     }

@@ -15,7 +15,7 @@ use milena_crds::{KafkaCluster, names};
 use serde_json::{Value, json};
 
 use super::build::{DesiredObject, build};
-use super::diff::{self, Applied, Reason, decide};
+use super::diff::{self, Applied, ApplyCause, decide};
 use super::stateful_sets::{STATEFUL_SETS, StatefulSets};
 use super::validate::{Invalid, ResolvedCluster, validate};
 use crate::args::PullPolicy;
@@ -286,7 +286,7 @@ fn a_broker_has_a_log_directory_on_each_volume() {
 
 #[test]
 fn invalid_specs_are_rejected() {
-    let reason = |cluster: KafkaCluster| validate_new(&cluster).map(|_| ()).unwrap_err().reason;
+    let reason = |cluster: KafkaCluster| validate_new(&cluster).map(|_| ()).unwrap_err().reason.as_str();
     for name in ["1demo", "de.mo", "demo-", &"d".repeat(53)] {
         let mut named = cluster(small());
         named.metadata.name = Some(name.to_owned());
@@ -318,7 +318,7 @@ fn up_to_date_object_is_not_applied() {
     let desired = stateful_set(small());
     let sent = diff::hash(&desired);
     let live = applied(&desired);
-    assert_eq!(decide(&desired, sent, None, None), Some(Reason::Absent));
+    assert_eq!(decide(&desired, sent, None, None), Some(ApplyCause::Absent));
     // The object counts as up to date whether or not the operator remembers its last apply. It does not
     // remember it after a restart.
     assert_eq!(decide(&desired, sent, Some(&live), None), None);
@@ -349,16 +349,16 @@ fn drift_is_reverted_and_spec_changes_are_applied() {
     edit(&|set| drop(set.labels_mut().remove(names::APP_NAME)));
     edit(&|set| set.metadata.owner_references = None);
     for edited in &edits {
-        assert_eq!(decide(&desired, sent, Some(edited), Some(last)), Some(Reason::Edited));
+        assert_eq!(decide(&desired, sent, Some(edited), Some(last)), Some(ApplyCause::Edited));
         assert_eq!(
             decide(&desired, sent, Some(edited), None),
-            Some(Reason::Edited),
+            Some(ApplyCause::Edited),
             "detected after an operator restart"
         );
-        assert!(diff::reverted_drift(Reason::Edited, true, Some(edited), &live));
+        assert!(diff::reverted_drift(ApplyCause::Edited, true, Some(edited), &live));
     }
     let more = stateful_set(json!({ "brokers": 4, "storage": { "size": "1Gi" } }));
-    assert_eq!(decide(&more, diff::hash(&more), Some(&live), Some(last)), Some(Reason::SpecChanged));
+    assert_eq!(decide(&more, diff::hash(&more), Some(&live), Some(last)), Some(ApplyCause::SpecChanged));
 }
 
 #[test]
@@ -378,11 +378,11 @@ fn only_reverted_drift_is_reported() {
     restarted.data["spec"]["template"]["metadata"]["annotations"]["kubectl.kubernetes.io/restartedAt"] =
         json!("now");
     assert!(
-        !diff::reverted_drift(Reason::Edited, true, Some(&restarted), &restarted),
+        !diff::reverted_drift(ApplyCause::Edited, true, Some(&restarted), &restarted),
         "kubectl rollout restart"
     );
-    assert!(!diff::reverted_drift(Reason::Absent, false, None, &live), "it is new");
-    assert!(diff::reverted_drift(Reason::Absent, true, None, &live), "it was deleted");
+    assert!(!diff::reverted_drift(ApplyCause::Absent, false, None, &live), "it is new");
+    assert!(diff::reverted_drift(ApplyCause::Absent, true, None, &live), "it was deleted");
 }
 
 #[test]

@@ -11,6 +11,8 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use milena_crds::names;
+use milena_reasons::Reason;
+use milena_reasons::condition_type::UPGRADED;
 
 use super::stateful_sets::{self, StatefulSets};
 use super::status::FalseCondition;
@@ -25,9 +27,6 @@ use decide::{BrokerCounts, Progress, UpgradeTarget};
 pub use decide::Images;
 pub use windows::Windows;
 
-/// Type of the condition that reports the progress of an upgrade. The condition is present only while some
-/// brokers do not run the desired image.
-pub const UPGRADED: &str = "Upgraded";
 /// Polling interval outside the maintenance windows.
 const WINDOW_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -91,7 +90,9 @@ pub async fn step(
         is_suspended: matches!(progress, Progress::Waiting(_)) && images.is_upgrading(),
         next_check: match &progress {
             Progress::Done | Progress::RolledBack => None,
-            Progress::Waiting((reason, _)) if *reason == WAITING_FOR_WINDOW => Some(WINDOW_CHECK_INTERVAL),
+            Progress::Waiting((reason, _)) if *reason == Reason::WaitingForWindow => {
+                Some(WINDOW_CHECK_INTERVAL)
+            }
             _ => Some(POLL_INTERVAL),
         },
         note: describe(cluster, &images, progress, brokers),
@@ -124,11 +125,9 @@ fn count_brokers(cluster: &ResolvedCluster, pods: &[Pod], image: &str) -> Broker
     brokers
 }
 
-const WAITING_FOR_WINDOW: &str = "WaitingForWindow";
-
 fn wait_for_window(cluster: &ResolvedCluster) -> Option<decide::Wait> {
     let opens = cluster.windows.next_opening(Timestamp::now())?;
-    Some((WAITING_FOR_WINDOW, format!("the next window in spec.upgrade.windows opens {opens}")))
+    Some((Reason::WaitingForWindow, format!("the next window in spec.upgrade.windows opens {opens}")))
 }
 
 fn acquire_slot(
@@ -139,7 +138,7 @@ fn acquire_slot(
     let (name, most) = (format!("{}/{}", cluster.namespace, cluster.name), cluster.upgrade.max_clusters);
     held.map_or_else(|| context.upgrade_slots.take(name, most), Ok).map_err(|others| {
         (
-            "WaitingForOtherClusters",
+            Reason::WaitingForOtherClusters,
             format!(
                 "spec.upgrade.maxClusters is {most}, and these clusters are upgrading: {}",
                 others.join(", ")
@@ -160,18 +159,18 @@ fn describe(
         Progress::Done => return None,
         Progress::Waiting((reason, why)) => (reason, format!("waiting to upgrade to {image}: {why}")),
         Progress::FirstBroker => (
-            "FirstBroker",
+            Reason::FirstBroker,
             format!(
                 "upgrading one broker to {image} first; it is rolled back to {former} if it is not in sync \
                  within {seconds} s"
             ),
         ),
         Progress::Rolling => (
-            "Upgrading",
+            Reason::Upgrading,
             format!("{} of {} brokers run {image} and are in sync", brokers.in_sync, brokers.wanted),
         ),
         Progress::RolledBack => (
-            "RolledBack",
+            Reason::RolledBack,
             format!(
                 "rolled back to {former}, because the first broker with {image} was not in sync within \
                  {seconds} s. Set a different image, or retry: kubectl -n {} annotate --overwrite kafkacluster {} \

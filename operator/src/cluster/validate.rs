@@ -8,6 +8,7 @@ use milena_crds::names;
 use milena_crds::settings::{
     check_broker_config, check_group_config, check_group_id, check_own_config, shown,
 };
+use milena_reasons::Reason;
 
 use super::build;
 use super::pools::{self, Pools};
@@ -63,19 +64,19 @@ pub struct ResolvedCluster {
 #[error("{message}")]
 pub struct Invalid {
     /// Condition reason.
-    pub reason: &'static str,
+    pub reason: Reason,
     /// A description of the problem and how to fix it.
     pub message: String,
 }
 
 impl Invalid {
-    fn new(reason: &'static str, message: String) -> Self {
+    fn new(reason: Reason, message: String) -> Self {
         Self { reason, message }
     }
 
     /// Returns an error for an invalid spec field.
     pub fn spec(message: String) -> Self {
-        Self::new("InvalidSpec", message)
+        Self::new(Reason::InvalidSpec, message)
     }
 }
 
@@ -132,14 +133,16 @@ pub fn validate(
 ) -> Result<ResolvedCluster, Invalid> {
     let (resolved, spec) = (resolve(cluster, defaults, live, in_use)?, &cluster.spec);
     check_broker_config(&spec.config)
-        .map_err(|error| Invalid::new("InvalidConfig", format!("spec.config: {error}")))?;
+        .map_err(|error| Invalid::new(Reason::InvalidConfig, format!("spec.config: {error}")))?;
     for (id, config) in &spec.config_by_broker {
-        let wrong = |error| Invalid::new("InvalidConfig", format!("spec.configByBroker[{id}]: {error}"));
+        let wrong =
+            |error| Invalid::new(Reason::InvalidConfig, format!("spec.configByBroker[{id}]: {error}"));
         check_own_config(config).map_err(wrong)?;
     }
     for (id, config) in &spec.config_by_group {
-        let wrong =
-            |error| Invalid::new("InvalidConfig", format!("spec.configByGroup[{}]: {error}", shown(id)));
+        let wrong = |error| {
+            Invalid::new(Reason::InvalidConfig, format!("spec.configByGroup[{}]: {error}", shown(id)))
+        };
         check_group_id(id).and_then(|()| check_group_config(config, &spec.config)).map_err(wrong)?;
     }
     Ok(resolved)
@@ -156,7 +159,7 @@ pub fn resolve(
     let (Some(name), Some(namespace), Some(uid)) = (&metadata.name, &metadata.namespace, &metadata.uid)
     else {
         return Err(Invalid::new(
-            "InvalidObject",
+            Reason::InvalidObject,
             "the object has no name, namespace or uid; re-create it".to_owned(),
         ));
     };
@@ -235,5 +238,5 @@ fn check_name(name: &str) -> Result<(), Invalid> {
         "the name is not a valid Service name ({host}): it must start with a letter and have at most \
          {MAX_NAME} lowercase letters, digits and hyphens; re-create the KafkaCluster with a valid name"
     );
-    Err(Invalid::new("InvalidName", message))
+    Err(Invalid::new(Reason::InvalidName, message))
 }

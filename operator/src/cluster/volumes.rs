@@ -14,6 +14,8 @@ use kube::api::{Api, DeleteParams, Patch, PatchParams, Preconditions, Propagatio
 use kube::core::{ApiResource, DynamicObject};
 use kube::runtime::events::EventType;
 use kube::{Resource as _, ResourceExt as _};
+use milena_reasons::Reason;
+use milena_reasons::condition_type::{SPEC_APPLIED, VOLUMES_RESIZED};
 use serde_json::{Value, json};
 
 use super::pools::Pool;
@@ -27,11 +29,6 @@ use crate::error::Error;
 
 use claims::{ClaimTemplate, PoolClaims};
 
-/// Type of the condition that reports parts of the KafkaCluster's spec that the operator cannot apply. The
-/// condition is either false or absent.
-pub const SPEC_APPLIED: &str = "SpecApplied";
-/// Condition type: whether volumes have their requested size. Only present while it is false.
-pub const VOLUMES_RESIZED: &str = "VolumesResized";
 /// Maximum age of the cached PVCs.
 const CLAIMS_MAX_AGE: Duration = Duration::from_secs(600);
 const TEMPLATES: &str = "/spec/volumeClaimTemplates";
@@ -106,8 +103,8 @@ pub async fn step(
     let note = |type_, reason, all: Vec<String>| {
         (!all.is_empty()).then(|| FalseCondition { type_, reason, message: all.join("; ") })
     };
-    outcome.notes.extend(note(SPEC_APPLIED, "VolumesStay", stay));
-    outcome.notes.extend(note(VOLUMES_RESIZED, "VolumesGrow", grow));
+    outcome.notes.extend(note(SPEC_APPLIED, Reason::VolumesStay, stay));
+    outcome.notes.extend(note(VOLUMES_RESIZED, Reason::VolumesGrow, grow));
     saved.0 = (is_stable && !outcome.in_progress).then_some((generation, read, found));
     Ok(outcome)
 }
@@ -140,7 +137,7 @@ async fn resize(
                      their StorageClass: {why}",
                     pool.storage_field
                 );
-                return Ok(Some(Invalid { reason: "StorageNotResized", message }));
+                return Ok(Some(Invalid { reason: Reason::StorageNotResized, message }));
             }
             Err(error) => return Err(error),
         }
@@ -209,7 +206,7 @@ pub async fn delete_for_replacement(
             wanted.size
         );
         let about = live.object_ref(&ApiResource::erase::<StatefulSet>(&()));
-        context.publish_event(&about, EventType::Normal, "VolumesGrow", "Resize", note).await;
+        context.publish_event(&about, EventType::Normal, Reason::VolumesGrow, "Resize", note).await;
         if (wanted.bytes(), &wanted.class) != (has.bytes(), &has.class) {
             delete_unbound_claims(context, cluster, live, &has).await?;
         }

@@ -4,6 +4,7 @@ use kube::ResourceExt as _;
 use milena_crds::listeners::{AuthenticationType, Listener, ListenerType};
 use milena_crds::user::UserAuthenticationType;
 use milena_crds::{KafkaCluster, KafkaConnect, KafkaUser};
+use milena_reasons::Reason;
 use serde_json::{Value, json};
 
 use super::NotReady;
@@ -55,7 +56,7 @@ pub fn choose(
         reported.find(|reported| listener.is_none_or(|listener| listener.name == reported.name))
     else {
         let message = "the KafkaCluster has no bootstrap address yet: see its conditions";
-        return Err(NotReady::new("AddressUnknown", message));
+        return Err(NotReady::new(Reason::AddressUnknown, message));
     };
     let authentication = listener.and_then(|listener| listener.authentication.as_ref());
     let way = authentication.map(|authentication| authentication.kind);
@@ -106,7 +107,7 @@ fn choose_listener<'a>(
                 "spec.listener is {name}, but the KafkaCluster only has these listeners: {}",
                 names()
             );
-            NotReady::new("ListenerNotFound", message)
+            NotReady::new(Reason::ListenerNotFound, message)
         };
         return listeners.iter().find(|listener| listener.name == *name).map(Some).ok_or_else(missing);
     }
@@ -127,7 +128,7 @@ fn choose_listener<'a>(
              one of {}, and configure authentication in spec.config",
             names()
         );
-        NotReady::new("ListenerNotFound", message)
+        NotReady::new(Reason::ListenerNotFound, message)
     };
     ranked.min_by_key(|(rank, _)| *rank).map(|(_, listener)| Some(listener)).ok_or_else(none_fits)
 }

@@ -10,12 +10,14 @@ use kube::runtime::events::EventType;
 use kube::{Resource as _, ResourceExt as _};
 use milena_crds::connector::ConnectorState;
 use milena_crds::{KafkaConnector, KafkaConnectorStatus};
+use milena_reasons::Reason;
+use milena_reasons::condition_type::{READY, REQUESTS};
 
 use super::connector_api::{Worker, has_secrets};
 use super::decide::{self, ConnectorStatus, Request, Restarts, Step, StepInputs};
 use super::references::{self, Settings};
 use super::rest::Failure;
-use super::status::{self, READY, Verdict};
+use super::status::{self, Verdict};
 use super::{
     BUSY_INTERVAL, IDLE_INTERVAL, NOT_READY_BACKOFF, NotReady, Shared, Workers, connect_of,
     is_paused_or_deleting,
@@ -35,9 +37,6 @@ const OFFSET_REQUEST_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Time after which the operator assumes that a connector's Secrets have reached a Connect worker, if the
 /// worker cannot confirm it.
 const SECRET_PROPAGATION_DELAY: Duration = Duration::from_secs(10);
-/// Type of the condition that lists the one-time requests (annotations on the KafkaConnector) that the
-/// operator ignored. The condition is absent if none were ignored.
-const REQUESTS: &str = "Requests";
 
 /// A connector config or a one-time request from an annotation that a Connect worker rejected, with the time
 /// and the reason of the rejection.
@@ -164,8 +163,10 @@ impl ConnectorReconciler {
         }
         status.conditions.push(status::condition(READY, verdict, &before.conditions, generation));
         if !ignored.is_empty() {
-            let verdict =
-                Err(NotReady::new("PassedOver", ignored.join("; ") + ". Correct or remove the annotation"));
+            let verdict = Err(NotReady::new(
+                Reason::PassedOver,
+                ignored.join("; ") + ". Correct or remove the annotation",
+            ));
             status.conditions.push(status::condition(REQUESTS, verdict, &before.conditions, generation));
         }
         (status.restarts, status.last_restart) = (self.restarts.count, self.restarts.last.map(Time));
@@ -192,7 +193,7 @@ impl ConnectorReconciler {
             Ok(observed) => observed,
             Err(failure) => {
                 self.misses = self.misses.wrapping_add(1);
-                return Ok(Err(NotReady::new("WorkersNotReady", worker.explain(&failure))));
+                return Ok(Err(NotReady::new(Reason::WorkersNotReady, worker.explain(&failure))));
             }
         };
         let wanted = self.desired_config(worker, running.as_ref()).await;
@@ -214,10 +215,12 @@ impl ConnectorReconciler {
         }
         let readiness =
             seen.as_ref().map(|seen| status::readiness(seen, connector.spec.state, worker.workers));
-        let readiness = readiness
-            .unwrap_or_else(|| Err(NotReady::new("Starting", "no worker has started the connector yet")));
-        let mut changing = request
-            .map(|open| NotReady::new("Changing", format!("processing the annotation {}", open.annotation)));
+        let readiness = readiness.unwrap_or_else(|| {
+            Err(NotReady::new(Reason::Starting, "no worker has started the connector yet"))
+        });
+        let mut changing = request.map(|open| {
+            NotReady::new(Reason::Changing, format!("processing the annotation {}", open.annotation))
+        });
         if let Some(step) = &step {
             self.context.may_write()?;
             match self.take(worker, step, wanted.as_ref().ok(), &readiness).await? {
@@ -225,8 +228,9 @@ impl ConnectorReconciler {
                 Err(not_ready) => return Ok(Err(not_ready)),
             }
             if *step != Step::RestartFailed {
-                changing
-                    .get_or_insert_with(|| NotReady::new("Changing", "the workers are applying the spec"));
+                changing.get_or_insert_with(|| {
+                    NotReady::new(Reason::Changing, "the workers are applying the spec")
+                });
             }
         }
         if seen.as_ref().is_some_and(ConnectorStatus::has_failed)
@@ -262,7 +266,7 @@ impl ConnectorReconciler {
             let has = has_secrets(*address, &self.object.spec.class, &found).await;
             if !has.unwrap_or(waited >= SECRET_PROPAGATION_DELAY) {
                 return Err(NotReady::new(
-                    "Starting",
+                    Reason::Starting,
                     format!("the connector's Secrets have not reached the pod {pod} yet"),
                 ));
             }
@@ -295,7 +299,7 @@ impl ConnectorReconciler {
                     readiness.as_ref().err().map(|not_ready| not_ready.message.as_str()).unwrap_or_default();
                 self.publish_event(
                     EventType::Warning,
-                    "Restarted",
+                    Reason::Restarted,
                     format!("Restart {}: {why}", self.restarts.count),
                 )
                 .await;
@@ -304,7 +308,7 @@ impl ConnectorReconciler {
                 let stays =
                     if *step == Step::Configure { "; the connector keeps its previous config" } else { "" };
                 let not_ready =
-                    NotReady::new("ConfigRefused", format!("{}{stays}", worker.explain(&failure)));
+                    NotReady::new(Reason::ConfigRefused, format!("{}{stays}", worker.explain(&failure)));
                 let what = wanted.cloned().unwrap_or_default();
                 self.rejected_config = Some(Rejection { what, at: at(), not_ready: not_ready.clone() });
                 return Ok(Err(not_ready));
@@ -312,12 +316,14 @@ impl ConnectorReconciler {
             (Err(failure @ (Failure::Refused(_) | Failure::Missing(_))), Step::Execute(request)) => {
                 let (annotation, why) = (request.annotation, worker.explain(&failure));
                 let message = format!("{annotation}: {why}; retrying until the annotation is removed");
-                let not_ready = NotReady::new("RequestRefused", message);
+                let not_ready = NotReady::new(Reason::RequestRefused, message);
                 self.rejected_request =
                     Some(Rejection { what: request.clone(), at: at(), not_ready: not_ready.clone() });
                 return Ok(Err(not_ready));
             }
-            (Err(failure), _) => return Ok(Err(NotReady::new("WorkersNotReady", worker.explain(&failure)))),
+            (Err(failure), _) => {
+                return Ok(Err(NotReady::new(Reason::WorkersNotReady, worker.explain(&failure))));
+            }
         }
         Ok(Ok(()))
     }
@@ -339,12 +345,16 @@ impl ConnectorReconciler {
         let finished: KafkaConnector = requests::finish(&self.context, &done).await?;
         self.shared.connectors.record_write(finished.clone());
         self.object = Arc::new(finished);
-        self.publish_event(EventType::Normal, "CarriedOut", format!("Processed the annotation {annotation}"))
-            .await;
+        self.publish_event(
+            EventType::Normal,
+            Reason::CarriedOut,
+            format!("Processed the annotation {annotation}"),
+        )
+        .await;
         Ok(())
     }
 
-    async fn publish_event(&self, type_: EventType, reason: &str, note: String) {
+    async fn publish_event(&self, type_: EventType, reason: Reason, note: String) {
         self.context.publish_event(&self.object.object_ref(&()), type_, reason, "Connect", note).await;
     }
 }
@@ -360,12 +370,12 @@ fn find_worker(
     if shared.connects.get(&connect).is_none() {
         let message =
             format!("there is no KafkaConnect {name} in this namespace: create it, or change spec.connect");
-        return Err(NotReady::new("ConnectNotFound", message));
+        return Err(NotReady::new(Reason::ConnectNotFound, message));
     }
     let found = shared.workers().get(&connect).and_then(|workers| {
         let address = workers.ready.values().nth(turn.checked_rem(workers.ready.len())?)?;
         Some((Arc::clone(workers), *address))
     });
     let message = || format!("the KafkaConnect {name} has no ready worker: see its conditions");
-    found.ok_or_else(|| NotReady::new("WorkersNotReady", message()))
+    found.ok_or_else(|| NotReady::new(Reason::WorkersNotReady, message()))
 }

@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 use kube::ResourceExt as _;
 use milena_crds::KafkaConnect;
 use milena_crds::connect::Setting;
+use milena_reasons::Reason;
 
 use super::NotReady;
 use super::access::{AUTHORITIES_FILE, Access, cluster_name};
@@ -102,12 +103,12 @@ pub fn settings(
     if given.contains_key("bootstrap.servers") {
         let message =
             "config bootstrap.servers: remove it, and use spec.cluster or spec.bootstrapServers instead";
-        return Err(NotReady::new("InvalidSpec", message));
+        return Err(NotReady::new(Reason::InvalidSpec, message));
     }
     if let Some(name) = given.keys().find(|name| RESERVED.iter().any(|begin| name.starts_with(begin))) {
         let message =
             format!("config {name}: remove it; workers always listen on port {REST_PORT} of their pods");
-        return Err(NotReady::new("InvalidSpec", message));
+        return Err(NotReady::new(Reason::InvalidSpec, message));
     }
     let mut all = access.settings.clone();
     all.retain(|name, _| !given.contains_key(name));
@@ -160,7 +161,7 @@ pub fn files(
     for (logger, level) in &connect.spec.loggers {
         let Some(level) = LEVELS.iter().find(|known| known.eq_ignore_ascii_case(level.trim())) else {
             let message = format!("spec.loggers {logger}: {level} is not one of {}", LEVELS.join(", "));
-            return Err(NotReady::new("InvalidSpec", message));
+            return Err(NotReady::new(Reason::InvalidSpec, message));
         };
         levels.insert(logger.clone(), (*level).to_owned());
     }

@@ -4,6 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use milena_reasons::Reason;
+
 use super::NotReady;
 use crate::hash::fnv1a;
 
@@ -76,7 +78,7 @@ pub fn rewrite(settings: &mut Settings, namespace: &str) -> Result<BTreeSet<Refe
         let mut parts = value.split(PREFIX);
         let mut rewritten = parts.next().unwrap_or_default().to_owned();
         for part in parts {
-            let wrong = |why| NotReady::new("InvalidSpec", format!("config {name}: {why}"));
+            let wrong = |why| NotReady::new(Reason::InvalidSpec, format!("config {name}: {why}"));
             let (reference, rest) = parse(part, namespace).map_err(wrong)?;
             rewritten.push_str(&placeholder(&reference.file()));
             rewritten.push_str(rest);
@@ -120,9 +122,9 @@ pub fn look_up<'a>(
 ) -> Result<Vec<&'a SecretValue>, NotReady> {
     let one = |reference: &Reference| match values.get(reference) {
         Some(Ok(found)) => Ok(found),
-        Some(Err(why)) => Err(NotReady::new("SecretNotUsable", why.clone())),
+        Some(Err(why)) => Err(NotReady::new(Reason::SecretNotUsable, why.clone())),
         None => Err(NotReady::new(
-            "Starting",
+            Reason::Starting,
             format!("the Secret {} is still being read by the operator", reference.secret),
         )),
     };

@@ -6,6 +6,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 use milena_crds::cluster::PodPart;
 use milena_crds::connector::{ConnectorState, TaskStatus};
+use milena_reasons::Reason;
 use serde_json::Value;
 
 use super::decide::{ConnectorStatus, InstanceStatus, state_name};
@@ -14,7 +15,6 @@ use super::objects::drop_nulls;
 use super::references::redact;
 use super::{NotReady, Workers};
 
-pub const READY: &str = "Ready";
 /// Maximum number of tasks and of topics in a status.
 pub const MAX_LISTED: usize = 200;
 /// Maximum total size, in bytes, of the connector offsets that a KafkaConnector's status lists.
@@ -24,7 +24,7 @@ const RESTART_ADVICE: &str = "Fix the cause, then restart the connector unless s
 
 /// The content of a status condition: `Ok` with the reason and message if the condition is true, and `Err` if
 /// it is false.
-pub type Verdict = Result<(&'static str, String), NotReady>;
+pub type Verdict = Result<(Reason, String), NotReady>;
 
 /// Builds a condition, keeping `lastTransitionTime` if the status value is unchanged.
 pub fn condition(type_: &str, verdict: Verdict, before: &[Condition], generation: Option<i64>) -> Condition {
@@ -36,7 +36,7 @@ pub fn condition(type_: &str, verdict: Verdict, before: &[Condition], generation
     Condition {
         type_: type_.to_owned(),
         status: status.to_owned(),
-        reason: reason.to_owned(),
+        reason: reason.to_string(),
         message,
         observed_generation: generation,
         last_transition_time: same.map_or_else(|| Time(now()), |same| same.last_transition_time.clone()),
@@ -54,7 +54,7 @@ pub fn readiness(seen: &ConnectorStatus, state: ConnectorState, workers: &Worker
     if seen.connector.state == "FAILED" {
         let error = error_of(&seen.connector, workers).unwrap_or_default();
         return Err(NotReady::new(
-            "ConnectorFailed",
+            Reason::ConnectorFailed,
             format!("the connector has failed: {error}. {RESTART_ADVICE}"),
         ));
     }
@@ -67,23 +67,25 @@ pub fn readiness(seen: &ConnectorStatus, state: ConnectorState, workers: &Worker
             String::new()
         };
         return Err(NotReady::new(
-            "TaskFailed",
+            Reason::TaskFailed,
             format!("task {id} has failed{others}: {error}. {RESTART_ADVICE}"),
         ));
     }
     if !seen.is(state) {
         let message = format!("the connector and its tasks are not all {} yet", state_name(state));
-        return Err(NotReady::new("Starting", message));
+        return Err(NotReady::new(Reason::Starting, message));
     }
     match state {
         ConnectorState::Running if seen.tasks.is_empty() => Err(NotReady::new(
-            "NoTasks",
+            Reason::NoTasks,
             "the connector is running but has no tasks: either they are still being created, or its config \
              selects nothing to copy",
         )),
-        ConnectorState::Running => Ok(("Running", "the connector and its tasks are running".to_owned())),
-        ConnectorState::Paused => Ok(("Paused", "the connector and its tasks are paused".to_owned())),
-        ConnectorState::Stopped => Ok(("Stopped", "the connector is stopped".to_owned())),
+        ConnectorState::Running => {
+            Ok((Reason::Running, "the connector and its tasks are running".to_owned()))
+        }
+        ConnectorState::Paused => Ok((Reason::Paused, "the connector and its tasks are paused".to_owned())),
+        ConnectorState::Stopped => Ok((Reason::Stopped, "the connector is stopped".to_owned())),
     }
 }
 

@@ -15,6 +15,8 @@ use kube::core::DynamicObject;
 use milena_crds::accepted::{ACCEPTED_SPEC, Accepted, CONDITION};
 use milena_crds::connect::{ArtifactType, ConnectorPlugin};
 use milena_crds::{KafkaConnect, KafkaConnectSpec, KafkaConnectStatus, KafkaConnector, KafkaUser};
+use milena_reasons::Reason;
+use milena_reasons::condition_type::READY;
 use serde_json::{Value, json};
 
 use super::access::{self, Access};
@@ -25,7 +27,7 @@ use super::objects::DesiredObject;
 use super::pod::{self, TemplateInputs};
 use super::properties::{self, REST_PORT};
 use super::references::{self, Reference, Settings, Values};
-use super::status::{self, READY, Verdict};
+use super::status::{self, Verdict};
 use super::{
     BUSY_INTERVAL, IDLE_INTERVAL, NOT_READY_BACKOFF, NotReady, Shared, Workers, diagnostics,
     is_paused_or_deleting, lag, objects, rest, worker_secrets,
@@ -162,7 +164,7 @@ impl ConnectReconciler {
             (None, Some(error), _) => return Err(error),
             (None, None, Some(set)) => readiness(&connect, &set, &pods, listing.is_some()),
             (None, None, None) => Err(NotReady::new(
-                "Paused",
+                Reason::Paused,
                 "reconciliation is paused: remove the annotation milena.dev/paused to resume",
             )),
         };
@@ -403,7 +405,7 @@ pub(super) async fn resolve_access(
             "there is no KafkaCluster {} in the namespace {}: create it, or change spec.cluster",
             name.1, name.0
         );
-        return Err(NotReady::new("ClusterNotFound", message).into());
+        return Err(NotReady::new(Reason::ClusterNotFound, message).into());
     };
     // The brokers' Role must now let their web console show connectors.
     if connect.namespace() == cluster.namespace()
@@ -417,7 +419,7 @@ pub(super) async fn resolve_access(
         Api::namespaced(context.client.clone(), &connect.namespace().unwrap_or_default());
     let Some(user) = with_timeout(users.get_opt(name)).await? else {
         let message = format!("there is no KafkaUser {name}: create it, or remove spec.user");
-        return Err(NotReady::new("UserNotReady", message).into());
+        return Err(NotReady::new(Reason::UserNotReady, message).into());
     };
     user_not_ready(&user).map_or(Ok(()), Err)?;
     Ok(access::choose(connect, &cluster, Some(&user))?)
@@ -437,7 +439,10 @@ fn user_not_ready(user: &KafkaUser) -> Option<NotReady> {
         Some(ready) => &ready.message,
         None => "its credentials are being created",
     };
-    Some(NotReady::new("UserNotReady", format!("the KafkaUser {} is not ready: {why}", user.name_any())))
+    Some(NotReady::new(
+        Reason::UserNotReady,
+        format!("the KafkaUser {} is not ready: {why}", user.name_any()),
+    ))
 }
 
 /// Computes the `Ready` condition: whether all workers are ready and match the StatefulSet `set`.
@@ -449,11 +454,11 @@ pub fn readiness(connect: &KafkaConnect, set: &DynamicObject, pods: &[Pod], has_
     if mounted < artifacts.filter(|artifact| artifact.kind == ArtifactType::Image).count() {
         let message = "this Kubernetes cluster does not support image volumes: set `type: copy` and a path for the \
              artifacts in spec.plugins";
-        return Err(NotReady::new("NoImageVolumes", message));
+        return Err(NotReady::new(Reason::NoImageVolumes, message));
     }
     let staying = || pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none());
     if let Some(message) = staying().find_map(diagnostics::explain_pod) {
-        return Err(NotReady::new("WorkerFailed", message));
+        return Err(NotReady::new(Reason::WorkerFailed, message));
     }
     let is_observed =
         set.data.pointer("/status/observedGeneration").and_then(Value::as_i64) == set.metadata.generation;
@@ -474,7 +479,7 @@ pub fn readiness(connect: &KafkaConnect, set: &DynamicObject, pods: &[Pod], has_
             String::new()
         };
         return Err(NotReady::new(
-            "Starting",
+            Reason::Starting,
             format!("{serving} of {wanted} workers are ready and up to date{hint}"),
         ));
     }
@@ -483,7 +488,7 @@ pub fn readiness(connect: &KafkaConnect, set: &DynamicObject, pods: &[Pod], has_
             "the workers do not respond to the operator on port {REST_PORT}: check their logs and any \
              NetworkPolicies"
         );
-        return Err(NotReady::new("NoAnswer", message));
+        return Err(NotReady::new(Reason::NoAnswer, message));
     }
-    Ok((READY, format!("{serving} of {wanted} workers are ready")))
+    Ok((Reason::Ready, format!("{serving} of {wanted} workers are ready")))
 }

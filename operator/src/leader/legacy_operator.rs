@@ -12,6 +12,8 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt as _};
 use milena_crds::KafkaCluster;
+use milena_reasons::Reason;
+use milena_reasons::condition_type::OTHER_OPERATOR;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -19,12 +21,10 @@ use crate::api::{MANAGER, with_timeout};
 use crate::context::Context;
 use crate::error::Error;
 
-/// Type of the condition that is added to a KafkaCluster's status to see whether another operator removes it.
-const PROBE_CONDITION: &str = "OtherOperator";
-/// Interval between checks whether another operator has removed [`PROBE_CONDITION`] from the status.
+/// Interval between checks whether another operator has removed [`OTHER_OPERATOR`] from the status.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Returns whether another operator is reconciling the cluster. To find out, adds [`PROBE_CONDITION`] to the
+/// Returns whether another operator is reconciling the cluster. To find out, adds [`OTHER_OPERATOR`] to the
 /// cluster's status and checks whether it is removed within `wait`.
 ///
 /// Every operator removes that condition when it writes the status, so the caller must not reconcile the
@@ -41,12 +41,12 @@ pub async fn is_reconciled_by_other(
     let read = with_timeout(api.get(&name)).await?;
     let version = read.resource_version();
     let mut conditions = read.status.map(|status| status.conditions).unwrap_or_default();
-    conditions.retain(|condition| condition.type_ != PROBE_CONDITION);
+    conditions.retain(|condition| condition.type_ != OTHER_OPERATOR);
     let (namespace, operator) = &context.lease;
     conditions.push(Condition {
-        type_: PROBE_CONDITION.to_owned(),
+        type_: OTHER_OPERATOR.to_owned(),
         status: "Unknown".to_owned(),
-        reason: "Asking".to_owned(),
+        reason: Reason::Asking.to_string(),
         message: format!(
             "the operator {namespace}/{operator} will manage this cluster unless another operator removes \
              this condition"
@@ -64,7 +64,7 @@ pub async fn is_reconciled_by_other(
     while Instant::now() < until {
         sleep(POLL_INTERVAL).await;
         let status = with_timeout(api.get(&name)).await?.status;
-        if !status.iter().flat_map(|status| &status.conditions).any(|one| one.type_ == PROBE_CONDITION) {
+        if !status.iter().flat_map(|status| &status.conditions).any(|one| one.type_ == OTHER_OPERATOR) {
             return Ok(true);
         }
     }

@@ -13,6 +13,7 @@ use kube::api::{ListParams, ObjectMeta, PostParams};
 use kube::runtime::events::EventType;
 use kube::{Api, Resource as _, ResourceExt as _};
 use milena_crds::KafkaCluster;
+use milena_reasons::Reason;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 
@@ -354,7 +355,7 @@ impl Claimant {
             if !self.last_events.contains_key(&uid) {
                 let about = cluster.object_ref(&());
                 self.context()
-                    .publish_event(&about, EventType::Warning, "OtherOperator", action, note.clone())
+                    .publish_event(&about, EventType::Warning, Reason::OtherOperator, action, note.clone())
                     .await;
                 self.last_events.insert(uid, Instant::now());
             }

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use milena_reasons::Reason;
+use milena_reasons::condition_type::{READY, UPGRADED};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 
@@ -42,7 +44,8 @@ impl Resources {
         conditions: Option<&[Condition]>,
     ) {
         let find = |type_: &str| conditions?.iter().find(|condition| condition.type_ == type_);
-        let is_ready = find("Ready").is_some_and(|ready| ready.status == "True" || ready.reason == "Paused");
+        let is_ready = find(READY)
+            .is_some_and(|ready| ready.status == "True" || ready.reason == Reason::Paused.as_str());
         let (key, mut entries) = ((kind.to_owned(), namespace, name), self.entries());
         if conditions.is_none() || is_ready && kind != CLUSTER {
             entries.remove(&key);
@@ -50,7 +53,8 @@ impl Resources {
         }
         let entry = entries.entry(key).or_default();
         entry.is_ready = is_ready;
-        entry.is_rolled_back = find("Upgraded").is_some_and(|upgraded| upgraded.reason == "RolledBack");
+        entry.is_rolled_back =
+            find(UPGRADED).is_some_and(|upgraded| upgraded.reason == Reason::RolledBack.as_str());
     }
 
     /// Records the Unix time in seconds at which each of a cluster's certificates expires.

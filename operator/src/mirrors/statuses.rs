@@ -9,6 +9,7 @@ use kube::runtime::events::EventType;
 use kube::{Api, Resource as _, ResourceExt as _};
 use milena_controller::mirrors::{MirrorNote, is_status_due, new_troubles};
 use milena_crds::{KafkaMirror, KafkaMirrorStatus};
+use milena_reasons::Relayed;
 use serde_json::json;
 
 use crate::api::{MANAGER, status_patch, with_timeout};
@@ -112,6 +113,8 @@ pub fn publish_events(context: &Context, handle: &Handle, notes: Vec<MirrorNote>
         // Put a hash of the message into the action. Events with the same reason and action are merged into a
         // series that keeps only the first message.
         let action = format!("Mirror-{:016x}", fnv1a(message.as_bytes()));
-        tokio::spawn(async move { context.publish_event(&about, type_, &reason, &action, message).await });
+        tokio::spawn(async move {
+            context.publish_event(&about, type_, Relayed(&reason), &action, message).await
+        });
     }
 }

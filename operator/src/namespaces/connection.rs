@@ -3,6 +3,7 @@
 use milena_crds::listeners::{AuthenticationType, Listener, ListenerType};
 use milena_crds::user::UserAuthenticationType;
 use milena_crds::{KafkaCluster, KafkaUser};
+use milena_reasons::Reason;
 
 use super::plan::Rejection;
 
@@ -25,7 +26,7 @@ pub fn settings(cluster: &KafkaCluster, user: &KafkaUser) -> Result<Settings, Re
         reported.find(|reported| listener.is_none_or(|listener| listener.name == reported.name))
     else {
         let message = "the KafkaCluster has no bootstrap address yet: see its conditions";
-        return Err(Rejection::new("AddressUnknown", message.to_owned()));
+        return Err(Rejection::new(Reason::AddressUnknown, message.to_owned()));
     };
     let mechanism = match listener.and_then(authentication) {
         Some(AuthenticationType::ScramSha512) => Some("SCRAM-SHA-512"),

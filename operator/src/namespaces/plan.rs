@@ -8,6 +8,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::ResourceExt as _;
 use milena_crds::namespaces::{DELEGATE_OF, NAMESPACE, ORIGINAL};
 use milena_crds::{KafkaTopic, names};
+use milena_reasons::{AnyReason, Reason};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
@@ -17,25 +18,18 @@ use crate::delegates::registry::KindCache;
 use crate::delegates::{Delegate, DelegateRecord, Kind, delegate_name};
 use crate::watch::{ObjectName, name_of};
 
-/// Condition type that every object has.
-pub const READY: &str = "Ready";
-/// Condition type for an object whose spec is only partly applied.
-pub const SPEC_APPLIED: &str = "SpecApplied";
-/// Condition reason for a name that is already in use.
-pub const NAME_TAKEN: &str = "NameTaken";
-
 /// Why the operator rejects a KafkaTopic or KafkaUser outside the cluster's namespace, or a part of its spec.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rejection {
     /// Condition reason.
-    pub reason: &'static str,
+    pub reason: Reason,
     /// The cause and how to fix it.
     pub message: String,
 }
 
 impl Rejection {
     /// Creates a rejection.
-    pub fn new(reason: &'static str, message: String) -> Self {
+    pub fn new(reason: Reason, message: String) -> Self {
         Self { reason, message }
     }
 }
@@ -156,7 +150,7 @@ impl PlanInputs<'_> {
         object: &impl Kind,
         type_: &str,
         is_true: bool,
-        reason: &str,
+        reason: impl AnyReason,
         message: String,
     ) -> Condition {
         let status = if is_true { "True" } else { "False" };
@@ -165,7 +159,7 @@ impl PlanInputs<'_> {
         Condition {
             type_: type_.to_owned(),
             status: status.to_owned(),
-            reason: reason.to_owned(),
+            reason: reason.to_string(),
             message,
             observed_generation: object.meta().generation,
             last_transition_time: before.map_or(&self.now, |before| &before.last_transition_time).clone(),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use kube::core::{Selector, SelectorExt as _};
 use milena_crds::KafkaCluster;
+use milena_reasons::Reason;
 
 use super::plan::Rejection;
 use crate::api::Scope;
@@ -85,7 +86,7 @@ impl Policy {
                     "the operator does not watch the namespace {namespace}: add it to watchNamespaces in \
                      the operator's chart"
                 );
-                Rejection::new("NamespaceNotWatched", message)
+                Rejection::new(Reason::NamespaceNotWatched, message)
             })
         };
         if let Some(rejection) = unwatched(&self.name.0) {
@@ -99,7 +100,7 @@ impl Policy {
                 "there is no KafkaCluster {}: create it, or set spec.cluster to another NAMESPACE/NAME",
                 self.reference()
             );
-            return Permit::NoCluster(Rejection::new("ClusterNotFound", message));
+            return Permit::NoCluster(Rejection::new(Reason::ClusterNotFound, message));
         }
         if namespace == self.name.0 {
             return Permit::Allowed;
@@ -109,7 +110,7 @@ impl Policy {
                 "the KafkaCluster {} does not allow the namespace {namespace}: {why}",
                 self.reference()
             );
-            Permit::Denied(Rejection::new("NamespaceNotAllowed", message))
+            Permit::Denied(Rejection::new(Reason::NamespaceNotAllowed, message))
         };
         match (&self.selector, namespaces.all.get(namespace)) {
             (None, _) => denied("set a spec.namespaces.selector that matches this namespace".to_owned()),
@@ -118,12 +119,12 @@ impl Policy {
                     "spec.namespaces.selector of the KafkaCluster {} is invalid: {error}",
                     self.reference()
                 );
-                Permit::Unknown(Rejection::new("InvalidSelector", message))
+                Permit::Unknown(Rejection::new(Reason::InvalidSelector, message))
             }
             _ if namespaces.is_forbidden => {
                 let message = "the operator has no permission to read namespace labels: reinstall its RBAC roles with \
                      the matching chart version, or allow it to get, list and watch namespaces";
-                Permit::Unknown(Rejection::new("NoRightToNamespaces", message.to_owned()))
+                Permit::Unknown(Rejection::new(Reason::NoRightToNamespaces, message.to_owned()))
             }
             (Some(Ok(_)), None) => Permit::NoNamespace,
             (Some(Ok(selector)), Some(found)) if selector.matches(&found.labels) => Permit::Allowed,

@@ -18,6 +18,7 @@ use kube::runtime::watcher::Config;
 use kube::{Api, Resource as _, ResourceExt as _};
 use milena_crds::user::{SecretKey, UserAuthenticationType};
 use milena_crds::{KafkaUser, names};
+use milena_reasons::Reason;
 use rand::distr::{Alphanumeric, SampleString as _};
 use serde_json::json;
 use tokio::task::AbortHandle;
@@ -138,7 +139,7 @@ impl UserSecrets {
         // the watch removes the placeholder, which causes the write to be repeated.
         lock(&self.entries).insert(name.clone(), Entry::default());
         let made = match sync_secret(executor, order).await {
-            Err(Error::Refused(why)) => Err(Rejection::new("SecretNotMade", why)),
+            Err(Error::Refused(why)) => Err(Rejection::new(Reason::SecretNotMade, why)),
             other => other?,
         };
         let is_polled = made.is_err() || password_reference(&order.original).is_some();
@@ -300,7 +301,7 @@ async fn choose_password(
                 "the namespace {namespace} has no Secret {name} with a value for the key {key}: create \
                      it"
             );
-            Rejection::new("PasswordNotFound", message)
+            Rejection::new(Reason::PasswordNotFound, message)
         }));
     }
     if found.is_none() && user.status.as_ref().is_some_and(|status| status.secret.is_some()) {

@@ -9,10 +9,12 @@ use milena_controller::TopicIdUse;
 use milena_crds::namespaces::DELEGATE_OF;
 use milena_crds::topic::requests::{keep_open, remember};
 use milena_crds::{KafkaTopic, KafkaTopicSpec, KafkaTopicStatus, names};
+use milena_reasons::condition_type::{READY, SPEC_APPLIED};
+use milena_reasons::{Reason, Relayed};
 use serde_json::json;
 use uuid::Uuid;
 
-use super::plan::{self, Job, NAME_TAKEN, PlanInputs, READY, Rejection, SPEC_APPLIED, Write};
+use super::plan::{self, Job, PlanInputs, Rejection, Write};
 use super::policy::Permit;
 use crate::delegates::registry::KindCache;
 use crate::delegates::{Delegate, DelegateRecord, Kind as _, delegate_name};
@@ -90,7 +92,7 @@ fn has_partitions(topic: &KafkaTopic) -> bool {
 /// Returns whether this KafkaTopic was rejected because another KafkaTopic already has the same Kafka topic
 /// name.
 fn has_lost_name(topic: &KafkaTopic) -> bool {
-    topic.conditions().iter().any(|condition| condition.reason == NAME_TAKEN)
+    topic.conditions().iter().any(|condition| condition.reason == Reason::NameTaken.as_str())
 }
 
 fn may_have_records(topic: &KafkaTopic) -> bool {
@@ -163,13 +165,13 @@ fn claim(
     if topic.starts_with("__") {
         let message =
             format!("the topic name {topic} is reserved, because it starts with __: choose a different name");
-        return Err(Rejection::new("NameReserved", message));
+        return Err(Rejection::new(Reason::NameReserved, message));
     }
     if let Some((namespace, holder)) = holders.get(topic) {
         let message = format!(
             "the topic {topic} belongs to the KafkaTopic {namespace}/{holder}: choose a different name"
         );
-        return Err(Rejection::new(NAME_TAKEN, message));
+        return Err(Rejection::new(Reason::NameTaken, message));
     }
     let (claims, own) = ((inputs.claims)(topic), inputs.delegate_name(original));
     if claims.contains(&own) {
@@ -182,7 +184,7 @@ fn claim(
              the topic by annotating that KafkaTopic with {DELEGATE_OF}={}/{}",
             inputs.policy.name.0, name.0, name.1
         );
-        return Err(Rejection::new(NAME_TAKEN, message));
+        return Err(Rejection::new(Reason::NameTaken, message));
     }
     let records = existing_data(inputs, original, use_of)?;
     holders.insert(topic.to_owned(), name);
@@ -243,7 +245,7 @@ fn existing_data(
                 name.0,
                 name.1
             );
-            Err(Rejection::new("TopicIdNotGiven", message))
+            Err(Rejection::new(Reason::TopicIdNotGiven, message))
         }
         _ => Ok(ExistingData::None),
     }
@@ -369,7 +371,7 @@ fn copy_status(inputs: &PlanInputs<'_>, original: &KafkaTopic, delegate: &KafkaT
             original,
             READY,
             ready.status == "True",
-            &ready.reason,
+            Relayed(&ready.reason),
             ready.message.clone(),
         )],
         observed_generation: original.metadata.generation,
@@ -381,9 +383,9 @@ fn copy_status(inputs: &PlanInputs<'_>, original: &KafkaTopic, delegate: &KafkaT
         KafkaTopic { metadata: original.metadata.clone(), spec: original.spec.clone(), status: Some(status) };
     let differs = reported.unapplied_spec(partitions);
     let mut status = reported.status?;
-    status
-        .conditions
-        .extend(differs.map(|(reason, why)| inputs.condition(original, SPEC_APPLIED, false, reason, why)));
+    status.conditions.extend(
+        differs.map(|(reason, why)| inputs.condition(original, SPEC_APPLIED, false, Relayed(reason), why)),
+    );
     plan::status(&original.status, status)
 }
 
@@ -391,7 +393,7 @@ fn copy_status(inputs: &PlanInputs<'_>, original: &KafkaTopic, delegate: &KafkaT
 /// such as the topic id, are normally kept, because the KafkaTopic still owns its Kafka topic. They are
 /// cleared only if the reason is that another KafkaTopic has taken the topic name.
 fn report_rejection(inputs: &PlanInputs<'_>, original: &KafkaTopic, rejection: Rejection) -> Option<Write> {
-    let has_lost_it = rejection.reason == NAME_TAKEN;
+    let has_lost_it = rejection.reason == Reason::NameTaken;
     let known = original.status.clone().filter(|_| has_partitions(original) && !has_lost_it);
     let status = KafkaTopicStatus {
         conditions: vec![inputs.condition(original, READY, false, rejection.reason, rejection.message)],

@@ -12,8 +12,9 @@ use milena_auth::certificate::MappingRules;
 use milena_crds::names::{CREATED_BY, restored_user};
 use milena_crds::user::{GROUP_PREFIX, UserAuthenticationType};
 use milena_crds::{KafkaClusterSpec, KafkaUser};
+use milena_reasons::Reason;
 
-use super::plan::{NAME_TAKEN, Rejection};
+use super::plan::Rejection;
 use crate::delegates::{Delegate, original_of};
 use crate::watch::{ObjectName, name_of};
 
@@ -139,24 +140,27 @@ impl<'a> Names<'a> {
         let no = |reason, why: String| Some(Rejection::new(reason, format!("the user {name} {why}")));
         if name.starts_with(GROUP_PREFIX) {
             return no(
-                "NameReserved",
+                Reason::NameReserved,
                 "is a group: create this KafkaUser in the cluster's namespace".to_owned(),
             );
         }
         for alias in self.aliases(user, gets_certificate(user)) {
             if self.super_users.contains(&alias) || matches!(alias.as_str(), "*" | "anonymous") {
-                return no("NameReserved", "is reserved by the cluster: choose a different name".to_owned());
+                return no(
+                    Reason::NameReserved,
+                    "is reserved by the cluster: choose a different name".to_owned(),
+                );
             }
             if alias.starts_with("system:") && !is_own_account {
                 let why = format!(
                     "is reserved by Kubernetes: a namespace can only use {accounts}NAME, without \
                      spec.authentication"
                 );
-                return no("NameReserved", why);
+                return no(Reason::NameReserved, why);
             }
             if delegate.is_none() && self.passwords.contains(&alias) {
                 return no(
-                    NAME_TAKEN,
+                    Reason::NameTaken,
                     "already has a password that was set with Kafka's tools: choose a different name"
                         .to_owned(),
                 );
@@ -175,7 +179,7 @@ impl<'a> Names<'a> {
                     }
                     false => "choose a different name",
                 };
-                return no(NAME_TAKEN, format!("belongs to the KafkaUser {space}/{holder}: {remedy}"));
+                return no(Reason::NameTaken, format!("belongs to the KafkaUser {space}/{holder}: {remedy}"));
             }
         }
         None

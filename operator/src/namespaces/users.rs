@@ -6,8 +6,10 @@ use std::sync::Arc;
 
 use kube::ResourceExt as _;
 use milena_crds::{KafkaCluster, KafkaTopic, KafkaUser, KafkaUserSpec, KafkaUserStatus};
+use milena_reasons::Reason;
+use milena_reasons::condition_type::{READY, SPEC_APPLIED};
 
-use super::plan::{self, Job, PlanInputs, READY, Rejection, SPEC_APPLIED, Write};
+use super::plan::{self, Job, PlanInputs, Rejection, Write};
 use super::policy::Permit;
 use super::secret::{SecretRequest, SecretResult};
 use super::user_names::{Names, gets_certificate};
@@ -191,7 +193,7 @@ impl Planner<'_> {
                 self.inputs,
                 original,
                 true,
-                Err(Rejection::new("DelegateNotReady", message)),
+                Err(Rejection::new(Reason::DelegateNotReady, message)),
                 withheld,
             );
         }
@@ -264,12 +266,12 @@ fn status_write(
                 "the Secret {} contains the user's credentials and connection settings",
                 original.name_any()
             );
-            inputs.condition(original, READY, true, READY, message)
+            inputs.condition(original, READY, true, Reason::Ready, message)
         }
         Err(rejection) => inputs.condition(original, READY, false, rejection.reason, rejection.message),
     };
-    let stays = original.unapplied_spec().filter(|_| has_delegate).map(|why| ("UserStaysAsItIs", why));
-    let differs = stays.or(withheld.map(|why| ("RightsWithheld", why)));
+    let stays = original.unapplied_spec().filter(|_| has_delegate).map(|why| (Reason::UserStaysAsItIs, why));
+    let differs = stays.or(withheld.map(|why| (Reason::RightsWithheld, why)));
     let differs = differs.map(|(reason, why)| inputs.condition(original, SPEC_APPLIED, false, reason, why));
     let status = KafkaUserStatus {
         conditions: std::iter::once(ready).chain(differs).collect(),

@@ -11,9 +11,11 @@ use kube::{Api, ResourceExt as _};
 use milena_crds::namespaces::ORIGINAL;
 use milena_crds::{KafkaTopic, managed_fields};
 use milena_kubeclient::Annotation;
+use milena_reasons::Reason;
+use milena_reasons::condition_type::READY;
 use serde_json::{Value, json};
 
-use super::plan::{Job, PlanInputs, READY, Write};
+use super::plan::{Job, PlanInputs, Write};
 use super::policy::{NamespaceMetadata, Namespaces, Permit};
 use super::secret::UserSecrets;
 use super::topics;
@@ -133,7 +135,7 @@ impl Executor<'_> {
             };
             if let (Err(Error::Refused(why)), Some(original)) = (&done, job.original.as_deref()) {
                 let message = format!("the API server rejected the operator's write for this object: {why}");
-                let ready = self.inputs.condition(original, READY, false, "WriteRefused", message);
+                let ready = self.inputs.condition(original, READY, false, Reason::WriteRefused, message);
                 if original.conditions() != std::slice::from_ref(&ready) {
                     let status =
                         json!({ "conditions": [ready], "observedGeneration": original.meta().generation });

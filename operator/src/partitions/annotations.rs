@@ -13,6 +13,7 @@ use milena_controller::{HandledAnnotation, HandledElectionRequest};
 use milena_crds::balance::Pinned;
 use milena_crds::elections::ElectionRequest;
 use milena_crds::{KafkaCluster, KafkaTopic, names};
+use milena_reasons::Reason;
 use serde_json::json;
 
 use crate::api::{MANAGER, with_timeout};
@@ -148,6 +149,6 @@ pub async fn end_restore(
     handle.wake_objects.notify_one();
     let message = "Recovery from the etcd restore is complete: every partition has the latest state that its replicas \
          knew. Passwords and ACLs that were revoked after the backup may be back";
-    context.publish_event(&about, EventType::Normal, "RestoreOver", "Plan", message.to_owned()).await;
+    context.publish_event(&about, EventType::Normal, Reason::RestoreOver, "Plan", message.to_owned()).await;
     Ok(())
 }

@@ -5,6 +5,7 @@ use kube::Resource as _;
 use kube::runtime::events::EventType;
 use milena_controller::{MOVE_REASONS, Note, Plan};
 use milena_crds::{KafkaCluster, KafkaTopic};
+use milena_reasons::Relayed;
 use tokio::sync::mpsc;
 
 use crate::context::Context;
@@ -53,7 +54,7 @@ async fn write(context: Context, mut notes: mpsc::Receiver<(ObjectReference, Not
             true => format!("Move-{:016x}", fnv1a(note.message.as_bytes())),
             false => "Plan".to_owned(),
         };
-        context.publish_event(&about, type_, note.reason, &action, note.message).await;
+        context.publish_event(&about, type_, Relayed(note.reason), &action, note.message).await;
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::{HashMap, HashSet};
 
 use milena_controller::schemas::Outcome;
 use milena_crds::KafkaSchema;
+use milena_reasons::Reason;
 
 /// Returns the schemas that are part of a cycle, each with its rejection. `objects` must have distinct
 /// subjects.
@@ -30,7 +31,7 @@ pub fn reject_cycles<'a>(objects: &[&'a KafkaSchema]) -> Vec<(&'a KafkaSchema, O
             "spec.references[{name}] forms a cycle with the subject {subject}, so each new version would \
              trigger another: set a version in the reference"
         );
-        Some((*object, Outcome::refused("ReferenceCycle", message)))
+        Some((*object, Outcome::refused(Reason::ReferenceCycle.as_str(), message)))
     };
     objects.iter().filter_map(refuse_one).collect()
 }

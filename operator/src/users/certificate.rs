@@ -8,6 +8,7 @@ use kube::ResourceExt as _;
 use milena_certificates::{Authority, parse_ca_bundle};
 use milena_crds::listeners::{LISTENERS_KEY, ServedListeners};
 use milena_crds::{KafkaUser, names};
+use milena_reasons::Reason;
 
 use super::RENEWAL_CHECK_INTERVAL;
 use super::decide::{UserProblem, common_name, has_valid_certificate};
@@ -99,7 +100,10 @@ pub async fn issue(
     let made = match authority.sign_user(&subject, unix_time()) {
         Ok(made) => made,
         Err(error) => {
-            return Ok(Err(UserProblem::new("CertificateNotMade", format!("{error}; check the cluster CA"))));
+            return Ok(Err(UserProblem::new(
+                Reason::CertificateNotMade,
+                format!("{error}; check the cluster CA"),
+            )));
         }
     };
     let wanted = DesiredSecret {
@@ -114,7 +118,7 @@ pub async fn issue(
     };
     match secrets.put(found.as_ref(), owner, wanted).await {
         Ok(secret) => Ok(Ok(SecretMetadata::of(&secret.metadata))),
-        Err(Error::Refused(why)) => Ok(Err(UserProblem::new("SecretNotMade", why))),
+        Err(Error::Refused(why)) => Ok(Err(UserProblem::new(Reason::SecretNotMade, why))),
         Err(error) => Err(error),
     }
 }

@@ -4,6 +4,7 @@ use kube::ResourceExt as _;
 use milena_crds::KafkaUser;
 use milena_crds::credentials::entry_key;
 use milena_crds::user::UserAuthenticationType;
+use milena_reasons::Reason;
 
 use crate::error::Error;
 use crate::secrets::{Component, SecretMetadata};
@@ -36,31 +37,28 @@ pub enum Step {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UserProblem {
     /// Condition reason.
-    pub reason: &'static str,
+    pub reason: Reason,
     /// A description of the problem and how to fix it.
     pub message: String,
 }
 
 impl UserProblem {
     /// Creates a problem report.
-    pub fn new(reason: &'static str, message: String) -> Self {
+    pub fn new(reason: Reason, message: String) -> Self {
         Self { reason, message }
     }
 
     /// Returns the problem to report for a request that the API server or an admission webhook rejected.
     pub fn of_error(error: &Error) -> Option<Self> {
         matches!(error, Error::Refused(_) | Error::Api(_))
-            .then(|| Self::new("CredentialsNotUpdated", error.to_string()))
+            .then(|| Self::new(Reason::CredentialsNotUpdated, error.to_string()))
     }
-
-    /// Condition reason for a missing cluster.
-    pub const NO_CLUSTER: &str = "ClusterNotFound";
 
     /// Returns the problem for a user whose cluster does not exist.
     pub fn no_cluster(user: &KafkaUser) -> Self {
         let cluster = user.cluster_name();
         Self::new(
-            Self::NO_CLUSTER,
+            Reason::ClusterNotFound,
             format!("there is no KafkaCluster {cluster} in this namespace: create it"),
         )
     }
@@ -113,7 +111,7 @@ pub fn decide(
                 "the user name is too long for password authentication: create a KafkaUser with a shorter \
                  name"
                     .to_owned();
-            return Step::Invalid(UserProblem::new("InvalidUserName", message));
+            return Step::Invalid(UserProblem::new(Reason::InvalidUserName, message));
         }
         let is_current = own.is_some_and(|own| entry == Some(&version_of(&user.name_any(), &own.version)));
         return match (is_current, has_password_reference(user)) {
@@ -129,7 +127,7 @@ pub fn decide(
                  , = + \" \\ < > ; #. Create a KafkaUser with a different spec.userName",
                 user.user_name()
             );
-            return Step::Invalid(UserProblem::new("InvalidUserName", message));
+            return Step::Invalid(UserProblem::new(Reason::InvalidUserName, message));
         }
         let is_good = own.is_some_and(|own| has_valid_certificate(own, signer, now));
         return if is_good { Step::Settled } else { Step::Certificate };

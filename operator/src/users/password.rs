@@ -5,6 +5,7 @@ use milena_auth::scram::user_credentials;
 use milena_crds::KafkaUser;
 use milena_crds::credentials::entry_key;
 use milena_crds::user::SecretKey;
+use milena_reasons::Reason;
 use rand::Rng as _;
 use rand::distr::{Alphanumeric, SampleString as _};
 
@@ -58,7 +59,7 @@ pub async fn sync_password(
             let wanted = DesiredSecret { name: &name, component: Component::User, data, certificate: None };
             match secrets.put(found.as_ref(), owner, wanted).await {
                 Ok(secret) => secret,
-                Err(Error::Refused(why)) => return Ok(Err(UserProblem::new("SecretNotMade", why))),
+                Err(Error::Refused(why)) => return Ok(Err(UserProblem::new(Reason::SecretNotMade, why))),
                 Err(error) => return Err(error),
             }
         }
@@ -80,7 +81,7 @@ async fn read_referenced_password(
     source: &SecretKey,
 ) -> Result<Result<String, UserProblem>, Error> {
     let SecretKey { name, key } = source;
-    let problem = |message| Ok(Err(UserProblem::new("PasswordNotFound", message)));
+    let problem = |message| Ok(Err(UserProblem::new(Reason::PasswordNotFound, message)));
     let secret = match secrets.get(name).await {
         Ok(Some(secret)) => secret,
         Ok(None) => {

@@ -8,6 +8,7 @@ use kube::api::{Api, DeleteParams, Patch, PatchParams, Preconditions};
 use kube::runtime::events::EventType;
 use kube::{Resource as _, ResourceExt as _};
 use milena_crds::{KafkaUser, names};
+use milena_reasons::Reason;
 use serde_json::{Map, Value, json};
 
 use crate::api::{MANAGER, with_timeout};
@@ -71,7 +72,7 @@ async fn replace(
     }
     let note = format!("Replaced the restored KafkaUser {}", restored.name_any());
     context
-        .publish_event(&successor.object_ref(&()), EventType::Normal, "Adopted", "AdoptKafkaUser", note)
+        .publish_event(&successor.object_ref(&()), EventType::Normal, Reason::Adopted, "AdoptKafkaUser", note)
         .await;
     Ok(())
 }

@@ -8,16 +8,13 @@ use kube::ResourceExt as _;
 use milena_auth::acl::is_matchable_host;
 use milena_crds::KafkaUser;
 use milena_crds::user::KafkaUserStatus;
+use milena_reasons::Reason;
+use milena_reasons::condition_type::{READY, SPEC_APPLIED};
 
 use super::decide::{UserProblem, has_certificate, has_password};
 use crate::conditions::publish_new_failures;
 use crate::context::Context;
 use crate::error::Error;
-
-const READY: &str = "Ready";
-/// Type of the condition that reports that part of a KafkaUser's spec is not applied. The condition is either
-/// `False` or absent.
-const SPEC_APPLIED: &str = "SpecApplied";
 
 /// Writes a user's status if it changed, and returns the updated object.
 pub async fn write(
@@ -40,11 +37,15 @@ pub fn status(user: &KafkaUser, verdict: Result<(), UserProblem>) -> KafkaUserSt
     let has_secret = has_password(user) || has_certificate(user);
     let name = user.name_any();
     // `status.cluster` is cleared if the user's KafkaCluster no longer exists.
-    let is_lost = verdict.as_ref().is_err_and(|problem| problem.reason == UserProblem::NO_CLUSTER);
+    let is_lost = verdict.as_ref().is_err_and(|problem| problem.reason == Reason::ClusterNotFound);
     let (value, reason, mut message) = match verdict {
         Err(problem) => ("False", problem.reason, problem.message),
-        Ok(()) if has_secret => ("True", READY, format!("the Secret {name} contains the user's credentials")),
-        Ok(()) => ("True", READY, "the user's credentials are managed outside the operator".to_owned()),
+        Ok(()) if has_secret => {
+            ("True", Reason::Ready, format!("the Secret {name} contains the user's credentials"))
+        }
+        Ok(()) => {
+            ("True", Reason::Ready, "the user's credentials are managed outside the operator".to_owned())
+        }
     };
     if let Some(host) = unmatchable_host(user) {
         message.push_str(&format!(
@@ -55,7 +56,7 @@ pub fn status(user: &KafkaUser, verdict: Result<(), UserProblem>) -> KafkaUserSt
     let ready = condition(user, READY, value, reason, message);
     let differs = user
         .unapplied_spec()
-        .map(|message| condition(user, SPEC_APPLIED, "False", "UserStaysAsItIs", message));
+        .map(|message| condition(user, SPEC_APPLIED, "False", Reason::UserStaysAsItIs, message));
     let there = user.status.as_ref().and_then(|status| status.cluster.clone());
     KafkaUserStatus {
         conditions: std::iter::once(ready).chain(differs).collect(),
@@ -71,7 +72,7 @@ pub fn status(user: &KafkaUser, verdict: Result<(), UserProblem>) -> KafkaUserSt
 }
 
 /// Builds a condition, keeping `lastTransitionTime` if the status value is unchanged.
-fn condition(user: &KafkaUser, type_: &str, value: &str, reason: &str, message: String) -> Condition {
+fn condition(user: &KafkaUser, type_: &str, value: &str, reason: Reason, message: String) -> Condition {
     let before =
         user.status.iter().flat_map(|status| &status.conditions).find(|before| before.type_ == type_);
     let since =
@@ -79,7 +80,7 @@ fn condition(user: &KafkaUser, type_: &str, value: &str, reason: &str, message: 
     Condition {
         type_: type_.to_owned(),
         status: value.to_owned(),
-        reason: reason.to_owned(),
+        reason: reason.to_string(),
         message,
         observed_generation: user.metadata.generation,
         last_transition_time: since.unwrap_or_else(now),

@@ -11,6 +11,7 @@ use backon::BackoffBuilder as _;
 use milena_control::cluster::{ClusterImage, Topic};
 use milena_crds::partition::RemoteChange;
 use milena_node::node::Node;
+use milena_reasons::Reason;
 use milena_replicas::{Partition, ReplicaScanner, View};
 use tokio::time::{sleep, timeout};
 use tracing::{error, info, warn};
@@ -108,11 +109,11 @@ fn report_missing_bucket(node: &Node, failure: Option<String>, is_reported: &mut
     match (failure, *is_reported) {
         (Some(message), false) => {
             error!("{message}");
-            node.control.report_object_storage(format!("NotConfigured: {message}"));
+            node.control.report_object_storage(format!("{}: {message}", Reason::NotConfigured));
         }
         (None, true) => {
             info!("this broker, which has no bucket, no longer leads partitions with tiered records");
-            node.control.report_object_storage("Ready".to_owned());
+            node.control.report_object_storage(Reason::Ready.to_string());
         }
         _ => return,
     }

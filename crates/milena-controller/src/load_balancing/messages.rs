@@ -3,15 +3,13 @@
 use milena_crds::balance::Balance;
 use milena_crds::names;
 use milena_internal::usage::Origin;
+use milena_reasons::Reason;
 
 use super::planner::{Imbalance, MAX_DISK_PERCENT, PERCENT, Resource, SelectedMove};
 use crate::plan::Note;
 
-const LEADER_MOVES: &str = "LeaderMoves";
-const REPLICA_MOVES: &str = "ReplicaMoves";
 /// The `reason` values of the Kubernetes Events that each report one leader or replica move.
-pub const MOVE_REASONS: [&str; 2] = [LEADER_MOVES, REPLICA_MOVES];
-const MEASURING: &str = "Measuring";
+pub const MOVE_REASONS: [&str; 2] = [Reason::LeaderMoves.as_str(), Reason::ReplicaMoves.as_str()];
 
 /// The status of load-based balancing, for a KafkaCluster condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,15 +41,15 @@ pub(super) enum Blocker {
 }
 
 impl BalanceStatus {
-    fn new(is_even: Option<bool>, reason: &'static str, message: String) -> Self {
-        Self { is_even, reason, message, about: None }
+    fn new(is_even: Option<bool>, reason: Reason, message: String) -> Self {
+        Self { is_even, reason: reason.as_str(), message, about: None }
     }
 
     /// Returns whether this status only says that the brokers have not reported their load yet, which lasts
     /// only briefly.
     #[must_use]
     pub fn is_passing(&self) -> bool {
-        self.reason == MEASURING
+        self.reason == Reason::Measuring.as_str()
     }
 
     /// Returns whether two statuses differ at most in their numbers.
@@ -62,29 +60,38 @@ impl BalanceStatus {
 
 impl From<Blocker> for BalanceStatus {
     fn from(blocker: Blocker) -> Self {
-        const BROKERS: &str = "WaitingForBrokers";
-        const PARTITIONS: &str = "WaitingForPartitions";
         let broker = |ids: Vec<i32>, what: &str| {
             format!("broker {} {what}", ids.iter().map(i32::to_string).collect::<Vec<_>>().join(", "))
         };
         let (reason, why) = match blocker {
-            Blocker::Off => ("Off", "spec.balance.enabled is false".to_owned()),
-            Blocker::Paused => ("Paused", format!("the KafkaCluster has the annotation {}", names::PAUSED)),
-            Blocker::Measuring => (MEASURING, "brokers have not reported their load yet".to_owned()),
-            Blocker::Restored => {
-                (PARTITIONS, "partition states are being recovered after a restore".to_owned())
+            Blocker::Off => (Reason::Off, "spec.balance.enabled is false".to_owned()),
+            Blocker::Paused => {
+                (Reason::Paused, format!("the KafkaCluster has the annotation {}", names::PAUSED))
             }
-            Blocker::OtherMoves => (PARTITIONS, "other reassignments are in progress".to_owned()),
-            Blocker::Offline => (PARTITIONS, "partitions have no leader".to_owned()),
-            Blocker::Down(ids) => (BROKERS, broker(ids, "is down")),
+            Blocker::Measuring => (Reason::Measuring, "brokers have not reported their load yet".to_owned()),
+            Blocker::Restored => (
+                Reason::WaitingForPartitions,
+                "partition states are being recovered after a restore".to_owned(),
+            ),
+            Blocker::OtherMoves => {
+                (Reason::WaitingForPartitions, "other reassignments are in progress".to_owned())
+            }
+            Blocker::Offline => (Reason::WaitingForPartitions, "partitions have no leader".to_owned()),
+            Blocker::Down(ids) => (Reason::WaitingForBrokers, broker(ids, "is down")),
             Blocker::Old(ids) => (
-                "OlderBrokers",
+                Reason::OlderBrokers,
                 broker(ids, "runs an older Milena release that cannot report its load; upgrade it"),
             ),
-            Blocker::Silent(ids) => (BROKERS, broker(ids, "does not report its load to the operator")),
-            Blocker::Behind(ids) => (BROKERS, broker(ids, "is catching up or handing over its leadership")),
-            Blocker::Leaving(ids) => (BROKERS, broker(ids, "is being drained")),
-            Blocker::Joining(ids) => (BROKERS, broker(ids, "is receiving its share of the partitions")),
+            Blocker::Silent(ids) => {
+                (Reason::WaitingForBrokers, broker(ids, "does not report its load to the operator"))
+            }
+            Blocker::Behind(ids) => {
+                (Reason::WaitingForBrokers, broker(ids, "is catching up or handing over its leadership"))
+            }
+            Blocker::Leaving(ids) => (Reason::WaitingForBrokers, broker(ids, "is being drained")),
+            Blocker::Joining(ids) => {
+                (Reason::WaitingForBrokers, broker(ids, "is receiving its share of the partitions"))
+            }
         };
         Self::new(None, reason, format!("load balancing is inactive because {why}"))
     }
@@ -95,12 +102,12 @@ impl From<Blocker> for BalanceStatus {
 pub(super) fn before_moves(widest: Option<Imbalance>, balance: &Balance) -> BalanceStatus {
     let Some(difference) = widest else {
         let message = "the brokers' disk usage and traffic are balanced within the tolerances".to_owned();
-        return BalanceStatus::new(Some(true), "Balanced", message);
+        return BalanceStatus::new(Some(true), Reason::Balanced, message);
     };
     let after = balance.after_seconds;
     differing(
         difference,
-        "Uneven",
+        Reason::Uneven,
         &format!("partitions will move once this imbalance has lasted for {after} s"),
     )
 }
@@ -109,9 +116,11 @@ pub(super) fn before_moves(widest: Option<Imbalance>, balance: &Balance) -> Bala
 pub(super) fn moving() -> BalanceStatus {
     let message = format!(
         "moving partitions, a few at a time, to correct a persistent imbalance in disk usage or traffic; see the \
-         {LEADER_MOVES} and {REPLICA_MOVES} Events for each move"
+         {} and {} Events for each move",
+        Reason::LeaderMoves,
+        Reason::ReplicaMoves
     );
-    BalanceStatus::new(Some(false), "Balancing", message)
+    BalanceStatus::new(Some(false), Reason::Balancing, message)
 }
 
 /// Returns the status for a persistent imbalance that no move can reduce.
@@ -123,10 +132,10 @@ pub(super) fn stuck(difference: Imbalance) -> BalanceStatus {
          larger disks may help",
         names::PINNED
     );
-    differing(difference, "NoMoveHelps", &why)
+    differing(difference, Reason::NoMoveHelps, &why)
 }
 
-fn differing(difference: Imbalance, reason: &'static str, more: &str) -> BalanceStatus {
+fn differing(difference: Imbalance, reason: Reason, more: &str) -> BalanceStatus {
     let status =
         BalanceStatus::new(Some(false), reason, format!("{}: {more}", describe_imbalance(difference)));
     BalanceStatus { about: Some((difference.resource, difference.high.0)), ..status }
@@ -138,15 +147,16 @@ pub(super) fn note(topic: &str, choice: &SelectedMove, origin: Option<&Origin>) 
     let (partition, to) = (format!("{topic}-{}", key.partition), why.low.0);
     let (size, traffic) = (bytes(weight.size), bytes(weight.traffic));
     let (reason, what) = match (gone, why.resource) {
-        (None, _) => {
-            (LEADER_MOVES, format!("{partition} ({traffic}/s) changes leader from broker {from} to {to}"))
-        }
+        (None, _) => (
+            Reason::LeaderMoves,
+            format!("{partition} ({traffic}/s) changes leader from broker {from} to {to}"),
+        ),
         (Some(gone), Resource::Disk) => {
-            (REPLICA_MOVES, format!("{partition} ({size}) moves from broker {gone} to {to}"))
+            (Reason::ReplicaMoves, format!("{partition} ({size}) moves from broker {gone} to {to}"))
         }
         (Some(gone), Resource::Traffic) => {
             let moves = format!("{partition} ({size}, {traffic}/s) moves from broker {gone} to {to}");
-            (REPLICA_MOVES, format!("{moves}, which replaces broker {from} as leader"))
+            (Reason::ReplicaMoves, format!("{moves}, which replaces broker {from} as leader"))
         }
     };
     let cause = origin.map_or_else(
@@ -158,7 +168,7 @@ pub(super) fn note(topic: &str, choice: &SelectedMove, origin: Option<&Origin>) 
             )
         },
     );
-    Note { topic: None, warning: false, reason, message: format!("{what}: {cause}") }
+    Note { topic: None, warning: false, reason: reason.as_str(), message: format!("{what}: {cause}") }
 }
 
 fn describe_imbalance(Imbalance { resource, high: (high, more), low: (low, less) }: Imbalance) -> String {

@@ -2,6 +2,7 @@
 
 use milena_crds::mirror::{MirrorPlan, MirrorRecord, MirrorRecords, Patterns, Phase};
 use milena_crds::names;
+use milena_reasons::Reason;
 
 use super::snapshot::MirrorSnapshot;
 use super::{Obstacle, WantedMirror, name_of};
@@ -24,19 +25,19 @@ pub(super) fn admit(
             "KafkaCluster {} does not exist in this namespace; create it, or correct spec.cluster",
             spec.cluster
         );
-        return (known.cloned(), Some(Obstacle::new("ClusterNotFound", message)));
+        return (known.cloned(), Some(Obstacle::new(Reason::ClusterNotFound, message)));
     }
     let client = match &mirror.client {
         Ok(client) => client.clone(),
-        Err(why) => return refuse("InvalidSource", why.clone()),
+        Err(why) => return refuse(Reason::InvalidSource, why.clone()),
     };
     if let Some(id) = snapshot.too_old.first() {
         let message =
             format!("broker {id} runs a release that cannot serve mirrored partitions; upgrade the brokers");
-        return refuse("BrokersTooOld", message);
+        return refuse(Reason::BrokersTooOld, message);
     }
     if known.is_none() && !snapshot.has_brokers() {
-        return refuse("WaitingForBrokers", "no broker is running".to_owned());
+        return refuse(Reason::WaitingForBrokers, "no broker is running".to_owned());
     }
     if known.is_none_or(|known| known.plan.topics != spec.topics) {
         let claims = |other: &MirrorPlan| Some((other.name.clone(), other.topics.common_name(&spec.topics)?));
@@ -46,7 +47,7 @@ pub(super) fn admit(
                 "the KafkaMirror {other} already mirrors the topics \"{topic}\"; change spec.topics so that no topic matches both \
                  mirrors. A leading ! excludes names"
             );
-            return refuse("TopicsClaimedTwice", message);
+            return refuse(Reason::TopicsClaimedTwice, message);
         }
     }
     let mut record = known.cloned().unwrap_or_else(|| first_record(mirror, snapshot));
@@ -108,7 +109,7 @@ pub(super) fn shared_groups(name: &str, records: &MirrorRecords) -> Option<Obsta
         "the KafkaMirror {other} matches some of the same groups or transactional ids, but each can be mirrored from only one \
          source; make spec.groups and spec.transactionalIds of the two mirrors disjoint"
     );
-    Some(Obstacle::new("GroupsClaimedTwice", message))
+    Some(Obstacle::new(Reason::GroupsClaimedTwice, message))
 }
 
 fn others_before_cutover<'a>(

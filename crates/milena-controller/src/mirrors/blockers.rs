@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_crds::mirror::{Blocker, MirrorPlan, MirrorRecord, Patterns, Phase};
+use milena_reasons::Relayed;
 
 use super::Obstacle;
 use super::snapshot::MirrorSnapshot;
@@ -75,7 +76,7 @@ pub(super) fn obstacles(
     };
     by_reason
         .into_iter()
-        .map(|(reason, checks)| Obstacle::new(reason, describe(operation, &checks)))
+        .map(|(reason, checks)| Obstacle::new(Relayed(reason), describe(operation, &checks)))
         .collect()
 }
 

@@ -4,6 +4,7 @@
 
 use milena_crds::KafkaMirrorSpec;
 use milena_crds::mirror::{MirrorRecord, PartitionSet, Phase, Serving};
+use milena_reasons::Reason;
 
 use super::MirrorNote;
 use super::snapshot::MirrorSnapshot;
@@ -45,7 +46,7 @@ fn detect_cutover(record: &mut MirrorRecord, snapshot: &MirrorSnapshot<'_>) -> O
     (plan.phase, plan.round, record.has_stale_spec) = (Phase::Here, plan.round.saturating_add(1), true);
     let message = "the mirror's topics were already cut over, so this cluster keeps serving them. Was etcd restored from \
                    a backup? Set spec.serving: Here";
-    let (mirror, reason) = (plan.name.clone(), "AlreadyCutOver".to_owned());
+    let (mirror, reason) = (plan.name.clone(), Reason::AlreadyCutOver.to_string());
     Some(MirrorNote { mirror, warning: true, reason, message: message.to_owned() })
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use milena_crds::KafkaTopic;
 use milena_crds::mirror::{MirrorRecords, Phase};
 use milena_crds::partition::PartitionKey;
+use milena_reasons::Reason;
 
 use super::advice_without_mirror;
 use crate::chunks::{Chunks, StoredPartition};
@@ -108,7 +109,7 @@ impl Mirrored {
         let name = followed(found)?;
         let is_missing = !self.source_serves.as_ref()?.contains_key(name.as_ref());
         let message = || format!("the topic rejects writes because {}", advice_without_mirror(name));
-        is_missing.then(|| TopicReadiness::not_ready("MirrorMissing", message()))
+        is_missing.then(|| TopicReadiness::not_ready(Reason::MirrorMissing, message()))
     }
 }
 

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use milena_crds::mirror::{Lag, MirrorRecord, Phase, Serving};
 use milena_crds::{KafkaMirror, names};
+use milena_reasons::{Reason, Relayed};
 
 use super::snapshot::MirrorSnapshot;
 use super::{IDLE_POLL_INTERVAL, MirrorNote, Now, Obstacle, Switch, blockers, missing};
@@ -189,7 +190,10 @@ impl Round<'_> {
                 .then_some("the switchover starts once the mirror has nearly caught up");
             let message = behind.or_else(|| self.snapshot.awaited())?;
             let cause = self.snapshot.troubles(&self.record.plan).find(|trouble| trouble.message == message);
-            Some(Obstacle::new(cause.map_or("CatchingUp", |trouble| trouble.reason.as_str()), message))
+            Some(Obstacle::new(
+                Relayed(cause.map_or(Reason::CatchingUp.as_str(), |trouble| &trouble.reason)),
+                message,
+            ))
         };
         self.unhealthy()
             .or_else(|| self.snapshot.offline_partition(with_coordinators))
@@ -241,10 +245,10 @@ impl Round<'_> {
             (Some(_), _) if self.may_force_cutover() => self.begin_forced_cutover(),
             (Some(why), _) => self.abort(
                 Phase::Following,
-                "CutGivenUp",
+                Reason::CutGivenUp,
                 &format!("{why}. The source cluster continues to serve clients"),
             ),
-            (None, Some(unfinished)) => Some(Obstacle::new("Cutting", unfinished)),
+            (None, Some(unfinished)) => Some(Obstacle::new(Reason::Cutting, unfinished)),
             (None, None) if plan.phase == Phase::Draining => self.enter(Phase::Holding),
             (None, None) => self.decide(),
         }
@@ -266,11 +270,11 @@ impl Round<'_> {
             return self.in_progress();
         }
         if self.record.plan.without_source {
-            self.note(true, "CutWithoutSource", missing::summary(&self.record.may_be_missing));
+            self.note(true, Reason::CutWithoutSource, missing::summary(&self.record.may_be_missing));
         } else {
             self.note(
                 false,
-                "CutDone",
+                Reason::CutDone,
                 format!("cutover completed: this cluster serves {}", self.completion_summary()),
             );
         }
@@ -285,12 +289,12 @@ impl Round<'_> {
         if !keeps_source_in_step {
             let message = "cannot fail back, because the source cluster lacks the records that were written here. Set \
                 spec.keepSourceInStep: true to copy them to the source first, or delete the topics here to mirror them again";
-            return Some(Obstacle::new("SourceNotInStep", message));
+            return Some(Obstacle::new(Reason::SourceNotInStep, message));
         }
         if self.record.has_stale_spec {
             let message = "the mirror's topics were cut over before this KafkaMirror was re-created or restored, so this \
                            cluster keeps serving them. Set spec.serving: Here. To fail back, set it to Source after that";
-            return Some(Obstacle::new("AlreadyCutOver", message));
+            return Some(Obstacle::new(Reason::AlreadyCutOver, message));
         }
         self.start_blocker(false).or_else(|| self.blocker()).or_else(|| self.begin_round(Phase::Returning))
     }
@@ -300,10 +304,10 @@ impl Round<'_> {
         match (self.abort_reason(unfinished.as_deref()), unfinished) {
             (Some(why), _) => self.abort(
                 Phase::Here,
-                "ReturnGivenUp",
+                Reason::ReturnGivenUp,
                 &format!("{why}. This cluster continues to serve clients"),
             ),
-            (None, Some(unfinished)) => Some(Obstacle::new("Returning", unfinished)),
+            (None, Some(unfinished)) => Some(Obstacle::new(Reason::Returning, unfinished)),
             (None, None) => self.decide(),
         }
     }
@@ -312,7 +316,7 @@ impl Round<'_> {
         if self.snapshot.not_following().next().is_none() {
             self.note(
                 false,
-                "ReturnDone",
+                Reason::ReturnDone,
                 format!("failback completed: the source cluster serves {}", self.completion_summary()),
             );
             return self.enter(Phase::Following);
@@ -334,7 +338,7 @@ impl Round<'_> {
         trouble.map(|trouble| trouble.message.trim_end_matches('.').to_owned()).or(overdue)
     }
 
-    fn abort(&mut self, back_to: Phase, reason: &str, why: &str) -> Option<Obstacle> {
+    fn abort(&mut self, back_to: Phase, reason: Reason, why: &str) -> Option<Obstacle> {
         let pause =
             INITIAL_BACKOFF.saturating_mul(2_u32.saturating_pow(self.progress.failures)).min(MAX_BACKOFF);
         let obstacle = Obstacle::new(reason, format!("{why}; retrying in {} s", pause.as_secs()));
@@ -370,9 +374,9 @@ impl Round<'_> {
         match (self.record.plan.phase, self.object.spec.serving) {
             (Phase::Following, Serving::Source) | (Phase::Here, Serving::Here) => None,
             (Phase::Here | Phase::Returning, _) => {
-                Some(Obstacle::new("Returning", "failback to the source cluster is in progress"))
+                Some(Obstacle::new(Reason::Returning, "failback to the source cluster is in progress"))
             }
-            _ => Some(Obstacle::new("Cutting", "cutover to this cluster is in progress")),
+            _ => Some(Obstacle::new(Reason::Cutting, "cutover to this cluster is in progress")),
         }
     }
 
@@ -381,8 +385,8 @@ impl Round<'_> {
         format!("{} partitions; the switchover took {took} ms", self.snapshot.partitions.len())
     }
 
-    fn note(&mut self, warning: bool, reason: &str, message: String) {
+    fn note(&mut self, warning: bool, reason: Reason, message: String) {
         let mirror = self.record.plan.name.clone();
-        self.notes.push(MirrorNote { mirror, warning, reason: reason.to_owned(), message });
+        self.notes.push(MirrorNote { mirror, warning, reason: reason.to_string(), message });
     }
 }

@@ -8,6 +8,7 @@ use milena_crds::mirror::{
     ReadyPartition,
 };
 use milena_crds::partition::{PartitionKey, PartitionState};
+use milena_reasons::{Reason, Relayed};
 use uuid::Uuid;
 
 use super::{Obstacle, Reports, Switch};
@@ -199,7 +200,7 @@ impl<'a> MirrorSnapshot<'a> {
     /// Returns the first problem that would make a cutover or failback lose or corrupt data.
     pub(super) fn blocking_problem(&self, plan: &MirrorPlan) -> Option<Obstacle> {
         let trouble = self.troubles(plan).find(|trouble| trouble.stops_cut)?;
-        Some(Obstacle::new(&trouble.reason, trouble.message.as_str()))
+        Some(Obstacle::new(Relayed(&trouble.reason), trouble.message.as_str()))
     }
 
     /// Returns a `WaitingForBrokers` obstacle unless every broker has reported that it has applied `plan`.
@@ -213,7 +214,7 @@ impl<'a> MirrorSnapshot<'a> {
             None if self.brokers.is_empty() => "no broker is running".to_owned(),
             None => return None,
         };
-        Some(Obstacle::new("WaitingForBrokers", message))
+        Some(Obstacle::new(Reason::WaitingForBrokers, message))
     }
 
     /// Returns a message that says why a cutover or failback cannot enter its next phase yet. Either a broker
@@ -231,7 +232,7 @@ impl<'a> MirrorSnapshot<'a> {
         let offline = all.find(|partition| partition.leader.is_none())?;
         let message =
             format!("partition {} has no leader; see its KafkaTopic's status for the reason", offline.name());
-        Some(Obstacle::new("PartitionsOffline", message))
+        Some(Obstacle::new(Reason::PartitionsOffline, message))
     }
 
     pub(super) fn ready(&self, plan: &MirrorPlan) -> Ready {

@@ -8,6 +8,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 use milena_crds::mirror::{Lag, MirrorRecord, MirroredTopic, Phase, Serving};
 use milena_crds::{KafkaMirror, KafkaMirrorStatus};
+use milena_reasons::Reason;
+use milena_reasons::condition_type::{CAUGHT_UP, READY};
 
 use super::rounds::is_caught_up;
 use super::snapshot::MirrorSnapshot;
@@ -37,18 +39,19 @@ pub(super) fn of_mirror(
         record.map_or(if was_cut { Phase::Here } else { Phase::Following }, |record| record.plan.phase);
     let serving =
         if matches!(phase, Phase::Here | Phase::Returning) { Serving::Here } else { Serving::Source };
-    let condition = |type_: &str, is_true, reason: &str, message: &str| {
+    let relay = |type_: &str, is_true, reason: &str, message: &str| {
         condition(object, type_, is_true, reason, message, now)
     };
+    let condition = |type_, is_true, reason: Reason, message| relay(type_, is_true, reason.as_str(), message);
     let mut conditions = vec![match (&obstacle, serving) {
-        (Some(obstacle), _) => condition("Ready", false, &obstacle.reason, &obstacle.message),
+        (Some(obstacle), _) => relay(READY, false, &obstacle.reason, &obstacle.message),
         (None, Serving::Source) => condition(
-            "Ready",
+            READY,
             true,
-            "Following",
+            Reason::Following,
             "the source cluster serves clients, and this cluster mirrors it",
         ),
-        (None, Serving::Here) => condition("Ready", true, "Here", "this cluster serves clients"),
+        (None, Serving::Here) => condition(READY, true, Reason::Here, "this cluster serves clients"),
     }];
     let lag = snapshot.lag();
     let blocked = record
@@ -64,39 +67,42 @@ pub(super) fn of_mirror(
                         || !matches!(phase, Phase::Following | Phase::Here));
             let is_behind = !is_caught_up(lag) || phase == Phase::Following && snapshot.awaited().is_some();
             conditions.push(match (is_known, is_behind) {
-                (false, _) => {
-                    condition("CaughtUp", false, "NotKnown", "the lag is unknown; see the Ready condition")
-                }
-                (true, true) => condition(
-                    "CaughtUp",
+                (false, _) => condition(
+                    CAUGHT_UP,
                     false,
-                    "CatchingUp",
+                    Reason::NotKnown,
+                    "the lag is unknown; see the Ready condition",
+                ),
+                (true, true) => condition(
+                    CAUGHT_UP,
+                    false,
+                    Reason::CatchingUp,
                     "a change of spec.serving would wait for the mirror to catch up",
                 ),
                 (true, false) if !blocked.is_empty() => condition(
-                    "CaughtUp",
+                    CAUGHT_UP,
                     true,
-                    "CaughtUp",
+                    Reason::CaughtUp,
                     "the lag is low, but a failed check blocks a change of spec.serving",
                 ),
                 (true, false) => condition(
-                    "CaughtUp",
+                    CAUGHT_UP,
                     true,
-                    "CaughtUp",
+                    Reason::CaughtUp,
                     "a change of spec.serving would start immediately",
                 ),
             });
         }
         if plan.without_source && serving == Serving::Here {
-            reported.insert("CutWithoutSource", missing::summary(may_be_missing));
+            reported.insert(Reason::CutWithoutSource.as_str(), missing::summary(may_be_missing));
         }
         for trouble in snapshot.troubles(plan) {
             reported.entry(&trouble.reason).or_insert_with(|| trouble.message.clone());
         }
     }
-    reported.retain(|reason, _| !matches!(*reason, "" | "Ready" | "CaughtUp"));
+    reported.retain(|reason, _| !matches!(*reason, "" | READY | CAUGHT_UP));
     conditions.extend(
-        reported.iter().take(MAX_TROUBLES).map(|(reason, message)| condition(reason, true, reason, message)),
+        reported.iter().take(MAX_TROUBLES).map(|(reason, message)| relay(reason, true, reason, message)),
     );
     let topic = |(name, lag): (&str, Option<Lag>)| {
         let Lag { records, seconds } = lag.unwrap_or_default();
@@ -155,22 +161,22 @@ pub fn new_troubles(
     old: Option<&KafkaMirrorStatus>,
     new: &KafkaMirrorStatus,
 ) -> Vec<MirrorNote> {
-    const REASONS_WITHOUT_EVENT: [&str; 11] = [
-        "Following",
-        "Here",
-        "CaughtUp",
-        "NotKnown",
-        "CatchingUp",
-        "WaitingForBrokers",
-        "Cutting",
-        "Returning",
-        "CutGivenUp",
-        "ReturnGivenUp",
-        "CutWithoutSource",
+    const REASONS_WITHOUT_EVENT: [Reason; 11] = [
+        Reason::Following,
+        Reason::Here,
+        Reason::CaughtUp,
+        Reason::NotKnown,
+        Reason::CatchingUp,
+        Reason::WaitingForBrokers,
+        Reason::Cutting,
+        Reason::Returning,
+        Reason::CutGivenUp,
+        Reason::ReturnGivenUp,
+        Reason::CutWithoutSource,
     ];
     let mut reported: Vec<&str> =
         old.iter().flat_map(|old| &old.conditions).map(|one| one.reason.as_str()).collect();
-    reported.extend(REASONS_WITHOUT_EVENT);
+    reported.extend(REASONS_WITHOUT_EVENT.map(Reason::as_str));
     let mut notes = Vec::new();
     for Condition { reason, message, .. } in &new.conditions {
         if !reported.contains(&reason.as_str()) {

@@ -3,14 +3,15 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use milena_crds::schema::Compatibility;
 use milena_crds::{KafkaSchema, KafkaSchemaStatus};
+use milena_reasons::Reason;
+use milena_reasons::condition_type::READY;
 
 use super::Outcome;
 
-const READY: &str = "Ready";
-const WAITING: &str = "WaitingForRegistry";
 /// Condition reasons which say that the schema registry accepted or rejected a KafkaSchema. They remain valid
 /// while the registry is unavailable.
-const VERDICTS: [&str; 3] = [READY, "Incompatible", "InvalidSchema"];
+const VERDICTS: [&str; 3] =
+    [Reason::Ready.as_str(), Reason::Incompatible.as_str(), Reason::InvalidSchema.as_str()];
 /// Maximum length of a message, in characters. The registry may quote whole schemas.
 const MAX_MESSAGE: usize = 4000;
 
@@ -37,13 +38,13 @@ pub fn status(
             (status.id, status.version) = (Some(*id), Some(*version));
             (
                 "True",
-                READY,
+                Reason::Ready.as_str(),
                 format!("registered as version {version} of subject {subject} with schema id {id}"),
             )
         }
         Outcome::Refused { reason, message } => ("False", *reason, shorten(message)),
         Outcome::Unanswered(_) if before.as_ref().is_some_and(is_judged) => return status,
-        Outcome::Unanswered(why) => ("False", WAITING, shorten(why)),
+        Outcome::Unanswered(why) => ("False", Reason::WaitingForRegistry.as_str(), shorten(why)),
     };
     let since = before.filter(|before| before.status == value).map(|before| before.last_transition_time);
     status.conditions = vec![Condition {

@@ -9,6 +9,7 @@
 use std::{collections::BTreeMap, fmt, net::IpAddr, str::FromStr};
 
 use milena_crds::KafkaCluster;
+use milena_reasons::condition_type;
 
 use crate::endpoint::field;
 use crate::frame::malformed;
@@ -20,7 +21,7 @@ use crate::{DecodeError, Endpoint, Member, PublicKey};
 ///
 /// Brokers of older Milena versions publish their keys only in Leases. After a downgrade to such a version,
 /// the operator's first status update removes the condition.
-pub const CONDITION: &str = "Members";
+pub const CONDITION: &str = condition_type::MEMBERS;
 
 /// Prefix of the annotations that hold the public keys of the brokers and the operator.
 const PREFIX: &str = "milena.dev/";

@@ -26,6 +26,7 @@ use milena_mirror::{
     write_back::is_commit_marker,
 };
 use milena_node::coordinators::{FIRST_PRODUCER_ID, OFFSETS_TOPIC};
+use milena_reasons::Reason;
 use milena_records::Batches;
 use milena_replicas::clock::now_ms;
 use tracing::debug;
@@ -154,7 +155,7 @@ impl CoordinatorLink {
                  transaction's outcome only in mirrored topics, and there are none: exclude the id from \
                  spec.transactionalIds, or mirror a topic"
             );
-            self.report_trouble("TransactionNotPassedOn", message);
+            self.report_trouble(Reason::TransactionNotPassedOn, message);
             return Err(UNAVAILABLE);
         };
         self.relay.add_in_both(i16::MAX, &with_partition(request, &name, index), None).await?;

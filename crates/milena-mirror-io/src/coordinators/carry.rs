@@ -28,6 +28,7 @@ use milena_mirror::{
     topics::{blocking_trouble, first_few, warning_trouble},
 };
 use milena_node::coordinators::OFFSETS_TOPIC;
+use milena_reasons::Reason;
 use milena_replicas::{Partition, clock::now_ms};
 use tokio::{
     task::JoinSet,
@@ -196,7 +197,7 @@ impl Carrier {
         if let Some((message, _)) = &self.finding {
             // Report this as a blocking problem only during a cutover attempt. Before that, it is normal for
             // producers to connect directly to the source.
-            let reason = "TransactionsAtSource".to_owned();
+            let reason = Reason::TransactionsAtSource.to_string();
             report.troubles.push(MirrorIssue { reason, message: message.clone(), stops_cut: is_in_round });
             report.waits_for.push(message.clone());
         }
@@ -224,7 +225,7 @@ impl Carrier {
              records, but discards none",
             first_few(commits)
         );
-        Some(blocking_trouble("CommitOutcomeUnknown", message))
+        Some(blocking_trouble(Reason::CommitOutcomeUnknown.as_str(), message))
     }
 
     fn report_slow_ends(&self, report: &mut MirrorFindings) {
@@ -242,7 +243,7 @@ impl Carrier {
                  so read_committed consumers wait: {}. Check that the source is reachable, or cut over without it",
                 first_few(&overdue)
             );
-            report.troubles.push(warning_trouble("TransactionsOverdue", message));
+            report.troubles.push(warning_trouble(Reason::TransactionsOverdue.as_str(), message));
         }
         let names = |ends: &[(Arc<str>, bool)]| first_few(ends.iter().map(|(id, _)| id));
         if !in_doubt.is_empty() {
@@ -252,7 +253,7 @@ impl Carrier {
                 names(&in_doubt)
             );
             report.waits_for.push(message.clone());
-            report.troubles.push(warning_trouble("CommitsInDoubt", message));
+            report.troubles.push(warning_trouble(Reason::CommitsInDoubt.as_str(), message));
         }
         if !decided.is_empty() {
             report.waits_for.push(format!(

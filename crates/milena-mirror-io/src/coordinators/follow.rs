@@ -16,6 +16,7 @@ use milena_node::{
     coordinators::{OFFSETS_TOPIC, Orphans, TRANSACTIONS_TOPIC},
     topics,
 };
+use milena_reasons::Reason;
 use milena_replicas::clock::now_ms;
 use tokio::time::{Instant, sleep};
 use tracing::debug;
@@ -183,11 +184,13 @@ impl Follower {
         let long_transactions = self.check_long_transactions(plan);
         if plan.phase == Phase::Returning {
             troubles.extend(
-                long_transactions.clone().map(|message| blocking_trouble("TransactionsOpen", message)),
+                long_transactions
+                    .clone()
+                    .map(|message| blocking_trouble(Reason::TransactionsOpen.as_str(), message)),
             );
         }
         troubles.extend(self.refusal.iter().map(|refusal| MirrorIssue {
-            reason: "GroupsNotFollowing".to_owned(),
+            reason: Reason::GroupsNotFollowing.to_string(),
             message: format!(
                 "cannot mirror groups or transactions: {refusal}. Fix that, or exclude the group from \
                  spec.groups"
@@ -200,7 +203,7 @@ impl Follower {
                 names.splice(NAMED_GROUPS.., ["and others"]);
             }
             troubles.push(MirrorIssue {
-                reason: "MembersAtSource".to_owned(),
+                reason: Reason::MembersAtSource.to_string(),
                 message: format!(
                     "these groups have members that are connected to the source, which a cutover does not \
                      move: {}. Point them at this cluster",

@@ -14,6 +14,7 @@ use milena_coordinators::groups::{Error, OffsetChange, SourceResponse, classic::
 use milena_mirror::coordinators::{LocalOffsets, OffsetFollower, SourceOffsets};
 use milena_node::coordinators::{OFFSETS_TOPIC, coordinator_of, log_ends};
 use milena_protocol::messages::StreamsGroupDescribeRequest;
+use milena_reasons::Reason;
 use milena_replicas::clock::now_ms;
 
 use super::{
@@ -167,7 +168,7 @@ impl CoordinatorLink {
                 "the source has offsets for group {group_id} but does not list it, so a wildcard may miss other idle groups: \
                  list every group by its full name in spec.groups"
             );
-            self.report_trouble("IdleGroupsNotListed", message);
+            self.report_trouble(Reason::IdleGroupsNotListed, message);
         }
     }
 

@@ -21,6 +21,7 @@ use milena_coordinators::groups::{self, Response};
 use milena_crds::mirror::{MirrorIssue, Phase};
 use milena_mirror::coordinators::Stage;
 use milena_node::coordinators::{GroupCoordinator, show_topics};
+use milena_reasons::Reason;
 use parking_lot::Mutex;
 use tokio::{
     sync::oneshot,
@@ -70,7 +71,7 @@ pub struct CoordinatorLink {
     pub offsets_frozen_in: AtomicI64,
     coordinators: Mutex<HashMap<(CoordinatorKind, String), i32>>,
     idle: Mutex<HashMap<i32, Vec<Connection>>>,
-    troubles: Mutex<BTreeMap<&'static str, (Instant, String)>>,
+    troubles: Mutex<BTreeMap<Reason, (Instant, String)>>,
 }
 
 /// A connection that one request uses exclusively, because Kafka handles a connection's requests one at a
@@ -245,12 +246,12 @@ impl CoordinatorLink {
         let message = format!(
             "the source denies the mirror's principal access to {what} {key}: grant it the same ACLs as the application"
         );
-        self.report_trouble("RequestsRefused", message);
+        self.report_trouble(Reason::RequestsRefused, message);
         true
     }
 
     /// Reports in the mirror's status why client requests fail, and logs the first occurrence.
-    pub fn report_trouble(&self, reason: &'static str, message: String) {
+    pub fn report_trouble(&self, reason: Reason, message: String) {
         if self.troubles.lock().insert(reason, (Instant::now(), message.clone())).is_none() {
             warn!(mirror = &*self.mirror.name, "{message}");
         }
@@ -260,8 +261,8 @@ impl CoordinatorLink {
     pub fn troubles(&self) -> Vec<MirrorIssue> {
         let mut troubles = self.troubles.lock();
         troubles.retain(|_, (at, _)| at.elapsed() < TROUBLE_LIFETIME);
-        let trouble = |(reason, (_, message)): (&&str, &(Instant, String))| MirrorIssue {
-            reason: (*reason).to_owned(),
+        let trouble = |(reason, (_, message)): (&Reason, &(Instant, String))| MirrorIssue {
+            reason: reason.to_string(),
             message: message.clone(),
             stops_cut: false,
         };

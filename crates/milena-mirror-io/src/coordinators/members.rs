@@ -21,6 +21,7 @@ use milena_coordinators::groups::{
     consumer::{self, Heartbeat, JOINING},
     log::Partitions,
 };
+use milena_reasons::Reason;
 use tokio::time::sleep;
 use uuid::Uuid;
 
@@ -169,7 +170,7 @@ impl CoordinatorProxy {
                 "the source cannot assign topic {topic} to group {group_id}, because the topic is not mirrored: exclude the \
                  group from spec.groups, or use group.protocol=classic"
             );
-            link.report_trouble("GroupNeedsOwnTopic", message);
+            link.report_trouble(Reason::GroupNeedsOwnTopic, message);
         }
         for topic in request.topic_partitions.iter_mut().flatten() {
             topic.topic_id = image.topic_by_id(topic.topic_id).map_or(topic.topic_id, |own| own.source_id());

@@ -32,6 +32,7 @@ use milena_protocol::messages::{
     },
     describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup,
 };
+use milena_reasons::Reason;
 
 use super::{
     CoordinatorKind,
@@ -106,7 +107,7 @@ impl ShareGroups {
                  the source's offsets",
                 first_few(gaps)
             );
-            Blocker::new("ShareGroupSkipsRecords", &format!("group/{id}"), message)
+            Blocker::new(Reason::ShareGroupSkipsRecords.as_str(), &format!("group/{id}"), message)
         };
         self.0.iter().filter(|(_, followed)| !followed.gaps.is_empty()).map(blocker).collect()
     }
@@ -118,7 +119,7 @@ impl ShareGroups {
              their consumers at the source before you start them here, or records are delivered on both clusters",
             first_few(self.0.keys())
         );
-        (!self.0.is_empty()).then(|| warning_trouble("ShareGroupsNotProxied", message))
+        (!self.0.is_empty()).then(|| warning_trouble(Reason::ShareGroupsNotProxied.as_str(), message))
     }
 }
 

@@ -21,6 +21,7 @@ use milena_coordinators::transactions::{
 use milena_crds::mirror::{MirrorPlan, Phase};
 use milena_mirror::coordinators::Stage;
 use milena_node::coordinators::{OFFSETS_TOPIC, PartitionRelay, TransactionCoordinator, followed_mirror};
+use milena_reasons::Reason;
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{
@@ -570,6 +571,6 @@ impl CoordinatorLink {
             "transactional id {id} cannot write to mirrored topics before cutover, because it is not mirrored: add it to \
              spec.transactionalIds"
         );
-        self.report_trouble("TransactionNotPassedOn", message);
+        self.report_trouble(Reason::TransactionNotPassedOn, message);
     }
 }

@@ -7,6 +7,7 @@ use milena_coordinators::groups::{
 };
 use milena_crds::mirror::Blocker;
 use milena_mirror::coordinators::{SourceOffsets, is_source_behind, offsets_to_write_back};
+use milena_reasons::Reason;
 
 use super::{
     follow::Unfinished,
@@ -22,7 +23,7 @@ use super::{
 pub fn members_at_source(group_id: &str) -> Blocker {
     let message = "The group's offsets here are ahead of the source's, and cannot be written back while the \
      group has members at the source: stop those members, or wait until they catch up";
-    Blocker::new("MembersAtSource", &format!("group/{group_id}"), message.to_owned())
+    Blocker::new(Reason::MembersAtSource.as_str(), &format!("group/{group_id}"), message.to_owned())
 }
 
 impl CoordinatorLink {

@@ -2,6 +2,7 @@
 
 use milena_crds::mirror::Blocker;
 use milena_mirror::records::{LocalLog as _, first_gap};
+use milena_reasons::Reason;
 use milena_records::BatchHeader;
 use milena_replicas::clock::now_ms;
 use tracing::warn;
@@ -54,8 +55,11 @@ impl Slot {
     pub fn missed_tombstones_blocker(&self) -> Blocker {
         let message = "The mirror fell behind by more than delete.retention.ms and the source compacted the topic, so deleted keys \
                        may still exist here: delete the KafkaTopic here to copy the topic again";
-        let blocker =
-            Blocker::new("TombstonesMissed", &format!("topic/{}", self.replica.topic), message.to_owned());
+        let blocker = Blocker::new(
+            Reason::TombstonesMissed.as_str(),
+            &format!("topic/{}", self.replica.topic),
+            message.to_owned(),
+        );
         Blocker { topic_id: Some(self.replica.topic_id), ..blocker }
     }
 }

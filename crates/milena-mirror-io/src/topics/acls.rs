@@ -17,6 +17,7 @@ use milena_mirror::topics::{
     first_few, warning_trouble,
 };
 use milena_node::{auth::bindings, node::Node};
+use milena_reasons::Reason;
 use tokio::time::Instant;
 
 use super::{
@@ -60,7 +61,7 @@ impl AclSync {
             .find(|error| is_transient(error));
         if let Some(error) = failure.filter(|_| plan.phase == Phase::Holding) {
             return vec![blocking_trouble(
-                "SourceUnreachable",
+                Reason::SourceUnreachable.as_str(),
                 format!("cannot read the source's ACLs and quotas: {error}"),
             )];
         }
@@ -70,7 +71,7 @@ impl AclSync {
         if let Some(error) = rules.as_ref().err().filter(|it| users.authorization.is_some() && is_refusal(it))
         {
             troubles.push(warning_trouble(
-                "RightsHidden",
+                Reason::RightsHidden.as_str(),
                 format!(
                     "cannot mirror the source's ACLs: {error}. Grant the mirror's principal Describe on the \
                      cluster"
@@ -92,7 +93,7 @@ impl AclSync {
         }
         match run_concurrently(jobs).await.into_iter().find_map(std::result::Result::err) {
             Some(refusal) => troubles.push(warning_trouble(
-                "RightsLeftOut",
+                Reason::RightsLeftOut.as_str(),
                 format!("cannot store the mirrored ACLs and quotas: {refusal}"),
             )),
             None => self.quotas = quotas.unwrap_or_else(|_| std::mem::take(&mut self.quotas)),
@@ -103,7 +104,7 @@ impl AclSync {
                  them",
                 first_few(left_out)
             );
-            troubles.push(warning_trouble("RightsLeftOut", message));
+            troubles.push(warning_trouble(Reason::RightsLeftOut.as_str(), message));
         }
         self.troubles = troubles;
         self.troubles.clone()

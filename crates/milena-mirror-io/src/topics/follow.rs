@@ -30,6 +30,7 @@ use milena_mirror::topics::{
     first_few, free_id, outdated_plan, replicas_here, selects_topic, skipped_after_cutover, warning_trouble,
 };
 use milena_node::{node::Node, peers::Peers, topics};
+use milena_reasons::Reason;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 use uuid::Uuid;
@@ -209,7 +210,7 @@ impl Follower {
             "these topics have differed from the source's for a minute: {names}.{cause} Check the conditions of \
              their KafkaTopics, and that every source broker is reachable"
         );
-        Some(blocking_trouble("TopicNotFollowed", message))
+        Some(blocking_trouble(Reason::TopicNotFollowed.as_str(), message))
     }
 
     /// Checks whether the mirror can take over (claim) topics that already exist in this cluster, by
@@ -283,7 +284,7 @@ impl Follower {
                     "the mirror's principal is no longer authorized to describe topic {name} at the source: grant it Describe, or \
                      add \"!{name}\" to spec.topics and delete the KafkaTopic. Until then, the topic is kept and cutover is blocked"
                 );
-                troubles.push(blocking_trouble("TopicHidden", message));
+                troubles.push(blocking_trouble(Reason::TopicHidden.as_str(), message));
             }
             if !due.contains(&topic.id) {
                 continue;
@@ -304,7 +305,7 @@ impl Follower {
         if !self.recreated.is_empty() {
             let names = first_few(self.recreated.keys());
             troubles.push(warning_trouble(
-                "TopicMadeAnew",
+                Reason::TopicMadeAnew.as_str(),
                 format!(
                     "these topics were re-created at the source: {names}. `milena topics deleted` lists the earlier copies"
                 ),
@@ -364,7 +365,7 @@ impl Follower {
                      equivalents in its KafkaTopic if you need them",
                     first_few(lacking)
                 );
-                warning_trouble("SettingsLeftOut", message)
+                warning_trouble(Reason::SettingsLeftOut.as_str(), message)
             }
             Err(error) => {
                 let message = format!(
@@ -372,7 +373,7 @@ impl Follower {
                      unlimited retention: {error}. Grant the mirror's principal DescribeConfigs on the \
                      topic"
                 );
-                warning_trouble("SettingsHidden", message)
+                warning_trouble(Reason::SettingsHidden.as_str(), message)
             }
         }));
         Ok(troubles)
@@ -476,7 +477,7 @@ impl ComparisonContext<'_> {
                 "the source syncs topic {name} with this cluster, so mirroring it would create a loop: set serving: Here and \
                  keepSourceInStep: false on the source's KafkaMirror, or delete that KafkaMirror after its cutover"
             );
-            return Ok(Err(blocking_trouble("MirrorsInCircle", message)));
+            return Ok(Err(blocking_trouble(Reason::MirrorsInCircle.as_str(), message)));
         }
         let mut logs = Vec::new();
         for index in 0..here.partition_count().min(there.partitions()) {
@@ -518,7 +519,7 @@ fn changes_for(
 }
 
 fn cannot_mirror_issue(name: &str, refusal: &Refusal) -> MirrorIssue {
-    blocking_trouble("TopicNotFollowed", format!("cannot mirror topic {name}: {refusal}"))
+    blocking_trouble(Reason::TopicNotFollowed.as_str(), format!("cannot mirror topic {name}: {refusal}"))
 }
 
 fn shrunk(here: &Topic, there: &SourceTopic) -> MirrorIssue {
@@ -527,13 +528,13 @@ fn shrunk(here: &Topic, there: &SourceTopic) -> MirrorIssue {
         "topic {name} has {ours} partitions here and {theirs} at the source: it was re-created at the source, or its \
          KafkaTopic was changed. Add partitions at the source, or delete the KafkaTopic to mirror the topic again"
     );
-    blocking_trouble("PartitionsDiffer", message)
+    blocking_trouble(Reason::PartitionsDiffer.as_str(), message)
 }
 
 fn taken(here: &Topic) -> MirrorIssue {
     let (name, other) = (&here.name, here.mirror.as_deref().unwrap_or_default());
     blocking_trouble(
-        "TopicExists",
+        Reason::TopicExists.as_str(),
         format!("topic {name} belongs to KafkaMirror {other}: add \"!{name}\" to spec.topics"),
     )
 }

@@ -13,6 +13,7 @@ use milena_mirror::topics::{
     warning_trouble,
 };
 use milena_node::peers::Peers;
+use milena_reasons::Reason;
 
 use crate::{
     Mirror,
@@ -76,7 +77,7 @@ impl TopicSync {
                     brought => brought.unwrap_or_else(|error| Some(error.to_string())),
                 };
                 Some(blocking_trouble(
-                    "SourceNotInStep",
+                    Reason::SourceNotInStep.as_str(),
                     format!("cannot write topic {} back to the source: {}", topic.name, why?),
                 ))
             });
@@ -98,7 +99,7 @@ impl TopicSync {
                     return Err(error);
                 }
                 Err(error) => report.troubles.push(warning_trouble(
-                    "SettingsLeftOut",
+                    Reason::SettingsLeftOut.as_str(),
                     format!("cannot write a topic config back to the source: {error}"),
                 )),
                 Ok(()) => {}

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use milena_crds::mirror::MirrorIssue;
+use milena_reasons::Reason;
 
 /// Maximum number of additional partitions that a message names.
 const MAX_NAMED: usize = 5;
@@ -101,52 +102,57 @@ impl Fault {
 
     /// Returns the reason and message with which the KafkaMirror's status reports this fault.
     pub fn reason_and_message(&self) -> (&'static str, String) {
+        let (reason, message) = self.describe();
+        (reason.as_str(), message)
+    }
+
+    fn describe(&self) -> (Reason, String) {
         match self {
             Fault::Unreachable(reason) => {
-                ("SourceUnreachable", format!("{reason}. Check the source cluster and spec.source"))
+                (Reason::SourceUnreachable, format!("{reason}. Check the source cluster and spec.source"))
             }
             Fault::Refused(reason) => (
-                "SourceRefuses",
+                Reason::SourceRefuses,
                 format!("{reason}. Check the mirror's credentials. Its principal needs Read and Describe on the topic at the source"),
             ),
             Fault::Missing => (
-                "TopicMissing",
+                Reason::TopicMissing,
                 "the partition does not exist at the source. If it was deleted permanently, delete the KafkaTopic".to_owned(),
             ),
             Fault::Withheld { offset } => (
-                "SourceSlow",
+                Reason::SourceSlow,
                 format!("the source has records from offset {offset} onward but returns none. Check its quotas and broker logs"),
             ),
             Fault::OtherCluster { before, now } => (
-                "SourceMadeAnew",
+                Reason::SourceMadeAnew,
                 format!("the source's cluster id changed from {before} to {now}: check spec.source. {DIVERGED_ADVICE}"),
             ),
             Fault::OtherTopic => {
-                ("TopicMadeAnew", format!("the topic was deleted and re-created at the source. {DIVERGED_ADVICE}"))
+                (Reason::TopicMadeAnew, format!("the topic was deleted and re-created at the source. {DIVERGED_ADVICE}"))
             }
             Fault::Differs { offset } => (
-                "SourceLostRecords",
+                Reason::SourceLostRecords,
                 format!(
                     "the source has a different record at offset {offset}: it lost records, or the topic was re-created. \
                      {DIVERGED_ADVICE}"
                 ),
             ),
             Fault::Shorter { there, here } => (
-                "SourceLostRecords",
+                Reason::SourceLostRecords,
                 format!(
                     "the source's log ends at offset {there}, but the local log ends at {here}: the source lost records, or the \
                      topic was re-created. {DIVERGED_ADVICE}"
                 ),
             ),
             Fault::Disjoint { there, here } => (
-                "SourceLostRecords",
+                Reason::SourceLostRecords,
                 format!(
                     "the source's log starts at offset {there}, but the local log ends at {here}. The source has no topic ids, so the \
                      mirror cannot tell retention from a topic that was wiped and refilled. {DIVERGED_ADVICE}"
                 ),
             ),
             Fault::Missed { from, to } => (
-                "RecordsMissed",
+                Reason::RecordsMissed,
                 format!(
                     "the source deleted offsets {from} to {} before they were mirrored, so the local log continues at offset {to}. \
                      Increase the retention at the source, or spec.bytesPerSecond. This condition remains for up to an hour",
@@ -154,31 +160,31 @@ impl Fault {
                 ),
             ),
             Fault::Undecided { offset } => (
-                "TransactionUndecided",
+                Reason::TransactionUndecided,
                 format!(
                     "the source compacted away the marker of the transaction at offset {offset} before it was mirrored, so \
                      read_committed consumers are blocked at that offset. Delete the KafkaTopic to mirror the topic again"
                 ),
             ),
             Fault::Unreadable { offset, reason } => (
-                "SourceCorrupt",
+                Reason::SourceCorrupt,
                 format!("cannot read the source's records from offset {offset} onward: {reason}. Check the partition's log at the source"),
             ),
-            Fault::Storage(reason) => ("CannotStore", format!("{reason}. Check the disk of the partition's leader in this cluster")),
+            Fault::Storage(reason) => (Reason::CannotStore, format!("{reason}. Check the disk of the partition's leader in this cluster")),
             Fault::WrittenBeforeCut => (
-                "SourceStillWritten",
+                Reason::SourceStillWritten,
                 "a client writes directly to the source, and a cutover would lose its records. Point the client at this \
                  cluster, or stop it"
                     .to_owned(),
             ),
             Fault::EndedDuringCutover => (
-                "TransactionsAtSource",
+                Reason::TransactionsAtSource,
                 "the source ended a transaction during the cutover, because it timed out or its producer is connected to the \
                  source"
                     .to_owned(),
             ),
             Fault::WrittenAfterCut { offset } => (
-                "SourceStillWritten",
+                Reason::SourceStillWritten,
                 format!(
                     "the source has records from offset {offset} onward that were written after the cutover and are missing in \
                      this cluster. Point their producer at this cluster, and produce them again. This condition \

@@ -3,6 +3,7 @@
 
 use milena_control::cluster::{ClusterImage, Topic};
 use milena_crds::mirror::{MirrorIssue, MirrorPlan};
+use milena_reasons::Reason;
 
 use super::{SourceTopic, active_mirror, blocking_trouble, selects_topic, stays_local};
 pub use crate::deprecated::claims::*;
@@ -75,7 +76,7 @@ pub fn check_topic(here: &Topic, there: &SourceTopic, comparisons: &[Comparison]
         "partition {index} of topic {name} has records that cannot be found at the source, so the topic stays local. \
          Delete it here to mirror it, or add \"!{name}\" to spec.topics"
     );
-    Err(blocking_trouble("RecordsOnlyHere", message))
+    Err(blocking_trouble(Reason::RecordsOnlyHere.as_str(), message))
 }
 
 /// Returns whether a partition can be mirrored from the source without losing a record that only this cluster
@@ -120,7 +121,7 @@ pub fn check_claim(here: &Topic, there: &SourceTopic, logs: &[LogEnds]) -> Resul
         let message = format!(
             "topic {name} already exists here with records that did not come from the source. {advice}"
         );
-        return Err(blocking_trouble("TopicExists", message));
+        return Err(blocking_trouble(Reason::TopicExists.as_str(), message));
     }
     for (index, LogEnds { our_end, their_end, likeness }) in logs.iter().enumerate() {
         let only_here = match likeness {
@@ -132,14 +133,14 @@ pub fn check_claim(here: &Topic, there: &SourceTopic, logs: &[LogEnds]) -> Resul
             "partition {index} of topic {name} has records that the source lacks ({only_here}), so save any that you need. \
              {advice}"
         );
-        return Err(blocking_trouble("RecordsOnlyHere", message));
+        return Err(blocking_trouble(Reason::RecordsOnlyHere.as_str(), message));
     }
     if here.partition_count() > there.partitions() {
         let (ours, theirs) = (here.partition_count(), there.partitions());
         let message = format!(
             "topic {name} already exists here with {ours} partitions, but the source has {theirs}. {advice}"
         );
-        return Err(blocking_trouble("TopicExists", message));
+        return Err(blocking_trouble(Reason::TopicExists.as_str(), message));
     }
     Ok(())
 }

@@ -12,6 +12,7 @@ use milena_crds::{
     mirror::{MirrorIssue, MirrorPlan},
     names,
 };
+use milena_reasons::Reason;
 use uuid::Uuid;
 
 use super::{Listing, blocking_trouble, first_few};
@@ -170,7 +171,7 @@ impl DeletionGuard {
             names::CONFIRM_DELETIONS,
         );
         let is_certain = due.iter().any(|id| self.unconfirmed.contains(id));
-        Review::Stop(is_certain.then(|| blocking_trouble("SourceLostTopics", message)))
+        Review::Stop(is_certain.then(|| blocking_trouble(Reason::SourceLostTopics.as_str(), message)))
     }
 
     /// Returns the value that a user must put in the `confirm-deletions` annotation to confirm the pending

@@ -10,6 +10,8 @@ use milena_crds::{
     mirror::{MirrorPlan, MirrorPlans, Phase},
     names,
 };
+use milena_reasons::Reason;
+use milena_reasons::condition_type::TRANSACTIONS;
 use tokio::time::sleep;
 use tracing::warn;
 
@@ -135,8 +137,8 @@ impl Coordinators {
         ids.sort();
         (!ids.is_empty()).then(|| BrokerCondition {
             broker: self.node.id,
-            kind: "Transactions".to_owned(),
-            reason: "MirrorMissing".to_owned(),
+            kind: TRANSACTIONS.to_owned(),
+            reason: Reason::MirrorMissing.to_string(),
             message: describe_missing_mirror(&ids),
         })
     }

@@ -5,6 +5,8 @@ pub mod problems;
 mod switch;
 
 use milena_admin::{Cluster, Mirror, MirrorSwitch, units::duration};
+use milena_reasons::Reason;
+use milena_reasons::condition_type::{CAUGHT_UP, READY};
 
 use crate::{
     CommandError, CommandResult,
@@ -107,8 +109,7 @@ async fn list(name: Option<&str>, cluster: &Cluster, out: &mut Out) -> CommandRe
     // Print each mirror's warning conditions below the table, because the messages are too long for a column.
     // Do this for Ready mirrors too, because a warning can block their cutover.
     for mirror in &mirrors {
-        for warning in
-            mirror.conditions.iter().filter(|one| !matches!(one.kind.as_str(), "Ready" | "CaughtUp"))
+        for warning in mirror.conditions.iter().filter(|one| !matches!(one.kind.as_str(), READY | CAUGHT_UP))
         {
             out.message(&format!("\n{}: {}: {}", mirror.name, warning.kind, warning.message))?;
         }
@@ -128,7 +129,10 @@ fn table(mirrors: &[Mirror], wide: bool) -> Table {
         let cells = [
             mirror.name.as_str().into(),
             mirror.serving.as_str().into(),
-            Cell::styled(mirror.ready().map_or("Starting", |ready| ready.reason.as_str()), style),
+            Cell::styled(
+                mirror.ready().map_or(Reason::Starting.as_str(), |ready| ready.reason.as_str()),
+                style,
+            ),
             mirror.topic_count.into(),
             mirror.records_behind.into(),
             seconds(mirror.seconds_behind).into(),

@@ -7,6 +7,7 @@ use kube::api::{Api, Patch, PatchParams, PostParams};
 use milena_certificates::Authority;
 use milena_crds::listeners::{LISTENERS_KEY, Listener};
 use milena_crds::{KafkaClusterSpec, names};
+use milena_reasons::Reason;
 use serde_json::json;
 
 use super::plan::{self, PlanInputs};
@@ -70,7 +71,8 @@ async fn check_security(
         now,
     };
     let problems = plan::plan(&changed, &inputs).problems.into_iter();
-    let refusals = problems.filter(|it| matches!(it.reason, "AuthenticationRefused" | "CertificateRefused"));
+    let refusals =
+        problems.filter(|it| matches!(it.reason, Reason::AuthenticationRefused | Reason::CertificateRefused));
     // The listener keeps working, so only the cause applies.
     let cause = |message: &str| message.split("; until this is fixed").next().unwrap_or(message).to_owned();
     Ok(refusals.map(|it| Invalid { reason: it.reason, message: cause(&it.message) }).collect())

@@ -10,8 +10,8 @@ use milena_crds::listeners::{
     ListenerAuthentication, ListenerType, ServedListener, ServedListeners, ServerCertificate,
 };
 use milena_crds::names;
+use milena_reasons::Reason;
 
-use super::ROUTE_NOT_ACCEPTED;
 use super::addresses::{ExternalAddresses, PartialAddress};
 use crate::cluster::validate::ResolvedCluster;
 use crate::secrets::text;
@@ -59,7 +59,7 @@ pub struct Plan {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListenerProblem {
     /// Condition reason.
-    pub reason: &'static str,
+    pub reason: Reason,
     /// A description of the problem and how to fix it.
     pub message: String,
     /// Whether the problem disables the listener.
@@ -90,7 +90,11 @@ fn user_certificate(listener: &Listener) -> Option<&CertificateAndKeySecret> {
 pub fn plan(cluster: &ResolvedCluster, inputs: &PlanInputs<'_>) -> Plan {
     let mut plan = Plan { renewal: i64::MAX, ..Plan::default() };
     if let Some(message) = cluster.without_zookeeper.clone() {
-        plan.problems.push(ListenerProblem { reason: "ZooKeeperNotServed", message, is_unserved: false });
+        plan.problems.push(ListenerProblem {
+            reason: Reason::ZooKeeperNotServed,
+            message,
+            is_unserved: false,
+        });
     }
     let listeners = cluster.spec.listeners.as_deref().unwrap_or_default();
     let is_signed_here = |one: &&Listener| one.tls && user_certificate(one).is_none();
@@ -144,7 +148,7 @@ pub fn plan(cluster: &ResolvedCluster, inputs: &PlanInputs<'_>) -> Plan {
         });
     }
     for message in milena_auth::listener::ignored_fields(listeners) {
-        plan.problems.push(ListenerProblem { reason: "FieldIgnored", message, is_unserved: false });
+        plan.problems.push(ListenerProblem { reason: Reason::FieldIgnored, message, is_unserved: false });
     }
     plan.expirations = expirations(&plan.served, inputs);
     plan
@@ -173,7 +177,7 @@ fn authentication(
     let kept = before.and_then(|before| before.authentication.clone());
     let message = format!("listener {}: {error}", listener.name);
     plan.problems.push(ListenerProblem {
-        reason: "AuthenticationRefused",
+        reason: Reason::AuthenticationRefused,
         message,
         is_unserved: kept.is_none(),
     });
@@ -284,7 +288,7 @@ fn from_secret(
              it",
             given.validity.last_day()
         );
-        plan.problems.push(ListenerProblem { reason: "CertificateEnds", message, is_unserved: false });
+        plan.problems.push(ListenerProblem { reason: Reason::CertificateEnds, message, is_unserved: false });
     }
     Ok(CertificateChain {
         certificate,
@@ -313,7 +317,7 @@ fn tls(
                 "the previous certificate stays in use"
             };
             let message = format!("listener {name}: {why}; until this is fixed, {so}");
-            plan.problems.push(ListenerProblem { reason: "CertificateRefused", message, is_unserved });
+            plan.problems.push(ListenerProblem { reason: Reason::CertificateRefused, message, is_unserved });
             let before = before?;
             (before.certificate.clone(), before.key.clone(), None)
         }
@@ -374,7 +378,7 @@ fn trusted_certificates(
             Err(why) => {
                 let message = format!("listener {}: tlsTrustedCertificates: {why}", listener.name);
                 plan.problems.push(ListenerProblem {
-                    reason: "CertificateRefused",
+                    reason: Reason::CertificateRefused,
                     message,
                     is_unserved: false,
                 });
@@ -428,7 +432,7 @@ fn addresses(
              advertisedHost in configuration.brokers",
             listener.name
         );
-        plan.problems.push(ListenerProblem { reason: "AddressUnknown", message, is_unserved: false });
+        plan.problems.push(ListenerProblem { reason: Reason::AddressUnknown, message, is_unserved: false });
     }
     all
 }
@@ -483,5 +487,5 @@ fn route_problem(listener: &Listener, inputs: &PlanInputs<'_>) -> Option<Listene
     let route = inputs.external.get(&listener.name)?.routes.iter().find(|route| !route.accepted)?;
     let cause = route.message.as_deref().unwrap_or_default();
     let message = format!("listener {}: {} {}: {cause}", listener.name, route.kind, route.name);
-    Some(ListenerProblem { reason: ROUTE_NOT_ACCEPTED, message, is_unserved: false })
+    Some(ListenerProblem { reason: Reason::RouteNotAccepted, message, is_unserved: false })
 }

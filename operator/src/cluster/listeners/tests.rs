@@ -81,7 +81,7 @@ fn names(certificate: &ServerCertificate) -> Vec<String> {
 }
 
 fn reasons(plan: &Plan) -> Vec<&str> {
-    plan.problems.iter().map(|problem| problem.reason).collect()
+    plan.problems.iter().map(|problem| problem.reason.as_str()).collect()
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Decides which image the brokers' pods use. Does no I/O.
 
+use milena_reasons::Reason;
 use serde::{Deserialize, Serialize};
 
 /// Maximum number of earlier images that are remembered. Helm keeps as many revisions.
@@ -87,7 +88,7 @@ pub struct BrokerCounts {
 }
 
 /// The condition reason and message of a waiting upgrade.
-pub type Wait = (&'static str, String);
+pub type Wait = (Reason, String);
 
 /// The phase of an upgrade.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -153,7 +154,7 @@ mod tests {
     const OVERDUE: UpgradeTarget<'_> = UpgradeTarget { is_overdue: true, ..NEW };
 
     fn closed() -> Option<Wait> {
-        Some(("Closed", String::new()))
+        Some((Reason::WaitingForWindow, String::new()))
     }
 
     fn of_three(taken: usize, in_sync: usize) -> BrokerCounts {

@@ -200,8 +200,14 @@ fn failure_message_is_short_and_redacted() {
          Fix the cause, then restart the connector unless spec.autoRestart does"
     );
     assert_eq!(redact("port 1", Some(&values("1"))), "port 1");
-    assert_eq!(status::readiness(&seen("RUNNING"), Running, &workers).unwrap_err().reason, "NoTasks");
-    assert_eq!(status::readiness(&seen("PAUSED RUNNING"), Paused, &workers).unwrap_err().reason, "Starting");
+    assert_eq!(
+        status::readiness(&seen("RUNNING"), Running, &workers).unwrap_err().reason.as_str(),
+        "NoTasks"
+    );
+    assert_eq!(
+        status::readiness(&seen("PAUSED RUNNING"), Paused, &workers).unwrap_err().reason.as_str(),
+        "Starting"
+    );
     assert!(diagnostics::explain_trace(&"é".repeat(5000)).chars().count() < 700);
 }
 

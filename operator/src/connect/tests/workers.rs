@@ -69,7 +69,7 @@ fn workers_choose_listener_with_supported_authentication() {
     }
     for more in ["", "listener: other"] {
         assert_eq!(
-            access::choose(&connect(more), &cluster(&["oauth"]), None).unwrap_err().reason,
+            access::choose(&connect(more), &cluster(&["oauth"]), None).unwrap_err().reason.as_str(),
             "ListenerNotFound"
         );
     }
@@ -124,7 +124,7 @@ fn a_mounted_plugin_needs_image_volumes() {
     );
     assert!(workers::readiness(&connect, &set, &[], false).is_ok());
     set.data["spec"]["template"]["spec"]["volumes"][3] = json!({ "name": mount.name, "emptyDir": {} });
-    assert_eq!(workers::readiness(&connect, &set, &[], false).unwrap_err().reason, "NoImageVolumes");
+    assert_eq!(workers::readiness(&connect, &set, &[], false).unwrap_err().reason.as_str(), "NoImageVolumes");
 }
 
 #[test]

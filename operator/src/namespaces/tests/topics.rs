@@ -2,6 +2,7 @@
 
 use milena_controller::TopicIdUse;
 use milena_crds::names;
+use milena_reasons::Reason;
 
 use super::super::plan::Rejection;
 use super::super::topics::{dispose, plan};
@@ -96,7 +97,7 @@ fn only_bound_delegate_is_deleted_with_its_original() {
 
 #[test]
 fn data_is_deleted_only_on_request() {
-    let why = || Rejection::new("Why", String::new());
+    let why = || Rejection::new(Reason::NamespaceNotAllowed, String::new());
     let recreated = |rest: &str| {
         let mut topic: KafkaTopic = object("shop/a", rest);
         topic.metadata.uid = Some("another".to_owned());

@@ -3,13 +3,15 @@
 use std::{fmt, time::Duration};
 
 use milena_admin::{Cluster, Mirror};
+use milena_reasons::Reason;
 use serde::Serialize;
 use tokio::time::timeout;
 
 use crate::output::escape;
 
 /// Reasons in a mirror's `Ready=False` condition that mean work in progress, and so need no attention.
-const IN_PROGRESS: [&str; 4] = ["CatchingUp", "Cutting", "Returning", "WaitingForBrokers"];
+const IN_PROGRESS: [Reason; 4] =
+    [Reason::CatchingUp, Reason::Cutting, Reason::Returning, Reason::WaitingForBrokers];
 /// Time limit for listing mirrors. Brokers read them from the API server, and the health report must not hang
 /// while it is down.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -33,8 +35,9 @@ impl fmt::Display for MirrorProblem {
 pub async fn find_problems(cluster: &Cluster) -> Vec<MirrorProblem> {
     let mirrors = timeout(TIMEOUT, cluster.mirrors()).await.ok().and_then(Result::ok).unwrap_or_default();
     let problem = |mirror: &Mirror| {
-        let ready =
-            mirror.ready().filter(|ready| !mirror.is_ready() && !IN_PROGRESS.contains(&&*ready.reason))?;
+        let ready = mirror.ready().filter(|ready| {
+            !mirror.is_ready() && !IN_PROGRESS.map(Reason::as_str).contains(&&*ready.reason)
+        })?;
         Some(MirrorProblem {
             name: mirror.name.clone(),
             reason: ready.reason.clone(),

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use milena_admin::{Cluster, Mirror, MirrorSwitch, units};
+use milena_reasons::Reason;
 use tokio::time::sleep;
 
 use super::{
@@ -136,7 +137,7 @@ async fn wait(
                     }
                 }
             }
-            Err(error) => ("NoAnswer".to_owned(), error.to_string()),
+            Err(error) => (Reason::NoAnswer.to_string(), error.to_string()),
         };
         if begin.elapsed() >= timeout {
             return Err(CommandError::new_with_advice(

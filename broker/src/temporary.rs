@@ -13,6 +13,7 @@ use std::{
 };
 
 use clap::{CommandFactory as _, FromArgMatches as _};
+use milena_net::Listener;
 use tokio::sync::oneshot;
 
 use crate::{cli::Cli, run::embedded};
@@ -71,9 +72,7 @@ pub fn start_temporary_with(
     let (mut attempts, takes_any_port) = (1..PORT_ATTEMPTS, cli.listen.port() == 0);
     loop {
         match start(cli.clone()) {
-            Err(why)
-                if why.starts_with("cannot listen on") && takes_any_port && attempts.next().is_some() =>
-            {
+            Err(why) if Listener::is_bind_error(&why) && takes_any_port && attempts.next().is_some() => {
                 cli.listen.set_port(rand::random_range(SPARE_PORTS));
             }
             started => return started.map_err(StartError),

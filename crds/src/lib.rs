@@ -19,6 +19,7 @@ pub mod credentials;
 pub mod deleted;
 mod deprecated;
 pub mod elections;
+pub mod legacy_messages;
 pub mod listeners;
 pub mod managed_fields;
 pub mod mirror;

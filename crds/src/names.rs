@@ -151,6 +151,10 @@ pub const BYTES_TO_SEND: &str = "milena.dev/bytes-to-send";
 /// Annotation of a broker's Lease: its object storage status, `Ready` or `Reason: message`. Absent without a
 /// bucket.
 pub const OBJECT_STORAGE: &str = "milena.dev/object-storage";
+/// Annotation of a broker's Lease: `EPOCH true` while the broker waits for its bucket before it opens its logs,
+/// and otherwise `EPOCH false`. A value with another broker epoch is left over from before a downgrade.
+/// Absent without a bucket.
+pub const STARTUP_BLOCKED: &str = "milena.dev/startup-blocked";
 /// Annotation of a broker's Lease: `Reason: message` while its logs have damaged records.
 pub const DAMAGE: &str = "milena.dev/damage";
 /// Annotation of a broker's Lease, which the operator sets when it presumes the broker dead. The value is the

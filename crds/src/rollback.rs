@@ -15,6 +15,7 @@ pub const ACCEPT_RESTORE: &str = "milena.dev/accept-restore";
 /// Annotation of a broker's Lease: its [`RollbackReport`] as JSON.
 pub const REPORT: &str = "milena.dev/rollback";
 /// Start of a broker's `ObjectStorage` message while it serves no clients, because it cannot look for backups.
+/// Operators up to 0.2.1 depend on this wording.
 pub const BACKUPS_UNKNOWN: &str =
     "this cluster is new, and starts once it has checked its bucket for backups";
 /// The key of the KafkaCluster in maps whose other keys are topic IDs.

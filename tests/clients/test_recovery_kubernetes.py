@@ -106,8 +106,12 @@ def test_following_the_conditions_restores_a_cluster_and_its_users(plane, start_
     assert f"spec.restoreFrom.url to {old}." in wait_for_reason(plane, "kc/demo", "BackupsFound")
     restart_broker(plane, "demo", port, OBJECT_STORAGE=new, RESTORE_FROM=old)
     assert "Set spec.authorization" in wait_for_reason(plane, "kc/demo", "CannotBegin")
+    blocked = ("get", "lease/demo-0", r"-ojsonpath={.metadata.annotations.milena\.dev/startup-blocked}")
+    epoch = plane.kubectl("get", "lease/demo-0", "-ojsonpath={.spec.leaseTransitions}")
+    assert plane.kubectl(*blocked) == f"{epoch} true"
     plane.apply(cluster("demo", authorization=AUTHORIZATION, **spec))
     wait_for_reason(plane, "kc/demo", "Ready")
+    assert plane.kubectl(*blocked) == f"{epoch} false"
 
     # A team's user replaces a restored one only if the team could have granted all of its ACLs.
     plane.apply(cluster("demo", authorization=AUTHORIZATION, namespaces={"selector": {}}, **spec))

@@ -68,7 +68,7 @@ fn block(storage: &Storage, node: &Node, (reason, message): Problem) -> Result<(
     if storage.claimant.is_none() {
         return Err(message);
     }
-    node.control.report_object_storage(format!("{reason}: {message}"));
+    node.control.report_blocked_startup(format!("{reason}: {message}"));
     storage.note_obstacle(Some((reason, message)));
     Ok(())
 }

@@ -184,8 +184,11 @@ impl Registration {
     }
 
     /// Reports in the Lease the state of this broker's access to object storage.
-    pub fn report_object_storage(&self, state: String) {
-        self.report.send_if_modified(|report| report.object_storage.replace(state.clone()) != Some(state));
+    pub fn report_object_storage(&self, state: String, is_startup_blocked: bool) {
+        self.report.send_if_modified(|report| {
+            let was_blocked = std::mem::replace(&mut report.is_startup_blocked, is_startup_blocked);
+            report.object_storage.replace(state.clone()) != Some(state) || was_blocked != is_startup_blocked
+        });
     }
 
     /// Reports this broker's damaged records in the Lease.

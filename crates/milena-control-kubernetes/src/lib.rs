@@ -504,7 +504,11 @@ impl ControlPlane for Kubernetes {
     }
 
     fn report_object_storage(&self, state: String) {
-        self.registration.report_object_storage(state);
+        self.registration.report_object_storage(state, false);
+    }
+
+    fn report_blocked_startup(&self, state: String) {
+        self.registration.report_object_storage(state, true);
     }
 
     fn share_owner_tokens(&self, tokens: Vec<Uuid>) {

@@ -178,6 +178,12 @@ pub trait ControlPlane: Send + Sync {
     /// Reports this broker's object storage state: `Ready`, or `Reason: message`.
     fn report_object_storage(&self, _state: String) {}
 
+    /// Like [`Self::report_object_storage`], for a problem that keeps this broker from opening its logs. The
+    /// broker gets no partitions until it calls that method again.
+    fn report_blocked_startup(&self, state: String) {
+        self.report_object_storage(state);
+    }
+
     /// Reports this broker's damaged records to the operator, as `Reason: message`.
     fn report_damage(&self, _damage: Option<String>) {}
 

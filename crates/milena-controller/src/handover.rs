@@ -2,23 +2,26 @@
 //! new one and then deleting the old one. The new KafkaTopic gets the old topic id, and no deletion is recorded.
 
 use milena_crds::namespaces::NAMESPACE;
-use milena_crds::{KafkaTopic, names};
+use milena_crds::{KafkaTopic, legacy_messages, names};
 use milena_reasons::Reason;
+use milena_reasons::condition_type::AWAITED_TOPIC_ID;
 use uuid::Uuid;
 
 use crate::controller::Controller;
 use crate::status::TopicReadiness;
 
 impl Controller {
-    /// Returns the status of a KafkaTopic whose topic belongs to the KafkaTopic `holder`. The topic id in the
-    /// message lets a restarted controller complete the handover.
+    /// Returns the status of a KafkaTopic whose topic belongs to the KafkaTopic `holder`. The awaited id lets
+    /// a restarted controller complete the handover. Operators up to 0.2.1 read it from the message.
     pub(crate) fn name_taken(&self, topic: &str, holder: &str) -> TopicReadiness {
         let id = self.topics.get(holder).and_then(|entry| entry.object.topic_id()).unwrap_or_default();
         let message = format!(
             "the topic {topic} belongs to the older KafkaTopic {holder} (topic id {id}); edit that one, and \
              delete this one. To rename the resource instead, delete {holder} with kubectl"
         );
-        TopicReadiness::not_ready(Reason::NameTaken, message)
+        let mut readiness = TopicReadiness::not_ready(Reason::NameTaken, message);
+        readiness.awaited_id = Some(id);
+        readiness
     }
 
     /// Remembers which KafkaTopics were waiting for the topic of a KafkaTopic that has just been removed.
@@ -65,9 +68,16 @@ impl Controller {
         let awaited = || {
             let conditions = &object.status.as_ref()?.conditions;
             let taken = conditions.iter().find(|condition| condition.reason == Reason::NameTaken.as_str())?;
-            self.orphans.keys().find(|id| taken.message.contains(&format!("(topic id {id})")))
+            match conditions.iter().find(|condition| condition.type_ == AWAITED_TOPIC_ID) {
+                Some(awaited) => {
+                    names::parse_topic_id(&awaited.message).filter(|id| self.orphans.contains_key(id))
+                }
+                None => {
+                    self.orphans.keys().copied().find(|id| legacy_messages::awaits_topic(&taken.message, *id))
+                }
+            }
         };
-        let id = *self.offered_topics.get(&object.own_id()?).or_else(awaited)?;
+        let id = self.offered_topics.get(&object.own_id()?).copied().or_else(awaited)?;
         let message = format!("taking over the topic with id {id} from its deleted KafkaTopic");
         self.may_take_over(object, id)
             .then(|| TopicReadiness::not_ready(Reason::TakingOver, message).with_id(id))

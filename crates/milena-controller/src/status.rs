@@ -7,7 +7,7 @@ use milena_crds::partition::{PartitionKey, PartitionState};
 use milena_crds::topic::KafkaTopicStatus;
 use milena_crds::{KafkaTopic, names};
 use milena_reasons::Reason;
-use milena_reasons::condition_type::{PAUSED, READY, SPEC_APPLIED};
+use milena_reasons::condition_type::{AWAITED_TOPIC_ID, PAUSED, READY, SPEC_APPLIED};
 use uuid::Uuid;
 
 use crate::broker::Brokers;
@@ -30,6 +30,8 @@ pub(crate) struct TopicReadiness {
     /// adopts the records of an earlier topic, or its current id came from another KafkaTopic and must not be
     /// kept.
     pub(crate) new_id: Option<Uuid>,
+    /// The id of the topic that this KafkaTopic takes over if the KafkaTopic that has it is deleted.
+    pub(crate) awaited_id: Option<Uuid>,
     /// A message that lists the changes that are deferred while the topic is paused.
     held_back: Option<String>,
     /// Number of partitions that wait for a restore although their stored state names a leader.
@@ -45,6 +47,7 @@ impl TopicReadiness {
             reason,
             message,
             new_id: None,
+            awaited_id: None,
             held_back: None,
             held_with_leader: 0,
             lacks_bucket: false,
@@ -182,6 +185,9 @@ pub(crate) fn of_topic(
         );
         condition(PAUSED, true, Reason::Paused.as_str(), message)
     });
+    let awaited = readiness
+        .awaited_id
+        .map(|id| condition(AWAITED_TOPIC_ID, true, Reason::WaitingForHandover.as_str(), id.to_string()));
     let states = || found.iter().filter_map(|found| found.state.as_ref());
     let count = |wanted: fn(&PartitionState) -> bool| size(states().filter(|state| wanted(state)).count());
     // If a partition's state was lost, do not lower `status.partitions`. With a lower count, the lost
@@ -190,7 +196,7 @@ pub(crate) fn of_topic(
     let lost = readiness.reason == Reason::StateLost;
     let known = there.filter(|_| lost).map_or(0, |status| status.partitions);
     KafkaTopicStatus {
-        conditions: std::iter::once(ready).chain(differs).chain(paused).collect(),
+        conditions: std::iter::once(ready).chain(differs).chain(paused).chain(awaited).collect(),
         observed_generation: object.metadata.generation,
         cluster: (!found.is_empty()).then(|| object.cluster_name().to_owned()),
         topic_id: readiness.new_id.or(object.topic_id()).map(|id| id.as_hyphenated().to_string()),

@@ -12,6 +12,8 @@ use super::Connection;
 
 /// Default length of the accept queue, which is Linux's default maximum.
 const BACKLOG: u16 = 4096;
+/// Start of every error of [`Listener::bind`].
+const BIND_FAILED: &str = "cannot listen on";
 
 /// Maps the wildcard addresses `0.0.0.0` and `[::]` to the dual-stack wildcard, or to `0.0.0.0` if the kernel
 /// has no IPv6. Returns any other address unchanged.
@@ -58,18 +60,23 @@ impl Listener {
         };
         bound.await.map_err(|error: io::Error| match error.kind() {
             io::ErrorKind::AddrInUse => {
-                format!("cannot listen on {address}: address already in use (choose another port with {flag})")
+                format!("{BIND_FAILED} {address}: address already in use (choose another port with {flag})")
             }
             io::ErrorKind::PermissionDenied => {
                 format!(
-                    "cannot listen on {address}: permission denied (ports below 1024 need privileges; see {flag})"
+                    "{BIND_FAILED} {address}: permission denied (ports below 1024 need privileges; see {flag})"
                 )
             }
             io::ErrorKind::AddrNotAvailable => {
-                format!("cannot listen on {address}: the address is not assigned to this host (see {flag})")
+                format!("{BIND_FAILED} {address}: the address is not assigned to this host (see {flag})")
             }
-            _ => format!("cannot listen on {address}: {error}"),
+            _ => format!("{BIND_FAILED} {address}: {error}"),
         })
+    }
+
+    /// Returns whether an error message comes from [`Listener::bind`].
+    pub fn is_bind_error(message: &str) -> bool {
+        message.starts_with(BIND_FAILED)
     }
 
     /// Returns the bound address, including the assigned port if port 0 was requested.

@@ -7,6 +7,7 @@ condition_types! {
     ACCEPTED = "Accepted" => "That an earlier spec of a KafkaCluster or KafkaConnect [stays in effect](../guides/gitops.md#refused-changes).",
     SPEC_APPLIED = "SpecApplied" => "Parts of the spec that are not applied.",
     PAUSED = "Paused" => "That the annotation `milena.dev/paused` is set.",
+    AWAITED_TOPIC_ID = "AwaitedTopicId" => "That a KafkaTopic takes over a topic if the KafkaTopic that has it is deleted. The message is the topic ID.",
     LISTENERS = "Listeners" => "Problems with listeners and certificates.",
     LOG_DIRECTORIES = "LogDirectories", VOLUMES_RESIZED = "VolumesResized" => "Failed disks and volume expansion.",
     RECORDS_INTACT = "RecordsIntact" => "Damaged records.",

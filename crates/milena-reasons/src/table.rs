@@ -27,6 +27,7 @@ reasons! {
         NameTaken => "Another KafkaTopic has this topic name.",
         TopicIdTaken => "The requested topic ID belongs to another KafkaTopic.",
         TopicDeleted => "The topic with the requested ID was permanently deleted.",
+        WaitingForHandover => "In `AwaitedTopicId`: another KafkaTopic still has the topic.",
         TakingOver => "The KafkaTopic is taking over the topic of a deleted KafkaTopic with the same topic name.",
         RecordsFound => "The topic is adopting records with its name that were found on disk.",
         WaitingForRecords => "Records with the topic's name are on disk, but some brokers have not reported yet.",

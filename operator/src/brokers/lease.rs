@@ -6,7 +6,7 @@ use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use milena_controller::broker::{Broker, Liveness};
-use milena_crds::{names, rollback::RollbackReport};
+use milena_crds::{legacy_messages, names, rollback::RollbackReport};
 use milena_internal::{Endpoint, PublicKey, read_operator};
 
 /// Duration of a Lease that does not specify a duration.
@@ -59,6 +59,8 @@ pub struct PublishedState {
     pub version: Option<String>,
     /// The broker's object storage status, `Ready` or `Reason: message`. `None` without a bucket.
     pub object_storage: Option<String>,
+    /// Whether the broker waits for its bucket before it opens its logs.
+    pub is_startup_blocked: bool,
     /// `Reason: message` while the broker has damaged records.
     pub damage: Option<String>,
     /// The broker's report about restored resources.
@@ -108,6 +110,9 @@ pub fn read(cluster: &str, lease: &Lease) -> Option<(i32, ParsedLease)> {
             .unwrap_or_default(),
     };
     let is_held = spec.holder_identity.as_ref().is_some_and(|holder| !holder.is_empty());
+    let is_startup_blocked = note(names::STARTUP_BLOCKED)
+        .and_then(|text| text.strip_prefix(&format!("{epoch} "))?.parse().ok())
+        .or_else(|| note(names::OBJECT_STORAGE).map(|text| legacy_messages::is_startup_blocked(text)));
     let published = PublishedState {
         epoch,
         broker,
@@ -118,6 +123,7 @@ pub fn read(cluster: &str, lease: &Lease) -> Option<(i32, ParsedLease)> {
         operator: note(names::OPERATOR_KEY).and_then(|text| read_operator(text, incarnation)),
         version: note(names::BROKER_VERSION).cloned(),
         object_storage: note(names::OBJECT_STORAGE).filter(|_| is_held).cloned(),
+        is_startup_blocked: is_held && is_startup_blocked == Some(true),
         // After a downgrade, the broker no longer maintains the annotation.
         damage: note(names::DAMAGE)
             .filter(|_| {

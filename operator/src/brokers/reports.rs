@@ -3,11 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_crds::partition::Offline;
-use milena_crds::rollback::{BACKUPS_UNKNOWN, RollbackReport};
-use milena_reasons::Reason;
+use milena_crds::rollback::RollbackReport;
 
 use super::Brokers;
-use super::lease::ParsedLease;
 
 impl Brokers {
     /// Returns the Milena version if all of these brokers run the same version.
@@ -49,14 +47,10 @@ impl Brokers {
     /// Returns the brokers that wait for a decision about their bucket. They hold their Leases but have not
     /// opened their logs, so they must get no partitions, and restarting them costs no availability.
     pub fn blocked_at_startup(&self) -> Vec<i32> {
-        let is_blocked = |parsed: &ParsedLease| {
-            let status = parsed.published.object_storage.as_deref().unwrap_or_default();
-            status.split_once(": ").is_some_and(|(reason, message)| {
-                matches!(Reason::parse(reason), Some(Reason::BackupsFound | Reason::CannotBegin))
-                    || message.starts_with(BACKUPS_UNKNOWN)
-            })
-        };
-        self.parsed_leases().filter(|(_, parsed)| is_blocked(parsed)).map(|(id, _)| id).collect()
+        self.parsed_leases()
+            .filter(|(_, parsed)| parsed.published.is_startup_blocked)
+            .map(|(id, _)| id)
+            .collect()
     }
 
     /// Returns the brokers that cannot serve some of their partitions.

@@ -76,14 +76,23 @@ fn restored_lease_is_no_renewal() {
 
 #[test]
 fn broker_that_waits_for_a_bucket_decision_gets_no_partitions() {
-    for (reason, expected) in [
-        ("BackupsFound", Liveness::Unknown),
-        ("CannotBegin", Liveness::Unknown),
-        ("Restoring", Liveness::Alive),
+    let unchecked = "Denied: this cluster is new, and starts once it has checked its bucket for backups: 403";
+    for (status, blocked, expected) in [
+        ("Denied: any wording", Some("1 true"), Liveness::Unknown),
+        (unchecked, Some("1 false"), Liveness::Alive),
+        // Brokers up to 0.2.1.
+        (unchecked, None, Liveness::Unknown),
+        ("BackupsFound: message", None, Liveness::Unknown),
+        ("CannotBegin: message", None, Liveness::Unknown),
+        ("Restoring: message", None, Liveness::Alive),
+        // After a downgrade, the annotation of the previous process remains.
+        ("Ready", Some("0 true"), Liveness::Alive),
+        (unchecked, Some("0 false"), Liveness::Unknown),
     ] {
         let (mut brokers, mut waiting) = (running(), lease(0, 1, 1));
         let annotations = waiting.metadata.annotations.as_mut().unwrap();
-        annotations.insert("milena.dev/object-storage".to_owned(), format!("{reason}: message"));
+        annotations.insert("milena.dev/object-storage".to_owned(), status.to_owned());
+        annotations.extend(blocked.map(|text| ("milena.dev/startup-blocked".to_owned(), text.to_owned())));
         assert!(brokers.apply_lease("demo", &waiting, true, SECOND));
         assert_eq!(liveness(&brokers, 0, SECOND), expected);
     }

@@ -100,7 +100,7 @@ impl ResolvedListeners {
     /// Returns the first problem that prevents clients from connecting.
     pub fn problem(&self) -> Option<Invalid> {
         let problem = self.plan.problems.iter().find(|problem| problem.is_unserved)?;
-        Some(Invalid { reason: problem.reason, message: problem.message.clone() })
+        Some(Invalid { reason: problem.reason, message: problem.describe() })
     }
 
     /// Returns the delay until the next reconcile if no event arrives.
@@ -246,7 +246,8 @@ fn without_secret_access(reason: &str) -> ResolvedListeners {
         "spec.listeners is ignored because the operator has no permission to read Secrets: reinstall its \
          RBAC roles with the matching chart version ({reason})"
     );
-    let problem = ListenerProblem { reason: Reason::NoRightToSecrets, message, is_unserved: true };
+    let problem =
+        ListenerProblem { reason: Reason::NoRightToSecrets, message, is_unserved: true, effect: None };
     let plan = Plan { problems: vec![problem], ..Plan::default() };
     ResolvedListeners { plan, lacks_secret_access: true, ..ResolvedListeners::default() }
 }
@@ -254,7 +255,7 @@ fn without_secret_access(reason: &str) -> ResolvedListeners {
 /// Returns the `Listeners` condition, which is only present while there is a problem.
 pub fn condition(cluster: &KafkaCluster, prepared: &ResolvedListeners) -> Option<Condition> {
     let first = prepared.plan.problems.first()?;
-    let all: Vec<&str> = prepared.plan.problems.iter().map(|problem| problem.message.as_str()).collect();
+    let all: Vec<String> = prepared.plan.problems.iter().map(ListenerProblem::describe).collect();
     Some(status::condition(cluster, LISTENERS, "False", first.reason, all.join("; ")))
 }
 

@@ -68,6 +68,8 @@ pub struct LeaseReport {
     /// Whether this broker can access the object storage bucket: `Ready`, or `Reason: message`. `None` if no
     /// bucket is configured.
     pub object_storage: Option<String>,
+    /// Whether the problem in `object_storage` keeps this broker from opening its logs.
+    pub is_startup_blocked: bool,
     /// `Reason: message` while logs have damaged records.
     pub damage: Option<String>,
     /// The random tokens with which this broker proves that its cluster owns the bucket prefix (safety rule
@@ -129,7 +131,13 @@ impl Incarnation {
         lease.labels_mut().extend(self.place.labels());
         lease.labels_mut().remove(names::RENEWAL);
         let annotations = lease.metadata.annotations.get_or_insert_default();
-        let reports = [(rollback::REPORT, report.rollback.clone()), (names::DAMAGE, report.damage.clone())];
+        let startup =
+            report.object_storage.as_ref().map(|_| format!("{epoch} {}", report.is_startup_blocked));
+        let reports = [
+            (rollback::REPORT, report.rollback.clone()),
+            (names::DAMAGE, report.damage.clone()),
+            (names::STARTUP_BLOCKED, startup),
+        ];
         for (name, value) in self.place.annotations(self.generation, report).into_iter().chain(reports) {
             match value {
                 Some(value) => annotations.insert(name.to_owned(), value),

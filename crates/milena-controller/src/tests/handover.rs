@@ -51,6 +51,26 @@ fn waiting_resource_takes_over_the_topic() {
 }
 
 #[test]
+fn restarted_controller_reads_the_awaited_id_from_data_or_from_an_old_message() {
+    for is_old_release in [false, true] {
+        let (mut world, id) = renaming();
+        world.settle();
+        let conditions = &mut world.topics.get_mut("new").unwrap().status.as_mut().unwrap().conditions;
+        if is_old_release {
+            conditions.truncate(1);
+            assert!(conditions[0].message.contains(&format!("(topic id {id})")), "0.2.1 needs this text");
+        } else {
+            conditions[0].message = "any wording".to_owned();
+        }
+        world.delete("old", Removal::Seen);
+        world.restart_controller();
+        world.settle();
+        assert_eq!((world.id("new"), world.reason("new").as_str()), (id, "Ready"));
+        assert_eq!(world.topics["new"].status.as_ref().unwrap().conditions.len(), 1);
+    }
+}
+
+#[test]
 fn topic_is_deleted_if_the_waiting_resource_goes_too() {
     let (mut world, id) = renaming();
     world.delete("old", Removal::Seen);

@@ -74,8 +74,7 @@ async fn check_security(
     let refusals =
         problems.filter(|it| matches!(it.reason, Reason::AuthenticationRefused | Reason::CertificateRefused));
     // The listener keeps working, so only the cause applies.
-    let cause = |message: &str| message.split("; until this is fixed").next().unwrap_or(message).to_owned();
-    Ok(refusals.map(|it| Invalid { reason: it.reason, message: cause(&it.message) }).collect())
+    Ok(refusals.map(|it| Invalid { reason: it.reason, message: it.message }).collect())
 }
 
 fn node_ports(spec: &KafkaClusterSpec) -> BTreeSet<u16> {

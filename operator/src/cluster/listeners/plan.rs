@@ -64,6 +64,23 @@ pub struct ListenerProblem {
     pub message: String,
     /// Whether the problem disables the listener.
     pub is_unserved: bool,
+    /// What happens to the listener meanwhile. It is separate because it does not apply to a refused change.
+    pub effect: Option<&'static str>,
+}
+
+impl ListenerProblem {
+    /// Creates a problem that does not disable the listener.
+    fn warning(reason: Reason, message: String) -> Self {
+        Self { reason, message, is_unserved: false, effect: None }
+    }
+
+    /// Returns the message, followed by the effect.
+    pub fn describe(&self) -> String {
+        match self.effect {
+            Some(effect) => format!("{}; until this is fixed, {effect}", self.message),
+            None => self.message.clone(),
+        }
+    }
 }
 
 /// A server certificate and its private key.
@@ -90,11 +107,7 @@ fn user_certificate(listener: &Listener) -> Option<&CertificateAndKeySecret> {
 pub fn plan(cluster: &ResolvedCluster, inputs: &PlanInputs<'_>) -> Plan {
     let mut plan = Plan { renewal: i64::MAX, ..Plan::default() };
     if let Some(message) = cluster.without_zookeeper.clone() {
-        plan.problems.push(ListenerProblem {
-            reason: Reason::ZooKeeperNotServed,
-            message,
-            is_unserved: false,
-        });
+        plan.problems.push(ListenerProblem::warning(Reason::ZooKeeperNotServed, message));
     }
     let listeners = cluster.spec.listeners.as_deref().unwrap_or_default();
     let is_signed_here = |one: &&Listener| one.tls && user_certificate(one).is_none();
@@ -148,7 +161,7 @@ pub fn plan(cluster: &ResolvedCluster, inputs: &PlanInputs<'_>) -> Plan {
         });
     }
     for message in milena_auth::listener::ignored_fields(listeners) {
-        plan.problems.push(ListenerProblem { reason: Reason::FieldIgnored, message, is_unserved: false });
+        plan.problems.push(ListenerProblem::warning(Reason::FieldIgnored, message));
     }
     plan.expirations = expirations(&plan.served, inputs);
     plan
@@ -180,6 +193,7 @@ fn authentication(
         reason: Reason::AuthenticationRefused,
         message,
         is_unserved: kept.is_none(),
+        effect: None,
     });
     kept.map(Some)
 }
@@ -288,7 +302,7 @@ fn from_secret(
              it",
             given.validity.last_day()
         );
-        plan.problems.push(ListenerProblem { reason: Reason::CertificateEnds, message, is_unserved: false });
+        plan.problems.push(ListenerProblem::warning(Reason::CertificateEnds, message));
     }
     Ok(CertificateChain {
         certificate,
@@ -316,8 +330,13 @@ fn tls(
             } else {
                 "the previous certificate stays in use"
             };
-            let message = format!("listener {name}: {why}; until this is fixed, {so}");
-            plan.problems.push(ListenerProblem { reason: Reason::CertificateRefused, message, is_unserved });
+            let message = format!("listener {name}: {why}");
+            plan.problems.push(ListenerProblem {
+                reason: Reason::CertificateRefused,
+                message,
+                is_unserved,
+                effect: Some(so),
+            });
             let before = before?;
             (before.certificate.clone(), before.key.clone(), None)
         }
@@ -377,11 +396,7 @@ fn trusted_certificates(
             }
             Err(why) => {
                 let message = format!("listener {}: tlsTrustedCertificates: {why}", listener.name);
-                plan.problems.push(ListenerProblem {
-                    reason: Reason::CertificateRefused,
-                    message,
-                    is_unserved: false,
-                });
+                plan.problems.push(ListenerProblem::warning(Reason::CertificateRefused, message));
                 return Err(());
             }
         }
@@ -432,7 +447,7 @@ fn addresses(
              advertisedHost in configuration.brokers",
             listener.name
         );
-        plan.problems.push(ListenerProblem { reason: Reason::AddressUnknown, message, is_unserved: false });
+        plan.problems.push(ListenerProblem::warning(Reason::AddressUnknown, message));
     }
     all
 }
@@ -487,5 +502,5 @@ fn route_problem(listener: &Listener, inputs: &PlanInputs<'_>) -> Option<Listene
     let route = inputs.external.get(&listener.name)?.routes.iter().find(|route| !route.accepted)?;
     let cause = route.message.as_deref().unwrap_or_default();
     let message = format!("listener {}: {} {}: {cause}", listener.name, route.kind, route.name);
-    Some(ListenerProblem { reason: Reason::RouteNotAccepted, message, is_unserved: false })
+    Some(ListenerProblem::warning(Reason::RouteNotAccepted, message))
 }

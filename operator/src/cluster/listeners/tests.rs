@@ -196,7 +196,7 @@ fn invalid_certificate_keeps_previous_certificate() {
             (vec!["CertificateRefused"], &served.served),
             "{says}"
         );
-        let message = &refused.problems[0].message;
+        let message = refused.problems[0].describe();
         assert!(message.contains(says) && message.contains("previous certificate stays"), "{message}");
     }
     // The certificate is about to expire.

@@ -6,7 +6,7 @@ use milena_config::TopicConfig;
 use milena_control::cluster::Topic;
 use milena_crds::partition::{Member, PartitionKey};
 use milena_replicas::{Hosted, HostedTopic, Partition, clock, restore_log_start};
-use milena_storage::{Log, LogDir, LogDirs, StorageError, TopicPartition};
+use milena_storage::{Log, LogDir, LogDirs, OpenMode, StorageError, TopicPartition};
 use tracing::{error, warn};
 use uuid::Uuid;
 
@@ -152,7 +152,11 @@ impl Opener<'_> {
                 let led_before = (self.led_before)(&PartitionKey { topic_id: topic.id, partition: *index });
                 let partition = Partition::new(name, topic.id, *index, self.me, config, state, log);
                 let partition = partition.led_before(led_before).committed_to(dir.high_watermark(&tp));
-                Opened::Open(Box::new((self.give_bucket)(topic, partition, is_new)))
+                let partition = (self.give_bucket)(topic, partition, is_new);
+                if dir.open_mode() == OpenMode::Recover && !dir.was_soft_deleted(&tp) {
+                    partition.suspect_unsynced_loss();
+                }
+                Opened::Open(Box::new(partition))
             }
             Ok(None) => Opened::Elsewhere,
             Err(error) => {

@@ -8,7 +8,7 @@ use std::{
 
 use backon::BackoffBuilder as _;
 use bytes::Bytes;
-use milena_archive::catalog::{Catalog, CatalogTopic, Cluster, ClusterMetadata, GroupOffsets};
+use milena_archive::catalog::{Catalog, CatalogTopic, Cluster, ClusterMetadata, GroupOffsets, LostRecords};
 use milena_config::BrokerConfig;
 use milena_control::cluster::{ClusterImage, OBJECT_STORAGE, Topic, User};
 use milena_crds::{
@@ -20,7 +20,10 @@ use milena_internal::{
     packs,
     restore_points::{Request, Response},
 };
-use milena_node::coordinators::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use milena_node::{
+    coordinators::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC},
+    node::Node,
+};
 use milena_storage::clock::expiry_now_ms;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
@@ -106,10 +109,18 @@ pub(super) async fn write(storage: &Storage, broker: &Services) -> Result<(), St
     }
     let mut points = storage.restore_points.lock().await;
     let taken = points.take(&Brokers(broker)).await;
+    *storage.lost_records.lock() = points.lost_records();
     if let Some((archive, folder)) = storage.archive.get().zip(points.take_missing_packs()) {
         archive.report_missing_object(&folder);
     }
     taken.map(drop).map_err(|error| error.to_string())
+}
+
+/// Returns the records that partitions have lost and that a restore point still has. Only the broker that takes
+/// restore points returns any.
+pub fn lost_records(node: &Node) -> Vec<LostRecords> {
+    let storage = Storage::of(node).filter(|_| runs_cluster_tasks(node));
+    storage.map(|storage| storage.lost_records.lock().clone()).unwrap_or_default()
 }
 
 fn detect_teardown(storage: &Storage, image: &ClusterImage) -> bool {

@@ -123,8 +123,11 @@ pub(super) async fn acquire_claim(storage: &Storage, node: &Node) -> Result<Clai
     let claim = loop {
         let (claim, version) = match Claim::read(bucket).await? {
             Some((claim, version)) => {
-                check_owner(storage, &claim, &own)
-                    .inspect_err(|error| storage.gate.set(Err(error.clone())))?;
+                let checked = check_owner(storage, &claim, &own);
+                storage
+                    .has_foreign_claim
+                    .store(matches!(checked, Err(BucketError::Denied(_))), Ordering::Relaxed);
+                checked.inspect_err(|error| storage.gate.set(Err(error.clone())))?;
                 if known.is_none() {
                     check_prefix(bucket, node).await?;
                 }

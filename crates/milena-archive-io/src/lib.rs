@@ -27,7 +27,10 @@ pub mod tiering;
 mod tokens;
 
 use std::{
-    sync::{Arc, OnceLock, atomic::AtomicBool},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -55,9 +58,11 @@ use tracing::{info, warn};
 use uuid::Uuid;
 
 pub use args::ObjectStorageArgs;
+pub use catalog::lost_records;
 pub use claimant::Claimant;
 pub use marks::{answer_restore_point, save_packed};
 pub use metrics::metrics_text;
+pub use milena_archive::catalog::LostRecords;
 pub use milena_node::node::OriginTopic;
 pub use tokens::is_copy_of_bucket_owner;
 
@@ -112,6 +117,10 @@ pub struct Storage {
     obstacle: Mutex<Option<condition::Problem>>,
     /// Why this broker failed to take the last restore point, if it is the broker that takes restore points.
     restore_point_error: Mutex<Option<String>>,
+    /// The losses that the restore points list, if this is the broker that takes restore points.
+    lost_records: Mutex<Vec<LostRecords>>,
+    /// Whether `cluster.json` named another cluster when it was last read.
+    has_foreign_claim: AtomicBool,
     teardown: Mutex<teardown::TeardownDetector>,
     outlook: Mutex<condition::BucketHealth>,
     /// The cluster's restore points. Locked while one is being taken, so that the final restore point at
@@ -257,6 +266,12 @@ impl Storage {
         self.outlook.lock().condition.clone()
     }
 
+    /// Returns whether the prefix belongs to another cluster, or to another copy of this one (safety rule 22).
+    fn has_other_owner(&self) -> bool {
+        self.obstacle.lock().is_some()
+            && (self.ownership.fenced().is_some() || self.has_foreign_claim.load(Ordering::Relaxed))
+    }
+
     fn recently_missing_object(&self) -> Option<String> {
         self.archive.get()?.recently_missing_object(MISSING_OBJECT_PERIOD)
     }
@@ -318,6 +333,8 @@ pub async fn open_with_sibling(
             attempt: Mutex::default(),
             packer: Arc::new(Packer::new(node.id).into()),
             packed_at: Mutex::default(),
+            lost_records: Mutex::default(),
+            has_foreign_claim: AtomicBool::new(false),
             teardown: Mutex::default(),
             unreferenced_topics: Mutex::default(),
             has_deleted_topics: AtomicBool::new(false),

@@ -22,6 +22,7 @@ use tokio::{
     task::block_in_place,
     time::{Instant, sleep},
 };
+use uuid::Uuid;
 
 use super::{Storage, now_ms};
 use crate::Services;
@@ -190,6 +191,9 @@ fn mark(storage: &Storage, node: &Arc<Node>, sequence: u64) -> Result<Vec<LedPar
             return Err(not_ready(replica));
         };
         if scope != Scope::Nothing {
+            if mark.end() > 0 {
+                archived.record_backup(&**replica);
+            }
             led.push(LedPartition {
                 topic_id: replica.topic_id,
                 partition: replica.index,
@@ -271,8 +275,23 @@ pub async fn save_packed(node: &Node, request: packs::Request) -> packs::Respons
     let Some((storage, marks)) = marked else { return interrupted().into() };
     storage.attempt.lock().uses_packs = true;
     let (packer, retention_ms) = (storage.packer.clone(), node.config().backup_retention_ms);
-    let save = async move { packer.lock().await.save(&request, marks, now_ms(), retention_ms).await };
+    let epoch_ends = epoch_ends(node, &request);
+    let save = async move {
+        let mut saved = packer.lock().await.save(&request, marks, now_ms(), retention_ms).await?;
+        saved.epoch_ends = epoch_ends;
+        Ok(saved)
+    };
     spawn_save(save).await.map_or_else(Into::into, packs::Response::Done)
+}
+
+/// Returns where the leader epochs of the previous restore point end in the partitions that this broker leads.
+fn epoch_ends(node: &Node, request: &packs::Request) -> Vec<(Uuid, i32, i64)> {
+    let view = node.view();
+    let find = |&(topic_id, partition, leader_epoch): &(Uuid, i32, i32)| {
+        let replica = view.hosted.partition(topic_id, partition).filter(|one| one.check_leads().is_ok())?;
+        Some((topic_id, partition, replica.archived()?.end_of_epoch(&**replica, leader_epoch)?))
+    };
+    request.ended_epochs.iter().filter_map(find).collect()
 }
 
 fn retain(storage: &Storage, node: &Node, sequences: &[u64]) {

@@ -48,6 +48,10 @@ pub struct Manifest {
     /// The records that were restored or copied from another cluster, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) restored: Option<RestoredRecords>,
+    /// The highest end offset that the manifest had before a leader replaced its records (safety rule 20). The
+    /// log of a replica that missed the replacement can start at any offset up to this one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) replaced_end: Option<i64>,
     /// The log start offset.
     pub start: i64,
     /// The offset below which records have been compacted.
@@ -133,6 +137,7 @@ impl Manifest {
             takeover: None,
             baseline_end: None,
             restored: None,
+            replaced_end: None,
             start,
             cleaned_to: 0,
             segments: Vec::new(),

@@ -26,13 +26,17 @@ pub struct Request {
     pub newest: u64,
     /// The chains of that restore point whose packs are all in the bucket.
     pub intact: Vec<ChainId>,
+    /// Topic ID, partition number and leader epoch in that restore point of each partition that has had an
+    /// election since.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ended_epochs: Vec<(Uuid, i32, i32)>,
 }
 
 impl Request {
     /// Creates a request from its fields.
     #[must_use]
     pub fn new(sequence: u64, newest: u64, intact: Vec<ChainId>) -> Request {
-        Request { sequence, newest, intact }
+        Request { sequence, newest, intact, ended_epochs: Vec::new() }
     }
 }
 
@@ -77,6 +81,9 @@ pub struct Saved {
     pub chain: Option<Chain>,
     /// Topic ID, partition number and end offset of each partition that was saved only up to a damaged record.
     pub damaged: Vec<(Uuid, i32, i64)>,
+    /// Topic ID, partition number and end offset of the [`Request::ended_epochs`] whose partitions the broker leads.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub epoch_ends: Vec<(Uuid, i32, i64)>,
 }
 
 /// A broker's response.

@@ -61,6 +61,15 @@ pub(super) struct AppendOptions {
     pub source: Option<ObjectRange>,
 }
 
+/// Returns the batch that ends a transaction.
+pub(super) fn marker_batch(marker: Marker) -> Result<Bytes, milena_records::RecordsError> {
+    let Marker { producer, .. } = marker;
+    let mut batch = BatchBuilder::new(0).producer(producer.id, producer.epoch, -1).transactional().control();
+    let LogRecord { key, value } = marker.record();
+    batch.append(clock::now_ms(), Some(&key), value.as_deref(), &[])?;
+    batch.build()
+}
+
 impl Partition {
     /// Appends a producer's batch. `all` is true for `acks=all`.
     ///
@@ -216,12 +225,7 @@ impl Partition {
     /// As [`Partition::produce`], and INVALID_PRODUCER_EPOCH or TRANSACTION_COORDINATOR_FENCED for a stale
     /// marker.
     pub fn write_marker(&self, marker: Marker) -> Result<Produced, PartitionError> {
-        let Marker { producer, .. } = marker;
-        let mut batch =
-            BatchBuilder::new(0).producer(producer.id, producer.epoch, -1).transactional().control();
-        let LogRecord { key, value } = marker.record();
-        let built =
-            batch.append(clock::now_ms(), Some(&key), value.as_deref(), &[]).and_then(|()| batch.build());
+        let built = marker_batch(marker);
         self.write_coordinator_batch(&built.map_err(|error| PartitionError::records(self.index, &error))?)
     }
 
@@ -347,7 +351,7 @@ impl Partition {
     }
 
     /// Returns the leader epoch for an append. If `all` is true (`acks=all`), also enforces
-    /// `min.insync.replicas`.
+    /// `min.insync.replicas`. Every writer calls this, so nobody appends to a held log (safety rule 20).
     pub(super) fn epoch_to_append_in(&self, all: bool) -> Result<i32, PartitionError> {
         let replica = self.replica.lock();
         let Some(leader) = replica.leader().filter(|_| !self.is_held()) else {

@@ -55,8 +55,7 @@ impl Partition {
     /// Like [`Partition::serve_follower`], for a follower that has reported its [`Partition::known_committed`].
     pub fn serve_follower_with_committed(&self, fetch: &FollowerFetch, committed: i64) -> Served {
         if self.is_held() && self.leads_in(fetch.leader_epoch) {
-            // This leader's log is empty until it learns its start offset from the bucket. Reject the fetch
-            // until then, or the follower would wrongly conclude that the partition has no records.
+            // The follower would truncate records that this leader is about to recover, and join its ISR.
             return Served {
                 answer: LeaderResponse::Refused(Refusal::NotLeader),
                 moved: false,

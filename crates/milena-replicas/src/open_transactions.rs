@@ -50,6 +50,11 @@ impl Doubts {
         Doubts(Mutex::new(log.producers().open_transactions().map(|key| (key, Doubt::Unconfirmed)).collect()))
     }
 
+    /// Doubts every open transaction of a log that has taken records from the bucket.
+    pub fn renew(&self, log: &Log) {
+        *self.0.lock() = Doubts::of(log).0.into_inner();
+    }
+
     /// Returns the producer's open transaction with its doubt.
     pub fn describe(&self, log: &Log, producer_id: i64) -> Option<OpenTransaction> {
         let state = log.producers().describe(producer_id)?;
@@ -73,7 +78,7 @@ impl Doubts {
 impl Partition {
     /// Returns whether this broker writes the partition's markers. A mirrored partition gets them from its source.
     pub fn writes_markers(&self) -> bool {
-        self.is_leader() && !self.is_mirrored()
+        self.is_leader() && !self.is_mirrored() && !self.is_held()
     }
 
     /// Returns a producer's open transaction, if this broker writes the partition's markers.

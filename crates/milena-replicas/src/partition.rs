@@ -31,6 +31,7 @@ use super::{
     mirror::Mirroring,
     open_transactions::Doubts,
     overtaking::EarlyBatches,
+    recovery::RecoveryState,
     remote::Remote,
     transport::TransportState,
     waiters::Waiters,
@@ -102,6 +103,7 @@ pub struct Partition {
     pub(super) archived: Option<Arc<ArchivedLog>>,
     /// What this replica knows about whether the partition has tiered records in the bucket.
     pub(super) remote: Remote,
+    pub(super) recovery: RecoveryState,
     pub(super) transport: TransportState,
 }
 
@@ -140,6 +142,7 @@ impl Partition {
             reader: ArcSwap::from_pointee(reader),
             myself: OnceLock::new(),
             doubts: Doubts::of(&log),
+            recovery: RecoveryState::of(&log),
             log: DiskMutex::new(Some(log)),
             replica: Mutex::new(TrackedReplica::new(Replica::new(me, remembered, false))),
             leadership: LeadershipEpochs::default(),
@@ -352,6 +355,9 @@ impl Partition {
         new.set_config(self.mirroring.log_config(&self.config.load()));
         self.listen(&new);
         log_start::save(&new);
+        if self.is_held() {
+            self.hold_log(&new);
+        }
         self.reader.store(Arc::new(new.reader()));
         let old = std::mem::replace(log, new);
         drop(guard);

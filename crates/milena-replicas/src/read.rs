@@ -396,6 +396,7 @@ impl Partition {
         if reach == Reach::LogEnd {
             return Ok(true);
         }
+        self.check_leads()?;
         self.replica.lock().leader().map(Leader::can_report_latest_offset).ok_or_else(|| self.not_leader())
     }
 

@@ -1,21 +1,13 @@
 //! What a replica knows about its partition's records in the bucket (safety rules 18 and 20). This applies
 //! even if the broker was started without a bucket.
 
-use std::{
-    fs,
-    sync::atomic::{AtomicBool, Ordering},
-};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use milena_archive::tier::{RemoteTracker, TierError, discards_remote_data};
 use milena_crds::partition::{RemoteChange, RemoteState};
-use milena_storage::Log;
 use parking_lot::Mutex;
 
 use super::Partition;
-
-/// Name of a marker file in the log's directory. The file means that the log was created empty, although its
-/// partition may have records in the bucket.
-pub(super) const HOLD_FILE: &str = "begins-in-bucket";
 
 /// What one replica knows about whether its partition has records in the bucket.
 #[derive(Default)]
@@ -24,10 +16,6 @@ pub(super) struct Remote {
     /// Whether `tracker` says that the partition has, or may have, a manifest. If false, requests need not
     /// lock `tracker`.
     is_relevant: AtomicBool,
-    /// Whether the log was created empty although the partition may have tiered records in the bucket, so its
-    /// start offset is not known yet. The replica serves no requests until it learns that offset from the
-    /// bucket's manifest or from the leader (safety rule 20).
-    pub(super) is_held: AtomicBool,
 }
 
 impl Partition {
@@ -43,7 +31,7 @@ impl Partition {
             }
         });
         if self.remote().is_present() && self.reader().log_end_offset() == 0 {
-            self.remote.is_held.store(true, Ordering::Release);
+            self.with_log(|log| self.hold_log(log));
         }
         self
     }
@@ -65,7 +53,7 @@ impl Partition {
         if !self.update_remote(|tracker| tracker.observe(published)) {
             return;
         }
-        if self.remote().is_discarded() {
+        if self.remote().is_discarded() && !self.stop_waiting_for_bucket() {
             self.with_log(|log| self.release_hold(log));
         }
         if let Some(archived) = self.archived() {
@@ -117,22 +105,5 @@ impl Partition {
                 .then(|| "the leader has not read the manifest from the bucket yet".to_owned()),
             Some(error) => Some(error.to_string()),
         }
-    }
-
-    /// Returns whether the log is empty and waits to learn its start offset from the manifest or the leader.
-    pub fn is_held(&self) -> bool {
-        self.remote.is_held.load(Ordering::Acquire)
-    }
-
-    /// Lets an empty log that waited to learn its start offset serve requests. Returns whether it was
-    /// waiting.
-    pub(super) fn release_hold(&self, log: &Log) -> bool {
-        if !self.is_held() {
-            return false;
-        }
-        // Ignore a failure to remove the file. If it stays, the next startup only has to read the log's start
-        // offset from the bucket again.
-        let _ = fs::remove_file(log.dir().join(HOLD_FILE));
-        self.remote.is_held.swap(false, Ordering::AcqRel)
     }
 }

@@ -30,6 +30,7 @@ impl Partition {
         let is_cutover = self.is_mirrored() && state.mirror.is_none();
         if learned != Learned::Refused {
             self.update_mirroring(log, state);
+            self.update_hold(log, state, learned == Learned::Leads);
         }
         match learned {
             Learned::Refused => {

@@ -4,20 +4,17 @@
 
 mod read;
 
-use std::{
-    fs,
-    sync::{Arc, atomic::Ordering},
-};
+use std::sync::Arc;
 
 use milena_archive::{
     manifest::Manifest,
-    tier::{ArchivedLog, Backlog, LocalLog, Origin, RemoteTracker},
+    tier::{ArchivedLog, Backlog, LocalLog, Origin, RemoteTracker, TierError},
 };
 use milena_crds::partition::RemoteData;
-use milena_storage::{Log, LogReader};
-use tracing::{debug, warn};
+use milena_storage::{Log, LogReader, StorageError};
+use tracing::debug;
 
-use super::{Partition, follower_slots::FollowerSlot, log_start, remote::HOLD_FILE};
+use super::{HistorySource, Partition, follower_slots::FollowerSlot, log_start};
 use crate::clock;
 
 impl Partition {
@@ -25,22 +22,11 @@ impl Partition {
     /// local log was just created.
     #[must_use]
     pub fn with_bucket(mut self, log: Arc<ArchivedLog>, is_new: bool) -> Partition {
-        let (reader, state) = (self.reader(), self.state());
-        let note = reader.dir().join(HOLD_FILE);
         // An empty replica that is added to an existing partition must first learn where the log starts,
         // because the bucket may hold earlier records. The initial replicas of a new topic need not wait.
-        let is_late =
-            reader.log_end_offset() == 0 && (state.leader_epoch > 0 || !state.isr.contains(&self.me));
-        let must_wait = is_late && is_new && self.config().tier.enabled;
-        if must_wait && let Err(error) = fs::File::create(&note) {
-            warn!(
-                partition = %self.name(), %error,
-                "cannot create the begins-in-bucket marker file; after a restart, this empty replica may \
-                 not wait to learn its start offset"
-            );
-        }
-        if must_wait || (reader.log_end_offset() == 0 && note.exists()) {
-            self.remote.is_held.store(true, Ordering::Release);
+        let is_late = self.reader().log_end_offset() == 0 && !self.is_initial_member();
+        if is_late && ((is_new && self.config().tier.enabled) || self.recovery.is_suspected()) {
+            self.with_log(|log| self.hold_log(log));
         }
         if is_late {
             self.update_remote(RemoteTracker::suspect_legacy);
@@ -78,7 +64,7 @@ impl Partition {
         self.with_log(|log| {
             if log.log_end_offset() == 0 {
                 archived.set_origin(origin);
-                self.remote.is_held.store(true, Ordering::Release);
+                self.hold_log(log);
                 self.watchers.mark();
             }
         });
@@ -219,19 +205,11 @@ impl LocalLog for Partition {
 
     fn go_on_from(&self, leader_epoch: i32, log_end: i64, offset: i64) -> bool {
         let go_on = |log: &mut Log| {
-            if !Partition::leads_in(self, leader_epoch) || log.log_end_offset() != log_end {
-                return false;
-            }
-            let begun = log.truncate_fully_and_start_at(offset, clock::now_ms());
-            if let Err(error) = begun.and_then(|()| log.assign_epoch(leader_epoch)) {
-                self.storage_error(&error);
-                return false;
-            }
-            let mut replica = self.replica.lock();
-            self.durable_end.store(offset, Ordering::Release);
-            self.high_watermark.store(offset, Ordering::Release);
-            replica.leader_mut().into_iter().for_each(|leader| leader.restart_log_at(offset));
-            true
+            let reset = |log: &mut Log| log.truncate_fully_and_start_at(offset, clock::now_ms());
+            Partition::leads_in(self, leader_epoch)
+                && log.log_end_offset() == log_end
+                && (offset > log_end || self.is_held())
+                && self.adopt_history(log, HistorySource::Segments, reset).is_ok()
         };
         let went_on = self.with_log(go_on).unwrap_or(false);
         self.announce_change();
@@ -239,10 +217,19 @@ impl LocalLog for Partition {
     }
 
     fn note_start_known(&self, leader_epoch: i32) {
-        let release = |log: &mut Log| Partition::leads_in(self, leader_epoch) && self.release_hold(log);
-        if self.is_held() && self.with_log(release) == Some(true) {
-            self.announce_change();
+        if self.is_held() {
+            self.finish_recovery(leader_epoch, false);
         }
+    }
+
+    fn edit_held_log(
+        &self,
+        leader_epoch: i32,
+        edit: &mut dyn FnMut(&mut Log) -> Result<(), StorageError>,
+    ) -> Result<(), TierError> {
+        let mut log = self.log.lock();
+        let log = log.as_mut().filter(|_| self.is_held() && Partition::leads_in(self, leader_epoch));
+        self.adopt_history(log.ok_or(TierError::Changed)?, HistorySource::RestorePoint, edit)
     }
 
     fn is_held(&self) -> bool {

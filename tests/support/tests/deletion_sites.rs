@@ -57,6 +57,7 @@ const SITES: &[(&str, usize, Grounds)] = &[
         Asks(&["retention_start_ms", "may_expire", "may_trim", "may_drop_uploaded", "may_delete_object"]),
     ),
     ("crates/milena-archive/src/tier/pins.rs", 1, Asks(&["may_delete_tail"])),
+    ("crates/milena-archive/src/tier/recover.rs", 4, Follows("a more complete history (rule 20)")),
     ("crates/milena-control-kubernetes/src/lib.rs", 2, Follows("DeleteTopics, and its callers")),
     ("crates/milena-controller/src/deleted.rs", 2, Asks(&["may_purge_topic"])),
     ("crates/milena-controller/src/plan.rs", 1, Asks(&["may_purge_topic"])),

@@ -8,7 +8,7 @@ use std::{
 };
 
 use backon::{BackoffBuilder as _, ExponentialBuilder};
-use milena_archive::tier::{Archive, ArchivedLog, Keeper, Policy, TierError};
+use milena_archive::tier::{Archive, ArchivedLog, Keeper, LocalLog, Policy, TierError};
 use milena_config::{BrokerConfig, TopicConfig};
 use milena_control::cluster::OBJECT_STORAGE;
 use milena_crds::partition::PartitionKey;
@@ -309,6 +309,9 @@ async fn tier_partition(
             }
             Err(TierError::Changed) => sleep(changed_waits.next().unwrap_or_default()).await,
             Err(error) => {
+                if replica.is_held() && has_nothing_to_recover(&node, &replica, &error) {
+                    block_in_place(|| LocalLog::note_start_known(&*replica, leader_epoch));
+                }
                 let partition = replica.name();
                 match (&error, std::mem::replace(&mut has_failed, true)) {
                     // Log only at debug level. A bucket error is reported elsewhere, once for all partitions,
@@ -327,6 +330,14 @@ async fn tier_partition(
             }
         }
     }
+}
+
+/// Returns whether a held leader need not wait for a bucket that it cannot use (safety rule 20).
+fn has_nothing_to_recover(node: &Node, replica: &Partition, error: &TierError) -> bool {
+    let is_restored = replica.archived().is_some_and(|archived| archived.has_origin());
+    let is_clone =
+        replica.reader().log_end_offset() > 0 && Storage::of(node).is_some_and(Storage::has_other_owner);
+    is_clone || (matches!(error, TierError::Bucket(_)) && !replica.is_backed_up() && !is_restored)
 }
 
 fn policy(node: &Node, replica: &Partition) -> Policy {

@@ -100,10 +100,14 @@ impl CutError {
 
 /// Takes a consistent cut of the cluster and saves its records to the bucket. Returns the restore point to
 /// write, whose time is later than all of its records.
-pub(super) async fn take(cluster: &impl Cluster, save: &packs::Request) -> Result<RestorePoint, CutError> {
+pub(super) async fn take(
+    cluster: &impl Cluster,
+    save: &packs::Request,
+    previous: Option<&RestorePoint>,
+) -> Result<RestorePoint, CutError> {
     let before = cluster.metadata().map_err(CutError::Failed)?;
     broadcast(cluster, &before.brokers, Request::Prepare).await?;
-    let taken = mark_and_save(cluster, save, &before).await;
+    let taken = mark_and_save(cluster, save, &before, previous).await;
     if taken.is_err() {
         // Errors are ignored, because a broker that misses this request drops its state for the restore point
         // after a timeout.
@@ -116,6 +120,7 @@ async fn mark_and_save(
     cluster: &impl Cluster,
     save: &packs::Request,
     before: &ClusterMetadata,
+    previous: Option<&RestorePoint>,
 ) -> Result<RestorePoint, CutError> {
     let (brokers, sequence) = (&before.brokers, save.sequence);
     let while_paused = async {
@@ -137,10 +142,15 @@ async fn mark_and_save(
     let mut catalog = Catalog { groups, sequence: Some(sequence), ..after.catalog };
     set_ends(&mut catalog, &marked, &after.unplaced).map_err(CutError::Failed)?;
     let mut point = RestorePoint { time_ms, catalog, records: Records::default() };
+    for led in marked.iter().filter(|led| led.end > 0) {
+        point.records.leader_epochs.entry(led.topic_id).or_default().insert(led.partition, led.leader_epoch);
+    }
     if !cluster.supports_packs() {
         return broadcast(cluster, brokers, Request::Save(sequence)).await.map(|_| point);
     }
-    let requests: Vec<_> = brokers.iter().map(|broker| cluster.save_packed(*broker, save)).collect();
+    let mut save = save.clone();
+    save.ended_epochs = previous.map(|previous| previous.ended_epochs(&marked)).unwrap_or_default();
+    let requests: Vec<_> = brokers.iter().map(|broker| cluster.save_packed(*broker, &save)).collect();
     for (broker, response) in brokers.iter().zip(join_all(requests).await) {
         match response {
             packs::Response::Done(saved) => add_saved(&mut point, saved),
@@ -157,6 +167,10 @@ async fn mark_and_save(
 /// Adds a broker's packs to a restore point, and lowers the end offsets of its damaged partitions.
 fn add_saved(point: &mut RestorePoint, saved: packs::Saved) {
     point.records.chains.extend(saved.chain);
+    point
+        .records
+        .epoch_ends
+        .extend(saved.epoch_ends.iter().map(|&(id, partition, end)| ((id, partition), end)));
     for (topic_id, partition, saved_end) in saved.damaged {
         if let Some((name, topic)) = point.catalog.topics.iter_mut().find(|(_, topic)| topic.id == topic_id)
             && let Some(end) = usize::try_from(partition).ok().and_then(|index| topic.ends.get_mut(index))

@@ -17,8 +17,9 @@ use tracing::error;
 use uuid::Uuid;
 
 use super::{
-    Catalog, RestorePoint,
+    Catalog, LostRecords, RestorePoint,
     cut::{self, Cluster, CutError},
+    losses::MAX_LISTED,
     store::{self, FOLDER, Records},
 };
 use crate::{
@@ -58,12 +59,14 @@ struct Point {
     chains: Vec<Chain>,
     /// See [`Records::losses`].
     losses: BTreeSet<i64>,
+    /// See [`Records::lost`].
+    lost: Vec<LostRecords>,
 }
 
 impl Point {
-    fn new(sequence: Option<u64>, Records { mut chains, losses, .. }: Records) -> Point {
+    fn new(sequence: Option<u64>, Records { mut chains, losses, lost, .. }: Records) -> Point {
         chains.iter_mut().for_each(|chain| chain.tails.clear());
-        Point { sequence, topics: None, chains, losses }
+        Point { sequence, topics: None, chains, losses, lost }
     }
 }
 
@@ -113,22 +116,30 @@ impl RestorePoints {
         self.points.iter().rfind(|(_, point)| point.sequence.is_some())
     }
 
-    /// Returns [`Records::losses`] for a new restore point, and reports a loss since the previous one.
-    async fn find_losses(&self, point: &RestorePoint) -> Result<BTreeSet<i64>, BucketError> {
-        let Some((&time_ms, last)) = self.last_consistent() else { return Ok(BTreeSet::new()) };
-        let mut losses = last.losses.clone();
-        losses.retain(|earlier_ms| self.points.contains_key(earlier_ms));
-        let previous = RestorePoint::read_if_consistent(&self.bucket, time_ms).await?;
-        let topics = previous.map(|previous| point.shortened_topics(&previous)).unwrap_or_default();
-        if !topics.is_empty() {
+    /// Returns the records that partitions have lost and that a retained restore point still has.
+    pub fn lost_records(&self) -> Vec<LostRecords> {
+        let lost = self.last_consistent().into_iter().flat_map(|(_, last)| &last.lost);
+        lost.filter(|lost| self.points.contains_key(&lost.restore_point_ms)).cloned().collect()
+    }
+
+    /// Lists the known losses in a new restore point, and reports a loss since the `previous` one.
+    fn record_losses(&self, point: &mut RestorePoint, previous: Option<&RestorePoint>) {
+        let Some((&time_ms, last)) = self.last_consistent() else { return };
+        let mut lost = previous.map(|previous| point.lost_since(previous)).unwrap_or_default();
+        let records = &mut point.records;
+        records.losses.extend(last.losses.iter().filter(|earlier_ms| self.points.contains_key(earlier_ms)));
+        if !lost.is_empty() {
+            let mut topics: Vec<&str> = lost.iter().map(|lost| &*lost.topic).collect();
+            topics.dedup();
             error!(
                 topics = topics.join(", "),
                 restore_point = store::show_time(time_ms),
                 "these topics lack records that this restore point has; it is kept for milena.backup.retention.ms"
             );
-            losses.insert(time_ms);
+            records.losses.insert(time_ms);
         }
-        Ok(losses)
+        lost.retain(|lost| !records.damaged.contains(&lost.topic));
+        records.lost = lost.into_iter().chain(self.lost_records()).take(MAX_LISTED).collect();
     }
 
     fn save_request(&mut self, sequence: u64) -> packs::Request {
@@ -171,12 +182,17 @@ impl RestorePoints {
         // wrong, the only effect is one rejected attempt.
         let sequence = self.last_sequence.saturating_add(1).max(u64::try_from(cluster.now_ms()).unwrap_or(0));
         self.last_sequence = sequence;
-        let taken = cut::take(cluster, &self.save_request(sequence)).await;
+        let previous = match self.last_consistent() {
+            Some((time_ms, _)) => RestorePoint::read_if_consistent(&self.bucket, *time_ms).await?,
+            None => None,
+        };
+        let taken = cut::take(cluster, &self.save_request(sequence), previous.as_ref()).await;
         if let Err(CutError::Superseded(newer)) = &taken {
             self.last_sequence = sequence.max(*newer);
         }
         let mut point = taken?;
-        point.records.losses = self.find_losses(&point).await?;
+        self.record_losses(&mut point, previous.as_ref());
+        point.records.takeover = self.bucket.takeover();
         point.write(&self.bucket).await?;
         let RestorePoint { time_ms, catalog, records } = point;
         self.points.insert(time_ms, Point::new(Some(sequence), records));

@@ -1,14 +1,15 @@
 //! Stores the metadata of restore points in the bucket: one object per restore point, named by its time.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
 use milena_internal::packs::{Chain, Tail};
 use milena_records::deletion;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use uuid::Uuid;
 
-use super::Catalog;
+use super::{Catalog, LostRecords};
 use crate::{
     bucket::{Bucket, BucketError},
     layout::PartitionFolder,
@@ -112,9 +113,25 @@ pub(crate) struct Records {
     /// The times of the earlier restore points after which a partition lost records, in milliseconds.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub losses: BTreeSet<i64>,
+    /// The latest of those losses, without the ones that a repair of damage may undo.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub lost: Vec<LostRecords>,
+    /// The leader epoch in which each partition was saved, by topic ID. Restore points of 0.2.1 have none.
+    #[serde(rename = "leaderEpochs", skip_serializing_if = "BTreeMap::is_empty")]
+    pub leader_epochs: BTreeMap<Uuid, BTreeMap<i32, i32>>,
+    /// The offsets at which the leader epochs of the previous restore point end, by topic ID and partition.
+    #[serde(skip)]
+    pub epoch_ends: BTreeMap<(Uuid, i32), i64>,
+    /// The ID of the last takeover of the prefix, which identifies the copy of the cluster (safety rule 22).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub takeover: Option<Uuid>,
 }
 
 impl Records {
+    pub(crate) fn leader_epoch_of(&self, folder: PartitionFolder) -> Option<i32> {
+        self.leader_epochs.get(&folder.topic_id)?.get(&folder.partition).copied()
+    }
+
     /// Returns the chain with a partition's packed records, if it has any.
     pub(crate) fn tail_of(&self, folder: PartitionFolder) -> Option<(&Chain, Tail)> {
         self.chains
@@ -128,21 +145,6 @@ impl RestorePoint {
     pub(crate) fn end_of(&self, folder: PartitionFolder) -> i64 {
         let topic = self.catalog.topics.values().find(|topic| topic.id == folder.topic_id);
         topic.and_then(|topic| topic.ends.get(usize::try_from(folder.partition).ok()?)).map_or(0, |end| *end)
-    }
-
-    /// Returns the topics in which a partition ends earlier than at the `previous` restore point.
-    pub(super) fn shortened_topics(&self, previous: &RestorePoint) -> Vec<String> {
-        let mut names = Vec::new();
-        for (name, topic) in &self.catalog.topics {
-            // A mirror or `remote.log.copy.disable` can lower an end offset without a loss.
-            if (!topic.inconsistent || self.records.damaged.contains(name))
-                && let Some(before) = previous.catalog.topics.get(name).filter(|before| before.id == topic.id)
-                && topic.ends.iter().zip(&before.ends).any(|(end, earlier_end)| end < earlier_end)
-            {
-                names.push(name.clone());
-            }
-        }
-        names
     }
 
     pub(super) fn summary(&self) -> Summary {

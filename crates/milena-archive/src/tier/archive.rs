@@ -18,6 +18,7 @@ use uuid::Uuid;
 
 use super::{
     TierError,
+    backup::NewestPoint,
     cache::{CachedChunk, Slots},
     object::{self, Chunk, Index},
     origin::SharedSource,
@@ -96,6 +97,7 @@ pub struct Archive {
     /// Other clusters' buckets, by URL.
     origins: Mutex<Vec<(String, Bucket)>>,
     pub(super) source: SharedSource,
+    pub(super) newest: NewestPoint,
     pub(super) manifests: Semaphore,
     pub(super) copiers: Semaphore,
     /// Total number of permits in `copiers`.
@@ -140,6 +142,7 @@ impl Archive {
             bucket,
             origins: Mutex::default(),
             source: SharedSource::default(),
+            newest: NewestPoint::default(),
             manifests: permits(MAX_MANIFEST_REQUESTS),
             copiers: permits(limits.copiers),
             copier_count: Mutex::new(limits.copiers.clamp(1, Semaphore::MAX_PERMITS)),
@@ -224,6 +227,7 @@ impl Archive {
         self.indexes.close_idle();
         self.chunks.close_idle();
         self.source.close_idle();
+        self.newest.close_idle();
         crate::buffers::release_if_idle();
     }
 

@@ -13,18 +13,20 @@ use std::{
     ops::Range,
     pin::pin,
     sync::{Arc, atomic::Ordering},
+    time::Instant,
 };
 
 use milena_crds::partition::{RemoteData, RemoteState};
 use milena_records::deletion;
-use milena_storage::LogReader;
+use milena_storage::{Log, LogReader, StorageError};
 use tracing::{debug, error, info, warn};
 
 use super::{
     ArchivedLog, Policy, RemoteTracker, TierError,
     adopt::CopyStep,
     audit::missing_segments,
-    plan::{self, DAY_MS, Lineage},
+    lineage::{self, Lineage},
+    plan::{self, DAY_MS},
     run_blocking,
     upload::{epochs_within, upload_segment},
 };
@@ -60,13 +62,23 @@ pub trait LocalLog: Send + Sync {
     /// this replica leads in `leader_epoch` and the log still ends at `log_end`. Returns whether the log was
     /// reset.
     fn go_on_from(&self, leader_epoch: i32, log_end: i64, offset: i64) -> bool;
-    /// Tells the replica that its log has been reconciled with the manifest in the bucket. An empty log may
-    /// be rejecting appends because it needs the manifest to know its start offset. This call lets it accept
-    /// them.
+    /// Tells the replica that its log has been reconciled with the bucket, which ends its hold.
     fn note_start_known(&self, leader_epoch: i32);
-    /// Returns whether the local log is empty and waits to learn its start offset from the manifest.
+    /// Returns whether the local log may lack records that the bucket has. The replica then serves nobody.
     fn is_held(&self) -> bool {
         false
+    }
+    /// Runs `edit` on a held log. If the records change, all of them count as committed. The default
+    /// implementation takes no records from restore points.
+    ///
+    /// # Errors
+    /// The error of `edit`, or [`TierError::Changed`] unless the replica is held and leads in `leader_epoch`.
+    fn edit_held_log(
+        &self,
+        _leader_epoch: i32,
+        _edit: &mut dyn FnMut(&mut Log) -> Result<(), StorageError>,
+    ) -> Result<(), TierError> {
+        Ok(())
     }
     /// Returns whether the partition is mirrored from another cluster. Mirroring can move the log start
     /// offset past the manifest's end offset.
@@ -200,8 +212,9 @@ impl Keeper {
     }
 
     /// Reads the manifest and reconciles it with the local log. Then writes the manifest back, which fences
-    /// earlier leaders of the partition (safety rules 16 and 20).
+    /// earlier leaders of the partition, and completes a held log (safety rules 16 and 20).
     async fn take_over(&mut self, policy: &Policy) -> Result<(), TierError> {
+        let began = Instant::now();
         let (found, version) = self.read_manifest(policy).await?;
         if version.is_some() {
             // Verify that this cluster still owns the bucket prefix, to make sure that the manifest was not
@@ -216,14 +229,18 @@ impl Keeper {
         }
         let reader = self.local.reader();
         let (truncations, log) = (reader.truncations(), reader.log_start_offset()..reader.log_end_offset());
-        self.check_is_current(&found, log.start)?;
         let mut next = found.clone();
         if self.local.remote().has_discarded(&found) {
             next.clear(log.start, delete_at_ms(policy));
         }
-        let mut lineage = plan::lineage(&next, log.clone(), &reader.epochs(), self.leader_epoch);
         let takeover = self.log.archive.bucket.takeover().filter(|_| version.is_some());
-        if takeover.is_some() && takeover != found.takeover {
+        let is_foreign = takeover.is_some() && takeover != found.takeover;
+        let is_held = self.local.is_held() && !is_foreign;
+        let mut lineage = lineage::compare(&next, log.clone(), &reader.epochs(), self.leader_epoch, is_held);
+        if lineage != Lineage::Behind {
+            self.check_is_current(&found, log.start)?;
+        }
+        if is_foreign {
             lineage = self.compare_records(&next, log.clone(), lineage, policy).await?;
         }
         // After this cluster has taken the bucket prefix over from another cluster, the manifest's records
@@ -232,11 +249,12 @@ impl Keeper {
         // If the log is shorter than the manifest, postpone that until the log has been reset to the
         // manifest's end offset, below. Until then, the log can still accept new records at offsets that the
         // manifest already has.
-        if lineage != Lineage::Shorter {
+        if lineage != Lineage::Behind {
             next.takeover = takeover.or(next.takeover);
         }
         if let Lineage::DiffersFrom(offset) = lineage {
             next.cut(offset, policy.now_ms.saturating_add(OVERWRITTEN_RETENTION_MS));
+            next.replaced_end = found.replaced_end.max(Some(found.end()));
             if next.segments != found.segments {
                 error!(
                     partition = %self.log.folder, offset, bucket_end = found.end(),
@@ -249,6 +267,7 @@ impl Keeper {
             plan::restart_baseline(
                 &mut next,
                 log.clone(),
+                lineage == Lineage::Behind,
                 |offset| reader.epoch_at(offset),
                 delete_at_ms(policy),
             );
@@ -269,12 +288,16 @@ impl Keeper {
                 found.leader_epoch < self.leader_epoch
             };
         let manifest = Arc::new(found);
-        if lineage == Lineage::Same && next == *manifest {
+        let is_unchanged = lineage == Lineage::Same && next == *manifest;
+        if is_unchanged {
             // Publish the manifest to readers before writing it, so that reads work even if the bucket
             // rejects writes.
             self.log.publish_to_readers(self.leader_epoch, manifest.clone());
         }
         self.held = Some(Held { manifest, version, truncations });
+        if is_held && is_unchanged && log.end > 0 {
+            Box::pin(self.release_if_complete(began, policy)).await?;
+        }
         if must_write {
             self.publish(next).await?;
         } else if !is_new {
@@ -283,7 +306,7 @@ impl Keeper {
             // In that case the manifest is the owner's, and its records may differ from the local log.
             self.log.archive.bucket.pass_gate().await?;
         }
-        if lineage == Lineage::Shorter {
+        if lineage == Lineage::Behind {
             let manifest = self.manifest()?;
             if let Some(name) = self.find_missing_object(&manifest, log.clone()).await? {
                 return Err(TierError::Missing(name));
@@ -295,12 +318,20 @@ impl Keeper {
                 partition = %self.log.folder, from = log.end, to = manifest.end(),
                 "the local log is behind the bucket; emptied it to continue from the bucket's end offset"
             );
-            self.held.iter_mut().for_each(|held| held.truncations = self.local.reader().truncations());
+            self.note_own_truncations();
             self.change(|next| next.takeover = takeover.or(next.takeover)).await?;
         }
         self.log.publish_to_readers(self.leader_epoch, self.manifest()?);
+        if self.local.is_held() {
+            return Box::pin(self.recover(began, policy)).await;
+        }
         self.local.note_start_known(self.leader_epoch);
         Ok(())
+    }
+
+    /// Records that the log still continues the manifest after this keeper has truncated it.
+    pub(super) fn note_own_truncations(&mut self) {
+        self.held.iter_mut().for_each(|held| held.truncations = self.local.reader().truncations());
     }
 
     /// Lets consumers keep reading old records from the bucket after another cluster has taken ownership of
@@ -322,7 +353,7 @@ impl Keeper {
 
     /// Fails if the manifest ends before the local log starts, because consumers would skip the records in
     /// between. Leaders delete only local records that the manifest lists (safety rule 18), so such a gap
-    /// means that the manifest is an outdated copy.
+    /// means that the manifest is an outdated copy, unless a leader has replaced those records since.
     fn check_is_current(&self, manifest: &Manifest, local_start: i64) -> Result<(), TierError> {
         let Some(RemoteState { data: RemoteData::Present { since }, .. }) = self.local.remote().recorded()
         else {
@@ -332,7 +363,10 @@ impl Keeper {
         // Both older versions and mirrors can delete local records without updating the manifest first.
         let may_have_gap = manifest.remote_version == 0 || self.local.is_mirrored();
         let end = manifest.end();
-        if may_have_gap || manifest.segments.is_empty() || local_start <= end.max(since) {
+        if may_have_gap
+            || manifest.segments.is_empty()
+            || local_start <= end.max(since).max(manifest.replaced_end.unwrap_or(0))
+        {
             return Ok(());
         }
         Err(TierError::ManifestOutdated { name: self.manifest_url(), end, local_start })

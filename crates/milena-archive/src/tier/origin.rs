@@ -5,11 +5,14 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use milena_internal::packs::ChainId;
+use milena_internal::packs::{Chain, ChainId};
 use tokio::sync::{Mutex, OnceCell, Semaphore};
 
-use super::{Keeper, Origin, TierError, object::with_leader_epoch, unpack::ChainReader, upload::Writer};
+use super::{
+    Archive, Keeper, Origin, TierError, object::with_leader_epoch, unpack::ChainReader, upload::Writer,
+};
 use crate::{
+    bucket::Bucket,
     catalog::{History, RestorePoint},
     layout::PartitionFolder,
     manifest::{BORROWED_EPOCH, Manifest, OriginLocation, Segment},
@@ -20,36 +23,62 @@ const MAX_COPYING_BYTES: u32 = 16 << 20;
 
 /// The restore point from which a broker's partitions are being restored. They share one copy.
 #[derive(Default)]
-pub(super) struct SharedSource(Mutex<Option<Arc<Source>>>);
+pub(super) struct SharedSource(Mutex<Option<(SourceKey, Arc<Source>)>>);
 
-struct Source {
-    /// The origin's URL and [`Origin::moment_ms`].
-    key: (String, Option<i64>),
-    /// The newest consistent restore point at that time.
-    point: Option<RestorePoint>,
+/// The origin's URL and [`Origin::moment_ms`].
+type SourceKey = (String, Option<i64>);
+
+/// A consistent restore point, if there is one, with the readers of its packs.
+pub(super) struct Source {
+    pub(super) point: Option<RestorePoint>,
     chains: BTreeMap<ChainId, OnceCell<ChainReader>>,
     /// Has one permit per byte of [`MAX_COPYING_BYTES`].
     memory: Semaphore,
+}
+
+impl Source {
+    pub(super) fn new(point: Option<RestorePoint>) -> Source {
+        let chains = point.iter().flat_map(|point| &point.records.chains);
+        let chains = chains.map(|chain| (chain.id, OnceCell::new())).collect();
+        Source { point, chains, memory: Semaphore::new(MAX_COPYING_BYTES as usize) }
+    }
+
+    /// Returns whether this is the restore point `point`, and none of its packs was found unreadable.
+    pub(super) fn is_intact(&self, point: Option<&RestorePoint>) -> bool {
+        self.point.as_ref().map(|own| own.time_ms) == point.map(|point| point.time_ms)
+            && self.chains.values().filter_map(OnceCell::get).all(|reader| reader.damage.is_none())
+    }
+
+    /// Returns the reader of one of the restore point's chains in `bucket`.
+    pub(super) async fn open_chain(
+        &self,
+        bucket: &Bucket,
+        chain: &Chain,
+        archive: &Archive,
+    ) -> Result<Option<&ChainReader>, TierError> {
+        let Some(reader) = self.chains.get(&chain.id) else { return Ok(None) };
+        reader
+            .get_or_try_init(|| ChainReader::open(bucket, chain, &archive.limits.cache_dirs))
+            .await
+            .map(Some)
+    }
 }
 
 impl SharedSource {
     async fn get(&self, origin: &Origin) -> Result<Arc<Source>, TierError> {
         let (key, mut shared) =
             ((origin.bucket.location().to_string(), origin.moment_ms), self.0.lock().await);
-        if let Some(source) = shared.as_ref().filter(|source| source.key == key) {
+        if let Some((_, source)) = shared.as_ref().filter(|(known, _)| *known == key) {
             return Ok(source.clone());
         }
         let point = RestorePoint::newest_consistent(&origin.bucket, origin.moment_ms).await?;
-        let chains = point.iter().flat_map(|point| &point.records.chains);
-        let chains = chains.map(|chain| (chain.id, OnceCell::new())).collect();
-        let memory = Semaphore::new(MAX_COPYING_BYTES as usize);
-        Ok(shared.insert(Arc::new(Source { key, point, chains, memory })).clone())
+        Ok(shared.insert((key, Arc::new(Source::new(point)))).1.clone())
     }
 
     /// Frees the memory and the downloaded packs, unless a partition is being restored.
     pub(super) fn close_idle(&self) {
         if let Ok(mut shared) = self.0.try_lock() {
-            shared.take_if(|source| Arc::strong_count(source) == 1);
+            shared.take_if(|(_, source)| Arc::strong_count(source) == 1);
         }
     }
 }
@@ -104,11 +133,12 @@ impl Keeper {
         let Some((chain, tail)) = point.records.tail_of(folder) else { return Ok(None) };
         let is_exact = origin.sequence.is_some();
         let offsets = if is_exact { from.max(tail.start) } else { from }..point.end_of(folder);
-        let Some(reader) = source.chains.get(&chain.id).filter(|_| !offsets.is_empty()) else {
+        if offsets.is_empty() {
+            return Ok(None);
+        }
+        let Some(reader) = source.open_chain(&origin.bucket, chain, &self.log.archive).await? else {
             return Ok(None);
         };
-        let open = || ChainReader::open(&origin.bucket, chain, &self.log.archive.limits.cache_dirs);
-        let reader = reader.get_or_try_init(open).await?;
         let _memory = source.memory.acquire_many(reader.bytes(folder, &offsets).min(MAX_COPYING_BYTES)).await;
         let unpacked = match reader.read(folder, &offsets).await {
             Ok(unpacked) if !is_exact || (unpacked.end == offsets.end && reader.damage.is_none()) => unpacked,

@@ -1,12 +1,9 @@
-//! Pure decisions: when to upload, delete and compact, and how a new leader reconciles its log with the
-//! manifest.
+//! Pure decisions: when to upload, delete and compact.
 
 use std::ops::Range;
 
 use milena_records::deletion;
-use milena_storage::{
-    CleanerLimits, EpochEntry, LogConfig, SealedSegment, TierConfig, clock::trusted_timestamp_ms,
-};
+use milena_storage::{CleanerLimits, LogConfig, SealedSegment, TierConfig, clock::trusted_timestamp_ms};
 
 use super::RestoreHold;
 use crate::manifest::{Manifest, Segment};
@@ -233,12 +230,13 @@ pub(super) fn segments_to_merge(manifest: &Manifest, policy: &Policy) -> Option<
 pub(super) fn restart_baseline(
     manifest: &mut Manifest,
     log: Range<i64>,
+    is_behind: bool,
     epoch_at: impl Fn(i64) -> Option<i32>,
     delete_at_ms: i64,
 ) {
-    manifest.baseline_end = Some(log.end);
-    if log.end < manifest.end() {
-        // The local log ends before the manifest does, so keep the uploaded segments: they have records that
+    manifest.baseline_end = Some(if is_behind { manifest.end() } else { log.end });
+    if is_behind {
+        // The local log is behind the manifest, so keep the uploaded segments: they have records that
         // the log lacks. The leader is about to discard its local log and continue at the manifest's end
         // offset.
         return;
@@ -259,65 +257,5 @@ pub(super) fn restart_upload(
         // offset. A future leader that still has that record compares the epochs to see that its log does not
         // diverge from the manifest.
         manifest.epochs = vec![(epoch, manifest.start)];
-    }
-}
-
-/// How a leader's local log compares with the partition's manifest, which lists the segments in the bucket
-/// (safety rule 20).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Lineage {
-    /// The log does not diverge from the manifest, and ends at or after the manifest's end offset.
-    Same,
-    /// The log ends before the manifest does, because it lost records and has had no appends since. The
-    /// leader discards the log and continues at the manifest's end offset.
-    Shorter,
-    /// The log diverges from the manifest at this offset. The log's records replace the manifest's, because
-    /// producers may have received acknowledgments for them.
-    DiffersFrom(i64),
-}
-
-/// Compares a leader's local log with the manifest. `log` is the log's offset range, `epochs` is its leader
-/// epoch history, and `leader_epoch` is the current leader epoch.
-pub(super) fn lineage(
-    manifest: &Manifest,
-    log: Range<i64>,
-    epochs: &[EpochEntry],
-    leader_epoch: i32,
-) -> Lineage {
-    let epoch_at =
-        |offset: i64| epochs.iter().take_while(|one| one.start_offset <= offset).last().map(|one| one.epoch);
-    let differs =
-        |offset: i64| matches!((epoch_at(offset), manifest.epoch_at(offset)), (Some(a), Some(b)) if a != b);
-    if log.is_empty() {
-        return if log.end < manifest.end() { Lineage::Shorter } else { Lineage::Same };
-    }
-    let both = log.start.max(manifest.start)..log.end.min(manifest.end());
-    if both.is_empty() {
-        if log.start >= manifest.start {
-            return Lineage::Same;
-        }
-        // The local log has records below the manifest's start offset. Either they were deleted and
-        // reappeared after a crash, or they are new records that were written at already used offsets. To
-        // tell which, compare their leader epoch with the epoch in the manifest.
-        let (last, theirs) = (epoch_at(log.end.min(manifest.start) - 1), manifest.epoch_at(manifest.start));
-        return match log.end < manifest.end() {
-            true if last <= theirs && last != Some(leader_epoch) => Lineage::Shorter,
-            false if last == theirs && last.is_some() => Lineage::Same,
-            _ => Lineage::DiffersFrom(log.start),
-        };
-    }
-    // Comparing the last common offset is enough: two logs with the same leader epoch at an offset are
-    // identical up to that offset.
-    if differs(both.end - 1) {
-        let changes =
-            epochs.iter().map(|one| one.start_offset).chain(manifest.epochs.iter().map(|(_, at)| *at));
-        let first =
-            changes.filter(|at| both.contains(at) && differs(*at)).min().filter(|_| !differs(both.start));
-        return Lineage::DiffersFrom(first.unwrap_or(log.start));
-    }
-    match log.end < manifest.end() {
-        true if epoch_at(log.end - 1) == Some(leader_epoch) => Lineage::DiffersFrom(log.end),
-        true => Lineage::Shorter,
-        false => Lineage::Same,
     }
 }

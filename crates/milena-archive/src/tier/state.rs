@@ -116,7 +116,7 @@ impl RemoteTracker {
     /// the topic config asks to delete the partition's records from the bucket, or the partition is known to
     /// have no records there.
     ///
-    /// `is_held` is true if the local log is empty and waits for the manifest to be read from the bucket.
+    /// `is_held` is true if the local log waits to be compared with the bucket (safety rule 20).
     /// `discards` is the result of [`discards_remote_data`].
     pub fn propose_from_config(
         &mut self,

@@ -9,7 +9,7 @@ use std::ops::Range;
 use milena_records::{Batches, deletion};
 use milena_storage::LogReader;
 
-use super::{CHUNK_BYTES, Keeper, Policy, TierError, plan::Lineage, run_blocking};
+use super::{CHUNK_BYTES, Keeper, Policy, TierError, lineage::Lineage, run_blocking};
 use crate::manifest::Manifest;
 
 impl Keeper {
@@ -26,7 +26,7 @@ impl Keeper {
     ) -> Result<Lineage, TierError> {
         let end = match by_epochs {
             Lineage::DiffersFrom(offset) => offset,
-            Lineage::Same | Lineage::Shorter => log.end,
+            Lineage::Same | Lineage::Behind => log.end,
         };
         let (start, end) = (log.start.max(manifest.start), end.min(manifest.end()));
         if end <= log.start {
@@ -38,7 +38,7 @@ impl Keeper {
         if end <= start {
             let may_drop_log = run_blocking(|| has_expired(&self.local.reader(), policy))?;
             return match by_epochs {
-                Lineage::Same | Lineage::Shorter if !may_drop_log => Err(self.irreconcilable_error(
+                Lineage::Same | Lineage::Behind if !may_drop_log => Err(self.irreconcilable_error(
                     "the bucket's records start after the end of the local log",
                     "move the manifest's folder out of the prefix",
                 )),

@@ -7,6 +7,7 @@ mod deletions;
 mod mistakes;
 mod node;
 mod packs;
+mod recovery;
 mod restores;
 mod simulation;
 mod takeover;

@@ -146,6 +146,24 @@ impl ChainReader {
         Ok(Unpacked { batches: batches.into(), aborted, end })
     }
 
+    /// Returns a partition's batches within `offsets` up to the first unreadable piece, and why it is unreadable.
+    pub(super) async fn read_intact(
+        &self,
+        folder: PartitionFolder,
+        offsets: &Range<i64>,
+    ) -> (Bytes, Result<(), TierError>) {
+        let reads =
+            stream::iter(self.select(folder, offsets)).map(|(number, piece)| self.read_piece(number, piece));
+        let (mut reads, mut batches) = (reads.buffered(CONCURRENCY), Vec::new());
+        while let Some(read) = reads.next().await {
+            match read {
+                Ok((more, _)) => batches.extend_from_slice(&more),
+                Err(error) => return (batches.into(), Err(error)),
+            }
+        }
+        (batches.into(), self.damage.clone().map_or(Ok(()), Err))
+    }
+
     async fn read_piece(&self, number: u32, piece: Piece) -> Result<(Bytes, Index), TierError> {
         let name = pack::name_of(self.id, number);
         let bytes = match self.read_downloaded(number, &piece) {

@@ -87,7 +87,10 @@ pub async fn check_open_transactions(coordinators: Arc<Coordinators>, mut stop: 
         let (mut views, mut checker, mut pause) =
             (coordinators.node.view_changes(), Checker::default(), MIN_PAUSE);
         loop {
-            let is_complete = checker.check(&coordinators).await;
+            // A held leader may still take open transactions from the bucket (safety rule 20).
+            let is_recovering =
+                coordinators.node.view().hosted.replicas().any(|it| it.is_held() && it.is_leader());
+            let is_complete = checker.check(&coordinators).await && !is_recovering;
             coordinators.checks.finished.notify_waiters();
             pause = if is_complete { MIN_PAUSE } else { MAX_PAUSE.min(pause * 2) };
             sleep(pause).await;

@@ -8,7 +8,7 @@ use std::sync::{
 use bytes::Bytes;
 use milena_crds::partition::RemoteData;
 use milena_records::{Batch, BatchBuilder, Batches};
-use milena_storage::{CleanerLimits, Log, LogConfig, LogReader, Origin, TierConfig};
+use milena_storage::{CleanerLimits, Log, LogConfig, LogReader, Origin, StorageError, TierConfig};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
@@ -16,7 +16,10 @@ use crate::{
     bucket::Bucket,
     layout::PartitionFolder,
     manifest::Manifest,
-    tier::{Archive, ArchivedLog, Keeper, Limits, LocalLog, Located, Policy, ReadRequest, RemoteTracker},
+    tier::{
+        Archive, ArchivedLog, Keeper, Limits, LocalLog, Located, Policy, ReadRequest, RemoteTracker,
+        TierError,
+    },
 };
 
 pub const FOLDER: PartitionFolder = PartitionFolder { topic_id: Uuid::from_u128(33), partition: 0 };
@@ -75,6 +78,7 @@ pub struct Node {
     /// Whether to skip the control plane, and apply at once each proposed change of the partition's
     /// `RemoteState`, which says whether the partition has records in the bucket.
     pub records_at_once: AtomicBool,
+    pub is_held: AtomicBool,
     _dir: tempfile::TempDir,
 }
 
@@ -89,6 +93,7 @@ impl Node {
             high_watermark: AtomicI64::new(0),
             remote: Mutex::default(),
             records_at_once: AtomicBool::new(true),
+            is_held: AtomicBool::new(false),
             _dir: dir,
         })
     }
@@ -250,7 +255,24 @@ impl LocalLog for Node {
         may
     }
 
-    fn note_start_known(&self, _: i32) {}
+    fn note_start_known(&self, _: i32) {
+        self.is_held.store(false, SeqCst);
+    }
+
+    fn is_held(&self) -> bool {
+        self.is_held.load(SeqCst)
+    }
+
+    fn edit_held_log(
+        &self,
+        leader_epoch: i32,
+        edit: &mut dyn FnMut(&mut Log) -> Result<(), StorageError>,
+    ) -> Result<(), TierError> {
+        assert!(self.is_held() && self.leads_in(leader_epoch));
+        let mut log = self.log.lock();
+        edit(&mut log).and(log.assign_epoch(leader_epoch)).unwrap();
+        Ok(())
+    }
 
     fn remote(&self) -> RemoteTracker {
         *self.remote.lock()
@@ -272,7 +294,7 @@ pub async fn settle(keeper: &mut Keeper, policy: &Policy) {
         let before = keeper.local.remote();
         match keeper.run_round(policy).await {
             Ok(false) if keeper.local.remote() == before => return,
-            Ok(_) | Err(crate::tier::TierError::Changed) => {}
+            Ok(_) | Err(TierError::Changed) => {}
             Err(error) => panic!("{error}"),
         }
     }

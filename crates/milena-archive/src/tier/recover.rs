@@ -1,0 +1,179 @@
+//! Completes the log of a held leader from the newest restore point, and then ends the hold (safety rule 20).
+//!
+//! The leader appends the restore point's batches as a follower would, so they keep their offsets, leader epochs
+//! and producer state. The log is a prefix of the restore point after each append, so an interrupted recovery
+//! simply starts again, on any replica.
+
+use std::time::Instant;
+
+use milena_records::{BatchHeader, Batches};
+use milena_storage::{Log, StorageError};
+use tracing::warn;
+
+use super::{
+    ArchivedLog, HistoryEnd, Keeper, Policy, TierError, backup::Backup, keeper::delete_at_ms,
+    object::batches_within, run_blocking,
+};
+
+impl Keeper {
+    /// Ends the hold if the newest restore point adds nothing to a log that continues the manifest. This only
+    /// reads from the bucket, so it need not wait until the broker owns the prefix.
+    pub(super) async fn release_if_complete(&self, since: Instant, policy: &Policy) -> Result<(), TierError> {
+        if self.find_better_backup(&self.log, since, policy).await?.is_none() {
+            self.release(policy).await?;
+        }
+        Ok(())
+    }
+
+    /// Takes the history of the newest restore point if it is more complete than the log, and ends the hold. The
+    /// log must continue the manifest.
+    pub(super) async fn recover(&mut self, since: Instant, policy: &Policy) -> Result<(), TierError> {
+        let log = self.log.clone();
+        log.archive.bucket.pass_gate().await?;
+        if let Some(backup) = self.find_better_backup(&log, since, policy).await? {
+            // A clone of this cluster may have written the restore point (safety rule 22).
+            log.archive.bucket.verify_owner().await?;
+            let start = backup.objects.as_ref().map_or(0, |objects| objects.start);
+            self.change(|next| next.raise_start(start, delete_at_ms(policy))).await?;
+            log.skip_damage(self.copy_backup(&backup, policy.now_ms).await).await?;
+            self.note_own_truncations();
+        }
+        self.release(policy).await
+    }
+
+    /// Returns the first offset to take from a restore point. Earlier records are tiered or deleted.
+    fn recovery_start(&self) -> Result<i64, TierError> {
+        let (manifest, local_start) = (self.manifest()?, self.local.reader().log_start_offset());
+        let continues_replaced_records = Some(local_start) <= manifest.replaced_end;
+        Ok(if continues_replaced_records { manifest.end() } else { manifest.end().max(local_start) })
+    }
+
+    async fn find_better_backup<'a>(
+        &self,
+        log: &'a ArchivedLog,
+        since: Instant,
+        policy: &Policy,
+    ) -> Result<Option<Backup<'a>>, TierError> {
+        if super::discards_remote_data(&policy.tier, &policy.log) {
+            return Ok(None);
+        }
+        let source = log.archive.newest_point(since).await?;
+        let Some(point) = &source.point else { return Ok(None) };
+        let (reader, from) = (self.local.reader(), self.recovery_start()?);
+        let own = HistoryEnd::of_log(&reader).max(HistoryEnd::of_manifest(&*self.manifest()?));
+        let is_better = |end: HistoryEnd| end > own && end.offset > from;
+        let last_epoch = point.records.leader_epoch_of(log.folder).unwrap_or(i32::MAX);
+        // Copies of a cluster count leader epochs independently (safety rule 22).
+        let is_comparable = point.records.takeover == log.archive.bucket.takeover()
+            || reader.log_start_offset() == reader.log_end_offset();
+        if !is_comparable || !is_better(HistoryEnd { last_epoch, offset: point.end_of(log.folder) }) {
+            return Ok(None);
+        }
+        let backup = log.read_backup(&source).await?;
+        let is_discarded = |backup: &Backup<'_>| {
+            self.local.remote().is_discarded()
+                && backup.objects.iter().flat_map(|objects| &objects.segments).any(|one| !one.id.is_tail)
+        };
+        Ok(backup.filter(|backup| is_better(backup.end) && !is_discarded(backup)))
+    }
+
+    async fn copy_backup(&self, backup: &Backup<'_>, now_ms: i64) -> Result<(), TierError> {
+        let (from, (packed_from, packed)) = (self.recovery_start()?, &backup.packed);
+        let mut replay = Replay { next: from, end: i64::MAX, is_mirrored: self.local.is_mirrored(), now_ms };
+        if let Some(objects) = &backup.objects {
+            for segment in objects.segments_from(from) {
+                let (object, index) = self.log.open(objects, segment).await?;
+                for chunk in object.chunks(&index, from) {
+                    let batches = self.log.archive.read_served(&object, chunk, from).await?;
+                    self.edit_log(|log| replay.apply(log, &batches))?;
+                }
+            }
+        } else if *packed_from > self.local.reader().log_end_offset() {
+            return Err(TierError::Missing(self.log.folder.history()));
+        } else {
+            replay.next = from.max(*packed_from);
+        }
+        self.edit_log(|log| replay.apply(log, packed))
+    }
+
+    /// Loads the state of the producers that wrote only tiered records, because waiting producers are about to
+    /// resend their last batches. Then ends the hold.
+    async fn release(&self, policy: &Policy) -> Result<(), TierError> {
+        let mut lacking = None;
+        self.edit_log(|log| {
+            lacking = log.lacks_producers_before();
+            Ok(())
+        })?;
+        if let Some(offset) = lacking {
+            match self.log.read_producers_before(offset).await {
+                Ok(Some(snapshot)) => self.edit_log(|log| {
+                    log.add_earlier_producers(&snapshot, policy.now_ms);
+                    Ok(())
+                })?,
+                Err(error @ TierError::Bucket(_)) => return Err(error),
+                // The audit reports missing objects.
+                Ok(None) | Err(_) => {}
+            }
+        }
+        run_blocking(|| self.local.note_start_known(self.leader_epoch));
+        Ok(())
+    }
+
+    fn edit_log(&self, mut edit: impl FnMut(&mut Log) -> Result<(), StorageError>) -> Result<(), TierError> {
+        run_blocking(|| self.local.edit_held_log(self.leader_epoch, &mut edit))
+    }
+}
+
+/// The progress of copying a restore point's batches to a log.
+struct Replay {
+    /// The offset up to which the log agrees with the restore point.
+    next: i64,
+    /// The offset at which copying stops.
+    end: i64,
+    is_mirrored: bool,
+    now_ms: i64,
+}
+
+impl Replay {
+    /// Skips the batches that the log has, and replaces the rest of the log with the other batches.
+    fn apply(&mut self, log: &mut Log, batches: &[u8]) -> Result<(), StorageError> {
+        let headers = || Batches::new(batches).map_while(Result::ok).map(|batch| batch.header);
+        let mut first_new = None;
+        for header in headers() {
+            if first_new.is_none() && (header.last_offset() < self.next || has_batch(log, &header)) {
+                self.next = self.next.max(header.next_offset());
+                continue;
+            }
+            first_new = first_new.or(Some(header.base_offset));
+            // A restore point omits the records of open transactions, which a mirror fetches from its source.
+            if self.is_mirrored && header.is_transactional() && header.record_count == 0 {
+                self.end = self.end.min(header.base_offset);
+            }
+        }
+        let Some(first_new) = first_new.filter(|offset| *offset < self.end) else { return Ok(()) };
+        let (start, log_end) = (self.next.min(first_new), log.log_end_offset());
+        if self.next.max(first_new) < log_end
+            && let Err(error) = log.set_aside_from(start, self.now_ms)
+        {
+            warn!(log = %log.dir().display(), %error, "cannot save the replaced records in .cut files");
+        }
+        if start > log_end {
+            log.truncate_fully_and_start_at(start, self.now_ms)?;
+        } else {
+            log.truncate_to(start, self.now_ms)?;
+        }
+        let new = batches.get(batches_within(batches, &(self.next..self.end))).unwrap_or_default();
+        log.append_as_follower(new, self.now_ms)?;
+        if start < self.next {
+            // The log start offset is in the middle of the first batch.
+            log.delete_records(self.next)?;
+        }
+        self.next = log.log_end_offset();
+        Ok(())
+    }
+}
+
+fn has_batch(log: &Log, header: &BatchHeader) -> bool {
+    (log.log_start_offset()..log.log_end_offset()).contains(&header.last_offset())
+        && (header.is_message() || log.epoch_at(header.last_offset()) == Some(header.partition_leader_epoch))
+}

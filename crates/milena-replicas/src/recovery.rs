@@ -1,0 +1,268 @@
+//! Holds a log that may lack committed records until it has been compared with the bucket (safety rule 20).
+//!
+//! A held leader appends nothing and serves nobody. No follower can join its ISR, so its successor is held too.
+//! A marker file keeps the hold across restarts.
+
+use std::{
+    fs,
+    sync::atomic::{AtomicBool, Ordering},
+};
+
+use milena_archive::tier::{HistoryEnd, TierError};
+use milena_coordinators::transactions::Marker;
+use milena_crds::partition::{Member, PartitionState};
+use milena_records::{Batch, Batches};
+use milena_storage::{Log, Origin, StorageError};
+use parking_lot::Mutex;
+use tracing::{info, warn};
+
+use super::{Partition, append::marker_batch, clock, log_start};
+
+/// Name of the marker file in the log's directory.
+const HOLD_FILE: &str = "begins-in-bucket";
+
+/// The source of the history with which a leader continued.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum HistorySource {
+    /// The leader's own log.
+    Log,
+    /// The tiered segments in the bucket.
+    Segments,
+    /// The newest restore point.
+    RestorePoint,
+}
+
+/// The result of the election of a replica that may have lacked committed records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Recovery {
+    /// The leader epoch of the election.
+    pub leader_epoch: i32,
+    /// The time of the election, in milliseconds since the Unix epoch.
+    pub time_ms: i64,
+    /// Whether the replica is known to have been out of sync. Otherwise it lacked at most its unsynced records.
+    pub is_unclean: bool,
+    /// The end of the replica's log at the election.
+    pub own: HistoryEnd,
+    /// The end of the history with which the partition continued.
+    pub kept: HistoryEnd,
+    /// The source of that history.
+    pub source: HistorySource,
+    /// Whether the leader stopped waiting for the bucket.
+    pub skipped_bucket: bool,
+}
+
+/// Why a log may lack committed records.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Suspicion {
+    Unsynced,
+    OutOfSync,
+}
+
+/// Whether a replica may lack committed records. It changes only under the log's lock.
+#[derive(Default)]
+pub(super) struct RecoveryState {
+    is_held: AtomicBool,
+    suspicion: Mutex<Option<Suspicion>>,
+    last: Mutex<Option<Box<Recovery>>>,
+}
+
+impl RecoveryState {
+    /// Returns the state of a log that was just opened.
+    pub(super) fn of(log: &Log) -> RecoveryState {
+        let suspicion = log.dir().join(HOLD_FILE).exists().then_some(Suspicion::Unsynced);
+        RecoveryState { suspicion: suspicion.into(), ..RecoveryState::default() }
+    }
+
+    pub(super) fn is_suspected(&self) -> bool {
+        self.suspicion.lock().is_some()
+    }
+
+    fn suspect(&self, suspicion: Suspicion) {
+        let mut known = self.suspicion.lock();
+        *known = (*known).max(Some(suspicion));
+    }
+}
+
+fn members(state: &PartitionState) -> impl Iterator<Item = &Member> {
+    state.isr.iter().chain(&state.elr)
+}
+
+impl Partition {
+    /// Returns whether the log may lack records that the bucket has. The replica then serves no requests.
+    pub fn is_held(&self) -> bool {
+        self.recovery.is_held.load(Ordering::Acquire)
+    }
+
+    /// Returns the result of this replica's last election at which it may have lacked committed records. It is
+    /// `None` while the log is held, and after a restart.
+    pub fn last_recovery(&self) -> Option<Recovery> {
+        self.recovery.last.lock().as_deref().copied().filter(|_| !self.is_held())
+    }
+
+    /// Notes that a newly opened log may have lost its unsynced records. A sole ISR member is then elected again
+    /// at once, so the partition's states do not show it (safety rule 8).
+    pub fn suspect_unsynced_loss(&self) {
+        if !self.is_initial_member() {
+            self.recovery.suspect(Suspicion::Unsynced);
+            self.with_log(|log| self.hold_if_backed_up(log));
+        }
+    }
+
+    /// Lets a held leader continue with the records that it has. Returns whether it was held.
+    pub fn stop_waiting_for_bucket(&self) -> bool {
+        self.finish_recovery(self.state().leader_epoch, true)
+    }
+
+    /// Returns whether this replica is in sync with a partition that has never had an election.
+    pub(super) fn is_initial_member(&self) -> bool {
+        let state = self.state();
+        state.leader_epoch == 0 && state.isr.contains(&self.me)
+    }
+
+    /// Sets or ends the hold for a new partition state, before the replica acts on it.
+    pub(super) fn update_hold(&self, log: &Log, state: &PartitionState, begins_to_lead: bool) {
+        let is_member = members(state).any(|member| *member == self.me);
+        match state.leader {
+            // Only an election that may lose records can choose this replica now.
+            None if !is_member => {
+                let has_disk = |member: &Member| {
+                    (member.broker, member.generation.disk) == (self.me.broker, self.me.generation.disk)
+                };
+                let was_in_sync = state.is_unproven() || members(state).any(has_disk);
+                self.recovery.suspect(if was_in_sync { Suspicion::Unsynced } else { Suspicion::OutOfSync });
+            }
+            // A leader has accepted this log.
+            Some(leader) if leader != self.me.broker && is_member && log.log_end_offset() > 0 => {
+                self.release_hold(log);
+            }
+            _ => {}
+        }
+        let Some(suspicion) = *self.recovery.suspicion.lock() else { return };
+        self.hold_if_backed_up(log);
+        if begins_to_lead {
+            let own = HistoryEnd::of_log(&self.reader());
+            *self.recovery.last.lock() = Some(Box::new(Recovery {
+                leader_epoch: state.leader_epoch,
+                time_ms: clock::now_ms(),
+                is_unclean: suspicion == Suspicion::OutOfSync,
+                own,
+                kept: own,
+                source: HistorySource::Log,
+                skipped_bucket: false,
+            }));
+            if !self.is_held() {
+                self.release_hold(log);
+            }
+        }
+    }
+
+    fn hold_if_backed_up(&self, log: &Log) {
+        if self.is_backed_up() && !self.is_held() {
+            self.hold_log(log);
+        }
+    }
+
+    /// Returns whether the control plane or the log shows that segments or restore points may have records.
+    pub fn is_backed_up(&self) -> bool {
+        self.may_have_remote_records() || (self.is_tiered() && self.remote().recorded().is_some())
+    }
+
+    /// Holds the log. The file is not synced, because a power failure sets the hold again.
+    pub(super) fn hold_log(&self, log: &Log) {
+        self.recovery.is_held.store(true, Ordering::Release);
+        if let Err(error) = fs::File::create(log.dir().join(HOLD_FILE)) {
+            warn!(
+                partition = %self.name(), %error,
+                "cannot create the begins-in-bucket marker file; after a restart, this replica may not wait for the bucket"
+            );
+        }
+    }
+
+    /// Ends the hold, because the log is as complete as it can be.
+    pub(super) fn release_hold(&self, log: &Log) {
+        if self.recovery.suspicion.lock().take().is_some() || self.is_held() {
+            // If the file stays, the next start only compares the log with the bucket again.
+            let _ = fs::remove_file(log.dir().join(HOLD_FILE));
+            self.recovery.is_held.store(false, Ordering::Release);
+        }
+    }
+
+    /// Lets `edit` put records from `source` in the leader's log. Everything in the bucket is committed.
+    pub(super) fn adopt_history(
+        &self,
+        log: &mut Log,
+        source: HistorySource,
+        edit: impl FnOnce(&mut Log) -> Result<(), StorageError>,
+    ) -> Result<(), TierError> {
+        let (reader, leader_epoch) = (self.reader(), self.state().leader_epoch);
+        let before = (reader.truncations(), reader.log_end_offset());
+        let edited = edit(log).and(log.assign_epoch(leader_epoch));
+        let end = log.log_end_offset();
+        if (reader.truncations(), end) != before {
+            log_start::save(log);
+            log.note_high_watermark(end);
+            self.doubts.renew(log);
+            self.update_recovery(|last| (last.kept, last.source) = (HistoryEnd::of_log(&reader), source));
+            let mut replica = self.replica.lock();
+            self.durable_end.store(end, Ordering::Release);
+            self.high_watermark.store(end, Ordering::Release);
+            replica.leader_mut().into_iter().for_each(|leader| leader.restart_log_at(end));
+        }
+        Ok(edited.inspect_err(|error| drop(self.storage_error(error)))?)
+    }
+
+    fn update_recovery(&self, update: impl FnOnce(&mut Recovery)) {
+        let leader_epoch = self.state().leader_epoch;
+        if let Some(last) =
+            self.recovery.last.lock().as_mut().filter(|last| last.leader_epoch == leader_epoch)
+        {
+            update(last);
+        }
+    }
+
+    /// Ends the hold of the leader in `leader_epoch`. Returns whether it was held.
+    pub(super) fn finish_recovery(&self, leader_epoch: i32, skipped_bucket: bool) -> bool {
+        let mut guard = self.log.lock();
+        let Some(log) = guard.as_mut().filter(|_| self.is_held() && self.leads_in(leader_epoch)) else {
+            return false;
+        };
+        if let Err(error) = self.abort_emptied_transactions(log, leader_epoch) {
+            // Their coordinators or an administrator end them instead (safety rule 27).
+            self.storage_error(&error);
+        }
+        self.update_recovery(|last| last.skipped_bucket = skipped_bucket);
+        self.release_hold(log);
+        self.advance();
+        let end = log.log_end_offset();
+        drop(guard);
+        if skipped_bucket {
+            warn!(partition = %self.name(), end, "stopped waiting for the bucket; continuing with the local log");
+        } else if let Some(last) =
+            self.last_recovery().filter(|last| last.source == HistorySource::RestorePoint)
+        {
+            info!(partition = %self.name(), from = last.own.offset, to = last.kept.offset, "recovered records from the newest restore point");
+        }
+        self.announce_change();
+        true
+    }
+
+    /// Aborts the transactions that were open at the restore point, which has their batches without records.
+    /// Otherwise they would block `read_committed` consumers.
+    fn abort_emptied_transactions(&self, log: &mut Log, leader_epoch: i32) -> Result<(), StorageError> {
+        let open = log.producers().open_transactions().filter_map(|(id, _)| self.doubts.describe(log, id));
+        let open: Vec<_> =
+            open.filter(|one| one.first_offset >= log.log_start_offset() && !self.is_mirrored()).collect();
+        for open in open {
+            let first = self.reader().read(open.first_offset, 1, i64::MAX, true)?.bytes;
+            if Batches::new(&first).next().transpose()?.is_some_and(|batch| batch.header.record_count == 0) {
+                let (producer, coordinator_epoch) = (open.producer, open.coordinator_epoch);
+                let marker = marker_batch(Marker { producer, coordinator_epoch, is_commit: false })?;
+                log.append(&Batch::parse(&marker)?, Origin::Coordinator, leader_epoch, clock::now_ms())?;
+            }
+        }
+        self.doubts.prune(log);
+        Ok(())
+    }
+}

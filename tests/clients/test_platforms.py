@@ -13,6 +13,7 @@ import pytest
 
 from harness import operated, wait, wire
 from harness.operated import HOSTS
+from harness.rejecting_relay import RejectingRelay
 from harness.slow_relay import SlowRelay
 
 pytestmark = operated.MARKS
@@ -47,16 +48,37 @@ def log(demo, name):
     return (demo.plane.root / f"{name}.log").read_text()
 
 
+def restart_behind(demo, relay):
+    plane = demo.plane
+    demo.kubeconfig = plane.root / "relay.kubeconfig"
+    demo.kubeconfig.write_text(plane.admin.read_text().replace(f":{plane.port}", f":{relay.port}"))
+    demo.run_operator()
+    for broker in BROKERS:
+        demo.run_broker(broker)
+        demo.wait_for_health("Healthy")
+
+
+def test_failover_after_the_api_server_rejected_watches(demo):
+    with contextlib.closing(RejectingRelay(demo.plane)) as relay:
+        restart_behind(demo, relay)
+        watch = "/apis/milena.dev/v1alpha1/kafkapartitions"
+        for status in (429, 503):
+            relay.rejections.clear()
+            relay.status = status
+            # An exponential backoff would need many minutes for this many attempts.
+            wait.until(lambda: relay.rejections[watch] >= 35, "the operator's retries")
+        assert "watch failed" in log(demo, "operator")
+        relay.status = None
+        lost = leaders(demo)[0]
+        demo.plane.kill(f"demo-{lost}")
+        write_to_all_partitions(demo, set(BROKERS) - {lost})
+
+
 @pytest.mark.parametrize(("delay", "operator_fails"), [(1.2, False), (5, False), (5, True)])
 def test_failover_with_a_slow_api_server(demo, delay, operator_fails):
     plane = demo.plane
     with contextlib.closing(SlowRelay(plane.port)) as relay:
-        demo.kubeconfig = plane.root / "slow.kubeconfig"
-        demo.kubeconfig.write_text(plane.admin.read_text().replace(f":{plane.port}", f":{relay.port}"))
-        demo.run_operator()
-        for broker in BROKERS:
-            demo.run_broker(broker)
-            demo.wait_for_health("Healthy")
+        restart_behind(demo, relay)
         standby = {"KUBECONFIG": demo.kubeconfig, "MILENA_IDENTITY": "standby", "MILENA_HTTP_LISTEN": "127.0.0.1:0"}
         plane.spawn("standby", operated.OPERATOR, **standby)
         wait.until(lambda: "caches are synced" in log(demo, "standby"), "the standby replica")

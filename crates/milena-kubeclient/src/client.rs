@@ -11,12 +11,13 @@ use std::{
 
 use hyper::{Request, Response, StatusCode, body::Incoming};
 use hyper_util::client::legacy;
-use kube::client::{AuthError, Body, ClientBuilder, retry::RetryPolicy};
+use kube::client::{AuthError, Body, ClientBuilder};
 use tokio::task::spawn_blocking;
-use tower::{BoxError, Service, retry::Retry, service_fn};
+use tower::{BoxError, Service, service_fn};
 
 use crate::{
     Access, Error,
+    retry::send_with_retries,
     session::{ResponseFuture, Session, describe_auth_error, effective_user},
     tcp::Network,
 };
@@ -57,9 +58,11 @@ fn builder_for(
         return Err(Error::Address(access.server.host().unwrap_or_default().to_owned()));
     }
     let sessions = Arc::new(Sessions::new(access, agent, network)?);
-    let service = service_fn(move |request| -> ResponseFuture { Box::pin(sessions.clone().send(request)) });
-    // Retries after 429, 503 and 504, and respects Retry-After.
-    Ok(ClientBuilder::new(Retry::new(RetryPolicy::server_retry(), service), access.namespace.clone()))
+    let service = service_fn(move |request| -> ResponseFuture {
+        let sessions = sessions.clone();
+        Box::pin(send_with_retries(request, move |attempt| sessions.clone().send(attempt)))
+    });
+    Ok(ClientBuilder::new(service, access.namespace.clone()))
 }
 
 /// Returns whether the request failed before connecting, so that it cannot have taken effect.

@@ -6,8 +6,8 @@
 //! # Invariants
 //!
 //! - Creating a client never runs a credential plugin, which may prompt the user. The first request runs it.
-//! - The client may repeat a request after a 401, 429, 503 or 504 response, but never after its own timeout. A request that
-//!   timed out may have taken effect.
+//! - The client may repeat a request after a 401, 429 or 503 response, and a read after a 504. It never repeats a write that
+//!   timed out, because that write may have taken effect.
 //! - In a list or watch of [`Guarded`] objects, an invalid spec or status does not hide the other objects.
 
 mod access;
@@ -18,6 +18,7 @@ mod explain;
 mod guarded;
 mod kubeconfig;
 mod proxy;
+mod retry;
 mod session;
 mod tcp;
 mod write_timeout;

@@ -8,6 +8,7 @@ use milena_broker::{cli::Cli, logging, memory, run};
 static HEAP: milena_system::Heap = milena_system::Heap;
 
 fn main() -> ExitCode {
+    milena_system::abort_on_panic();
     // If this binary was invoked as `milena`, run the CLI. The container images ship one binary for both the
     // broker and the CLI, because the two share most of their code.
     let program = env::args_os().next().unwrap_or_default();

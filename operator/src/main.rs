@@ -62,6 +62,7 @@ use metrics::Metrics;
 /// Runs on two threads, which is enough because the operator mostly waits for the API server.
 #[tokio::main(worker_threads = 2)]
 async fn main() -> ExitCode {
+    milena_system::abort_on_panic();
     let args = Args::parse();
     let log_guard = match logging::start(&args.log, args.log_format) {
         Ok(logging) => logging,

@@ -41,3 +41,10 @@ async fn temporary_broker_accepts_command_line_arguments() {
     let refusal = start_temporary_with(["--config", "num.partitons=3"]).unwrap_err().to_string();
     assert!(refusal.contains("num.partitions"), "{refusal}");
 }
+
+#[tokio::test]
+async fn panic_does_not_end_the_process_of_a_temporary_broker() {
+    let broker = start_temporary().unwrap();
+    std::thread::spawn(|| panic!("a failed assertion in another test")).join().unwrap_err();
+    Cluster::connect(Config::new(&broker.bootstrap_servers())).await.unwrap();
+}

@@ -10,6 +10,7 @@ mod deprecated;
 mod dispatch;
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod linux;
+mod panic;
 #[cfg(any(not(target_os = "linux"), feature = "portable", feature = "testing"))]
 mod portable;
 mod shared_memory;
@@ -20,6 +21,7 @@ pub use deprecated::*;
 pub use dispatch::*;
 #[cfg(all(target_os = "linux", not(feature = "portable"), not(feature = "testing")))]
 pub use linux::*;
+pub use panic::abort_on_panic;
 #[cfg(any(not(target_os = "linux"), feature = "portable"))]
 pub use portable::*;
 pub use shared_memory::SharedMemory;

@@ -1,9 +1,13 @@
 //! Tests that apply to both the Linux implementation and the portable fallback.
 
 use std::{
+    env,
     fs::{self, File},
     io::{IoSlice, Read as _},
     net::{TcpListener, TcpStream},
+    os::unix::process::ExitStatusExt as _,
+    process::Command,
+    thread,
 };
 
 use super::*;
@@ -59,4 +63,24 @@ fn a_directory_is_listed_and_synced() {
 fn boot_id_is_available_and_stable() {
     assert!(!boot_id().is_empty());
     assert_eq!(boot_id(), boot_id());
+}
+
+#[test]
+fn panic_in_another_thread_aborts_the_process() {
+    const IS_CHILD: &str = "MILENA_TEST_PANICS";
+    if env::var_os(IS_CHILD).is_some() {
+        abort_on_panic();
+        thread::spawn(|| panic!("planted")).join().unwrap_err();
+        return;
+    }
+    // The directory receives the core dump, if there is one.
+    let folder = tempfile::tempdir().unwrap();
+    let child = Command::new(env::current_exe().unwrap())
+        .args(["panic_in_another_thread", "--nocapture"])
+        .env(IS_CHILD, "1")
+        .current_dir(&folder)
+        .output()
+        .unwrap();
+    assert_eq!(child.status.signal(), Some(libc::SIGABRT));
+    assert!(String::from_utf8_lossy(&child.stderr).contains("planted"));
 }

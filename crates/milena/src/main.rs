@@ -3,5 +3,6 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
+    milena_system::abort_on_panic();
     milena_cli::run()
 }

@@ -69,6 +69,7 @@ async fn run(name: &str, words: &[String]) -> CliResult {
 }
 
 fn main() -> ExitCode {
+    milena_system::abort_on_panic();
     let mut words = env::args_os().map(|word| word.to_string_lossy().into_owned());
     let called = words.next().unwrap_or_default();
     let called = Path::new(&called).file_name().unwrap_or_default().to_string_lossy().into_owned();

@@ -16,6 +16,7 @@ import recovery
 import surroundings
 from clients.common import partitions, short_transactions_flag
 from deployment import NoTarget
+from observations import restore_points
 
 OWNED_KINDS = (
     "statefulsets",
@@ -281,27 +282,6 @@ def restore_like_velero(cluster, _step):
     recovery.finish_restore(cluster)
 
 
-def restore_points(cluster):
-    """Returns each consistent restore point's name, and two times between which it was taken.
-
-    The times come from the bucket, because a broker's clock may have jumped.
-    """
-    listed = json.loads(
-        cluster.milena("backup", "list", cluster.spec["objectStorage"]["url"], "-o", "json").stdout or "[]"
-    )
-    written = {}
-    for point in listed:
-        with contextlib.suppress(FileNotFoundError):
-            name = point["moment"].replace("-", "").replace(":", "")
-            written[(cluster.objects / f"catalog/{name}.json/xl.meta").stat().st_mtime] = point
-    started = cluster.history.since(0, "settled")[0]["time"]
-    return [
-        (point["moment"], min(previous, datetime.fromisoformat(point["moment"]).timestamp()), end)
-        for (previous, _), (end, point) in itertools.pairwise(sorted(written.items()))
-        if point.get("sequence") is not None and previous > started
-    ]
-
-
 def container_state(cluster, pod):
     return cluster.space.get("pod", pod)["status"]["containerStatuses"][0]["state"]
 
@@ -309,14 +289,11 @@ def container_state(cluster, pod):
 @contextlib.contextmanager
 def restore_to_point(cluster, step):
     """Restores any restore point as a second cluster, and audits it."""
-    if cluster.environment.tag == "released":
-        # After a rollback, only the newer release can read its restore points.
-        raise NoTarget
     yield
     recovery.settle(cluster)
     moment, as_of, written = step.choose(until("there is a restore point", lambda: restore_points(cluster), every=5))
     name, bucket = f"copy-{step.seed}", cluster.spec["objectStorage"]
-    topics = [topic for topic in cluster.topics if topic in cluster.manifests and topic not in cluster.not_backed_up]
+    topics = cluster.backed_up_topics
     spec = cluster.spec | {
         "brokers": 1,
         "config": cluster.spec["config"] | SINGLE_REPLICA,

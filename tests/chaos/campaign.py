@@ -16,6 +16,7 @@ import recovery
 import replica_logs
 import report
 import schedule
+import transitions
 from clients.common import BULK_TOPIC, MIRRORED_TOPICS
 from deployment import Deployment, NoTarget
 from history import History
@@ -142,7 +143,7 @@ def run_seed(shared, plan, folder):
     with kube.namespace(f"chaos-{int(time.time())}") as space:
         cluster = Deployment(shared, space, plan.features, history)
         try:
-            with observations.collected_logs(cluster, folder):
+            with observations.collected_logs(cluster, folder), transitions.checked(cluster):
                 try:
                     run_plan(cluster, plan)
                 except AssertionError as timeout:

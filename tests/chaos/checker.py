@@ -23,6 +23,10 @@ OFFSETS, TRANSACTIONS = "__consumer_offsets", "__transaction_state"
 DELETING_STEPS = ("delete_owned_resource", "recreate_cluster", "recreate_crds", "restore_like_velero")
 # These steps can restart the transaction coordinator of a mirror's source, which then repeats its last markers.
 SOURCE_FAILOVERS = ("kill_source", "pause_source", "stop_node", "lose_zone", "drain_nodes", "switch_release")
+# These steps request unclean elections.
+UNCLEAN_STEPS = ("lose_isr_volumes", "lose_all_volumes")
+# Seconds from the API server's recovery until a new client can write without a paused broker.
+MAX_FAILOVER = 45
 
 
 class Anomaly(NamedTuple):
@@ -50,10 +54,15 @@ class Index:
             (report["topic"], *self.round_of(report)) for report in self.of["loss_report"] if self.may_lose(report)
         ]
         deletions = [(deletion["topic"], -math.inf, self.round_of(deletion)[1]) for deletion in self.of["deletion"]]
+        total_losses = [
+            (topic, -math.inf, end)
+            for topic, start, end in self.losses
+            if any(topic in one["topics"] and start < one["time"] <= end for one in self.of["no_copy"])
+        ]
         # These records may be gone, and others may have their offsets.
         self.exempt = {
             name
-            for topic, start, end in self.losses + deletions
+            for topic, start, end in self.losses + total_losses + deletions
             for name, send in self.sends.items()
             if send["topic"] == topic or (topic == TRANSACTIONS and send.get("transaction"))
             if send["time"] < end and self.committed_at(send) > start
@@ -365,6 +374,22 @@ def check_bystanders(index):
             yield Anomaly("bystander-stalled", probe["time"], f"{client} during {'+'.join(probe['steps'])}: {error}")
 
 
+def check_failovers(index):
+    """An outage of the API server does not delay the failovers that follow it."""
+    for failover in index.of["failover"]:
+        if failover["seconds"] > MAX_FAILOVER:
+            yield Anomaly("slow-failover", failover["time"], f"writes resumed after {failover['seconds']:.0f} s")
+
+
+def check_transitions(index):
+    """Every partition state is a legal successor of the previous one, and elections are clean unless the user asks."""
+    requests = {index.round_of(step) for step in index.of["step"] if step["name"] in UNCLEAN_STEPS}
+    for findings in index.of["transitions"]:
+        yield from (Anomaly("illegal-transition", findings["time"], error) for error in findings["illegal"])
+        if findings["unclean"] and index.round_of(findings) not in requests:
+            yield Anomaly("unrequested-unclean-election", findings["time"], ", ".join(findings["unclean"]))
+
+
 def check_accepted_durability(index):
     """No topic has fewer replicas or a lower minimum ISR than the accepted spec, unless the user reassigns it."""
     reassignments = {index.round_of(step) for step in index.of["step"] if step["name"] == "reassign"}
@@ -468,6 +493,8 @@ CHECKS = (
     check_schemas,
     check_access,
     check_bystanders,
+    check_failovers,
+    check_transitions,
     check_accepted_durability,
     check_replicas,
     check_expiry,

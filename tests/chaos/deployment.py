@@ -75,6 +75,10 @@ class Deployment(Scene):
     def brokers(self):
         return range(self.spec["brokers"])
 
+    @property
+    def backed_up_topics(self):
+        return [topic for topic in self.topics if topic in self.manifests and topic not in self.not_backed_up]
+
     def apply(self, *names):
         """Applies these manifests, or all of them."""
         chosen = [self.manifests[name] for name in names or self.manifests]

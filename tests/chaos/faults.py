@@ -10,17 +10,21 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from harness import cuts, disks, faults, kube, processes, zones
+from harness import cuts, disks, faults, kube, processes, replicas, zones
 from harness.wait import until
 from tests.clients.harness import damage
 
 import manifests
 import proxy_faults
+import recovery
 from clients.common import partitions
 from deployment import NoTarget
+from observations import restore_points
 
 INTERNAL_PORT = 9091
 DAY = 86_400
+# Duration of `api_unready`, in which an exponential backoff grows to more than a minute.
+UNREADY_SECONDS = 120
 
 
 def from_harness(fault, loses=None):
@@ -159,6 +163,45 @@ def cut_power_of_all(cluster, _step):
     return cut_power(cluster, cluster.brokers)
 
 
+def destroy_volumes(cluster, brokers):
+    """Replaces these brokers' volumes. They stop together, so that none can copy another's records."""
+    pids = [cluster.process(broker) for broker in brokers]
+    for broker, pid in zip(brokers, pids, strict=True):
+        cluster.record("hazard", broker=broker, loses="synced")
+        processes.send(pid, signal.SIGSTOP)
+    for broker, pid in zip(brokers, pids, strict=True):
+        with faults.volume_lost(cluster, broker):
+            processes.send(pid, signal.SIGKILL)
+
+
+@contextlib.contextmanager
+def lose_isr_volumes(cluster, step):
+    """Lets one broker fall behind, and destroys the other volumes. It still has every record from before this round."""
+
+    def states():
+        return replicas.states(cluster.space, "demo").values()
+
+    if not all(step.broker in state.isr for state in states()):
+        raise NoTarget
+    with pause(cluster, step):
+        until("the broker has left every ISR", lambda: all(step.broker not in one.isr for one in states()), every=1)
+        time.sleep(step.seconds)
+        destroy_volumes(cluster, [broker for broker in cluster.brokers if broker != step.broker])
+    yield
+    recovery.elect_unclean_leaders(cluster)
+
+
+@contextlib.contextmanager
+def lose_all_volumes(cluster, _step):
+    """Destroys all volumes, once a restore point has every backed-up record from before this round."""
+    began = time.time()
+    until("there is a new restore point", lambda: any(one[1] > began for one in restore_points(cluster)), every=5)
+    cluster.record("no_copy", topics=sorted(set(cluster.topics) - set(cluster.backed_up_topics)))
+    destroy_volumes(cluster, cluster.brokers)
+    yield
+    recovery.elect_unclean_leaders(cluster)
+
+
 @contextlib.contextmanager
 def roll_back_replica(cluster, step):
     """Snapshots a volume. On exit, the broker crashes and finds the snapshot in its place."""
@@ -284,6 +327,20 @@ api_throttle = api_fault(proxy_faults.Reject, 429, json.dumps(proxy_faults.statu
 
 def api_slow(cluster, step):
     return cluster.environment.api.injecting(proxy_faults.Slow(from_pods("milena-", "demo-"), step.choose([1.2, 3])))
+
+
+@contextlib.contextmanager
+def api_unready(cluster, step):
+    """Responds with 429 and 503 for a long time, and then measures a failover."""
+    selects = from_pods("milena-", "demo-")
+    with cluster.environment.api.injecting(proxy_faults.Unready(selects, step.choose([True, False]))):
+        time.sleep(UNREADY_SECONDS)
+    began, leader = time.time(), replicas.of_topic(cluster.space, "events")[0].leader
+    with pause(cluster, step if leader is None else step._replace(broker=leader)):
+        until("every partition accepts a record", lambda: cluster.run_client("write", topic="events"))
+        cluster.record("failover", seconds=time.time() - began)
+    recovery.settle(cluster)
+    yield
 
 
 def api_outage(cluster, _step):

@@ -18,12 +18,15 @@ progress     client: the Streams application has committed output
 durability   topics: the lowest replica count and the min.insync.replicas of each
 bystanders   steps, stalled: the last error of each client that made no progress during these steps
 replicas     topic, partition, digests: what each broker has on its disk, see replica_logs.py
+transitions  states, unclean, illegal: the findings for one version of a KafkaPartitions, see transitions.py
+failover     seconds: from the API server's recovery until writes resumed without a broker
 bucket       requests, seconds, features: the bucket's traffic during a round
 step         name, broker, state: started, ended or skipped
 retention    topic, ms: the user's intent, as are the next two; lag: the seconds that brokers may take to delete
 deletion     topic
 grant        allowed
 hazard       broker, loses: what a fault took from the broker, which is "process", "unsynced" or "synced"
+no_copy      topics: a fault destroys all their replicas, and restore points may lack them
 clock        seconds: a clock jump
 loss_report  topic, reason: an Event about lost records
 settled      the cluster has recovered, has applied the user's intent, and its disks are synced

@@ -22,6 +22,7 @@ import deployment
 import history
 import report
 import schedule
+import transitions
 
 CLONE_NEWNET = 0x40000000
 # A failed seed keeps its disks, so the number of failures bounds the space that a run needs.
@@ -65,6 +66,8 @@ def missing_prerequisites(released):
         files[released / "chart"] = f"run tests/cluster/released {released} $(cat tests/compatibility/release)"
     yield from (f"no {path}: {advice}" for path, advice in files.items() if not path.exists())
     yield from (f"no {name}: install {package}" for name, package in PROGRAMS.items() if not shutil.which(name))
+    if not shutil.which(os.environ.get("MILENA_CHECK_TRANSITIONS") or "cargo"):
+        yield "no check_transitions: install Rust, or set MILENA_CHECK_TRANSITIONS to the built program"
     if not shutil.which("micromamba"):
         yield "no micromamba: install it from conda-forge"
     if not shutil.which("pkg-config") or subprocess.call(["pkg-config", "--exists", "fuse3"]):
@@ -76,6 +79,7 @@ def kubernetes():
     """Starts the test cluster if necessary, and moves this process into its network, which has no route out."""
     programs.minio()
     deployment.java_class_path()
+    transitions.program()
     with contextlib.ExitStack() as stack:
         if not (machine.STATE / "kubeconfig").exists() or not etcd.is_ready():
             machine.tool("down")

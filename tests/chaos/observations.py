@@ -2,6 +2,8 @@
 
 import contextlib
 import glob
+import itertools
+import json
 import os
 import shutil
 import threading
@@ -72,6 +74,27 @@ def probe_bystanders(cluster, steps):
     if idle:
         stalled[BULK_TOPIC] = f"no acknowledgment from the partitions {sorted(idle)}"
     cluster.record("bystanders", steps=names, began=began, stalled=stalled)
+
+
+def restore_points(cluster):
+    """Returns each consistent restore point's name, and two times between which it was taken.
+
+    The times come from the bucket, because a broker's clock may have jumped.
+    """
+    listed = json.loads(
+        cluster.milena("backup", "list", cluster.spec["objectStorage"]["url"], "-o", "json").stdout or "[]"
+    )
+    written = {}
+    for point in listed:
+        with contextlib.suppress(FileNotFoundError):
+            name = point["moment"].replace("-", "").replace(":", "")
+            written[(cluster.objects / f"catalog/{name}.json/xl.meta").stat().st_mtime] = point
+    started = cluster.history.since(0, "settled")[0]["time"]
+    return [
+        (point["moment"], min(previous, datetime.fromisoformat(point["moment"]).timestamp()), end)
+        for (previous, _), (end, point) in itertools.pairwise(sorted(written.items()))
+        if point.get("sequence") is not None and previous > started
+    ]
 
 
 def await_expiry(cluster):

@@ -28,6 +28,22 @@ class Reject(Fault):
         return self.response
 
 
+class Unready(Fault):
+    """Ends watches and rejects new ones with 429, as a server without etcd does. Other requests may get 503."""
+
+    def __init__(self, selects, only_watches):
+        super().__init__(selects)
+        self.only_watches = only_watches
+
+    def before(self, request):
+        if "watch=true" in request.path:
+            return 429, json.dumps(status(429, "TooManyRequests")).encode()
+        return None if self.only_watches else (503, json.dumps(status(503, "ServiceUnavailable")).encode())
+
+    def on_event(self):
+        raise ConnectionResetError
+
+
 class Slow(Fault):
     def __init__(self, selects, seconds):
         super().__init__(selects)

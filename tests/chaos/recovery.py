@@ -3,6 +3,7 @@
 import json
 import re
 import time
+from datetime import datetime
 
 from harness import clusters, faults, kube, replicas
 from harness.wait import Refused, until
@@ -18,6 +19,8 @@ ABORT_COMMAND = re.compile(r"`milena (transactions abort [^`]+)`")
 DIVERGED_SOURCE = re.compile(r"partition (\S+)-\d+ back to the source: the source has records before offset \d+")
 # Seconds after which the campaign prints what it waits for. A slow recovery is no anomaly, but may point to a bug.
 SLOW_RECOVERY = 60
+# Seconds in which the operator learns that a broker is back. An unclean election ignores the replicas that are down.
+LIVENESS_DELAY = 10
 
 
 def require(holds, problem):
@@ -33,8 +36,7 @@ def follow_advice(cluster, only=None):
     """Follows the advice in the KafkaCluster's conditions, or only in the condition of one type."""
     for condition in status(cluster)["conditions"]:
         message = condition["message"] if condition["status"] == "False" and only in (None, condition["type"]) else ""
-        # The previous release also advises a takeover when a broker's watch lags.
-        if "takes-over=" in message and "upgrade" not in cluster.features:
+        if "takes-over=" in message:
             cluster.record("takeover", message=message)
         if "topics restore --missing" in message:
             cluster.record("note", message=f"following the advice of {condition['reason']}")
@@ -175,6 +177,31 @@ def settle(cluster):
     cluster.damaged_brokers.clear()
     for broker in cluster.brokers:
         cluster.disks[broker].sync()
+
+
+def elect_unclean_leaders(cluster):
+    """Waits for all brokers, and then requests an unclean election for each partition that stays offline."""
+    since = time.time()
+
+    def have_brokers_renewed():
+        leases = [cluster.space.get("lease", cluster.pod(broker)) for broker in cluster.brokers]
+        renewals = [datetime.fromisoformat(lease["spec"]["renewTime"]).timestamp() for lease in leases]
+        return min(renewals) > since
+
+    def request_elections():
+        lacking = replicas.lacking(cluster.space, "demo")
+        offline = [key.split("/") for key, state in lacking.items() if state.leader is None]
+        for topic in cluster.space.list("kafkatopics", fields="spec.cluster=demo"):
+            topic_id = topic.get("status", {}).get("topicId")
+            if requests := [f"unclean:{number}" for owner, number in offline if owner == topic_id]:
+                annotation = f"milena.dev/elect-leaders={','.join(requests)}"
+                cluster.space.run("annotate", "--overwrite", "kafkatopic", topic["metadata"]["name"], annotation)
+        require(not offline, f"{len(offline)} partitions are offline")
+        return True
+
+    wait(cluster, "all brokers are back", have_brokers_renewed)
+    time.sleep(LIVENESS_DELAY)
+    wait(cluster, "every partition has a leader", request_elections)
 
 
 def finish_restore(cluster):

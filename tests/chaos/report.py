@@ -35,12 +35,14 @@ def count(events):
     for event in events:
         if event["type"] == "ack":
             totals["records"] += event.get("count", 1)
+        if event["type"] == "transitions":
+            totals["partition states"] += event["states"]
         if event["type"] == "step" and event["state"] == "ended":
             totals["faults" if event["name"] in schedule.FAULTS else "actions"] += 1
     return totals
 
 
 def describe_totals(totals):
-    counts = (f"{totals[name]} {name}" for name in ("seeds", "faults", "actions", "records"))
+    counts = (f"{totals[name]} {name}" for name in ("seeds", "faults", "actions", "partition states", "records"))
     rate = totals["records"] / totals["seconds"]
     return f"{totals['seconds'] / 3600:.2f} hours, {', '.join(counts)} ({rate:.0f} per second)"

@@ -69,21 +69,27 @@ FAULTS = {
     "slow_disk": Kind(claims="broker", failures=2),
     "stall_disk": Kind(needs="cloud", claims="broker"),
     "cut_power_of_one": Kind(claims="broker data"),
-    "cut_power_of_two": Kind(needs="outages", claims="brokers data", failures=2),
-    "cut_power_of_all": Kind(needs="outages", claims="brokers data", failures=2),
+    "cut_power_of_two": Kind(claims="brokers data", failures=2),
+    "cut_power_of_all": Kind(claims="brokers data", failures=2),
     "lose_volume": Kind(claims="broker data", first=True),
+    # A mirror's source would keep the records that these two lose. With default configs, restore points are too rare.
+    "lose_isr_volumes": Kind(excludes="upgrade mirror", claims="brokers data", first=True, failures=2),
+    "lose_all_volumes": Kind(
+        needs="tiering", excludes="upgrade mirror defaults", claims="brokers data", first=True, failures=2
+    ),
     "roll_back_replica": Kind(claims="broker data"),
-    "damage_segment": Kind(excludes="upgrade", claims="broker data"),
-    "damage_file": Kind(excludes="upgrade", claims="broker data"),
-    "neighbor_hoards_producers": Kind(excludes="upgrade", first=True, failures=0),
-    "neighbor_reads_slowly": Kind(excludes="upgrade", first=True, failures=0),
-    "neighbor_floods": Kind(excludes="upgrade", first=True, failures=0),
-    "api_slow": Kind(excludes="upgrade", first=True, failures=0),
+    "damage_segment": Kind(claims="broker data"),
+    "damage_file": Kind(claims="broker data"),
+    "neighbor_hoards_producers": Kind(first=True, failures=0),
+    "neighbor_reads_slowly": Kind(first=True, failures=0),
+    "neighbor_floods": Kind(first=True, failures=0),
+    "api_slow": Kind(first=True, failures=0),
     "api_lose_responses": Kind(),
     "api_delay_writes": Kind(),
     "api_freeze_watches": Kind(),
     "api_expire_watches": Kind(),
     "api_throttle": Kind(),
+    "api_unready": Kind(excludes="upgrade", first=True, failures=0),
     "api_outage": Kind(),
     "kill_operator_after_write": Kind(failures=0),
     "kill_source": Kind(needs="mirror", claims="source", failures=0),
@@ -97,14 +103,14 @@ FAULTS = {
 ACTIONS = {
     "change_retention": Kind(needs="retention", claims="manifests", failures=0),
     "change_and_revert_config": Kind(claims="manifests", failures=0),
-    "refuse_change": Kind(excludes="upgrade", claims="manifests", failures=0),
+    "refuse_change": Kind(claims="manifests", failures=0),
     "restart_brokers": Kind(claims="manifests"),
     "scale": Kind(claims="manifests node data"),
     "reassign": Kind(claims="manifests", failures=0),
     "apply_force": Kind(claims="manifests", failures=0),
     "change_access": Kind(needs="acls", claims="manifests", failures=0),
-    "rotate_password": Kind(excludes="upgrade", claims="manifests"),
-    "rotate_ca": Kind(needs="own_ca", excludes="upgrade", claims="manifests", first=True, failures=0),
+    "rotate_password": Kind(claims="manifests"),
+    "rotate_ca": Kind(needs="own_ca", claims="manifests", first=True, failures=0),
     "recreate_topic": Kind(claims="manifests", first=True, failures=0),
     "undelete_topic": Kind(claims="manifests soft-deletion", first=True, failures=0),
     "delete_owned_resource": Kind(failures=2),
@@ -174,11 +180,6 @@ def complete(features):
         features.discard("kafka_source")
     elif "kafka_source" not in features:
         features.add("milena_source")
-    # The previous release cannot roll under the strict policies, or end a transaction whose marker was lost.
-    if "upgrade" in features:
-        features.discard("strict")
-    if "upgrade" not in features or "flush" in features or features.isdisjoint({"transactions", "streams"}):
-        features.add("outages")
     return frozenset(features)
 
 

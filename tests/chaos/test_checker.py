@@ -445,3 +445,48 @@ def test_source_diverges_only_by_a_repeated_marker(history, step, transaction, e
     history.add("step", name=step, state="started")
     history.add("diverged_source", topic="mirrored", message="")
     assert history.anomalies() == expected
+
+
+@pytest.mark.parametrize(
+    ("step", "findings", "expected"),
+    [
+        ("kill", {}, ""),
+        ("kill", {"unclean": ["id/0"]}, "unrequested-unclean-election"),
+        ("lose_isr_volumes", {"unclean": ["id/0"]}, ""),
+        ("lose_isr_volumes", {"illegal": ["id/0: the leader epoch must not decrease"]}, "illegal-transition"),
+    ],
+)
+def test_partition_states(history, step, findings, expected):
+    history.add("step", name=step, state="started")
+    history.add("transitions", **{"states": 1, "unclean": [], "illegal": []} | findings)
+    assert history.anomalies() == expected
+
+
+@pytest.mark.parametrize(
+    ("without_copy", "is_reported", "log", "expected"),
+    [
+        ([], True, "a", ""),
+        ([], True, "", "lost"),
+        ([], False, "a", "lost"),
+        (["events"], True, "", ""),
+        (["events"], False, "", "lost"),
+    ],
+)
+def test_unclean_election_keeps_the_records_that_have_a_copy(history, without_copy, is_reported, log, expected):
+    history.send("a", 0)
+    history.add("settled")
+    history.send("b", 1)
+    history.add("no_copy", topics=without_copy)
+    for broker in range(3):
+        history.add("hazard", broker=broker, loses="synced")
+    if is_reported:
+        history.add("loss_report", topic="events", reason="UncleanElection")
+    history.add("settled")
+    history.audit(log)
+    assert history.anomalies() == expected
+
+
+@pytest.mark.parametrize(("seconds", "expected"), [(10, ""), (91, "slow-failover")])
+def test_failover_after_an_api_server_outage(history, seconds, expected):
+    history.add("failover", seconds=seconds)
+    assert history.anomalies() == expected

@@ -2,8 +2,8 @@
 //! unreachable.
 
 use std::{
-    fs, io,
-    path::{Path, PathBuf},
+    fs,
+    path::PathBuf,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -15,6 +15,7 @@ use milena_auth::{
     listener::check_https,
 };
 use milena_node::auth::ApiClient;
+use milena_storage::StateFile;
 use serde::Deserialize;
 use thiserror::Error;
 use tokio::{sync::Mutex, task::spawn_blocking, time::timeout};
@@ -161,7 +162,7 @@ impl Issuer {
         self.keys.store(Arc::new(keys));
         if let Source::ApiServer { file, .. } = &self.source {
             let file = file.clone();
-            let written = spawn_blocking(move || write(&file, &document)).await;
+            let written = spawn_blocking(move || StateFile::at(&file).unsynced().write(&document)).await;
             if let Ok(Err(error)) = written {
                 debug!(%error, "cannot save the API server's JWKS to disk; caching them in memory only");
             }
@@ -192,11 +193,4 @@ impl Source {
             }
         }
     }
-}
-
-/// Replaces the file atomically.
-fn write(file: &Path, document: &[u8]) -> io::Result<()> {
-    let new = file.with_extension("new");
-    fs::write(&new, document)?;
-    fs::rename(new, file)
 }

@@ -19,6 +19,7 @@ use milena_node::{
     coordinators::OFFSETS_TOPIC,
     node::{Node, generation},
 };
+use milena_storage::StateFile;
 use tokio::{
     sync::watch,
     task::block_in_place,
@@ -84,7 +85,7 @@ fn read_file(node: &Node) -> Option<(String, Claim)> {
 
 fn remember(node: &Node, url: &Location, claim: &Claim) {
     let (Some(file), Ok(bytes)) = (file(node), serde_json::to_vec(&(url.to_string(), claim))) else { return };
-    if let Err(error) = block_in_place(|| private_file::replace(&file, &bytes)) {
+    if let Err(error) = block_in_place(|| StateFile::at(&file).private().write(&bytes)) {
         warn!(file = %file.display(), %error, "failed to cache the bucket's cluster.json on disk; the next start must read it from the bucket");
     }
 }

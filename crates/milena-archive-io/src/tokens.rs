@@ -3,7 +3,6 @@
 //! with a new or outdated volume learns the current token from the other brokers.
 
 use std::{
-    fs::File,
     io,
     path::{Path, PathBuf},
     sync::Arc,
@@ -14,7 +13,7 @@ use futures::future::BoxFuture;
 use milena_archive::bucket::{DataDirectory, Location, Standing, Token, TokenFile, TokenStore};
 use milena_control::{ControlPlane, private_file};
 use milena_node::node::Node;
-use milena_storage::{LogDirs, OpenMode};
+use milena_storage::{LogDirs, OpenMode, StateFile};
 use tokio::{task::block_in_place, time::Instant};
 
 use super::Claimant;
@@ -124,10 +123,9 @@ impl ClusterTokens {
             directory: DataDirectory::at(dir)?,
             tokens: tokens.to_vec(),
         };
-        private_file::replace(&dir.join(FILE), &file.encode()?)?;
-        // Sync the directory. If a power loss undid the rename, the broker would not recognize its own token
-        // in the bucket and would be fenced.
-        File::open(dir)?.sync_all()
+        // If a power loss undid this write, the broker would not recognize its own token in the bucket and
+        // would be fenced.
+        StateFile::at(&dir.join(FILE)).private().write(&file.encode()?)
     }
 }
 

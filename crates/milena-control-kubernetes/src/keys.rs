@@ -4,21 +4,14 @@
 //! server cannot publish a key, so it reuses the previous one, which its peers know. The key is stored in the
 //! log directories: anyone who can read it there can also read all records.
 
-use std::{
-    fs::{self, OpenOptions, Permissions},
-    io::{self, Write as _},
-    os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _},
-    path::Path,
-};
+use std::fs;
 
 use milena_internal::{KeyPair, keys::NoKeyPair};
-use milena_storage::LogDirs;
+use milena_storage::{LogDirs, StateFile};
 use tracing::warn;
 
 /// Name of the file in each log directory that stores the broker's key pair.
 const NAME: &str = "internal-key";
-/// File mode: accessible to the owner only.
-const MODE: u32 = 0o600;
 
 /// Returns the key pair with which this broker process authenticates to its peers. Generates a new pair, or
 /// reuses the stored pair if the API server is unreachable (`reached` is false).
@@ -33,7 +26,7 @@ pub fn load_or_generate(dirs: &LogDirs, reached: bool) -> Result<KeyPair, NoKeyP
     }
     let key = KeyPair::generate()?;
     for file in files() {
-        if let Err(error) = write(&file, key.to_pkcs8()) {
+        if let Err(error) = StateFile::at(&file).private().unsynced().write(key.to_pkcs8()) {
             warn!(
                 file = %file.display(), %error,
                 "failed to save the internal key; other brokers will reject this one if it restarts while the API server is down"
@@ -43,18 +36,10 @@ pub fn load_or_generate(dirs: &LogDirs, reached: bool) -> Result<KeyPair, NoKeyP
     Ok(key)
 }
 
-/// Replaces the file atomically. After a power loss it may be empty, because it is not synced.
-fn write(file: &Path, bytes: &[u8]) -> io::Result<()> {
-    let draft = file.with_extension("new");
-    let mut open = OpenOptions::new().write(true).create(true).truncate(true).mode(MODE).open(&draft)?;
-    // `mode` does not apply to a file that already exists.
-    open.set_permissions(Permissions::from_mode(MODE))?;
-    open.write_all(bytes)?;
-    fs::rename(&draft, file)
-}
-
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
     use milena_storage::Owner;
 
     use super::*;
@@ -71,7 +56,7 @@ mod tests {
         assert_ne!(second, first);
         assert_eq!(key(false), second);
         let file = folder.path().join("a").join(NAME);
-        assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, MODE);
+        assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
         fs::write(&file, "").unwrap();
         assert_eq!(key(false), second, "the other directory has it");
     }

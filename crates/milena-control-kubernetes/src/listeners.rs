@@ -4,7 +4,7 @@
 //! opens the same listeners as before.
 
 use std::{
-    fs, io,
+    io,
     path::{Path, PathBuf},
     sync::{Arc, atomic::AtomicBool},
     time::Duration,
@@ -15,6 +15,7 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, Client, runtime::watcher::Config};
 use milena_control::{listeners, listeners::WantedListeners, private_file};
 use milena_crds::{KafkaCluster, names};
+use milena_storage::StateFile;
 use tokio::{sync::watch, task::block_in_place, time::timeout};
 use tracing::{error, info, warn};
 
@@ -157,18 +158,16 @@ fn read(file: &Path) -> Result<Option<milena_crds::listeners::ServedListeners>, 
 }
 
 fn remember(file: &Path, document: Option<&[u8]>) -> io::Result<()> {
-    let Some(document) = document else {
-        return match fs::remove_file(file) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => Ok(()),
-        };
-    };
-    private_file::replace(file, document)
+    let file = StateFile::at(file).private();
+    match document {
+        Some(document) => file.write(document),
+        None => file.remove(),
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt as _;
+    use std::{fs, os::unix::fs::PermissionsExt as _};
 
     use k8s_openapi::ByteString;
 

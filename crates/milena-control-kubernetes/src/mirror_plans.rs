@@ -6,7 +6,7 @@
 //! is down (safety rule 15).
 
 use std::{
-    fs, io,
+    io,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -14,6 +14,7 @@ use std::{
 use k8s_openapi::api::core::v1::Secret;
 use milena_control::{cluster::ClusterImage, private_file};
 use milena_crds::mirror::{MIRRORS_KEY, MirrorPlan, MirrorPlans, MirrorRecords, Phase, plans_of};
+use milena_storage::StateFile;
 use tracing::warn;
 
 use super::json_error;
@@ -126,18 +127,13 @@ fn read_file(file: &Path) -> io::Result<MirrorPlans> {
 }
 
 fn write_file(file: &Path, plans: &MirrorPlans) -> io::Result<()> {
-    if !plans.is_empty() {
-        return private_file::replace(file, &serde_json::to_vec(plans)?);
-    }
-    match fs::remove_file(file) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
+    let file = StateFile::at(file).private();
+    if plans.is_empty() { file.remove() } else { file.write(&serde_json::to_vec(plans)?) }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt as _;
+    use std::{fs, os::unix::fs::PermissionsExt as _};
 
     use milena_control::cluster::Topic;
 

@@ -13,6 +13,7 @@ use milena_control::{
     private_file,
 };
 use milena_crds::{KafkaUser, KafkaUserSpec, credentials::UserCredentials, user::SharedQuotas};
+use milena_storage::StateFile;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::{sync::watch, task::block_in_place, time::sleep};
@@ -89,7 +90,7 @@ impl UserCache {
                 .collect(),
             credentials: users.credentials.values().map(|one| one.as_ref().clone()).collect(),
         };
-        private_file::replace(&self.0, &serde_json::to_vec(&content)?)
+        StateFile::at(&self.0).private().write(&serde_json::to_vec(&content)?)
     }
 }
 

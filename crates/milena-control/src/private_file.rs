@@ -1,22 +1,16 @@
 //! Files that only their owner can read.
 
-use std::{
-    fs::{self, OpenOptions},
-    io::{self, Write as _},
-    os::unix::fs::OpenOptionsExt as _,
-    path::Path,
-};
+use std::{fs, io, path::Path};
+
+use milena_storage::StateFile;
 
 /// Replaces a file's content atomically.
 ///
 /// # Errors
 /// An I/O operation failed.
+#[deprecated(note = "use `milena_storage::StateFile`")]
 pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
-    let draft = path.with_extension("new");
-    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&draft)?;
-    file.write_all(content)?;
-    file.sync_data()?;
-    fs::rename(&draft, path)
+    StateFile::at(path).private().write(content)
 }
 
 /// Reads a file, or returns `None` if it does not exist.

@@ -4,13 +4,14 @@
 #[allow(clippy::indexing_slicing)]
 pub(crate) mod faulty;
 mod slow_allocation;
+mod state_file;
 mod sys;
 
 use std::{
     fs::{File, ReadDir},
-    io::{self, ErrorKind, IoSlice},
+    io::{self, ErrorKind, IoSlice, Write as _},
     os::unix::fs::MetadataExt as _,
-    path::{Path, PathBuf},
+    path::Path,
 };
 
 use rustix::io::Errno;
@@ -23,6 +24,7 @@ use sys as os;
 use crate::{dir::Space, error::StorageError, num::to_u64};
 
 pub(crate) use milena_system::DirEntry;
+pub use state_file::{StagedFile, StateFile};
 
 /// Maximum number of bytes read from a small file (checkpoint, snapshot, properties).
 const MAX_SMALL_FILE: u64 = 256 << 20;
@@ -38,6 +40,8 @@ pub(crate) enum Access {
     Create,
     /// Writable. The file is created if it is missing, and truncated otherwise.
     Replace,
+    /// Like `Replace`, but only the owner can access a file that is created.
+    ReplacePrivate,
 }
 
 /// Returns a function that adds the operation and the path to an I/O error.
@@ -113,7 +117,7 @@ pub(crate) fn overwrite(path: &Path, bytes: &[u8]) -> Result<bool, StorageError>
     }
 }
 
-/// Replaces a file atomically: a reader sees either the old or the new content.
+/// Replaces a [`StateFile`] of a log or a log directory. Uses the ballast if the disk is full.
 pub(crate) fn write_atomic(path: &Path, bytes: &[u8], durability: Durability) -> Result<(), StorageError> {
     write_atomic_with_inode(path, |_| bytes, durability)
 }
@@ -124,32 +128,20 @@ pub(crate) fn write_atomic_with_inode<B: AsRef<[u8]>>(
     content: impl Fn(u64) -> B,
     durability: Durability,
 ) -> Result<(), StorageError> {
-    let write = || write_and_rename(path, &content, durability);
+    // Kafka uses this suffix too, and such files are removed when a log is opened.
+    let file = StateFile { durability, suffix: ".tmp", ..StateFile::at(path) };
+    let replace = || {
+        let mut staged = file.stage()?;
+        staged.write_all(content(staged.file.metadata()?.ino()).as_ref())?;
+        staged.sync()?;
+        staged.rename()
+    };
+    let write = || {
+        replace().map_err(failed("write", path))?;
+        // Unlike the steps before it, this sync counts as a disk failure if it runs out of space.
+        file.dir_to_sync().map_or(Ok(()), sync_dir)
+    };
     if path.exists() { crate::with_ballast(path, write) } else { write() }
-}
-
-fn write_and_rename<B: AsRef<[u8]>>(
-    path: &Path,
-    content: impl Fn(u64) -> B,
-    durability: Durability,
-) -> Result<(), StorageError> {
-    let mut name = path.as_os_str().to_owned();
-    name.push(".tmp");
-    let tmp = PathBuf::from(name);
-    let written = os::open(&tmp, Access::Replace).and_then(|file| {
-        write_at(&file, 0, content(file.metadata()?.ino()).as_ref(), &[])?;
-        if durability == Durability::Machine { os::sync_data(&file) } else { Ok(()) }
-    });
-    if let Err(error) = written {
-        // Remove the partly written temporary file to free its space, because the disk may be full.
-        let _ = os::remove_file(&tmp);
-        return Err(StorageError::io("write", tmp, error));
-    }
-    os::rename(&tmp, path).map_err(failed("rename to", path))?;
-    match (durability, path.parent()) {
-        (Durability::Machine, Some(dir)) => sync_dir(dir),
-        _ => Ok(()),
-    }
 }
 
 /// Syncs a file's content and the metadata needed to read it (`fdatasync`).

@@ -8,6 +8,7 @@
 //! - [`LogReader`] reads a log. Any number of readers run concurrently with the writer.
 //! - [`FlushTask`], [`CleanTask`] and [`Garbage`] do slow work (syncing, compaction, deleting files) without
 //!   the log's lock.
+//! - [`StateFile`] replaces a small file atomically and durably.
 //!
 //! # Invariants
 //!
@@ -61,6 +62,7 @@ pub use dir::{
 };
 pub use epochs::{EpochEnd, EpochEntry};
 pub use error::StorageError;
+pub use fs::{StagedFile, StateFile};
 pub use garbage::Garbage;
 pub use log::{
     ActiveSegment, AppendInfo, Findings, FlushTask, Log, LogStart, OpenMode, RecoveryReport, Repair,

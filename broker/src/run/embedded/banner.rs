@@ -1,12 +1,13 @@
 //! How standalone mode announces its addresses: a banner for people, and a JSON file for programs.
 
 use std::{
-    fs, io,
+    io,
     net::{Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
 };
 
 use milena_crds::names::SCHEMAS_PORT;
+use milena_storage::StateFile;
 use serde::Serialize;
 
 use crate::run::DEFAULT_CONSOLE_ADDRESS;
@@ -40,9 +41,7 @@ pub struct ListenerAddress {
 impl Addresses {
     /// Writes the file atomically, because programs poll for it.
     pub fn write(&self, path: &Path) -> io::Result<()> {
-        let temporary = path.with_extension("tmp");
-        fs::write(&temporary, serde_json::to_vec_pretty(self)?)?;
-        fs::rename(temporary, path)
+        StateFile::at(path).unsynced().write(&serde_json::to_vec_pretty(self)?)
     }
 }
 

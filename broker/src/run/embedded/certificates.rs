@@ -2,13 +2,12 @@
 //! test CA that is generated in the data directory.
 
 use std::{
-    fs::{self, OpenOptions},
-    io::{self, Write as _},
-    os::unix::fs::OpenOptionsExt as _,
+    fs, io,
     path::{Path, PathBuf},
 };
 
 use milena_certificates::{Authority, Issued};
+use milena_storage::{StateFile, with_ballast};
 
 use crate::cli::Cli;
 
@@ -101,19 +100,13 @@ impl Certificates {
             let Some(renewed) = authority.renew(now).map_err(|error| error.to_string())? else {
                 return Ok(authority);
             };
-            fs::write(&certificate, renewed.certificates()).map_err(failed)?;
+            let write = || StateFile::at(&certificate).write(renewed.certificates().as_bytes());
+            with_ballast(&self.dir, write).map_err(failed)?;
             return Ok(renewed);
         }
         let authority = Authority::generate("Milena standalone", now).map_err(|error| error.to_string())?;
-        let mut file = OpenOptions::new()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(&key)
-            .map_err(failed)?;
-        file.write_all(authority.key().as_bytes()).map_err(failed)?;
-        fs::write(&certificate, authority.certificates()).map_err(failed)?;
+        StateFile::at(&key).private().write(authority.key().as_bytes()).map_err(failed)?;
+        StateFile::at(&certificate).write(authority.certificates().as_bytes()).map_err(failed)?;
         Ok(authority)
     }
 }

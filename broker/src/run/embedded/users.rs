@@ -8,6 +8,7 @@ use milena_control::{
     embedded::{Embedded, manifest::Manifest},
 };
 use milena_crds::{credentials::UserCredentials, user::Authorization};
+use milena_storage::{StateFile, with_ballast};
 
 use crate::cli::Cli;
 
@@ -30,8 +31,10 @@ pub async fn set_passwords(embedded: &Embedded, dir: &Path, cli: &Cli) -> Result
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
         read => read.map_err(|error| failed(file, error)),
     };
-    let write =
-        |file: &str, names: &str| fs::write(dir.join(file), names).map_err(|error| failed(file, error));
+    let write = |file: &str, names: &str| {
+        with_ballast(dir, || StateFile::at(&dir.join(file)).write(names.as_bytes()))
+            .map_err(|error| failed(file, error))
+    };
     let set = async |name: &str, new: UserCredentials| {
         let edit = Box::new(move |credentials: &mut UserCredentials| credentials.clone_from(&new));
         embedded.alter_credentials(name, edit).await.map_err(|refusal| refusal.message)

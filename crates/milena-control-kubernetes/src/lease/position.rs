@@ -11,6 +11,7 @@ use std::{
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::ResourceExt as _;
 use milena_control::{cluster::ClusterImage, private_file};
+use milena_storage::StateFile;
 use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, task::block_in_place};
 use tracing::debug;
@@ -79,7 +80,7 @@ impl PositionFile {
     fn save(&self, position: LeasePosition, clean_generation: Option<String>) {
         if position != LeasePosition::default()
             && let Ok(bytes) = serde_json::to_vec(&SavedPosition { position, clean_generation })
-            && let Err(error) = private_file::replace(&self.0, &bytes)
+            && let Err(error) = StateFile::at(&self.0).private().write(&bytes)
         {
             debug!(%error, "cannot save the position of the Lease");
         }

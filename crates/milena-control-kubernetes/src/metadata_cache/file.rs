@@ -7,10 +7,8 @@
 
 use std::{
     collections::BTreeMap,
-    fs,
-    fs::OpenOptions,
-    io,
-    io::{BufRead as _, BufReader, BufWriter, Read as _, Write as _},
+    fs, io,
+    io::{BufRead as _, BufReader, BufWriter, Read as _, Seek as _, SeekFrom, Write as _},
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -26,6 +24,7 @@ use milena_crds::{
     topic::MAX_PARTITIONS,
     user::Authorization,
 };
+use milena_storage::StateFile;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 use uuid::Uuid;
@@ -216,7 +215,7 @@ impl File {
     /// cache file.
     #[cfg(test)]
     pub(super) fn let_writes_fail(&mut self, as_in: &str) {
-        self.open = Some(OpenOptions::new().write(true).open(as_in).unwrap());
+        self.open = Some(fs::File::options().write(true).open(as_in).unwrap());
     }
 
     /// Returns whether the file has doubled since its last rewrite and is large enough to compact.
@@ -247,43 +246,29 @@ impl File {
     /// Atomically replaces the file with one that has these records.
     ///
     /// # Errors
-    /// An I/O operation failed. The old file is still in place.
+    /// An I/O operation failed. The file has either the old or the new records.
     pub fn replace(&mut self, records: impl Iterator<Item = Record>) -> Result<(), FileError> {
         self.open = None;
-        let draft = self.path.with_extension("new");
-        // A partly written draft would keep its space on a full disk.
-        self.replace_with(draft.clone(), records).inspect_err(|_| drop(fs::remove_file(draft)))
+        let (file, length) = self.write_whole(records).map_err(failed("write", &self.path))?;
+        self.open = Some(file);
+        (self.whole, self.length) = (length, length);
+        Ok(())
     }
 
-    fn replace_with(
-        &mut self,
-        draft: PathBuf,
-        records: impl Iterator<Item = Record>,
-    ) -> Result<(), FileError> {
-        let file = OpenOptions::new().write(true).create(true).truncate(true).open(&draft);
-        let mut out = BufWriter::new(file.map_err(failed("create", &draft))?);
-        let mut written = 0;
-        let mut put = |bytes: &[u8]| {
-            written += length(bytes);
-            out.write_all(bytes)
-        };
+    /// Writes the header and the records. Returns the new file, positioned for appends, and its length.
+    fn write_whole(&self, records: impl Iterator<Item = Record>) -> io::Result<(fs::File, u64)> {
+        let mut out = BufWriter::new(StateFile::at(&self.path).stage()?);
         let mut bytes = Vec::new();
-        let header = Header { version: VERSION, generation: self.generation.to_string() };
-        line(&mut bytes, &header).and_then(|()| put(&bytes)).map_err(failed("write", &draft))?;
+        line(&mut bytes, &Header { version: VERSION, generation: self.generation.to_string() })?;
+        out.write_all(&bytes)?;
         for record in records {
             bytes.clear();
-            line(&mut bytes, &record).and_then(|()| put(&bytes)).map_err(failed("write", &draft))?;
+            line(&mut bytes, &record)?;
+            out.write_all(&bytes)?;
         }
-        let file = out.into_inner().map_err(|error| failed("write", &draft)(error.into_error()))?;
-        file.sync_data().map_err(failed("sync", &draft))?;
-        fs::rename(&draft, &self.path).map_err(failed("rename", &draft))?;
-        if let Some(folder) = self.path.parent() {
-            fs::File::open(folder).and_then(|folder| folder.sync_all()).map_err(failed("sync", folder))?;
-        }
-        // The descriptor is positioned at the end, ready for appends.
-        self.open = Some(file);
-        (self.whole, self.length) = (written, written);
-        Ok(())
+        let mut file = out.into_inner()?.commit()?;
+        let length = file.seek(SeekFrom::End(0))?;
+        Ok((file, length))
     }
 }
 

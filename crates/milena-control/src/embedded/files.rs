@@ -2,13 +2,13 @@
 //! mode.
 
 use std::{
-    fs::{self, File, OpenOptions},
+    fs,
     io::{self, Write},
-    os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
 };
 
 use milena_records::crc32c;
+use milena_storage::{StagedFile, StateFile};
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::yaml;
@@ -19,12 +19,13 @@ const MAX_OBJECT_BYTES: u64 = 3 * 1024 * 1024 / 2;
 /// Start of a file's first line, which has the checksum of the rest. Earlier releases take it for a comment.
 const CHECKSUM_PREFIX: &str = "#crc32c: ";
 
-/// File modes: readable as the umask allows, or only by the owner.
-const PUBLIC: u32 = 0o666;
-const SECRET: u32 = 0o600;
-
-/// Maximum number of concurrent fsyncs.
-const MAX_CONCURRENT_SYNCS: usize = 8;
+/// Who can read an object's file.
+#[derive(Clone, Copy)]
+enum Readers {
+    /// Everybody whom the umask allows.
+    All,
+    Owner,
+}
 
 /// A file that cannot be read or written.
 #[derive(Debug, thiserror::Error)]
@@ -99,7 +100,7 @@ impl ObjectFiles {
     /// # Errors
     /// The file cannot be written.
     pub fn put<T: Serialize>(&self, kind: &str, name: &str, object: &T) -> Result<(), FileError> {
-        self.write(kind, &[(name, object)], PUBLIC, yaml::write)
+        self.write(kind, &[(name, object)], Readers::All, yaml::write)
     }
 
     /// Writes an object that only the file's owner can read.
@@ -107,7 +108,7 @@ impl ObjectFiles {
     /// # Errors
     /// The file cannot be written.
     pub fn put_secret<T: Serialize>(&self, kind: &str, name: &str, object: &T) -> Result<(), FileError> {
-        self.write(kind, &[(name, object)], SECRET, yaml::write)
+        self.write(kind, &[(name, object)], Readers::Owner, yaml::write)
     }
 
     /// Writes several objects, each atomically. They are formatted as JSON for speed, so use this for objects
@@ -116,21 +117,21 @@ impl ObjectFiles {
     /// # Errors
     /// A file cannot be written; some of the others may have been.
     pub fn put_all<T: Serialize>(&self, kind: &str, objects: &[(&str, &T)]) -> Result<(), FileError> {
-        self.write(kind, objects, PUBLIC, yaml::write_fast)
+        self.write(kind, objects, Readers::All, yaml::write_fast)
     }
 
     fn write<T>(
         &self,
         kind: &str,
         objects: &[(&str, &T)],
-        mode: u32,
+        readers: Readers,
         text: impl Fn(&T) -> Result<String, String>,
     ) -> Result<(), FileError> {
         if objects.is_empty() {
             return Ok(());
         }
         let folder = self.root.join(kind);
-        let write = |objects: &[(&str, &T)]| Self::write_together(&folder, objects, mode, &text);
+        let write = |objects: &[(&str, &T)]| Self::write_together(&folder, objects, readers, &text);
         match write(objects) {
             Err(FileError::Io { source, .. })
                 if matches!(source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {}
@@ -151,30 +152,16 @@ impl ObjectFiles {
     fn write_together<T>(
         folder: &Path,
         objects: &[(&str, &T)],
-        mode: u32,
+        readers: Readers,
         text: impl Fn(&T) -> Result<String, String>,
     ) -> Result<(), FileError> {
         fs::create_dir_all(folder).map_err(failed("create", folder))?;
-        let mut drafts = Vec::with_capacity(objects.len());
-        for (name, object) in objects {
-            drafts.push(Draft::write(folder, name, mode, text(object))?);
+        let paths: Vec<_> = objects.iter().map(|(name, _)| folder.join(format!("{name}.yaml"))).collect();
+        let mut staged = Vec::with_capacity(objects.len());
+        for (path, (_, object)) in paths.iter().zip(objects) {
+            staged.push(stage(path, readers, text(object))?);
         }
-        std::thread::scope(|scope| {
-            let share = drafts.len().div_ceil(MAX_CONCURRENT_SYNCS).max(1);
-            let mut parts = drafts.chunks(share);
-            let first = parts.next().unwrap_or_default();
-            let others: Vec<_> =
-                parts.map(|part| scope.spawn(|| part.iter().try_for_each(Draft::sync))).collect();
-            let mut synced = first.iter().try_for_each(Draft::sync);
-            for other in others {
-                let lost =
-                    || Err(FileError::Content { path: folder.to_owned(), reason: "not synced".to_owned() });
-                synced = synced.and(other.join().unwrap_or_else(|_| lost()));
-            }
-            synced
-        })?;
-        drafts.iter().try_for_each(Draft::put_in_place)?;
-        sync_folder(folder)
+        StagedFile::commit_all(staged).map_err(failed("write to", folder))
     }
 
     /// Removes an object if it exists.
@@ -182,54 +169,24 @@ impl ObjectFiles {
     /// # Errors
     /// The file cannot be removed.
     pub fn remove(&self, kind: &str, name: &str) -> Result<(), FileError> {
-        let folder = self.root.join(kind);
-        let path = folder.join(format!("{name}.yaml"));
-        match fs::remove_file(&path) {
-            Ok(()) => sync_folder(&folder),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            Err(error) => Err(failed("remove", &path)(error)),
-        }
+        let path = self.root.join(kind).join(format!("{name}.yaml"));
+        StateFile::at(&path).remove().map_err(failed("remove", &path))
     }
 }
 
-/// A temporary file with a resource's new content, which is then renamed over the resource's file.
-struct Draft {
-    file: File,
-    draft: PathBuf,
-    path: PathBuf,
-}
-
-impl Draft {
-    fn write(folder: &Path, name: &str, mode: u32, text: Result<String, String>) -> Result<Draft, FileError> {
-        let (path, draft) = (folder.join(format!("{name}.yaml")), folder.join(format!("{name}.yaml.new")));
-        let text = text.map_err(|reason| FileError::Content { path: path.clone(), reason })?;
-        // JSON has no comments, and other programs may read those files.
-        let text = if text.starts_with('{') {
-            text
-        } else {
-            format!("{CHECKSUM_PREFIX}{}\n{text}", checksum(&text))
-        };
-        let mut options = OpenOptions::new();
-        let file = options.write(true).create(true).truncate(true).mode(mode).open(&draft);
-        let mut written = Draft { file: file.map_err(failed("write", &draft))?, draft, path };
-        written.file.write_all(text.as_bytes()).map_err(failed("write", &written.draft))?;
-        Ok(written)
-    }
-
-    fn sync(&self) -> Result<(), FileError> {
-        self.file.sync_data().map_err(failed("write", &self.draft))
-    }
-
-    fn put_in_place(&self) -> Result<(), FileError> {
-        fs::rename(&self.draft, &self.path).map_err(failed("write", &self.path))
-    }
-}
-
-impl Drop for Draft {
-    fn drop(&mut self) {
-        // A draft that was not renamed would keep its space on a full disk.
-        let _ = fs::remove_file(&self.draft);
-    }
+/// Writes the next content of an object's file.
+fn stage(path: &Path, readers: Readers, text: Result<String, String>) -> Result<StagedFile<'_>, FileError> {
+    let text = text.map_err(|reason| FileError::Content { path: path.to_owned(), reason })?;
+    // JSON has no comments, and other programs may read those files.
+    let text =
+        if text.starts_with('{') { text } else { format!("{CHECKSUM_PREFIX}{}\n{text}", checksum(&text)) };
+    let file = match readers {
+        Readers::All => StateFile::at(path),
+        Readers::Owner => StateFile::at(path).private(),
+    };
+    let mut staged = file.stage().map_err(failed("write", path))?;
+    staged.write_all(text.as_bytes()).map_err(failed("write", path))?;
+    Ok(staged)
 }
 
 fn read<T: DeserializeOwned>(path: &Path) -> Result<T, FileError> {
@@ -249,10 +206,6 @@ fn read<T: DeserializeOwned>(path: &Path) -> Result<T, FileError> {
 
 fn checksum(text: &str) -> String {
     format!("{:08x}", crc32c(text.as_bytes()))
-}
-
-fn sync_folder(folder: &Path) -> Result<(), FileError> {
-    File::open(folder).and_then(|folder| folder.sync_all()).map_err(failed("sync", folder))
 }
 
 fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> FileError {

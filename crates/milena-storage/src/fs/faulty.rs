@@ -70,13 +70,14 @@ fn fail_if_injected(op: Op) -> io::Result<()> {
 
 pub(super) fn open(path: &Path, access: Access) -> io::Result<File> {
     let existed = path.exists();
-    let makes = !existed && matches!(access, Access::Create | Access::Replace);
+    let truncates = matches!(access, Access::Replace | Access::ReplacePrivate);
+    let makes = !existed && (truncates || access == Access::Create);
     fail_if_injected(if makes { Op::Create } else { Op::Open })?;
     let file = sys::open(path, access)?;
     with(|disk| {
         if makes {
             disk.created(path, &file);
-        } else if access == Access::Replace {
+        } else if truncates {
             disk.resized(&file, 0);
         }
     });

@@ -4,6 +4,7 @@
 use std::{
     fs::{self, File, OpenOptions, ReadDir},
     io::{self, IoSlice},
+    os::unix::fs::OpenOptionsExt as _,
     path::Path,
     time::{Duration, UNIX_EPOCH},
 };
@@ -27,6 +28,7 @@ pub(super) fn open(path: &Path, access: Access) -> io::Result<File> {
         Access::Write => options.write(true),
         Access::Create => options.write(true).create(true).truncate(false),
         Access::Replace => options.write(true).create(true).truncate(true),
+        Access::ReplacePrivate => options.write(true).create(true).truncate(true).mode(0o600),
     }
     .open(path)
     .inspect(milena_system::skip_access_time)

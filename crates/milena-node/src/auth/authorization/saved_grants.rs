@@ -8,6 +8,7 @@ use std::{
 
 use milena_auth::acl::{AccessReview, SavedGrant, SavedGrants};
 use milena_control::private_file;
+use milena_storage::StateFile;
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 use tracing::warn;
@@ -57,7 +58,8 @@ impl SavedGrantsFile {
             return;
         }
         let (file, kept) = (self.file.clone(), self.decisions.lock().kept());
-        let written = spawn_blocking(move || private_file::replace(&file, &serde_json::to_vec(&kept)?)).await;
+        let written =
+            spawn_blocking(move || StateFile::at(&file).private().write(&serde_json::to_vec(&kept)?)).await;
         if let Ok(Err(error)) = written {
             warn!(
                 file = %self.file.display(),

@@ -17,7 +17,11 @@ use milena_storage::LogDirs;
 use parking_lot::Mutex;
 use tracing::{error, info, warn};
 
-use super::{InternalPort, address, broker, broker_info, open_dirs, reset_witnesses};
+use super::{
+    brokers::{InternalPort, broker, broker_info},
+    data_dirs::{open_dirs, reset_witnesses},
+    ports::address,
+};
 use crate::{
     broker::Broker,
     cli::Cli,

@@ -131,7 +131,7 @@ async fn follow_files(embedded: Arc<Embedded>, mut files: Vec<AppliedFile>) {
         if files.iter_mut().map(AppliedFile::refresh).filter(|is_new| *is_new).count() > 0 {
             changed = Instant::now();
             let manifests: Vec<Manifest> = files.iter().flat_map(|file| file.followed.clone()).collect();
-            if let Err(error) = block_in_place(|| super::apply(&embedded, &manifests)) {
+            if let Err(error) = block_in_place(|| super::manifests::apply(&embedded, &manifests)) {
                 warn!("{error}; mirrors are unchanged");
             }
             applied.extend(mirror_names(&files));

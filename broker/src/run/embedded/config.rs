@@ -1,0 +1,96 @@
+//! Derives the number of brokers and their configuration from the command line and the KafkaCluster.
+
+use std::sync::Arc;
+
+use milena_config::Values;
+use milena_control::embedded::Embedded;
+use milena_crds::settings::Config;
+use tracing::warn;
+
+use super::{data_dirs::ClusterData, identity::NewIds};
+use crate::cli::Cli;
+
+/// Validates the broker configs of `--config`.
+pub fn from_command_line(cli: &Cli) -> Result<Values, String> {
+    let given: Config =
+        cli.config.iter().map(|(name, value)| (name.clone(), value.as_str().into())).collect();
+    Values::new(given).map_err(|error| format!("--config: {error}"))
+}
+
+/// Tells the control plane which brokers run. Returns their IDs and their shared configuration.
+pub fn configure_brokers(
+    cli: &mut Cli,
+    data: &ClusterData,
+    new_ids: &NewIds,
+    given: &Values,
+) -> Result<(Vec<i32>, Arc<Values>), String> {
+    let embedded = &data.embedded;
+    let brokers = number_of_brokers(cli, embedded, new_ids.named_brokers())?;
+    let ids = new_ids.of_brokers(data.first_id, brokers)?;
+    embedded.set_broker_ids(&ids);
+    check_racks(cli, brokers)?;
+    // Ignore `spec.objectStorage`. The manifest may have been written for a cluster in Kubernetes, and a
+    // standalone broker must not write to that cluster's bucket.
+    if embedded.cluster().spec.object_storage.is_some() && cli.archive.object_storage.is_none() {
+        warn!(
+            "spec.objectStorage, restoreFrom and copyOf are ignored in standalone mode; use --object-storage instead"
+        );
+    }
+    if let (None, Some(requested)) = (cli.zookeeper_listen, &embedded.cluster().spec.zookeeper) {
+        cli.zookeeper_listen = Some((cli.listen.ip(), requested.port).into());
+    }
+    if cli.zookeeper_listen.is_some() && embedded.cluster().spec.authorization.is_some() {
+        return Err("--zookeeper-listen (or spec.zookeeper) cannot be combined with spec.authorization of the KafkaCluster: \
+                    ZooKeeper clients do not authenticate"
+            .to_owned());
+    }
+    let values = settings(cli, embedded, given)?;
+    embedded.set_brokers(brokers, values.all().clone()).map_err(|error| error.to_string())?;
+    Ok((ids, Arc::new(values)))
+}
+
+/// Returns the number of brokers to run. `--brokers` takes precedence, then the KafkaCluster's
+/// `spec.brokers`, then `named`, which is the number of IDs listed in `--config node.id`.
+fn number_of_brokers(cli: &Cli, embedded: &Embedded, named: Option<i32>) -> Result<i32, String> {
+    let wanted = embedded.cluster().spec.brokers;
+    match cli.brokers.map(i32::from) {
+        Some(given) if embedded.is_applied() && given != wanted => Err(format!(
+            "--brokers {given} contradicts spec.brokers {wanted} of KafkaCluster '{}'; leave one of them out",
+            embedded.cluster().metadata.name.unwrap_or_default()
+        )),
+        Some(given) => Ok(given),
+        None if embedded.is_applied() => Ok(wanted.max(1)),
+        None => Ok(named.unwrap_or(1)),
+    }
+}
+
+fn check_racks(cli: &Cli, brokers: i32) -> Result<(), String> {
+    match cli.racks.len() {
+        0 | 1 => Ok(()),
+        racks if i32::try_from(racks) == Ok(brokers) => Ok(()),
+        racks => Err(format!(
+            "--config broker.rack={} names {racks} racks, and there are {brokers} broker(s); give either one \
+             rack for all brokers or one rack per broker",
+            cli.racks.join(",")
+        )),
+    }
+}
+
+/// Config defaults for standalone mode. A new consumer group rebalances at once instead of waiting for more
+/// members.
+const STANDALONE_DEFAULTS: [(&str, &str); 1] = [("group.initial.rebalance.delay.ms", "0")];
+
+/// Returns the KafkaCluster's configuration, overridden by the command line.
+fn settings(cli: &Cli, embedded: &Embedded, given: &Values) -> Result<Values, String> {
+    let mut defaults: Config =
+        STANDALONE_DEFAULTS.iter().map(|(name, value)| ((*name).to_owned(), (*value).into())).collect();
+    // Allow changes through the web console by default only if it listens on a loopback address, so that
+    // other machines cannot reach it.
+    if cli.http_listen.is_none_or(|address| address.ip().is_loopback()) {
+        defaults.insert("milena.page.changes".to_owned(), "true".into());
+    }
+    let defaults = Values::new(defaults).map_err(|error| error.to_string())?;
+    let cluster =
+        Values::new(embedded.cluster().spec.config).map_err(|error| format!("KafkaCluster: {error}"))?;
+    Ok(defaults.with(&cluster).with(given))
+}

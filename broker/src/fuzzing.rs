@@ -35,11 +35,13 @@ pub fn exchange(input: &[u8]) {
         1 => drop(wire::Welcome::decode(frame)),
         2 => {
             let member = Member { broker: 1, generation: Generation::default() };
-            if let Ok(requests) = wire::decode_requests(frame.clone(), member) {
+            if let Ok(requests) = wire::decode_with_committed(frame.clone(), member) {
                 let mut written = wire::RequestFrame::default();
-                requests.iter().for_each(|(slot, request)| written.push(*slot, request));
-                // The bytes can differ, because `decode_requests` drops a fetch's committed offset.
-                let decoded = wire::decode_requests(written.take_frame().freeze(), member);
+                for (slot, request, committed) in &requests {
+                    written.push_with_committed(*slot, request, Some(*committed));
+                }
+                // The bytes can differ, because a missing committed offset is decoded as 0.
+                let decoded = wire::decode_with_committed(written.take_frame().freeze(), member);
                 assert!(requests.is_empty() || decoded == Ok(requests), "requests do not round-trip");
             }
         }

@@ -184,7 +184,10 @@ mod tests {
         exchange.begins_at(0);
         partition.add_exchange(&exchange);
         let replica = FOLLOWER.parse().unwrap();
-        partition.serve_follower(&FollowerFetch { replica, leader_epoch: 6, offset: 1, last_epoch: 2 });
+        partition.serve_follower_with_committed(
+            &FollowerFetch { replica, leader_epoch: 6, offset: 1, last_epoch: 2 },
+            0,
+        );
 
         let older = || "group.version=1".parse().unwrap();
         for (features, is_chosen, sent_to) in

@@ -154,6 +154,7 @@ impl Assembler {
     }
 
     /// Applies a created or updated KafkaTopic.
+    #[deprecated(note = "can show clients too few partitions; use `apply_topic_expecting`")]
     pub fn apply_topic(&mut self, topic: &KafkaTopic) {
         self.apply_topic_expecting(topic, 0);
     }

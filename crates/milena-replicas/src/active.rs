@@ -148,7 +148,8 @@ mod tests {
 
     fn fetch(partition: &Partition, offset: i64, last_epoch: i32) {
         let (replica, leader_epoch) = (OTHER.parse().unwrap(), partition.state().leader_epoch);
-        partition.serve_follower(&FollowerFetch { replica, leader_epoch, offset, last_epoch });
+        partition
+            .serve_follower_with_committed(&FollowerFetch { replica, leader_epoch, offset, last_epoch }, 0);
     }
 
     /// Returns the number of replicas that each of the next 3 periodic checks visits.

@@ -71,25 +71,12 @@ pub(super) fn marker_batch(marker: Marker) -> Result<Bytes, milena_records::Reco
 }
 
 impl Partition {
-    /// Appends a producer's batch. `all` is true for `acks=all`.
+    /// Appends a producer's batch. `all` is true for `acks=all`. If the topic requires schema validation,
+    /// `check_schemas` can reject the batch.
     ///
     /// # Errors
     /// NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS, invalid records or a storage error. A transactional batch
     /// also fails if it does not pass the check that `guard` selects.
-    pub fn produce(
-        &self,
-        records: Bytes,
-        all: bool,
-        version: ProduceVersion,
-        guard: Guard,
-    ) -> Result<Produced, PartitionError> {
-        self.produce_checked(records, all, version, guard, &|_, _| Ok(()))
-    }
-
-    /// Like [`Partition::produce`], but calls `check_schemas` first if the topic requires schema validation.
-    ///
-    /// # Errors
-    /// As [`Partition::produce`], or that of `check_schemas`.
     pub fn produce_checked(
         &self,
         records: Bytes,
@@ -180,7 +167,7 @@ impl Partition {
     /// compare-and-swap for a writer whose decision depends on the whole log.
     ///
     /// # Errors
-    /// As [`Partition::produce`], and NOT_LEADER_OR_FOLLOWER if the epoch or end offset differs.
+    /// As [`Partition::produce_checked`], and NOT_LEADER_OR_FOLLOWER if the epoch or end offset differs.
     pub fn append_behind(
         &self,
         batch: &[u8],
@@ -195,7 +182,7 @@ impl Partition {
     /// Appends a batch that a coordinator on this broker wrote.
     ///
     /// # Errors
-    /// As [`Partition::produce`].
+    /// As [`Partition::produce_checked`].
     pub fn write_coordinator_batch(&self, batch: &[u8]) -> Result<Produced, PartitionError> {
         self.write_guarded_batch(batch, Guard::Epoch)
     }
@@ -204,7 +191,7 @@ impl Partition {
     /// that rejects the batch if its transaction has already ended.
     ///
     /// # Errors
-    /// As [`Partition::produce`].
+    /// As [`Partition::produce_checked`].
     pub fn write_guarded_batch(&self, batch: &[u8], guard: Guard) -> Result<Produced, PartitionError> {
         let batch = Batch::parse(batch).map_err(|error| PartitionError::records(self.index, &error))?;
         watched(|| {
@@ -222,7 +209,7 @@ impl Partition {
     /// Appends the marker that ends a producer's transaction in this partition.
     ///
     /// # Errors
-    /// As [`Partition::produce`], and INVALID_PRODUCER_EPOCH or TRANSACTION_COORDINATOR_FENCED for a stale
+    /// As [`Partition::produce_checked`], and INVALID_PRODUCER_EPOCH or TRANSACTION_COORDINATOR_FENCED for a stale
     /// marker.
     pub fn write_marker(&self, marker: Marker) -> Result<Produced, PartitionError> {
         let built = marker_batch(marker);

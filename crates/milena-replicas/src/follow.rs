@@ -48,11 +48,7 @@ impl Partition {
     }
 
     /// Processes a follower's fetch and records its position.
-    pub fn serve_follower(&self, fetch: &FollowerFetch) -> Served {
-        self.serve_follower_with_committed(fetch, 0)
-    }
-
-    /// Like [`Partition::serve_follower`], for a follower that has reported its [`Partition::known_committed`].
+    /// `committed` is the follower's [`Partition::known_committed`].
     pub fn serve_follower_with_committed(&self, fetch: &FollowerFetch, committed: i64) -> Served {
         if self.is_held() && self.leads_in(fetch.leader_epoch) {
             // The follower would truncate records that this leader is about to recover, and join its ISR.
@@ -132,21 +128,8 @@ impl Partition {
         self.is_leader() && self.state.load().leader_epoch == epoch
     }
 
-    /// Reads records for a follower, up to the log end. Returns them with the follower's next fetch offset,
+    /// Reads records for a follower, below the offset `up_to`. Returns them with the follower's next fetch offset,
     /// or `None` if there are fewer than `at_least` bytes. Large reads are sent from the file.
-    ///
-    /// # Errors
-    /// Fails on a storage error.
-    pub fn read_for_follower(
-        &self,
-        offset: i64,
-        max_bytes: usize,
-        at_least: usize,
-    ) -> Result<Option<(Records, i64)>, StorageError> {
-        self.read_for_follower_up_to(offset, i64::MAX, max_bytes, at_least)
-    }
-
-    /// Like [`Partition::read_for_follower`], but stops before the offset `up_to`.
     ///
     /// # Errors
     /// Fails on a storage error.
@@ -447,7 +430,9 @@ mod tests {
             let request = spawn(async {});
             until("the only request thread serves another request", || {
                 assert!(
-                    in_background(true, || partition.read_for_follower(0, 1 << 20, 0)).unwrap().is_some()
+                    in_background(true, || partition.read_for_follower_up_to(0, i64::MAX, 1 << 20, 0))
+                        .unwrap()
+                        .is_some()
                 );
                 request.is_finished()
             });

@@ -43,7 +43,9 @@ mod tests {
         let mut batch = BatchBuilder::new(0).producer(PRODUCER.id, PRODUCER.epoch, sequence).transactional();
         batch.append(0, None, Some(b"one"), &[]).unwrap();
         let records: Bytes = batch.build().unwrap();
-        partition.produce(records, false, ProduceVersion(9), guard).map_err(|error| error.code)
+        partition
+            .produce_checked(records, false, ProduceVersion(9), guard, &|_, _| Ok(()))
+            .map_err(|error| error.code)
     }
 
     #[test]

@@ -21,6 +21,7 @@ mod active;
 mod append;
 pub mod clock;
 mod damage;
+mod deprecated;
 mod error;
 mod follow;
 mod follower_slots;

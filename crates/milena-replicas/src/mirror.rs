@@ -262,7 +262,8 @@ mod tests {
     }
 
     fn is_diverted(partition: &Partition, records: Bytes) -> bool {
-        let produced = partition.produce(records, false, ProduceVersion(9), Guard::Epoch);
+        let produced =
+            partition.produce_checked(records, false, ProduceVersion(9), Guard::Epoch, &|_, _| Ok(()));
         produced.err().inspect(|error| assert!(error.is_diverted, "{error}")).is_some()
     }
 

@@ -58,7 +58,13 @@ mod tests {
     fn append(partition: &Partition, producer_id: i64, sequence: i32) -> Result<i64, ResponseError> {
         let mut batch = BatchBuilder::new(0).producer(producer_id, 0, sequence);
         batch.append(0, None, Some(b"one"), &[]).unwrap();
-        let appended = partition.produce(batch.build().unwrap(), true, ProduceVersion(9), Guard::Epoch);
+        let appended = partition.produce_checked(
+            batch.build().unwrap(),
+            true,
+            ProduceVersion(9),
+            Guard::Epoch,
+            &|_, _| Ok(()),
+        );
         appended.map(|produced| produced.base_offset).map_err(|error| error.code)
     }
 

@@ -423,7 +423,11 @@ impl Partition {
     ///
     /// # Errors
     /// OFFSET_NOT_AVAILABLE while a new leader's high watermark may be behind, or a storage error.
-    pub fn offset_for_time(&self, reach: Reach, time_ms: i64) -> Result<FoundOffset, PartitionError> {
+    pub(crate) fn search_time_on_disk(
+        &self,
+        reach: Reach,
+        time_ms: i64,
+    ) -> Result<FoundOffset, PartitionError> {
         let can_report_latest = self.can_report_latest(reach)?;
         let found = watched(|| self.reader().offset_for_timestamp(time_ms))
             .map_err(|error| self.storage_error(&error))?;
@@ -435,7 +439,7 @@ impl Partition {
     /// offset exceeds the limit that `reach` selects.
     ///
     /// # Errors
-    /// As [`Partition::offset_for_time`].
+    /// OFFSET_NOT_AVAILABLE while a new leader's high watermark may be behind, or a storage error.
     pub fn offsets_before(&self, reach: Reach, time_ms: i64) -> Result<Vec<i64>, PartitionError> {
         let offsets = watched(|| self.reader().offsets_before(time_ms, clock::now_ms()))
             .map_err(|error| self.storage_error(&error))?;
@@ -452,8 +456,8 @@ impl Partition {
     /// Returns the record with the largest timestamp (KIP-734).
     ///
     /// # Errors
-    /// As [`Partition::offset_for_time`].
-    pub fn max_timestamp_offset(&self, reach: Reach) -> Result<FoundOffset, PartitionError> {
+    /// As [`Partition::search_time_on_disk`].
+    pub(crate) fn search_max_timestamp_on_disk(&self, reach: Reach) -> Result<FoundOffset, PartitionError> {
         let can_report_latest = self.can_report_latest(reach)?;
         let found = watched(|| self.reader().max_timestamp()).map_err(|error| self.storage_error(&error))?;
         self.readable(reach, can_report_latest, found)

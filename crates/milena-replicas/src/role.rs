@@ -157,7 +157,7 @@ mod tests {
         // machine is notified of it.
         let append = |log: &mut Log| log.append(&Batch::parse(&one_record()).unwrap(), Origin::Client, 6, 0);
         partition.with_log(append).unwrap().unwrap();
-        assert!(partition.serve_follower(&follower_fetch(2)).moved);
+        assert!(partition.serve_follower_with_committed(&follower_fetch(2), 0).moved);
         assert_eq!(partition.high_watermark(), 2);
     }
 
@@ -170,7 +170,7 @@ mod tests {
         let (others, (done, all_done)) = (partition.clone(), mpsc::channel());
         thread::spawn(move || {
             let before = others.acknowledgement(&produced, Acks::All);
-            others.serve_follower(&follower_fetch(2));
+            others.serve_follower_with_committed(&follower_fetch(2), 0);
             others.propose(10_000, |_| PeerHealth::Well);
             others.latest_offset(Reach::HighWatermark).unwrap();
             done.send((before, others.acknowledgement(&produced, Acks::All))).unwrap();

@@ -1,6 +1,6 @@
-//! Deprecated names of renamed items.
+//! Deprecated names of renamed items, and functions that skip a safety check.
 
-use crate::{Follower, FollowerFetch, FollowerStep, Leader, LeaderResponse, LogView};
+use crate::{Follower, FollowerFetch, FollowerStep, Leader, LeaderResponse, LogView, Replica, Served};
 
 /// Former name of `PeerHealth`.
 #[deprecated(note = "renamed to `PeerHealth`")]
@@ -10,7 +10,21 @@ pub use crate::PeerHealth as Belief;
 #[deprecated(note = "renamed to `LeaderResponse`")]
 pub use crate::LeaderResponse as LeaderAnswer;
 
+impl Replica {
+    /// Handles a follower's fetch without checking that the leader has the follower's committed records.
+    #[deprecated(note = "can truncate committed records; use `Replica::fetch_with_committed`")]
+    pub fn fetch(&mut self, fetch: &FollowerFetch, log: &impl LogView, now_ms: i64) -> Served {
+        self.serve_fetch(fetch, log, now_ms)
+    }
+}
+
 impl Leader {
+    /// Handles a follower's fetch without checking that the leader has the follower's committed records.
+    #[deprecated(note = "can truncate committed records; use `Replica::fetch_with_committed`")]
+    pub fn fetch(&mut self, fetch: &FollowerFetch, log: &impl LogView, now_ms: i64) -> Served {
+        self.serve_fetch(fetch, log, now_ms)
+    }
+
     /// Deprecated name of [`Self::can_report_latest_offset`].
     #[deprecated(note = "renamed to `can_report_latest_offset`")]
     pub fn tells_latest(&self) -> bool {

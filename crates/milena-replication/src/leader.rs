@@ -192,7 +192,7 @@ impl Leader {
     ///
     /// The fetch offset counts only in this leader epoch, only for the log generation that sent it, and only
     /// if the follower's log is a prefix of the leader's (safety rules 2, 3 and 6).
-    pub fn fetch(&mut self, fetch: &FollowerFetch, log: &impl LogView, now_ms: i64) -> Served {
+    pub(crate) fn serve_fetch(&mut self, fetch: &FollowerFetch, log: &impl LogView, now_ms: i64) -> Served {
         let nothing = |response| Served { answer: response, moved: false, may_join: false };
         let current = self.epoch();
         let broker = fetch.replica.broker;

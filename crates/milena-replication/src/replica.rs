@@ -288,9 +288,9 @@ impl Replica {
     }
 
     /// Handles a follower's fetch. A fetch with a higher leader epoch makes this replica step down.
-    pub fn fetch(&mut self, fetch: &FollowerFetch, log: &impl LogView, now_ms: i64) -> Served {
+    pub(crate) fn serve_fetch(&mut self, fetch: &FollowerFetch, log: &impl LogView, now_ms: i64) -> Served {
         if let Role::Leader(leader) = &mut self.role {
-            let served = leader.fetch(fetch, log, now_ms);
+            let served = leader.serve_fetch(fetch, log, now_ms);
             if matches!(served.answer, LeaderResponse::Refused(Refusal::HigherEpoch { .. })) {
                 self.saw_epoch(fetch.leader_epoch);
             }
@@ -300,7 +300,7 @@ impl Replica {
         Served { answer: LeaderResponse::Refused(Refusal::NotLeader), moved: false, may_join: false }
     }
 
-    /// Like [`Replica::fetch`], for a follower that has committed records up to the offset `committed`. If this
+    /// Handles the fetch of a follower that has committed records up to the offset `committed`. If this
     /// leader lacks them, it rejects the fetch, so that the follower keeps them. It also resigns if the follower
     /// can be elected (safety rule 6).
     pub fn fetch_with_committed(
@@ -314,7 +314,9 @@ impl Replica {
         let is_current = |leader: &&Leader| {
             leader.epoch() == fetch.leader_epoch && leader.state().replicas.contains(&follower)
         };
-        let Some(leader) = self.leader().filter(is_current) else { return self.fetch(fetch, log, now_ms) };
+        let Some(leader) = self.leader().filter(is_current) else {
+            return self.serve_fetch(fetch, log, now_ms);
+        };
         // A committed record was in the log before this replica began to lead, or its high watermark has passed it.
         let own_end = self.unconfirmed_from.unwrap_or(leader.start()).max(leader.high_watermark());
         // This log may also have filled the offsets of the lost records in a later epoch.
@@ -337,7 +339,7 @@ impl Replica {
                     self.unconfirmed_from = None;
                     self.confirm();
                 }
-                return self.fetch(fetch, log, now_ms);
+                return self.serve_fetch(fetch, log, now_ms);
             }
         }
         Served { answer: LeaderResponse::Refused(Refusal::NotLeader), moved: false, may_join: false }

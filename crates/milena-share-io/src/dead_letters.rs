@@ -274,8 +274,9 @@ async fn produce(queues: &Queues, name: &str, index: i32, records: Bytes) -> Res
     if leader == queues.node.id {
         let refusal = |error: PartitionError| Refusal::new(error.code, error.message);
         let replica = queues.node.partition(name, index).ok_or_else(not_leader)?;
-        let produced =
-            replica.produce(records, true, ProduceVersion(PRODUCE_VERSION), Guard::Epoch).map_err(refusal)?;
+        let produced = replica
+            .produce_checked(records, true, ProduceVersion(PRODUCE_VERSION), Guard::Epoch, &|_, _| Ok(()))
+            .map_err(refusal)?;
         let replicated = timeout(patience, replica.replicated(&produced)).await;
         return replicated
             .map_err(|_| late(format!("the write to {name}-{index} was not replicated in time")))?

@@ -38,7 +38,7 @@ fn key(id: &str, partition: i32) -> String {
 #[test]
 fn a_topic_is_seen_once_it_has_an_object_and_partitions() {
     let mut assembler = Assembler::default();
-    assembler.apply_topic(&topic("sample", ID));
+    assembler.apply_topic_expecting(&topic("sample", ID), 0);
     assert!(assembler.image().topic("sample").is_none());
     assembler.apply_partitions(&object(&[(&key(ID, 0), STATE), (&key(ID, 1), STATE)], &[]));
     let image = assembler.image();
@@ -52,7 +52,7 @@ fn a_topic_is_seen_once_it_has_an_object_and_partitions() {
 #[test]
 fn a_missing_object_hides_the_topic_and_keeps_its_data() {
     let mut assembler = Assembler::default();
-    assembler.apply_topic(&topic("sample", ID));
+    assembler.apply_topic_expecting(&topic("sample", ID), 0);
     assembler.apply_partitions(&object(&[(&key(ID, 0), STATE)], &[]));
     assembler.remove_topic(&topic("sample", ID));
     let image = assembler.image();
@@ -67,10 +67,10 @@ fn a_missing_object_hides_the_topic_and_keeps_its_data() {
 #[test]
 fn recreated_topic_replaces_the_old_one() {
     let mut assembler = Assembler::default();
-    assembler.apply_topic(&topic("sample", ID));
+    assembler.apply_topic_expecting(&topic("sample", ID), 0);
     assembler.apply_partitions(&object(&[(&key(ID, 0), STATE)], &[]));
     // The watch may deliver the re-created KafkaTopic before the deletion of the old one.
-    assembler.apply_topic(&topic("sample", OTHER));
+    assembler.apply_topic_expecting(&topic("sample", OTHER), 0);
     assembler.apply_partitions(&object(&[(&key(OTHER, 0), STATE)], &[ID]));
     assembler.remove_topic(&topic("sample", ID));
     let image = assembler.image();
@@ -82,7 +82,7 @@ fn recreated_topic_replaces_the_old_one() {
 #[test]
 fn invalid_partition_states_are_ignored() {
     let mut assembler = Assembler::default();
-    assembler.apply_topic(&topic("sample", ID));
+    assembler.apply_topic_expecting(&topic("sample", ID), 0);
     assembler
         .apply_partitions(&object(&[(&key(ID, 1), STATE), (&key(ID, 0), "nonsense"), ("x", STATE)], &[]));
     let image = assembler.image();
@@ -95,7 +95,7 @@ fn invalid_partition_states_are_ignored() {
 fn unchanged_topics_are_shared_between_images() {
     let mut assembler = Assembler::default();
     for (name, id) in [("sample", ID), ("other", OTHER)] {
-        assembler.apply_topic(&topic(name, id));
+        assembler.apply_topic_expecting(&topic(name, id), 0);
     }
     assembler.apply_partitions(&object(&[(&key(ID, 0), STATE), (&key(OTHER, 0), STATE)], &[]));
     let before = assembler.image();
@@ -109,7 +109,7 @@ fn unchanged_topics_are_shared_between_images() {
 #[test]
 fn held_partitions_have_no_state() {
     let mut assembler = Assembler::default();
-    assembler.apply_topic(&topic("sample", ID));
+    assembler.apply_topic_expecting(&topic("sample", ID), 0);
     let mut object = object(&[(&key(ID, 0), STATE), (&key(ID, 1), STATE)], &[]);
     assembler.apply_partitions(&object);
     let known = |assembler: &Assembler| {

@@ -217,18 +217,13 @@ impl RequestFrame {
         self.count
     }
 
-    /// Adds the request for the partition in `slot`.
+    /// Adds the request for the partition in `slot`. A fetch needs [`RequestFrame::push_with_committed`].
     pub fn push(&mut self, slot: u32, request: &PartitionRequest) {
         self.push_with_committed(slot, request, None);
     }
 
     /// Like [`RequestFrame::push`], and adds the end of the follower's committed records to a fetch.
-    pub(super) fn push_with_committed(
-        &mut self,
-        slot: u32,
-        request: &PartitionRequest,
-        committed: Option<i64>,
-    ) {
+    pub fn push_with_committed(&mut self, slot: u32, request: &PartitionRequest, committed: Option<i64>) {
         if self.count == 0 {
             self.bytes.put_u32(0);
         }
@@ -276,12 +271,13 @@ pub fn encode_heartbeat() -> BytesMut {
 }
 
 /// Decodes the partition requests of the follower `replica`.
+#[deprecated(note = "drops the committed offsets that safety rule 6 needs; use `decode_with_committed`")]
 pub fn decode_requests(frame: Bytes, replica: Member) -> Result<Vec<(u32, PartitionRequest)>, WireError> {
     Ok(decode_with_committed(frame, replica)?.into_iter().map(|(slot, request, _)| (slot, request)).collect())
 }
 
-/// Like [`decode_requests`], and also returns each request's committed offset, or 0 if it has none.
-pub(super) fn decode_with_committed(
+/// Decodes the partition requests of the follower `replica`, each with its committed offset or 0.
+pub fn decode_with_committed(
     mut frame: Bytes,
     replica: Member,
 ) -> Result<Vec<(u32, PartitionRequest, i64)>, WireError> {
@@ -459,9 +455,12 @@ mod tests {
         ];
         let mut requests = RequestFrame::default();
         requested.iter().for_each(|(slot, request)| requests.push(*slot, request));
-        assert_eq!(decode_requests(requests.take_frame().freeze(), member()).unwrap(), requested);
+        assert_eq!(
+            decode_with_committed(requests.take_frame().freeze(), member()).unwrap(),
+            requested.map(|(slot, request)| (slot, request, 0))
+        );
         assert!(requests.is_empty());
-        assert_eq!(decode_requests(encode_heartbeat().freeze(), member()).unwrap(), []);
+        assert_eq!(decode_with_committed(encode_heartbeat().freeze(), member()).unwrap(), []);
 
         let responses = [
             (LeaderResponse::Refused(Refusal::NotLeader), ""),
@@ -516,6 +515,6 @@ mod tests {
         }
         let huge = Bytes::from_static(&[0xff; 4]);
         assert_eq!(decode_responses(huge.clone()), Err(WireError::Short));
-        assert_eq!(decode_requests(huge, member()), Err(WireError::Short));
+        assert_eq!(decode_with_committed(huge, member()), Err(WireError::Short));
     }
 }

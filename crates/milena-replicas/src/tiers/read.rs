@@ -189,10 +189,10 @@ impl Partition {
         Ok(found)
     }
 
-    /// Like [`Partition::offset_for_time`], but searches the bucket first.
+    /// Returns the first record with a timestamp of at least `time_ms`, in the bucket or on disk.
     ///
     /// # Errors
-    /// Fails like [`Partition::offset_for_time`], or if the bucket is unavailable or its data is corrupt.
+    /// Fails like [`Partition::offsets_before`], or if the bucket is unavailable or its data is corrupt.
     pub async fn search_time(&self, reach: Reach, time_ms: i64) -> Result<FoundOffset, PartitionError> {
         loop {
             let (start, local_start) = self.starts()?;
@@ -202,14 +202,14 @@ impl Partition {
                     return self.readable(reach, self.can_report_latest(reach)?, Some(found));
                 }
             }
-            let found = self.offset_for_time(reach, time_ms);
+            let found = self.search_time_on_disk(reach, time_ms);
             if self.archived().is_none() || self.reader().log_start_offset() == local_start {
                 return self.reject_if_deleted(found?, start);
             }
         }
     }
 
-    /// Like [`Partition::max_timestamp_offset`], but also searches the bucket.
+    /// Returns the record with the largest timestamp (KIP-734), in the bucket or on disk.
     ///
     /// # Errors
     /// As [`Partition::search_time`].
@@ -217,7 +217,7 @@ impl Partition {
         // Search the local log first, and read the manifest (the list of segments in the bucket) second.
         // Records that are deleted from disk in between are then listed in the manifest, so the search misses
         // none.
-        let on_disk = self.max_timestamp_offset(reach)?;
+        let on_disk = self.search_max_timestamp_on_disk(reach)?;
         let (start, local_start) = self.starts()?;
         let (Some(archived), Some(manifest)) = (self.archived(), self.manifest()) else { return Ok(on_disk) };
         if start > local_start {

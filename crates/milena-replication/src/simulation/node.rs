@@ -457,7 +457,7 @@ impl World {
             let offset = offset.min(log.log_end());
             let last_epoch = log.epoch_at(offset - 1).unwrap_or(-1);
             let fetch = FollowerFetch { replica, leader_epoch, offset, last_epoch };
-            part.replica.fetch(&fetch, log, self.now);
+            part.replica.serve_fetch(&fetch, log, self.now);
         }
     }
 

@@ -115,7 +115,7 @@ proptest! {
         let common = FakeLog::of(&common).log_end();
         for _ in 0..40 {
             let fetch = follower.next_fetch(&log);
-            let served = leader.fetch(&fetch, &leader_log, 0);
+            let served = leader.serve_fetch(&fetch, &leader_log, 0);
             let step = follower.apply_response(&fetch, &served.answer, &log);
             let behind = matches!(step, FollowerStep::StartAt(_));
             log.apply_step(step, &leader_log);

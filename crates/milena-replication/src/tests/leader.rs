@@ -82,7 +82,7 @@ fn a_position_counts_only_in_this_epoch() {
     let mut leader = lead(&three(5, &[ME, B]), 2);
     let mut late = fetch(B, 10);
     late.leader_epoch = 2;
-    let served = leader.fetch(&late, &log(), 0);
+    let served = leader.serve_fetch(&late, &log(), 0);
     assert_eq!(served.answer, LeaderResponse::Refused(Refusal::LowerEpoch { current: 3 }));
     assert!(!served.moved && leader.high_watermark() == 0);
 }
@@ -92,10 +92,10 @@ fn a_position_counts_only_where_the_logs_agree() {
     let mut leader = lead(&three(5, &[ME, B]), 2);
     let mut other = fetch(B, 10);
     other.last_epoch = 1;
-    let served = leader.fetch(&other, &log(), 0);
+    let served = leader.serve_fetch(&other, &log(), 0);
     assert_eq!(served.answer, LeaderResponse::Diverging { epoch: 1, end_offset: 5 });
     assert_eq!(leader.high_watermark(), 0);
-    let longer = leader.fetch(&fetch(B, 12), &log(), 0);
+    let longer = leader.serve_fetch(&fetch(B, 12), &log(), 0);
     assert_eq!(longer.answer, LeaderResponse::Diverging { epoch: 2, end_offset: 10 });
     assert_eq!(leader.high_watermark(), 0);
 }
@@ -159,14 +159,17 @@ fn a_follower_with_an_empty_log_is_told_where_to_begin() {
     let mut log = log();
     log.start = 100;
     leader.appended(110, 110, 0);
-    let served = leader.fetch(&fetch(B, 0), &log, 0);
+    let served = leader.serve_fetch(&fetch(B, 0), &log, 0);
     assert_eq!(served.answer, LeaderResponse::StartsLater { log_start: 100 });
     let mut behind = fetch(B, 50);
     behind.last_epoch = 1;
-    assert_eq!(leader.fetch(&behind, &log, 0).answer, LeaderResponse::StartsLater { log_start: 100 });
+    assert_eq!(leader.serve_fetch(&behind, &log, 0).answer, LeaderResponse::StartsLater { log_start: 100 });
     let mut ready = fetch(B, 100);
     ready.last_epoch = -1;
-    assert!(matches!(leader.fetch(&ready, &log, 0).answer, LeaderResponse::Records { log_start: 100, .. }));
+    assert!(matches!(
+        leader.serve_fetch(&ready, &log, 0).answer,
+        LeaderResponse::Records { log_start: 100, .. }
+    ));
 }
 
 #[test]
@@ -176,7 +179,7 @@ fn follower_ending_at_log_start_needs_matching_epoch() {
     leader.appended(110, 110, 0);
     let mut ends_there = |last_epoch| {
         let request = FollowerFetch { last_epoch, ..fetch(C, 100) };
-        leader.fetch(&request, &log, 0).answer
+        leader.serve_fetch(&request, &log, 0).answer
     };
     // The follower's log ends in leader epoch 1, but the leader has deleted all its records of that epoch.
     // The leader cannot tell whether the follower's last records were truncated by a later leader, so the

@@ -44,12 +44,15 @@ fn a_higher_epoch_ends_a_leadership() {
     let mut request = fetch(B, 10);
     request.leader_epoch = 4;
     assert_eq!(
-        replica.fetch(&request, &log(), 0).answer,
+        replica.fetch_with_committed(&request, 0, &log(), 0).answer,
         LeaderResponse::Refused(Refusal::HigherEpoch { current: 3 })
     );
     assert!(replica.leader().is_none());
     assert_eq!(learn(&mut replica, 0, 3, 6), Learned::Refused, "its own epoch is over");
-    assert_eq!(replica.fetch(&fetch(B, 10), &log(), 0).answer, LeaderResponse::Refused(Refusal::NotLeader));
+    assert_eq!(
+        replica.fetch_with_committed(&fetch(B, 10), 0, &log(), 0).answer,
+        LeaderResponse::Refused(Refusal::NotLeader)
+    );
     assert_eq!(learn(&mut replica, 1, 4, 6), Learned::Follows);
     assert!(!replica.saw_epoch(4));
     assert!(replica.saw_epoch(5));

@@ -109,7 +109,7 @@ pub fn fetched(leader: &mut Leader, replica: &str, offset: i64) -> Served {
 pub fn fetched_at(leader: &mut Leader, replica: &str, offset: i64, now_ms: i64) -> Served {
     let mut log = log();
     log.epochs.extend([3; 10]);
-    leader.fetch(&fetch(replica, offset), &log, now_ms)
+    leader.serve_fetch(&fetch(replica, offset), &log, now_ms)
 }
 
 pub fn all_healthy(_: i32) -> PeerHealth {

@@ -184,7 +184,7 @@ impl Store {
     }
 
     pub(super) fn publish_topic(&mut self, object: Arc<KafkaTopic>) {
-        self.assembler.apply_topic(&object);
+        self.assembler.apply_topic_expecting(&object, 0);
         self.controller.apply_topic(object.clone());
         self.topics.insert(object.metadata.name.clone().unwrap_or_default(), object);
     }

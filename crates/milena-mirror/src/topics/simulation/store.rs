@@ -114,7 +114,7 @@ impl Store {
     }
 
     fn put_topic(&mut self, topic: KafkaTopic) {
-        self.assembler.apply_topic(&topic);
+        self.assembler.apply_topic_expecting(&topic, 0);
         self.controller.apply_topic(Arc::new(topic.clone()));
         self.topics.insert(topic.topic_name().to_owned(), topic);
     }

@@ -121,6 +121,9 @@ impl Log {
         // Checkpoint the leader epochs before rolling. Recovery after a process crash scans only the last
         // segment, so it could not find the epochs of the sealed one.
         self.shared.write_epochs_or_fail(self.config.epoch_durability())?;
+        // A start does not read a small segment's index files, so the index in memory can lack their entries.
+        // A verification of the sealed segment would take that difference for damage.
+        self.active.note_complete_index(false);
         self.complete_index()?;
         self.release_space();
         self.take_snapshot(base_offset);

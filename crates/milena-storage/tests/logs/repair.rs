@@ -667,3 +667,29 @@ fn summaries_in_format_1_are_migrated() {
         assert_eq!(replica.damage(), Vec::from_iter(is_missing.then_some((0, 0))));
     }
 }
+
+#[test]
+fn segment_that_is_sealed_after_a_restart_is_not_damaged() {
+    // Each character is an append, a clean restart or a crash.
+    for steps in ["ar", "ac", "arr", "arc", "ara", "arar", "arac", "acar"] {
+        for bytes in [10, 3000, 5000] {
+            let mut replica = Replica::new(&[], 1, false);
+            replica.reconfigure(|config| config.index_interval_bytes = 4096);
+            for step in steps.chars() {
+                if step == 'a' {
+                    let end = replica.log.log_end_offset();
+                    let batch = batch(NOW + end, &[&vec![0; bytes]]);
+                    replica.log.append_as_follower(&placed(&batch, end, 5), NOW).unwrap();
+                    continue;
+                } else if step == 'r' {
+                    replica.close();
+                }
+                replica = replica.crash_and_restart();
+            }
+            replica.log.roll(NOW).unwrap();
+            let verification = replica.log.reader().verify_segment(0, 4096, &()).unwrap().unwrap();
+            let findings = replica.log.apply_verification(verification, NOW).unwrap();
+            assert_eq!(findings, Findings::default(), "{steps} with {bytes} bytes");
+        }
+    }
+}

@@ -373,6 +373,22 @@ def test_damaged_list_of_restore_points_is_replaced(start_broker, admin_of, urls
     assert len(admin_of(restore("new")).read_all("orders")) == 3
 
 
+@pytest.mark.parametrize("restarts", [False, True])
+def test_disabled_uploads_keep_packed_records(start_broker, admin_of, urls, restore, tmp_path, restarts):
+    main = start_broker(config=OPEN_SEGMENTS, arguments=["--object-storage", urls("main")])
+    admin, saved = admin_of(main), numbered(50)
+    admin.produce(admin.create("orders", local_retention_ms=-2, local_retention_bytes=-2), saved)
+    next_restore_point(urls("main"))
+    admin.call("alter_config", topic="orders", changes={"remote.log.copy.disable": "true"})
+    admin.produce("orders", [Record(b"only on disk")])
+    if restarts:
+        main.restart(kill=True)
+    next_restore_point(urls("main"))
+    assert not in_bucket(tmp_path / "main", b"only on disk")
+    main.kill()
+    assert values(admin_of(restore("new")), "orders") == expected(saved)
+
+
 def test_damaged_record_does_not_stop_restore_points(start_broker, admin_of, urls, restore):
     main = start_broker(config={"milena.backup.interval.ms": 200}, arguments=["--object-storage", urls("main")])
     admin = admin_of(main)

@@ -8,7 +8,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use milena_archive::{
     catalog::CutError,
     threads,
-    tier::{Bounds, Mark, Scope},
+    tier::{Bounds, Mark, Scope, freeze_ends},
 };
 use milena_crds::mirror::ReadyPartition;
 use milena_internal::{
@@ -61,7 +61,7 @@ pub async fn answer_restore_point(broker: &Services, question: &Request) -> Resp
     };
     let none = |()| Vec::<LedPartition>::new();
     let outcome = match question {
-        Request::Prepare => block_in_place(|| prepare(broker)).map(none),
+        Request::Prepare => prepare(storage, broker).await.map(none),
         Request::Pause(sequence) => pause(storage, &broker.coordinators, *sequence).await,
         Request::Mark(sequence) => block_in_place(|| mark(storage, &broker.node, *sequence)),
         Request::Resume(sequence) => resume(&broker.coordinators, *sequence),
@@ -82,7 +82,18 @@ pub async fn answer_restore_point(broker: &Services, question: &Request) -> Resp
     }
 }
 
-fn prepare(broker: &Services) -> Result<(), CutError> {
+async fn prepare(storage: &Storage, broker: &Services) -> Result<(), CutError> {
+    let read_only = block_in_place(|| {
+        check_ready(broker)?;
+        let view = broker.node.view();
+        let replicas =
+            view.hosted.replicas().filter(|it| it.is_leader() && it.is_tiered() && !it.copies_to_bucket());
+        Ok::<_, CutError>(replicas.filter_map(|replica| replica.archived().cloned()).collect())
+    })?;
+    Ok(freeze_ends(&storage.bucket, read_only).await?)
+}
+
+fn check_ready(broker: &Services) -> Result<(), CutError> {
     coordinator_partitions(&broker.coordinators)?;
     let mut slow = None;
     broker.coordinators.transactions.act_on_each(&mut |coordinator, now_ms, _| {
@@ -178,6 +189,8 @@ fn mark(storage: &Storage, node: &Arc<Node>, sequence: u64) -> Result<Vec<LedPar
         let Some(archived) = replica.archived() else { continue };
         let scope = match (replica.is_tiered(), replica.copies_to_bucket()) {
             (true, true) => Scope::Committed,
+            // Uploads were disabled, or the leader changed, after this attempt began.
+            (true, false) if archived.frozen_end().is_none() => return Err(not_ready(replica)),
             (true, false) => Scope::Copied,
             // Include a partition even if it is not tiered now, because it may have been tiered before. Its
             // old objects can be deleted from the bucket only after a restore point shows that the partition

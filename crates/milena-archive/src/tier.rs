@@ -42,7 +42,7 @@ pub use holds::RestoreHold;
 pub use keeper::{Keeper, LocalLog};
 pub use lineage::HistoryEnd;
 pub use log::{ArchivedLog, Origin};
-pub use mark::{Bounds, MAX_PACKED_BYTES, Mark, Scope};
+pub use mark::{Bounds, MAX_PACKED_BYTES, Mark, Scope, freeze_ends};
 pub use object::CHUNK_BYTES;
 pub use packer::Packer;
 pub use plan::{Backlog, Policy};

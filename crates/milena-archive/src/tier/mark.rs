@@ -7,6 +7,7 @@
 //! segment objects instead, which the manifest [adopts](super::adopt) later. A slow partition
 //! uploads no object of its own, because its records are [packed](packing) with those of other partitions.
 
+mod frozen;
 mod packing;
 
 use std::{
@@ -22,6 +23,7 @@ use milena_records::Batches;
 use milena_storage::{AbortedTransaction, Log, LogReader};
 use tracing::warn;
 
+pub use frozen::freeze_ends;
 pub use packing::MAX_PACKED_BYTES;
 pub(super) use packing::Packed;
 
@@ -71,6 +73,7 @@ pub enum Scope {
     /// All committed records.
     Committed,
     /// Only the records that are already in the bucket, because `remote.log.copy.disable` forbids uploads.
+    /// Call [`freeze_ends`] first to include the records that only restore points have.
     Copied,
     /// No records, because the topic does not use tiered storage.
     Nothing,
@@ -214,7 +217,14 @@ impl Mark {
         let mut bounds = bounds().filter(|_| local.leads_in(leader_epoch))?;
         bounds.offsets.start = bounds.offsets.start.max(manifest.start);
         let from = manifest.end().max(local_start).max(bounds.offsets.start);
-        let tail = from..if scope == Scope::Committed { bounds.offsets.end } else { from };
+        if scope != Scope::Copied {
+            *log.pins.frozen_end.lock() = None;
+        }
+        let tail = from..match scope {
+            Scope::Committed => bounds.offsets.end,
+            Scope::Copied => log.frozen_end().unwrap_or(from).min(bounds.offsets.end).max(from),
+            Scope::Nothing => from,
+        };
         let position =
             Position { leader_epoch, truncations, manifest_sequence: manifest.sequence, scope, bounds };
         Some(Mark {

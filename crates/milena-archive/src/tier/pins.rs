@@ -33,6 +33,8 @@ pub(super) struct Pins {
     pub(super) saved: Mutex<Option<Arc<Saved>>>,
     /// The end offset at the last attempt to take a restore point. Later records count as new.
     pub(super) marked_end: AtomicI64,
+    /// While uploads are disabled: a leader epoch, and the end offset of the partition's restore points in it.
+    pub(super) frozen_end: Mutex<Option<(i32, i64)>>,
     seen: Mutex<Option<Box<SeenHistory>>>,
     /// Has one permit, which the tiering task holds while it adds records to the manifest.
     pub(super) copying: Semaphore,
@@ -49,6 +51,7 @@ impl Default for Pins {
             has_orphans,
             saved,
             marked_end,
+            frozen_end: Mutex::new(None),
             seen,
             copying: Semaphore::new(1),
             busy_bytes,

@@ -2,7 +2,7 @@
 
 use std::{ops::Range, sync::atomic::Ordering};
 
-use super::{Mark, OpenTransactions, Position, READ_BYTES, empty_open_batches};
+use super::{Mark, OpenTransactions, Position, READ_BYTES, Scope, empty_open_batches};
 use crate::{
     pack::Directory,
     tier::{TierError, object::Index, upload::damaged_records},
@@ -33,7 +33,8 @@ impl Mark {
         // Each chain reads the log again, so the log must keep the tombstones of the keys in earlier objects.
         let may_lose_tombstones = start > self.tail.start && !self.local.remote().keeps_tombstones();
         let previous_end = pins.marked_end.swap(self.tail.end, Ordering::SeqCst);
-        if start >= self.tail.end || may_lose_tombstones {
+        // While uploads are disabled, an object of its own spares a partition the upload for each new chain.
+        if start >= self.tail.end || may_lose_tombstones || self.position.scope == Scope::Copied {
             return None;
         }
         if previous.is_some_and(|saved| saved.is_packed && saved.position == self.position) {

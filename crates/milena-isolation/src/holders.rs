@@ -3,14 +3,16 @@
 //! A full budget has a reserve. A holder may use it while it holds less than what is free. The largest holder
 //! is therefore refused first, and no holder takes more than half of what the others have left.
 //!
-//! Clients choose their own names, so the reserve has three parts. The first is shared by workloads, the second
-//! by applications, and the third by principals. A client that keeps changing its names uses up only the first
-//! two parts.
+//! Client IDs, addresses and group IDs can each change with every pod. So the reserve has several parts, and each
+//! part identifies holders in another *scope*. A client uses up the parts in which it always appears to be new, and
+//! stops at the first part in which it does not. Narrow scopes come first, because they include fewer other clients.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, net::IpAddr};
 
-/// Number of scopes: workload, application and principal.
-const SCOPES: usize = 3;
+/// Number of scopes.
+const SCOPES: usize = 6;
+/// The relative size of each scope's part of the reserve. Most clients stop at the first part.
+const WEIGHTS: [usize; SCOPES] = [5, 2, 2, 2, 2, 2];
 /// Maximum number of holders tracked per scope. At the limit, the smaller half is forgotten.
 const MAX_HOLDERS: usize = 256;
 /// Number of leading characters of a name that identify a holder.
@@ -23,18 +25,44 @@ const MIN_HEX_CHARS: usize = 4;
 pub struct Holder([String; SCOPES]);
 
 impl Holder {
-    /// Identifies a client that creates state for `resource`, which is a topic, group or transactional ID.
-    /// `principal` is `None` for an unauthenticated client, whose address then stands in for it.
-    pub fn new(
+    /// Identifies a client that creates state for the topic `resource`. `principal` is `None` for an
+    /// unauthenticated client, whose address then stands in for it.
+    pub fn new(principal: Option<&str>, address: IpAddr, client_id: &str, resource: &str) -> Holder {
+        let topic = pattern(resource);
+        Holder::with_family(principal, address, client_id, &topic, &topic)
+    }
+
+    /// Like [`Holder::new`], for a group or transactional ID. It has no topic yet, so its first word is the key that
+    /// does not change, as in a prefixed ACL.
+    pub fn of_id(principal: Option<&str>, address: IpAddr, client_id: &str, id: &str) -> Holder {
+        let id = pattern(id);
+        let prefix =
+            id.split(|c: char| !c.is_alphanumeric()).find(|word| !word.is_empty()).unwrap_or_default();
+        Holder::with_family(principal, address, client_id, &id, &format!("{prefix}*"))
+    }
+
+    /// `family` is the part of the resource's name that all pods of an application share.
+    fn with_family(
         principal: Option<&str>,
-        address: std::net::IpAddr,
+        address: IpAddr,
         client_id: &str,
         resource: &str,
+        family: &str,
     ) -> Holder {
         let user = format!("user {:.MAX_NAME_CHARS$}", principal.unwrap_or("ANONYMOUS"));
-        let application = format!("client {:?} of {user}", pattern(client_id));
-        let workload = format!("{application}, for {:?}", pattern(resource));
-        Holder([workload, application, if principal.is_some() { user } else { format!("address {address}") }])
+        let client = format!("client {:?} of {user}", pattern(client_id));
+        let (address, user_family) = (format!("{user} at {address}"), format!("{user}, for {family:?}"));
+        let address_family = format!("{address}, for {family:?}");
+        // A principal is the only name that a client cannot change, so it is the last scope.
+        let [wide, widest] = if principal.is_some() { [user_family, user] } else { [address, user_family] };
+        Holder([
+            format!("{client}, for {resource:?}"),
+            format!("{client}, for {family:?}"),
+            client,
+            address_family,
+            wide,
+            widest,
+        ])
     }
 }
 
@@ -83,10 +111,16 @@ pub struct Holders {
 impl Holders {
     /// Returns whether `holder` may create more state.
     pub fn admits(&self, holder: &Holder, usage: Usage) -> bool {
-        let Some(excess) = usage.used.checked_sub(usage.budget) else { return true };
-        let part = (usage.reserve / SCOPES).max(1);
-        let scope = self.scopes.iter().zip(&holder.0).nth(excess / part);
-        scope.is_some_and(|(holders, name)| holders.get(name).is_none_or(|held| *held < part - excess % part))
+        let Some(mut excess) = usage.used.checked_sub(usage.budget) else { return true };
+        let unit = usage.reserve / WEIGHTS.iter().sum::<usize>();
+        for ((holders, name), weight) in self.scopes.iter().zip(&holder.0).zip(WEIGHTS) {
+            let part = unit * weight;
+            if excess < part {
+                return holders.get(name).is_none_or(|held| *held < part - excess);
+            }
+            excess -= part;
+        }
+        false
     }
 
     /// Records that `holder` adds `bytes` to the budget.
@@ -121,7 +155,7 @@ mod tests {
     use super::*;
 
     const BUDGET: usize = 600_000;
-    const PART: usize = 100_000;
+    const RESERVE: usize = 300_000;
 
     #[derive(Default)]
     struct Budget {
@@ -131,11 +165,14 @@ mod tests {
 
     impl Budget {
         fn usage(&self) -> Usage {
-            Usage::new(self.used, BUDGET, SCOPES * PART)
+            Usage::new(self.used, BUDGET, RESERVE)
         }
 
         fn add(&mut self, user: &str, client_id: &str, resource: &str) -> bool {
-            let holder = Holder::new(Some(user), [10, 0, 0, 1].into(), client_id, resource);
+            self.admit(Holder::new(Some(user), [10, 0, 0, 1].into(), client_id, resource))
+        }
+
+        fn admit(&mut self, holder: Holder) -> bool {
             let admits = self.holders.admits(&holder, self.usage());
             if admits {
                 self.holders.charge(holder, 100, self.usage());
@@ -176,8 +213,30 @@ mod tests {
     fn loaded_state_leaves_room_for_small_holders() {
         let mut budget = Budget { used: BUDGET, ..Budget::default() };
         while budget.add("app", "flink", "sink") {}
-        assert_eq!(budget.used, BUDGET + PART / 2);
+        assert_eq!(budget.used, BUDGET + RESERVE / 6);
         assert!(budget.add("app", "orders", "sink"));
+    }
+
+    #[test]
+    fn short_lived_pods_do_not_lock_out_other_applications() {
+        for variant in 0..16 {
+            let [has_user, shares_address, shares_client_id, is_id] =
+                [1, 2, 4, 8].map(|bit| variant & bit != 0);
+            let add_pod = |budget: &mut Budget, application: &str| {
+                let (user, pod) = (has_user.then_some("app"), format!("{application}-{}", budget.new_name()));
+                let address =
+                    u32::try_from(if shares_address { 1 } else { budget.used }).unwrap().to_be_bytes().into();
+                let client_id = if shares_client_id { "rdkafka" } else { &pod };
+                budget.admit(match is_id {
+                    true => Holder::of_id(user, address, client_id, &pod),
+                    false => Holder::new(user, address, client_id, application),
+                })
+            };
+            let mut budget = Budget::default();
+            while add_pod(&mut budget, "importer") {}
+            assert!((0..100).all(|_| add_pod(&mut budget, "billing")), "variant {variant}");
+            assert!(budget.holders.largest(budget.usage()).unwrap().contains("importer"));
+        }
     }
 
     #[test]
@@ -188,7 +247,7 @@ mod tests {
         while budget.add("app", &budget.new_name(), "sink") {}
         assert!(budget.add("other", "job", "sink"));
         while budget.add(&budget.new_name(), "job", "sink") {}
-        assert_eq!(budget.used, BUDGET + SCOPES * PART);
+        assert_eq!(budget.used, BUDGET + RESERVE);
         assert!(budget.holders.scopes.iter().all(|holders| holders.len() <= MAX_HOLDERS));
     }
 }

@@ -254,6 +254,21 @@ def test_batches_behind_a_failed_batch_cause_no_duplicates(own_broker, name, err
         assert [record.value for record in Admin(here.bootstrap).read_all(name, [0])] == values
 
 
+def test_unknown_producer_is_refused_only_behind_a_batch_that_the_source_rejected(own_broker, name):
+    Admin(own_broker.bootstrap).create(name)
+    with FailingSource(own_broker, 0, NOT_ENOUGH_REPLICAS) as source, Mirroring(source, config=SMALL) as here:
+        here.has(own_broker, name)
+        write(here, name, b"record-1")
+        with wire.Connection(here.bootstrap) as connection:
+
+            def send(producer_id, sequence):
+                batch = wire.batch([b"record-%d" % sequence], producer_id=producer_id, epoch=0, sequence=sequence)
+                return connection.produce_once(name, 0, batch)[0]
+
+            assert send(7, 5) == 0
+            assert [send(8, sequence) for sequence in (2, 3, 2, 3)] == [NOT_ENOUGH_REPLICAS] * 2 + [0] * 2
+
+
 @pytest.mark.long
 def test_markers_of_the_source_do_not_fence_the_coordinator_here(start_broker, name):
     source = start_broker(arguments=["--brokers", "3"], config=SMALL)

@@ -55,7 +55,8 @@ impl Call {
     fn admit(&self, state: ClientState, resource: &str, bytes: usize) -> bool {
         let principal = self.peer().principal.load();
         let user = Some(principal.name()).filter(|name| *name != ANONYMOUS);
-        state.admit(Holder::new(user, self.peer().remote.ip(), self.client(), resource), bytes)
+        let holder = if state == ClientState::Producers { Holder::new } else { Holder::of_id };
+        state.admit(holder(user, self.peer().remote.ip(), self.client(), resource), bytes)
     }
 
     /// Like [`Call::admit`], and logs and counts a refusal.
@@ -88,28 +89,35 @@ impl Call {
         // A broker that adds a partition for a producer has already decided.
         !ClientState::Producers.is_full()
             || (self.peer().is_broker() && self.forwarded.is_none())
-            || self.admit_producer(replica, producer_id)
+            || !replica.is_new_producer(producer_id)
+            || self.admit_or_record(ClientState::Producers, &replica.topic, NEW_PRODUCER_BYTES)
     }
 
-    /// Checks that this client may create the producer state that `records` need.
+    /// Checks that this client may create the producer state that these batches for one topic need.
     ///
     /// # Errors
     /// NOT_ENOUGH_REPLICAS, which all producers retry.
-    pub(super) fn admit_batch(&self, replica: &Partition, records: &[u8]) -> Result<(), PartitionError> {
+    pub(super) fn admit_batches<'a>(
+        &self,
+        batches: impl IntoIterator<Item = (&'a Partition, &'a [u8])>,
+    ) -> Result<(), PartitionError> {
+        let state = ClientState::Producers;
+        let mut new = batches.into_iter().filter(|(replica, records)| {
+            BatchHeader::parse(records).is_ok_and(|header| {
+                (header.base_sequence == 0 || state.is_full()) && replica.is_new_producer(header.producer_id)
+            })
+        });
         if has_state_budgets()
-            && let Ok(header) = BatchHeader::parse(records)
-            && (header.base_sequence == 0 || ClientState::Producers.is_full())
-            && !self.admit_producer(replica, header.producer_id)
+            && let Some((replica, _)) = new.next()
+            && !self.admit_or_record(state, &replica.topic, (1 + new.count()) * NEW_PRODUCER_BYTES)
         {
-            let reason = ClientState::Producers.explain_refusal();
-            return Err(PartitionError::new(replica.index, ResponseError::NotEnoughReplicas, reason));
+            return Err(PartitionError::new(
+                replica.index,
+                ResponseError::NotEnoughReplicas,
+                state.explain_refusal(),
+            ));
         }
         Ok(())
-    }
-
-    fn admit_producer(&self, replica: &Partition, producer_id: i64) -> bool {
-        !replica.is_new_producer(producer_id)
-            || self.admit_or_record(ClientState::Producers, &replica.topic, NEW_PRODUCER_BYTES)
     }
 
     fn record_refusal(&self, budget: &'static str, reason: &str) {
@@ -118,7 +126,7 @@ impl Call {
     }
 }
 
-fn has_state_budgets() -> bool {
+pub(super) fn has_state_budgets() -> bool {
     process_budgets().state_bytes().is_some()
 }
 

@@ -11,7 +11,9 @@
 //! others, [`Appended::dispatch`] continues at the [`Step`] that has to wait.
 
 mod authorization;
+mod budget;
 mod diverted;
+mod failures;
 mod forwarded;
 mod ingress;
 mod outcome;
@@ -106,6 +108,9 @@ impl Appended {
         if !authorization::needs_prefetch(&produce.call, &produce.request) {
             produce.next = produce.begin();
         }
+        if produce.is_dispatched() {
+            produce.record_failures();
+        }
         Ok(produce)
     }
 
@@ -148,6 +153,7 @@ impl Appended {
             let proxy = proxy.get_or_insert_default();
             Box::pin(self.divert(proxy, &broker.mirrors, &broker.coordinators, &broker.schemas)).await;
         }
+        self.record_failures();
     }
 
     /// Takes the steps that [`Appended::from_request`] had to leave, up to and including the append that follows
@@ -184,7 +190,8 @@ impl Appended {
 
     fn append_batches(&mut self, errors: &Codes) {
         let (call, acks) = (&self.call, self.request.acks);
-        for outcome in &mut self.outcomes.0 {
+        let by_producer = self.outcomes.0.chunk_by_mut(budget::share_admission);
+        for outcome in by_producer.flat_map(|outcomes| budget::admit(call, outcomes)) {
             let Outcome::Routed(Batch { replica, records }, destination) = outcome else { continue };
             let Destination::Log(guard) = *destination else { continue };
             let result = match transactions::coordinator_error(call, errors, replica) {
@@ -296,7 +303,7 @@ fn append_batch(
     guard: Guard,
     registry: Freshness,
 ) -> Result<Produced, PartitionError> {
-    call.admit_batch(replica, records)?;
+    call.node.failed_batches.check(replica, records)?;
     let version = ProduceVersion(call.head.api_version);
     let source = call.forwarded.as_ref().and_then(|forwarded| forwarded.source.as_ref());
     // Brokers themselves produce only the dead-letter records of share groups, which need no schema.

@@ -158,6 +158,40 @@ fn new_producers_are_refused_and_known_ones_stay_deduplicated() {
     assert_eq!(write(&mut bystander(&broker), 90_001..90_002, 0)[0].error_code, 0);
 }
 
+/// Produces one batch to each of the first `partitions` partitions, and returns the number of refused batches.
+fn count_refused(client: &mut Client, topic: &str, producer_id: i64, partitions: i32) -> usize {
+    let mut batch = BatchBuilder::new(0).producer(producer_id, 0, 0);
+    batch.append(milena_replicas::clock::now_ms(), None, Some(b"v"), &[]).unwrap();
+    let data = PartitionProduceData::default().with_records(Some(batch.build().unwrap()));
+    let data = (0..partitions).map(|index| data.clone().with_index(index)).collect();
+    let topic = TopicProduceData::default().with_name(name(topic)).with_partition_data(data);
+    let request =
+        ProduceRequest::default().with_acks(-1).with_timeout_ms(TEST_TIMEOUT_MS).with_topic_data(vec![topic]);
+    let responses = client.ask(9, &request).responses.remove(0).partition_responses;
+    responses.iter().filter(|response| response.error_code != 0).count()
+}
+
+#[test]
+fn pods_with_changing_client_ids_are_refused_whole_requests_and_other_topics_stay_writable() {
+    let broker = start(&[]);
+    let mut client = broker.connect();
+    for topic in ["events", "orders"] {
+        create(&mut client, topic, 50);
+        until("all partitions have leaders", || count_refused(&mut client, topic, 0, 50) == 0);
+    }
+    assert_eq!(count_refused(&mut client, "events", 1, 10), 0);
+    let refused = (2..2_000_i64).find_map(|pod| {
+        let suffix: String = pod.to_string().bytes().map(|digit| char::from(digit - b'0' + b'm')).collect();
+        client = broker.connect();
+        client.client_id = format!("importer-{suffix}").leak();
+        Some(count_refused(&mut client, "events", pod, 50)).filter(|refused| *refused > 0)
+    });
+    assert_eq!(count_refused(&mut bystander(&broker), "orders", 9_000, 50), 0);
+    assert_eq!(refused, Some(50));
+    assert_eq!(count_refused(&mut client, "events", 1, 11), 11, "the producer is new to one partition");
+    assert_eq!(count_refused(&mut client, "events", 1, 10), 0);
+}
+
 /// Commits offsets with 4,000 bytes of metadata for 10 partitions, and returns the error code.
 fn commit(client: &mut Client, group: usize) -> i16 {
     let partition = |index| {

@@ -36,6 +36,7 @@ mod malformed_input;
 mod offsets_topic;
 mod open_files;
 mod produce;
+mod producer_order;
 mod quotas;
 mod reassignment;
 mod rebuild_throttle;

@@ -91,6 +91,27 @@ fn duplicate_and_rejected_batches_leave_no_reference_behind() {
 }
 
 #[test]
+fn unknown_producer_is_refused_only_behind_a_failed_batch() {
+    if skip_without_loopback_range() {
+        return;
+    }
+    let zones = Zones::start(&[]);
+    for broker in [0, 1] {
+        let send = |producer_id: i64, sequence, bytes| {
+            let mut batch = BatchBuilder::new(0).producer(producer_id + i64::from(broker), 0, sequence);
+            batch.append(0, None, Some(&vec![0; bytes]), &[]).unwrap();
+            produce(&mut zones.local(broker), batch.build().unwrap()).error_code
+        };
+        assert_eq!(send(10, 5, 1), 0);
+        assert_eq!(send(20, 5, 2 << 20), ResponseError::MessageTooLarge.code());
+        assert_eq!(
+            [6, 5, 6].map(|sequence| send(20, sequence, 1)),
+            [ResponseError::NotEnoughReplicas.code(), 0, 0]
+        );
+    }
+}
+
+#[test]
 fn transaction_is_verified_and_survives_a_batch_that_overtakes() {
     if skip_without_loopback_range() {
         return;

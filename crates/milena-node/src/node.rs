@@ -2,6 +2,7 @@
 //! module does not depend on those parts.
 
 mod catch_up;
+mod failed_batches;
 mod object_storage;
 mod schema_cache;
 mod zones;
@@ -37,6 +38,7 @@ use crate::{
     transport_state::TransportState,
 };
 
+pub use failed_batches::FailedBatches;
 pub use object_storage::{ObjectStorage, OriginTopic, StorageHandle};
 pub use schema_cache::{SchemaCache, SchemaSnapshot};
 pub use zones::ZoneLayout;
@@ -73,6 +75,8 @@ pub struct Node {
     pub transport: TransportState,
     /// This broker's cached copy of the schema registry's state.
     pub schemas: SchemaCache,
+    /// The failed batches that later batches must not overtake.
+    pub failed_batches: FailedBatches,
     /// The broker epoch, which increases with each start of this broker. In Kubernetes, it is the
     /// `leaseTransitions` of the broker's Lease.
     epoch: AtomicI64,
@@ -129,6 +133,7 @@ impl Node {
             object_storage: OnceLock::new(),
             transport: TransportState::new(memory::budgets()),
             schemas: SchemaCache::default(),
+            failed_batches: FailedBatches::default(),
             epoch: AtomicI64::new(0),
             started: watch::Sender::new(false),
             fatal: watch::Sender::new(None),

@@ -75,6 +75,7 @@ pub fn expire_producers(node: &Node) {
     let (config, now_ms) = (node.config(), clock::now_ms());
     let reclaims = is_short_of_producer_memory() && config.transaction_verification;
     let age_ms = config.transaction_max_timeout_ms.max(MIN_RETRY_WINDOW_MS);
+    node.failed_batches.prune(&node.view());
     for replica in node.view().hosted.replicas() {
         replica.with_log(|log| {
             log.expire_producers(now_ms);

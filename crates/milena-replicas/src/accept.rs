@@ -31,6 +31,12 @@ impl ProduceVersion {
     pub fn takes_zstd(self) -> bool {
         self.0 >= 7
     }
+
+    /// Returns whether `batch` belongs to a transaction that started at sequence number 0 (KIP-890). An open
+    /// transaction never expires, so a log that does not know the producer has none of its batches.
+    pub fn restarts_sequence(self, batch: &BatchHeader) -> bool {
+        self.0 >= 12 && batch.is_transactional()
+    }
 }
 
 /// A validated batch.

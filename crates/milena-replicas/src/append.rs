@@ -59,6 +59,8 @@ pub(super) struct AppendOptions {
     pub expected: Option<(i32, i64)>,
     /// Where the batch is in the bucket.
     pub source: Option<ObjectRange>,
+    /// See [`ProduceVersion::restarts_sequence`].
+    pub restarts_sequence: bool,
 }
 
 /// Returns the batch that ends a transaction.
@@ -159,6 +161,7 @@ impl Partition {
         let options = AppendOptions {
             expected: None,
             source: source.and_then(|source| source.locate(&accepted.bytes)),
+            restarts_sequence: version.restarts_sequence(&accepted.header),
         };
         watched(|| self.write_as_leader(&accepted.batch(), Origin::Client, guard, all, now_ms, options))
     }
@@ -175,7 +178,7 @@ impl Partition {
         end: i64,
     ) -> Result<Produced, PartitionError> {
         let batch = Batch::parse(batch).map_err(|error| PartitionError::records(self.index, &error))?;
-        let options = AppendOptions { expected: Some((leader_epoch, end)), source: None };
+        let options = AppendOptions { expected: Some((leader_epoch, end)), ..AppendOptions::default() };
         watched(|| self.write_as_leader(&batch, Origin::Client, Guard::Epoch, true, clock::now_ms(), options))
     }
 
@@ -263,7 +266,7 @@ impl Partition {
         guard: Guard,
         all: bool,
         now_ms: i64,
-        AppendOptions { expected, source }: AppendOptions,
+        AppendOptions { expected, source, restarts_sequence }: AppendOptions,
     ) -> Result<Produced, PartitionError> {
         let mut log = self.log.lock();
         let Some(open) = &mut *log else { return Err(self.not_leader()) };
@@ -292,9 +295,12 @@ impl Partition {
         }
         let header = &batch.header;
         let begins_later = origin == Origin::Client && header.has_producer_id() && header.base_sequence > 0;
-        if begins_later && !open.producers().knows(header.producer_id) && self.early.sends_back(header) {
-            let message = "the batch arrived before the producer's first batch; retry in order";
-            return Err(self.error(ResponseError::NotEnoughReplicas, message));
+        if begins_later
+            && restarts_sequence
+            && !open.producers().knows_sequence(header.producer_id)
+            && self.early.sends_back(header)
+        {
+            return Err(self.overtaking_error());
         }
         let waits = open.has_cold_end(now_ms);
         let append = || aside(waits, || open.append(batch, origin, epoch, now_ms));
@@ -309,8 +315,7 @@ impl Partition {
                 && self.may_be_ingress()
                 && self.early.sends_back(header) =>
             {
-                let message = "the batch arrived before an earlier batch of the producer; retry in order";
-                return Err(self.error(ResponseError::NotEnoughReplicas, message));
+                return Err(self.overtaking_error());
             }
             Err(error) => {
                 let log_start_offset = open.log_start_offset();

@@ -140,9 +140,8 @@ impl Partition {
             && self.with_log(|log| !log.producers().knows(batch.producer_id)) == Some(true)
     }
 
-    /// Returns whether to reject a batch from an unknown producer with a retriable error, because it may have
-    /// arrived before that producer's first batch. Call this only if [`Partition::begins_later`] is true for
-    /// the batch.
+    /// Returns whether to reject a batch with a retriable error, which is the case unless it is being retried.
+    /// Call this only if an earlier batch of its producer is evidently missing.
     pub fn sends_back(&self, batch: &BatchHeader) -> bool {
         self.early.sends_back(batch)
     }

@@ -1,26 +1,41 @@
-//! Keeps an idempotent producer's second request from overtaking its first. If both are in flight while this
-//! broker becomes the leader, it may reject the first. If it then accepted the second, every retry of the
-//! first would fail as out of order.
+//! Gives a transactional batch a retriable error if its sequence number proves that it has overtaken an earlier
+//! batch. Kafka returns OUT_OF_ORDER_SEQUENCE_NUMBER, which could make the producer abort its transaction.
 
 use std::collections::HashMap;
 
+use kafka_protocol::ResponseError;
 use milena_records::BatchHeader;
 use parking_lot::Mutex;
+
+use crate::{Partition, PartitionError};
 
 /// Maximum number of producers tracked per partition.
 const MAX_EARLY_PRODUCERS: usize = 1000;
 
-/// Batches of unknown producers that were rejected because they may have arrived ahead of the producer's
-/// first batch. Maps each producer ID to the producer epoch and base sequence of one such batch.
+impl Partition {
+    /// Returns whether the log knows the sequence number with which a producer must continue.
+    pub fn knows_sequence(&self, producer_id: i64) -> bool {
+        producer_id >= 0 && self.with_log(|log| log.producers().knows_sequence(producer_id)) == Some(true)
+    }
+
+    /// Returns the retriable error for a batch that has overtaken an earlier batch of its producer.
+    pub fn overtaking_error(&self) -> PartitionError {
+        if !self.is_leader() && !self.may_be_ingress() {
+            return self.not_leader();
+        }
+        let message = "the batch arrived before an earlier batch of the producer; retry in order";
+        self.error(ResponseError::NotEnoughReplicas, message)
+    }
+}
+
+/// Batches that were rejected for overtaking. Maps each producer ID to the producer epoch and base sequence of
+/// one such batch.
 #[derive(Default)]
 pub struct EarlyBatches(Mutex<HashMap<i64, (i16, i32)>>);
 
 impl EarlyBatches {
-    /// Returns whether to reject a batch from an unknown producer whose sequence number is not 0.
-    ///
-    /// Such a batch may have arrived ahead of the producer's first batch, so it is rejected once and accepted
-    /// when it is retried. Clients retry batches in order. If the same batch arrives again while the producer
-    /// is still unknown, no earlier batch is outstanding, and the log has merely lost the producer's state.
+    /// Returns whether to reject a batch that has overtaken an earlier batch. It is rejected only once: clients
+    /// retry in order, so no earlier batch is outstanding if the same batch arrives again.
     pub fn sends_back(&self, batch: &BatchHeader) -> bool {
         let sent = (batch.producer_epoch, batch.base_sequence);
         let mut early = self.0.lock();
@@ -55,13 +70,13 @@ mod tests {
 
     use crate::{Partition, ProduceVersion, testing::leads};
 
-    fn append(partition: &Partition, producer_id: i64, sequence: i32) -> Result<i64, ResponseError> {
-        let mut batch = BatchBuilder::new(0).producer(producer_id, 0, sequence);
+    fn append(partition: &Partition, version: i16, sequence: i32) -> Result<i64, ResponseError> {
+        let mut batch = BatchBuilder::new(0).producer(7, 0, sequence).transactional();
         batch.append(0, None, Some(b"one"), &[]).unwrap();
         let appended = partition.produce_checked(
             batch.build().unwrap(),
             true,
-            ProduceVersion(9),
+            ProduceVersion(version),
             Guard::Epoch,
             &|_, _| Ok(()),
         );
@@ -69,19 +84,15 @@ mod tests {
     }
 
     #[test]
-    fn overtaking_batch_is_accepted_after_the_first() {
+    fn overtaking_batch_is_accepted_after_the_first_of_its_transaction() {
         let partition = leads(4);
-        assert_eq!(append(&partition, 7, 1), Err(ResponseError::NotEnoughReplicas));
-        assert_eq!(append(&partition, 7, 0), Ok(1));
-        assert_eq!(append(&partition, 7, 1), Ok(2));
+        assert_eq!(append(&partition, 12, 1), Err(ResponseError::NotEnoughReplicas));
+        assert_eq!(append(&partition, 12, 0), Ok(1));
+        assert_eq!(append(&partition, 12, 1), Ok(2));
     }
 
     #[test]
-    fn forgotten_producer_continues_after_a_retry() {
-        let partition = leads(4);
-        assert_eq!(append(&partition, 7, 5), Err(ResponseError::NotEnoughReplicas));
-        assert_eq!(append(&partition, 7, 6), Err(ResponseError::NotEnoughReplicas));
-        assert_eq!(append(&partition, 7, 5), Ok(1));
-        assert_eq!(append(&partition, 7, 6), Ok(2));
+    fn forgotten_producer_continues_without_an_error() {
+        assert_eq!(append(&leads(4), 11, 5), Ok(1));
     }
 }

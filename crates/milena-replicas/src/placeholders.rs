@@ -79,7 +79,7 @@ impl Partition {
         let bytes = placeholder_batch(None).map_err(records_error)?;
         let (batch, expected) = (Batch::parse(&bytes).map_err(records_error)?, Some((leader_epoch, end)));
         let now_ms = clock::now_ms();
-        let options = AppendOptions { expected, source: None };
+        let options = AppendOptions { expected, ..AppendOptions::default() };
         watched(|| self.write_as_leader(&batch, Origin::Coordinator, Guard::Epoch, true, now_ms, options))
             .map(drop)
     }

@@ -160,6 +160,8 @@ pub struct ProducerState {
     producers: HashMap<i64, ProducerEntry>,
     /// Producer IDs of the open transactions, by first offset.
     ongoing: BTreeMap<i64, i64>,
+    /// Whether a producer's sequence number was dropped before `producer.id.expiration.ms` had passed.
+    has_expired_early: bool,
 }
 
 impl ProducerState {
@@ -187,7 +189,7 @@ impl ProducerState {
             });
         }
         entry.check_epoch(batch)?;
-        if origin == Origin::Client && !batch.is_control() {
+        if origin == Origin::Client && !batch.is_control() && self.has_sequence(entry) {
             entry.check_sequence(batch)?;
         }
         match entry.current_txn_first_offset {
@@ -214,6 +216,16 @@ impl ProducerState {
     /// Returns whether the log has state for a producer.
     pub fn knows(&self, producer_id: i64) -> bool {
         self.producers.contains_key(&producer_id)
+    }
+
+    /// Returns whether the log knows the sequence number with which a producer must continue.
+    pub fn knows_sequence(&self, producer_id: i64) -> bool {
+        self.producers.get(&producer_id).is_some_and(|entry| self.has_sequence(entry))
+    }
+
+    /// A marker re-creates the entry of a producer that expired early, but not its sequence number.
+    fn has_sequence(&self, entry: &ProducerEntry) -> bool {
+        !self.has_expired_early || entry.last().is_some()
     }
 
     /// Returns whether a producer has an open transaction in this log in `epoch`.
@@ -305,8 +317,11 @@ impl ProducerState {
 
     /// Drops the producers whose last transaction in this log ended before `before_ms`.
     pub(crate) fn expire_finished_transactions(&mut self, before_ms: i64) {
-        self.producers
-            .retain(|_, entry| !entry.has_finished_transaction() || entry.last_timestamp >= before_ms);
+        self.producers.retain(|_, entry| {
+            let expires = entry.has_finished_transaction() && entry.last_timestamp < before_ms;
+            self.has_expired_early |= expires && entry.last().is_some();
+            !expires
+        });
         self.shrink();
     }
 

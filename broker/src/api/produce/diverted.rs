@@ -174,14 +174,11 @@ impl Appended {
                 }
                 (Some(error), _) => left.push((batch, Admission::Refuse(error))),
                 (None, Route::Here(guard)) => {
-                    match append_batch(
-                        &self.call,
-                        &batch.replica,
-                        &batch.records,
-                        self.request.acks,
-                        guard,
-                        registry,
-                    ) {
+                    let (call, replica, records) = (&self.call, &*batch.replica, &batch.records);
+                    let admitted = call.admit_batches([(replica, &**records)]);
+                    match admitted.and_then(|()| {
+                        append_batch(call, replica, records, self.request.acks, guard, registry)
+                    }) {
                         Err(error) if error.is_diverted => left.push((batch, Admission::Hold)),
                         Err(error) => self.outcomes.set(batch.place, Outcome::Rejected(error)),
                         Ok(produced) => {

@@ -93,7 +93,7 @@ impl Appended {
             .min();
         for (route, batches) in by_route {
             let mut batches = batches.into_iter();
-            while let Some((request, positions)) = self.next_request(&mut batches) {
+            while let Some((request, positions)) = self.next_request(route, &mut batches) {
                 let results = match self.call.forwarded {
                     Some(_) => self.call.node.transport.relay(session, route, request).await,
                     None => self.call.node.transport.forward(session, route, request).await,
@@ -113,12 +113,18 @@ impl Appended {
     /// batches much larger, so they must enter the memory budget in parts.
     fn next_request(
         &mut self,
+        route: Route,
         batches: impl Iterator<Item = (usize, Batch)>,
     ) -> Option<(ForwardedRequest, Vec<usize>)> {
         let (call, version, mut positions) = (&self.call, self.call.head.api_version, Vec::new());
         let mut request = ForwardedRequest::new(version, &self.request).with_arrival(self.arrived_at);
         for (position, Batch { replica, records }) in batches {
-            match replica.validate(records, ProduceVersion(version)) {
+            // A leader checks the order when it appends, because earlier batches may still be on their way.
+            let in_order = match route.leader == call.node.id {
+                true => Ok(()),
+                false => call.node.failed_batches.check(&replica, &records),
+            };
+            match in_order.and_then(|()| replica.validate(records, ProduceVersion(version))) {
                 Ok(records) => {
                     if call.forwarded.is_none() {
                         call.count_produced(&replica, records.len() as u64);
@@ -153,6 +159,7 @@ impl Appended {
                 () = timer.sleep_until(deadline) => {}
             }
             self.forwarded.pop();
+            self.record_failures();
         }
     }
 

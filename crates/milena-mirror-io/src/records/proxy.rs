@@ -25,7 +25,7 @@ use milena_admin::{Connection, Pending};
 use milena_crds::mirror::Phase;
 use milena_mirror::records::{Fingerprint, is_stored};
 use milena_records::{Batch, BatchHeader, Compression};
-use milena_replicas::{Partition, PartitionError, Produced};
+use milena_replicas::{Partition, PartitionError, ProduceVersion, Produced};
 use tokio::{
     task::JoinHandle,
     time::{Instant, timeout},
@@ -155,19 +155,19 @@ impl ProduceProxy {
             Ok(link) => link,
             Err(otherwise) => return otherwise,
         };
-        // The batch's sequence number is not 0, but the local log has no batch from its producer. So the
-        // batch may have overtaken an earlier batch. If it were proxied, the source would accept it, assuming
-        // that the producer's state had expired. The source would then reject the earlier batch on every
-        // retry.
+        // The source accepts any sequence number from an unknown producer. If this batch overtook one that failed,
+        // the source would reject every retry of that batch. So wait for the results of the earlier batches.
         if replica.begins_later(header) {
             if !self.is_idle() {
                 return Admission::Wait(
                     "the producer's earlier batches have not been mirrored from the source yet".into(),
                 );
             }
-            if replica.sends_back(header) {
-                let message = "the producer is unknown, and its first records have not arrived yet";
-                return refuse(ResponseError::NotEnoughReplicas, message.to_owned());
+            if let Err(error) = mirror.node.failed_batches.check(replica, &batch.records) {
+                return Admission::Refuse(error);
+            }
+            if ProduceVersion(terms.version).restarts_sequence(header) && replica.sends_back(header) {
+                return Admission::Refuse(replica.overtaking_error());
             }
         }
         Admission::Go(ProxyRoute { mirror, slot, link })
@@ -421,6 +421,10 @@ async fn await_mirrored(
                 format!("the request to the mirror's source failed: {error}"),
             )),
         };
+        if outcome.is_err() {
+            let (node, header) = (&mirror.node, &expected.batch.header);
+            node.failed_batches.record(&node.view(), &replica.topic, replica.topic_id, replica.index, header);
+        }
         outcomes.push((expected.batch.place, outcome.map(|produced| (replica.clone(), produced))));
     }
     outcomes

@@ -119,8 +119,8 @@ impl Default for ProducerSession {
 }
 
 impl ProducerSession {
-    /// Returns whether a batch without sequence numbers has lost its leader. The client's next batches may be on
-    /// their way already, and would overtake its retry.
+    /// Returns whether a batch has lost its leader, and the log does not know its producer's sequence number. The
+    /// client's next batches may be on their way already, and would overtake its retry.
     pub fn has_gap(&self) -> bool {
         self.progress.lock().has_gap
     }
@@ -192,8 +192,8 @@ impl ForwardedRequest {
     /// Adds an authorized and validated batch.
     pub fn push(&mut self, replica: Arc<Partition>, records: Bytes) {
         let len = records.len();
-        self.retries_unsequenced |=
-            self.body.acks != 0 && BatchHeader::parse(&records).is_ok_and(|header| header.producer_id < 0);
+        self.retries_unsequenced |= self.body.acks != 0
+            && BatchHeader::parse(&records).is_ok_and(|header| !replica.knows_sequence(header.producer_id));
         let epoch = replica.leader().map_or_else(|| replica.state().leader_epoch, |known| known.epoch);
         let partition = PartitionProduceData::default()
             .with_index(replica.index)

@@ -264,3 +264,17 @@ fn only_long_finished_transactions_expire_early() {
         assert!(state.is_empty());
     }
 }
+
+#[test]
+fn producer_that_expired_early_continues_after_an_empty_transaction() {
+    let (mut state, batch) = (ProducerState::default(), |sequence| transactional(header(1, sequence, 1)));
+    let marker = EndTxnMarker { commit: false, coordinator_epoch: 0 };
+    state.update(&batch(0), 0);
+    state.end_txn(&batch(0), marker);
+    state.expire_finished_transactions(i64::MAX);
+    state.end_txn(&batch(0), marker);
+    assert!(state.check(&transactional(header(0, 1, 1)), Origin::Client).is_err(), "the epoch still fences");
+    assert_eq!(state.check(&batch(1), Origin::Client), Ok(Check::New));
+    state.update(&batch(1), 3);
+    assert!(state.check(&batch(3), Origin::Client).is_err());
+}

@@ -125,6 +125,7 @@ nav:
       - Schema registry: reference/schema-registry.md
       - Protocol support: reference/protocol.md
       - Protocol differences: reference/protocol-differences.md
+      - Additional errors: reference/errors.md
       - Stability: reference/stability.md
       - Tested clients: reference/clients.md
       - Tested systems: reference/tested-systems.md

@@ -11,7 +11,8 @@ HEADER = """\
 # Protocol differences
 
 In these cases, Milena and Apache Kafka 4.4 respond differently to the same request. For features and defaults, see
-[Differences from Apache Kafka and Strimzi](../concepts/differences.md).
+[Differences from Apache Kafka and Strimzi](../concepts/differences.md). For errors that come from Milena's own
+features, see [Additional errors](errors.md).
 """
 SECTIONS = {
     "noticeable": "Differences that you may notice",

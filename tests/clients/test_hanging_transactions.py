@@ -11,6 +11,7 @@ from conftest import Admin
 from harness import segment, shares, wait, wire
 from harness.cli import milena
 from harness.mirror import offset
+from harness.records import Record
 from harness.transactions import NOT_ENOUGH_REPLICAS, Transaction, one_partition
 from test_damage import RELEASED
 
@@ -27,9 +28,14 @@ def server(start_broker):
     return server
 
 
-def lose_power(server, ends):
-    """Restarts the brokers, with every log of each topic in `ends` cut at that offset."""
+def lose_power(server, ends, reboots=False):
+    """Restarts the brokers, with every log of each topic in `ends` cut at that offset.
+
+    With `reboots`, they also see another boot ID, which tells them that they may have lost records.
+    """
     server.kill()
+    for path in server.data_dir.rglob("log-generation") if reboots else ():
+        path.write_text(re.sub(r"boot\.id=.*", "boot.id=earlier", path.read_text()))
     for topic, end in ends.items():
         for path in server.data_dir.rglob(f"{topic}-*/*.log"):
             segment.cut(path, max((one.end for one in segment.batches(path) if one.last_offset < end), default=0))
@@ -156,6 +162,44 @@ def test_repeated_marker_does_not_commit_the_next_epochs_records(server):
     milena(*advice(server))
     finish(producer.write("orders", b"later"), True)
     assert values(server) == [b"first", b"later"]
+
+
+def two_partitions(start_broker, brokers):
+    server = start_broker(config=CONFIG, arguments=["--brokers", str(brokers)])
+    assignment = [[0], [brokers - 1]]
+    Admin(server.bootstrap).call("create_topic", topic="orders", partitions=2, assignment=assignment, config={})
+    return server
+
+
+@pytest.mark.parametrize(("brokers", "commit", "earlier"), [(1, True, 0), (1, False, 1), (3, True, 2)])
+def test_repeated_marker_does_not_end_the_next_transaction(start_broker, brokers, commit, earlier):
+    server = two_partitions(start_broker, brokers)
+    producer = Transaction(server, "app")
+    for _ in range(earlier + 1):
+        finish(producer.write("orders", b"whole", [0, 1]).send_offset("readers", "orders", 1), commit)
+    decided = offset(server, STATE) - 1
+    producer.write("orders", b"half", [0, 1]).send_offset("readers", "orders", 2)
+    lose_power(server, {STATE: decided}, reboots=True)
+    advice(server)
+    server.restart()
+    for topic in ("orders", "orders", OFFSETS):
+        milena(*advice(server, topic))
+    assert Admin(server.bootstrap).committed("readers", "orders") == (1 if commit else None)
+    finish(producer.write("orders", b"later", [0, 1]), True)
+    assert values(server, 0) == values(server, 1) == [b"whole"] * commit * (earlier + 1) + [b"later"]
+
+
+@pytest.mark.parametrize(("brokers", "earlier"), [(1, 0), (1, 1), (3, 2)])
+def test_repeated_marker_ends_its_own_transaction(start_broker, brokers, earlier):
+    server = two_partitions(start_broker, brokers)
+    producer = Transaction(server, "app")
+    for _ in range(earlier + 1):
+        producer.write("orders", b"whole", [0, 1])
+        for partition in (0, 1):
+            Admin(server.bootstrap).produce("orders", [Record(b"other", partition=partition)] * 200)
+        finish(producer.write("orders", b"whole", [0, 1]), True)
+    lose_power(server, {topic: offset(server, topic) - 1 for topic in (STATE, "orders")}, reboots=True)
+    assert [values(server, partition).count(b"whole") for partition in (0, 1)] == [2 * (earlier + 1)] * 2
 
 
 def test_coordinator_catches_up_with_the_partitions_coordinator_epoch(server):

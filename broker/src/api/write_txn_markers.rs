@@ -17,7 +17,8 @@ use milena_admin::ONLY_HANGING_TAG;
 use milena_auth::acl::{AclOperation, AclResourceType, CLUSTER_NAME};
 use milena_coordinators::transactions::{Marker, Producer, Topics};
 use milena_node::coordinators::{
-    Codes, Coordinators, RECEIPTS_TAG, write_coordinator_markers, write_markers,
+    Codes, Coordinators, RECEIPTS_TAG, REPEATED_TAG, write_coordinator_markers, write_markers,
+    write_repeated_markers,
 };
 
 use super::Call;
@@ -60,7 +61,10 @@ async fn write(
     } else if marker.producer.id < 0 || marker.producer.epoch < 0 {
         (Codes::default(), ResponseError::InvalidRequest.code())
     } else if call.peer().is_broker() {
-        let (codes, receipts) = write_coordinator_markers(coordinators, marker, &partitions).await;
+        let (codes, receipts) = match requested.unknown_tagged_fields.contains_key(&REPEATED_TAG) {
+            true => write_repeated_markers(coordinators, marker, &partitions).await,
+            false => write_coordinator_markers(coordinators, marker, &partitions).await,
+        };
         result.unknown_tagged_fields.insert(RECEIPTS_TAG, receipts);
         (codes, 0)
     } else if requested.unknown_tagged_fields.contains_key(&ONLY_HANGING_TAG)

@@ -21,6 +21,7 @@ mod membership;
 mod mirrored;
 mod orphans;
 mod outcomes;
+mod repeated_markers;
 mod settings;
 mod shard;
 mod share_jobs;
@@ -53,7 +54,10 @@ pub use hanging::{check_open_transactions, describe_hanging};
 pub use kind::{HostedMachine, KINDS, unreadable};
 pub use lag_metrics::{Lags, log_ends};
 pub use lifecycle::follow;
-pub use markers::{Codes, RECEIPTS_TAG, write_all as write_markers, write_coordinator_markers};
+pub use markers::{
+    Codes, RECEIPTS_TAG, REPEATED_TAG, write_all as write_markers, write_coordinator_markers,
+    write_repeated_markers,
+};
 pub use membership::{Membership, join};
 pub use mirrored::PartitionRelay;
 pub use orphans::Orphans;

@@ -8,6 +8,7 @@ use std::{
 use super::{
     Error, Receipt, Replay,
     pause::Pause,
+    receipts::MAY_HAVE_COMPLETED,
     record,
     requests::Held,
     transaction::{NO_TIMEOUT, Producer, State, Topics, Transaction},
@@ -126,6 +127,8 @@ pub struct Coordinator<R> {
     slot_bytes: usize,
     /// Transactional ids whose transaction is committing or aborting and still has markers to send.
     pub(super) ending: BTreeSet<Arc<str>>,
+    /// Transactional ids whose decided transaction [may have completed](Self::may_have_completed).
+    pub(super) maybe_completed: BTreeSet<Arc<str>>,
     /// Transactional ids whose open transaction waits for its outcome in a mirror's source cluster, or will
     /// wait once a pending write is committed.
     pub(super) waiting: BTreeSet<Arc<str>>,
@@ -155,6 +158,7 @@ impl<R> Coordinator<R> {
             slots: HashMap::new(),
             slot_bytes: 0,
             ending: BTreeSet::new(),
+            maybe_completed: BTreeSet::new(),
             waiting: BTreeSet::new(),
             pause: None,
             timers: BTreeSet::new(),
@@ -235,7 +239,11 @@ impl<R> Coordinator<R> {
         let write = WriteId(self.next_write);
         self.next_write = self.next_write.wrapping_add(1);
         let receipts = self.slots.get(id).map(|slot| slot.receipts.as_slice()).unwrap_or_default();
-        match record::encode(id, next.as_ref(), receipts) {
+        if !next.as_ref().is_some_and(|next| next.state.is_ending()) {
+            self.maybe_completed.remove(id);
+        }
+        let flagged = self.may_have_completed(id).then(|| [receipts, &[MAY_HAVE_COMPLETED]].concat());
+        match record::encode(id, next.as_ref(), flagged.as_deref().unwrap_or(receipts)) {
             Ok(record) => {
                 let (timestamp_ms, records) = (self.wall_clock_ms(now_ms), vec![record]);
                 effects.writes.push(Write { id: write, timestamp_ms, records, transaction: None });

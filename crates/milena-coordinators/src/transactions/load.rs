@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use super::coordinator::{Config, Coordinator, Effects};
+use super::receipts::MAY_HAVE_COMPLETED;
 use super::record;
 use super::transaction::Transaction;
 use crate::groups::log::DecodeError;
@@ -11,7 +12,8 @@ use crate::groups::log::DecodeError;
 /// The state replayed from a partition of `__transaction_state`.
 #[derive(Debug, Default)]
 pub struct Replay {
-    transactions: HashMap<Arc<str>, Transaction>,
+    /// The latest state of each transactional id, and whether later states may be lost.
+    transactions: HashMap<Arc<str>, (Transaction, bool)>,
 }
 
 impl crate::Replay for Replay {
@@ -20,7 +22,10 @@ impl crate::Replay for Replay {
     fn record(&mut self, _offset: i64, key: &[u8], value: Option<&[u8]>) -> Result<(), DecodeError> {
         let Some(id) = record::decode_key(key)? else { return Ok(()) };
         match value {
-            Some(value) => drop(self.transactions.insert(id, record::decode_value(value)?)),
+            Some(value) => {
+                let (transaction, receipts) = record::decode_with_receipts(value)?;
+                self.transactions.insert(id, (transaction, receipts.contains(&MAY_HAVE_COMPLETED)));
+            }
             None => drop(self.transactions.remove(&id)),
         }
         Ok(())
@@ -38,6 +43,10 @@ impl crate::Replay for Replay {
     }
 
     fn end_transaction(&mut self, _producer_id: i64, _is_committed: bool) {}
+
+    fn note_possible_loss(&mut self) {
+        self.transactions.values_mut().for_each(|(_, may_be_outdated)| *may_be_outdated = true);
+    }
 }
 
 impl Replay {
@@ -51,13 +60,14 @@ impl Replay {
         effects: &mut Effects<R>,
     ) -> Coordinator<R> {
         let mut coordinator = Coordinator::new(config, leader_epoch, now_ms);
-        for (id, transaction) in self.transactions {
+        for (id, (transaction, may_be_outdated)) in self.transactions {
             let next = transaction.state.is_ending().then(|| Transaction {
                 marker_epoch: transaction.marker_epoch.max(leader_epoch).saturating_add(1),
                 ..transaction.clone()
             });
             coordinator.set(&id, transaction, now_ms);
             if next.is_some() {
+                coordinator.maybe_completed.extend(may_be_outdated.then(|| id.clone()));
                 coordinator.change(&id, next, None, now_ms, effects);
             }
         }

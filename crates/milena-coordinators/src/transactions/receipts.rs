@@ -15,7 +15,17 @@ const MAX_RECEIPTS: usize = 16_384;
 /// Identifies the records of one transaction in one partition.
 pub type Receipt = i64;
 
+/// A reserved receipt in the record of a decided transaction that [may have completed](Coordinator::may_have_completed).
+pub(super) const MAY_HAVE_COMPLETED: Receipt = 0;
+
 impl<R> Coordinator<R> {
+    /// Returns whether the log may have lost the completion of this decided transaction. Its markers could then
+    /// end a later transaction of the producer.
+    #[must_use]
+    pub fn may_have_completed(&self, id: &str) -> bool {
+        self.maybe_completed.contains(id)
+    }
+
     /// Adds the receipts of a marker. Call this before [`Coordinator::marker_written`].
     pub fn add_receipts(&mut self, id: &str, marker: Marker, receipts: &[Receipt]) {
         if self.is_due(id, marker)

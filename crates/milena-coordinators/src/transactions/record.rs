@@ -134,12 +134,7 @@ pub(super) fn decode_key(key: &[u8]) -> Result<Option<Arc<str>>, DecodeError> {
     }
 }
 
-/// Reads a value of any version that Kafka writes.
-pub(super) fn decode_value(value: &[u8]) -> Result<Transaction, DecodeError> {
-    decode_with_receipts(value).map(|(transaction, _)| transaction)
-}
-
-/// Like [`decode_value`], and also returns the record's receipts.
+/// Reads a value of any version that Kafka writes, and its receipts.
 pub(super) fn decode_with_receipts(value: &[u8]) -> Result<(Transaction, Vec<Receipt>), DecodeError> {
     let (mut reader, mut receipts) = (Reader::new(value), Vec::new());
     let version = reader.i16()?;

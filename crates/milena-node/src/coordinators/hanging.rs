@@ -144,8 +144,7 @@ impl Checker {
 
     /// Returns the partitions to check, and counts them as checked.
     fn due_partitions<'a>(&mut self, view: &'a View) -> Vec<&'a Arc<Partition>> {
-        let states = view.image.topic(TRANSACTIONS_TOPIC).into_iter().flat_map(|topic| &topic.partitions);
-        let epochs = states.map(|state| state.as_ref().map_or(-1, |state| state.leader_epoch)).collect();
+        let epochs = coordinator_epochs(view);
         if epochs != self.coordinator_epochs {
             *self = Checker { coordinator_epochs: epochs, checked: HashSet::new() };
         }
@@ -180,12 +179,7 @@ impl Checker {
             (Verdict::Ended { is_commit }, _) => {
                 return restore_marker(coordinators, partition, open, is_commit).await;
             }
-            (Verdict::Unknown, _) => {
-                let doubt = Doubt::Hanging(self.coordinator_epochs.clone());
-                if partition.set_doubt(open, Some(doubt)) && !open.is_hanging() {
-                    tokio::spawn(warn_if_still_hanging(Arc::downgrade(partition), open.clone()));
-                }
-            }
+            (Verdict::Unknown, _) => mark_hanging(partition, open, self.coordinator_epochs.clone()),
             // The same coordinator did not know the transaction before, so it now describes a later one.
             (Verdict::Current { index }, Some(Doubt::Hanging(epochs)))
                 if epochs.get(index) == self.coordinator_epochs.get(index) => {}
@@ -193,6 +187,23 @@ impl Checker {
             (Verdict::Current { .. } | Verdict::Unsupported, _) => _ = partition.set_doubt(open, None),
         }
         true
+    }
+}
+
+/// Returns the leader epoch of each partition of `__transaction_state`.
+pub(super) fn coordinator_epochs(view: &View) -> Arc<[i32]> {
+    let states = view.image.topic(TRANSACTIONS_TOPIC).into_iter().flat_map(|topic| &topic.partitions);
+    states.map(|state| state.as_ref().map_or(-1, |state| state.leader_epoch)).collect()
+}
+
+/// Records that no coordinator knows the transaction in `coordinator_epochs`.
+pub(super) fn mark_hanging(
+    partition: &Arc<Partition>,
+    open: &OpenTransaction,
+    coordinator_epochs: Arc<[i32]>,
+) {
+    if partition.set_doubt(open, Some(Doubt::Hanging(coordinator_epochs))) && !open.is_hanging() {
+        tokio::spawn(warn_if_still_hanging(Arc::downgrade(partition), open.clone()));
     }
 }
 

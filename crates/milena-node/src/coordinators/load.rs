@@ -26,11 +26,14 @@ pub async fn load<M: HostedMachine>(
 ) -> Result<Option<(M, EffectsOf<M>)>, String> {
     let reader = shard.partition.reader().clone();
     let end = reader.log_end_offset();
-    let replay: M::Replay = spawn_blocking(move || read(Default::default(), &reader, end))
+    let mut replay: M::Replay = spawn_blocking(move || read(Default::default(), &reader, end))
         .await
         .map_err(|error| error.to_string())??;
     if !committed(shard, end).await {
         return Ok(None);
+    }
+    if shard.partition.last_recovery().is_some_and(|recovery| recovery.kept.offset >= end) {
+        replay.note_possible_loss();
     }
     let mut effects = EffectsOf::<M>::default();
     let machine = M::start(replay, config, shard.leader_epoch, clock::now_ms(), &mut effects);

@@ -25,12 +25,14 @@ use tracing::debug;
 
 use super::{
     Coordinators, OFFSETS_TOPIC, TransactionCoordinator, hanging::admits, mirrored::wait_for_source_marker,
-    outcomes::receipt, shard::Shard,
+    outcomes::receipt, repeated_markers::has_later_transaction, shard::Shard,
 };
 use crate::peers::PeerRequestError;
 
 /// Tagged field of a marker's result in WriteTxnMarkers, with the partitions' receipts, 8 bytes each.
 pub const RECEIPTS_TAG: i32 = 0x4d21;
+/// Empty tagged field of a marker in WriteTxnMarkers, which selects [`write_repeated_markers`].
+pub const REPEATED_TAG: i32 = 0x4d22;
 /// Version of the WriteTxnMarkers requests that brokers send each other.
 const WRITE_TXN_MARKERS_VERSION: i16 = 1;
 /// Time limit for replicating a marker, after which the sender retries.
@@ -39,6 +41,15 @@ const REPLICATION_TIMEOUT: Duration = Duration::from_secs(2);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay before retrying rejected markers.
 const REFUSED_MARKER_DELAY: Duration = Duration::from_millis(50);
+
+/// The source of a marker, which determines the open transactions that it may end.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Sender {
+    Administrator,
+    Coordinator,
+    /// A coordinator whose log may have lost the completion of the marker's transaction.
+    OutdatedCoordinator,
+}
 
 /// The result of sending markers to one leader.
 struct SendResult {
@@ -60,8 +71,9 @@ pub async fn send(coordinators: Arc<Coordinators>, shard: Arc<Shard<TransactionC
     loop {
         for (leader, pending_markers) in due(&coordinators, &shard, &owed) {
             if let Entry::Vacant(free) = owed.entry(leader) {
+                let Some(senders) = senders(&shard, &pending_markers) else { continue };
                 free.insert(pending_markers.iter().map(|one| (one.id.clone(), one.clone())).collect());
-                in_flight.push(send_to_leader(coordinators.clone(), leader, pending_markers));
+                in_flight.push(send_to_leader(coordinators.clone(), leader, pending_markers, senders));
             }
         }
         tokio::select! {
@@ -74,6 +86,19 @@ pub async fn send(coordinators: Arc<Coordinators>, shard: Arc<Shard<TransactionC
             _ = views.changed() => {}
         }
     }
+}
+
+/// Returns the sender of each marker, or `None` if the coordinator is no longer active.
+fn senders(shard: &Shard<TransactionCoordinator>, markers: &[PendingMarkers]) -> Option<Vec<Sender>> {
+    let mut senders = None;
+    shard.look(|coordinator| {
+        let sender = |one: &PendingMarkers| match coordinator.may_have_completed(&one.id) {
+            true => Sender::OutdatedCoordinator,
+            false => Sender::Coordinator,
+        };
+        senders = Some(markers.iter().map(sender).collect());
+    });
+    senders
 }
 
 /// Tells the transaction coordinator about markers whose requests got no response. A leader could still write
@@ -224,17 +249,16 @@ async fn send_to_leader(
     coordinators: Arc<Coordinators>,
     leader: i32,
     pending_markers: Vec<PendingMarkers>,
+    senders: Vec<Sender>,
 ) -> SendResult {
+    let markers = pending_markers.iter().zip(senders);
     let outcomes = if leader == coordinators.node.id {
         Ok(join_all(
-            pending_markers
-                .iter()
-                .map(|one| write_coordinator_markers(&coordinators, one.marker, &one.partitions)),
+            markers.map(|(one, sender)| write_each(&coordinators, one.marker, &one.partitions, sender)),
         )
         .await)
     } else {
-        let request =
-            WriteTxnMarkersRequest::default().with_markers(pending_markers.iter().map(marker_of).collect());
+        let request = WriteTxnMarkersRequest::default().with_markers(markers.map(marker_of).collect());
         coordinators.peers.ask(leader, WRITE_TXN_MARKERS_VERSION, &request, RESPONSE_TIMEOUT).await.map(codes)
     };
     let mut result = SendResult { leader, done: Vec::new(), lost: Vec::new() };
@@ -280,14 +304,16 @@ fn codes(response: WriteTxnMarkersResponse) -> Vec<(Codes, Bytes)> {
     response.markers.into_iter().map(of_marker).collect()
 }
 
-fn marker_of(pending_markers: &PendingMarkers) -> WritableTxnMarker {
+fn marker_of((pending_markers, sender): (&PendingMarkers, Sender)) -> WritableTxnMarker {
     let topics = pending_markers.partitions.iter().map(|(topic, partitions)| {
         WritableTxnMarkerTopic::default()
             .with_name(TopicName(StrBytes::from_string(topic.to_string())))
             .with_partition_indexes(partitions.iter().copied().collect())
     });
     let Marker { producer, coordinator_epoch, is_commit } = pending_markers.marker;
+    let tag = (sender == Sender::OutdatedCoordinator).then(|| (REPEATED_TAG, Bytes::new()));
     WritableTxnMarker::default()
+        .with_unknown_tagged_fields(tag.into_iter().collect())
         .with_producer_id(ProducerId(producer.id))
         .with_producer_epoch(producer.epoch)
         .with_coordinator_epoch(coordinator_epoch)
@@ -316,7 +342,7 @@ fn written(partitions: &Topics, codes: &Codes) -> Topics {
 
 /// Writes an administrator's marker to partitions that this broker leads, and waits until it is replicated.
 pub async fn write_all(coordinators: &Coordinators, marker: Marker, partitions: &Topics) -> Codes {
-    write_each(coordinators, marker, partitions, false).await.0
+    write_each(coordinators, marker, partitions, Sender::Administrator).await.0
 }
 
 /// Writes a coordinator's marker, unless it could end an earlier transaction, and waits until it is replicated.
@@ -326,14 +352,24 @@ pub async fn write_coordinator_markers(
     marker: Marker,
     partitions: &Topics,
 ) -> (Codes, Bytes) {
-    write_each(coordinators, marker, partitions, true).await
+    write_each(coordinators, marker, partitions, Sender::Coordinator).await
+}
+
+/// Like [`write_coordinator_markers`], for a transaction that may have completed already. Acknowledges the marker
+/// without writing it if it could end a later transaction.
+pub async fn write_repeated_markers(
+    coordinators: &Coordinators,
+    marker: Marker,
+    partitions: &Topics,
+) -> (Codes, Bytes) {
+    write_each(coordinators, marker, partitions, Sender::OutdatedCoordinator).await
 }
 
 async fn write_each(
     coordinators: &Coordinators,
     marker: Marker,
     partitions: &Topics,
-    is_from_coordinator: bool,
+    sender: Sender,
 ) -> (Codes, Bytes) {
     let all =
         partitions.iter().flat_map(|(topic, indexes)| indexes.iter().map(|index| (topic.clone(), *index)));
@@ -343,9 +379,14 @@ async fn write_each(
             coordinators.node.partition(&topic, index).ok_or(ResponseError::UnknownTopicOrPartition)?;
         partition.check_leads().map_err(|error| error.code)?;
         // Ending a transaction can bump the epoch.
-        if is_from_coordinator
-            && !admits(coordinators, &partition, producer, producer.epoch.saturating_sub(1)).await
+        let is_admitted = sender == Sender::Administrator
+            || admits(coordinators, &partition, producer, producer.epoch.saturating_sub(1)).await;
+        if sender == Sender::OutdatedCoordinator
+            && has_later_transaction(coordinators, &partition, producer).await?
         {
+            return Ok(None);
+        }
+        if !is_admitted {
             return Err(ResponseError::ConcurrentTransactions);
         }
         let receipt = partition.open_transaction(producer.id).map(|open| receipt(&partition, &open));

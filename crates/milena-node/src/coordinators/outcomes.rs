@@ -59,6 +59,14 @@ impl Query {
             search: open.doubt.is_some(),
         }
     }
+
+    /// Asks about the same producer's earlier transaction that began at `first_offset`.
+    pub fn earlier(partition: &Partition, open: &OpenTransaction, first_offset: i64) -> Query {
+        let mut earlier = open.clone();
+        earlier.first_offset = first_offset;
+        earlier.leader_epoch = partition.reader().epoch_at(first_offset).unwrap_or(-1);
+        Query { search: true, ..Query::new(partition, &earlier) }
+    }
 }
 
 /// A coordinator's knowledge of a transaction. If coordinators differ, the later variant applies.

@@ -32,6 +32,10 @@ fn empty() -> Transaction {
     Transaction { producer, updated_ms: 1_700_000_000_001, ..Transaction::new(258, 60_000) }
 }
 
+fn decode_value(value: &[u8]) -> Result<Transaction, DecodeError> {
+    decode_with_receipts(value).map(|(transaction, _)| transaction)
+}
+
 #[test]
 fn encoding_matches_kafka() {
     let written = encode("id", Some(&ongoing()), &[]).unwrap();

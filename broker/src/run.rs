@@ -126,6 +126,7 @@ impl Running {
             tokio::spawn((kind.follow)(broker.coordinators.clone(), stop.subscribe()));
         }
         tokio::spawn(coordinators::check_open_transactions(broker.coordinators.clone(), stop.subscribe()));
+        tokio::spawn(coordinators::rewind_offsets(broker.coordinators.clone(), stop.subscribe()));
         broker.queues.end_at(stop.subscribe());
         tokio::spawn(broker.mirrors.clone().follow_plans(stop.subscribe()));
         let members =

@@ -7,7 +7,7 @@ use kafka_protocol::{
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_coordinators::groups::GroupListing;
 use milena_mirror_io::Mirrors;
-use milena_node::coordinators::Coordinators;
+use milena_node::coordinators::{Coordinators, REWIND_TAG, handle_rewind_request};
 
 use super::{Call, strings::text};
 
@@ -18,6 +18,12 @@ pub async fn handle(
     mirrors: &Mirrors,
     request: ListGroupsRequest,
 ) -> ListGroupsResponse {
+    if call.peer().is_broker()
+        && let Some(rewind) = request.unknown_tagged_fields.get(&REWIND_TAG)
+    {
+        let applied = handle_rewind_request(coordinators, rewind).await.unwrap_or_default();
+        return ListGroupsResponse::default().with_unknown_tagged_field(REWIND_TAG, applied);
+    }
     let mut groups: Vec<ListedGroup> = Vec::new();
     let listed = coordinators.groups.each(|coordinator| groups.extend(coordinator.list().map(list)));
     mirrors.relay.list_with_sources(&mut groups);

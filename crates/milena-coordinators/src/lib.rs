@@ -23,9 +23,11 @@ mod deprecated;
 mod effects;
 pub mod groups;
 mod machine;
+mod recovered_logs;
 pub mod share_partition;
 pub mod share_state;
 pub mod transactions;
 
 pub use effects::{Effects, Guard, InTransaction, LogRecord, Write, WriteId};
 pub use machine::{DeletedTopic, Machine, Replay, Unavailable};
+pub use recovered_logs::RecoveredLogs;

@@ -22,6 +22,7 @@ mod mirrored;
 mod orphans;
 mod outcomes;
 mod repeated_markers;
+mod rewinds;
 mod settings;
 mod shard;
 mod share_jobs;
@@ -62,6 +63,7 @@ pub use membership::{Membership, join};
 pub use mirrored::PartitionRelay;
 pub use orphans::Orphans;
 pub use outcomes::{OUTCOMES_TAG, handle_outcomes_request};
+pub use rewinds::{REWIND_TAG, handle_rewind_request, rewind_offsets};
 use shard::Shard;
 pub use share_jobs::MAX_CONCURRENT_SHARE_REQUESTS;
 use share_state::{RequestLimits, ShareCoordinator};
@@ -97,6 +99,7 @@ pub struct Coordinators {
     pub share_state: Shards<ShareCoordinator>,
     share_request_limits: RequestLimits,
     checks: hanging::CheckSignals,
+    rewinds: rewinds::RewindProgress,
     node: Arc<Node>,
     peers: Arc<Peers>,
     relay: OnceLock<Weak<dyn PartitionRelay>>,
@@ -111,6 +114,7 @@ impl Coordinators {
             share_state: Shards::new(&peers),
             share_request_limits: RequestLimits::default(),
             checks: Default::default(),
+            rewinds: Default::default(),
             node: peers.node.clone(),
             peers,
             relay: OnceLock::new(),

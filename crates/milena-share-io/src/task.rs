@@ -104,6 +104,7 @@ async fn call_coordinator(queues: &Queues, queue: &Queue, request: &Request) -> 
 }
 
 async fn load(queues: &Queues, queue: &Queue) -> Result<(), Refusal> {
+    queues.coordinators.wait_for_rewind(&queue.key, &queue.replica).await;
     let stored = call_coordinator(queues, queue, &Request::Read { leader_epoch: queue.leader_epoch }).await?;
     if stored.summary.start_offset == NO_START_OFFSET {
         // Refresh the config first, because the start offset is chosen only once and

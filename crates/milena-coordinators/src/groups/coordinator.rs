@@ -7,6 +7,7 @@ mod group;
 mod load;
 mod machine;
 mod offsets;
+mod rewind;
 mod share;
 mod streams;
 mod transactions;

@@ -12,7 +12,9 @@ use super::{
     Error, NO_START_OFFSET, Replay, Request, Response, SharePartitionKey, State, Summary, merge_batches,
     record::{Stored, tombstone},
 };
-use crate::{DeletedTopic, LogRecord, Machine, Unavailable, Write, WriteId, groups::log::EncodeError};
+use crate::{
+    DeletedTopic, LogRecord, Machine, RecoveredLogs, Unavailable, Write, WriteId, groups::log::EncodeError,
+};
 
 /// Maximum size of a group id. The record format uses a 16-bit length.
 const MAX_GROUP_ID_BYTES: usize = 32_767;
@@ -98,6 +100,40 @@ impl<T> Coordinator<T> {
         effects: &mut Effects<T>,
     ) {
         let response = check(key, request).and_then(|()| self.serve(key, request, now_ms, effects));
+        self.respond(token, response, now_ms, effects);
+    }
+
+    /// Forgets the deliveries beyond the end of recovered logs (safety rule 28), and responds once that is
+    /// committed. Returns the changed share partitions with their old and new end offsets.
+    pub fn rewind(
+        &mut self,
+        logs: &RecoveredLogs,
+        token: T,
+        now_ms: i64,
+        effects: &mut Effects<T>,
+    ) -> Vec<(SharePartitionKey, i64, i64)> {
+        let mut rewound = Vec::new();
+        for (key, stored) in &mut self.partitions {
+            let Some(log) = logs.get(key.topic_id, key.partition) else { continue };
+            let (State { summary, batches }, end) = (&mut stored.state, log.kept.end);
+            let old_end = batches.last().map_or(summary.start_offset, |it| it.last_offset.saturating_add(1));
+            if old_end <= end || summary.leader_epoch >= log.leader_epoch {
+                continue;
+            }
+            batches.retain(|batch| batch.first_offset < end);
+            batches.iter_mut().for_each(|batch| batch.last_offset = batch.last_offset.min(end - 1));
+            summary.start_offset = summary.start_offset.min(end);
+            // The leader's next write has the exact count.
+            summary.delivery_complete_count = 0;
+            summary.leader_epoch = log.leader_epoch;
+            rewound.push((key.clone(), old_end, end));
+        }
+        rewound.iter().for_each(|(key, ..)| self.snapshot(key, now_ms, effects));
+        self.respond(token, Ok(State::default()), now_ms, effects);
+        rewound
+    }
+
+    fn respond(&mut self, token: T, response: Response, now_ms: i64, effects: &mut Effects<T>) {
         if self.uncommitted.is_empty() {
             effects.replies.push((token, response));
         } else {

@@ -34,14 +34,30 @@ impl<R> Group<R> {
             left.push(LeftMember { member, error: result.err() });
         }
         if let Some(member_id) = last_gone {
-            match self.state {
-                State::CompletingRebalance | State::Stable => {
-                    self.prepare_rebalance("member left", &member_id, cx);
-                }
-                State::Empty | State::PreparingRebalance | State::Dead => self.maybe_complete_join(cx),
-            }
+            self.rebalance_without(&member_id, cx);
         }
         Ok(left)
+    }
+
+    /// Removes all members. Their commits fail until they have joined again.
+    pub(crate) fn remove_all(&mut self, reason: &'static str, cx: &mut Context<'_, R>) {
+        let member_ids: Vec<String> = self.members.keys().cloned().collect();
+        for member_id in &member_ids {
+            cx.out.events.push(self.removed_event(member_id, reason));
+            self.remove(member_id, Error::UnknownMemberId, cx);
+        }
+        if let Some(member_id) = member_ids.last() {
+            self.rebalance_without(member_id, cx);
+        }
+    }
+
+    fn rebalance_without(&mut self, member_id: &str, cx: &mut Context<'_, R>) {
+        match self.state {
+            State::CompletingRebalance | State::Stable => {
+                self.prepare_rebalance("member left", member_id, cx);
+            }
+            State::Empty | State::PreparingRebalance | State::Dead => self.maybe_complete_join(cx),
+        }
     }
 
     fn leaving_member_id(&self, member: &LeavingMember) -> Result<String, Error> {

@@ -42,6 +42,17 @@ impl<R> Writes<R> {
         self.pending.values().any(|write| write.part.is_some() && *write.group_id == *group_id)
     }
 
+    pub(super) fn last(&self) -> Option<WriteId> {
+        self.pending.keys().next_back().copied()
+    }
+
+    /// Returns the offsets that are being written, oldest first, each with whether it is transactional.
+    pub(super) fn offsets(&self) -> impl Iterator<Item = (&OffsetKey, Option<&OffsetValue>, bool)> {
+        self.pending.values().flat_map(|write| {
+            write.offsets.iter().map(|(_, key, value)| (key, value.as_ref(), write.part.is_some()))
+        })
+    }
+
     pub(super) fn next_deadline(&self) -> i64 {
         self.deadlines.front().map_or(i64::MAX, |(deadline_ms, _)| *deadline_ms)
     }
@@ -152,6 +163,18 @@ impl<R> Coordinator<R> {
     /// Delays a response until every write that the group has submitted so far is committed.
     fn hold(&mut self, group_id: &str, token: R, response: Response, now_ms: i64, effects: &mut Effects<R>) {
         let last = self.groups.get(group_id).and_then(|slot| slot.last_write);
+        self.hold_until(last, token, response, now_ms, effects);
+    }
+
+    /// Delays a response until the write `last` is committed.
+    pub(super) fn hold_until(
+        &mut self,
+        last: Option<WriteId>,
+        token: R,
+        response: Response,
+        now_ms: i64,
+        effects: &mut Effects<R>,
+    ) {
         let Some((id, write)) = last.and_then(|id| Some((id, self.writes.pending.get_mut(&id)?))) else {
             return effects.replies.push((token, response));
         };

@@ -27,6 +27,10 @@ impl TransactionalOffsets {
         self.by_key.keys().any(|key| *key.group_id == *group_id)
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&OffsetKey, Option<&OffsetValue>)> {
+        self.by_key.iter().flat_map(|(key, offsets)| offsets.iter().map(move |it| (key, it.value.as_ref())))
+    }
+
     /// Stores an offset commit as pending until its producer's transaction ends.
     pub(crate) fn add(
         &mut self,

@@ -1,0 +1,114 @@
+//! The request that tells group and share coordinators where recovered logs end.
+
+use std::{ops::Range, time::Duration};
+
+use bytes::Bytes;
+use futures::future::join_all;
+use kafka_protocol::messages::ListGroupsRequest;
+use milena_coordinators::{RecoveredLogs, groups::Response};
+use milena_crds::names::SHARE_STATE_TOPIC;
+use serde::{Deserialize, Serialize};
+use tokio::sync::oneshot;
+use tracing::warn;
+use uuid::Uuid;
+
+use crate::coordinators::{Coordinators, OFFSETS_TOPIC};
+
+/// Tagged field of ListGroups between brokers, with the request or the coordinators that have applied it as JSON.
+pub const REWIND_TAG: i32 = 0x4d23;
+/// The first version of ListGroups with a state filter.
+const LIST_GROUPS_VERSION: i16 = 4;
+/// Time limit for a broker's response. Its coordinators may have to load and to write.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The offsets that a partition had when a leader epoch began.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct RecoveredLog {
+    pub topic: String,
+    pub topic_id: Uuid,
+    pub partition: i32,
+    pub leader_epoch: i32,
+    pub kept: Range<i64>,
+}
+
+/// The internal topic and partition of a coordinator.
+pub(super) type CoordinatorId = (String, i32);
+
+/// Sends the request to the coordinators on the broker `leader`. Returns those that need no retry.
+pub(super) async fn send(
+    coordinators: &Coordinators,
+    leader: i32,
+    ids: Vec<CoordinatorId>,
+    logs: &[RecoveredLog],
+) -> Option<Vec<CoordinatorId>> {
+    if leader == coordinators.node.id {
+        return Some(apply(coordinators, ids, logs).await);
+    }
+    // An earlier release ignores the tag. The filter keeps its response small.
+    let request = ListGroupsRequest::default()
+        .with_states_filter(vec!["Dead".into()])
+        .with_unknown_tagged_field(REWIND_TAG, serde_json::to_vec(&(&ids, logs)).ok()?.into());
+    let response =
+        coordinators.peers.ask(leader, LIST_GROUPS_VERSION, &request, RESPONSE_TIMEOUT).await.ok()?;
+    match response.unknown_tagged_fields.get(&REWIND_TAG) {
+        Some(applied) => serde_json::from_slice(applied).ok(),
+        // Do not wait for that broker's upgrade, because its groups will have read the new records by then.
+        None => (response.error_code == 0).then_some(ids),
+    }
+}
+
+/// Handles another broker's value of [`REWIND_TAG`]. Returns `None` if it is malformed.
+pub async fn handle_rewind_request(coordinators: &Coordinators, request: &[u8]) -> Option<Bytes> {
+    let (ids, logs): (Vec<CoordinatorId>, Vec<RecoveredLog>) = serde_json::from_slice(request).ok()?;
+    serde_json::to_vec(&apply(coordinators, ids, &logs).await).ok().map(Bytes::from)
+}
+
+async fn apply(
+    coordinators: &Coordinators,
+    ids: Vec<CoordinatorId>,
+    logs: &[RecoveredLog],
+) -> Vec<CoordinatorId> {
+    let mut recovered = RecoveredLogs::default();
+    for log in logs {
+        recovered.insert(&log.topic, log.topic_id, log.partition, log.leader_epoch, log.kept.clone());
+    }
+    let recovered = &recovered;
+    let results = ids.into_iter().map(|(topic, index)| async move {
+        match topic.as_str() {
+            OFFSETS_TOPIC => rewind_groups(coordinators, index, recovered).await?,
+            SHARE_STATE_TOPIC => rewind_share_groups(coordinators, index, recovered).await?,
+            _ => {}
+        }
+        Some((topic, index))
+    });
+    join_all(results).await.into_iter().flatten().collect()
+}
+
+async fn rewind_groups(coordinators: &Coordinators, index: i32, logs: &RecoveredLogs) -> Option<()> {
+    let (shard, (token, response)) = (coordinators.groups.shard(index).await.ok()?, oneshot::channel());
+    for (key, from, to) in shard.act(|it, now_ms, effects| it.rewind(logs, token, now_ms, effects)).ok()? {
+        log_rewind(&key.group_id, &key.topic, key.partition, from, to);
+    }
+    matches!(response.await, Ok(Response::Commit(Ok(_)))).then_some(())
+}
+
+async fn rewind_share_groups(coordinators: &Coordinators, index: i32, logs: &RecoveredLogs) -> Option<()> {
+    let (shard, (token, response)) = (coordinators.share_state.shard(index).await.ok()?, oneshot::channel());
+    for (key, from, to) in shard.act(|it, now_ms, effects| it.rewind(logs, token, now_ms, effects)).ok()? {
+        let topic = coordinators.node.view().image.names.get(&key.topic_id).cloned();
+        log_rewind(&key.group_id, topic.as_deref().unwrap_or_default(), key.partition, from, to);
+    }
+    response.await.ok()?.ok().map(drop)
+}
+
+fn log_rewind(group: &str, topic: &str, partition: i32, from: i64, to: i64) {
+    warn!(
+        group,
+        topic,
+        partition,
+        from,
+        to,
+        "rewound a group's offset, because the partition has lost records that the group had consumed"
+    );
+}

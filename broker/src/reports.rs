@@ -1,5 +1,5 @@
 //! Answers the operator's queries:
-//! - log end offsets, for a recovery election (safety rule 8)
+//! - log end offsets, for a recovery election or an unclean election (safety rule 8)
 //! - the latest known partition states, after etcd was restored (safety rule 13)
 //! - topics that have logs on disk but are not served, before topics are created (safety rule 12)
 //! - disk usage and traffic, for load balancing
@@ -33,7 +33,8 @@ pub fn respond(broker: &Broker, question: &Request) -> Vec<u8> {
     let (node, id) = (&broker.node, broker.node.id);
     match question {
         Request::LogEnds(question) => {
-            log_ends::Response { broker: id, reports: log_ends(node, &question.partitions) }.encode()
+            let (reports, high_watermarks) = log_ends(node, &question.partitions);
+            log_ends::Response { broker: id, reports }.encode_with_high_watermarks(&high_watermarks)
         }
         Request::KnownStates(question) => {
             let (partitions, generation) = (known_states(node, &question.partitions), generation(&node.dirs));
@@ -64,31 +65,33 @@ pub fn mirror_reports(broker: &Broker) -> Vec<MirrorReport> {
     reports
 }
 
-/// Reports log end offsets to the operator for a recovery election, which is held if all of a partition's ISR
-/// and ELR members may have lost records. `requested` maps each partition to the leader epoch that the election
-/// is for.
+/// Reports log end offsets and high watermarks, which the operator compares if no live replica is known to
+/// have every committed record. `requested` maps each partition to the leader epoch that the election is for.
 ///
 /// A partition is reported only if its log is open on this broker, it has no leader, and this broker has seen
 /// the requested leader epoch or a later one. After reporting, the replica rejects all leader epochs up to
 /// the requested epoch.
-pub fn log_ends(node: &Node, requested: &BTreeMap<PartitionKey, i32>) -> BTreeMap<PartitionKey, Report> {
+pub fn log_ends(
+    node: &Node,
+    requested: &BTreeMap<PartitionKey, i32>,
+) -> (BTreeMap<PartitionKey, Report>, log_ends::HighWatermarks) {
     let view = node.view();
     if view.image.unkept {
         // Report nothing while the latest metadata is not saved on disk. A replica that reports its log end
         // offset promises to reject older leader epochs. The broker relies on the saved metadata to keep that
         // promise after a restart.
-        return BTreeMap::new();
+        return Default::default();
     }
     let report = |(key, epoch): (&PartitionKey, &i32)| {
         let partition = view.hosted.partition(key.topic_id, key.partition)?;
         let report = partition.report(*epoch)?;
         info!(
             broker = node.id, partition = %partition.name(), last_epoch = report.last_epoch, end = report.log_end,
-            "reported the log end offset for a recovery election"
+            "reported the log end offset for an election"
         );
-        Some((*key, report))
+        Some(((*key, report), (*key, partition.high_watermark())))
     };
-    requested.iter().filter_map(report).collect()
+    requested.iter().filter_map(report).unzip()
 }
 
 /// Returns the topics that this broker does not serve although it knows of them, either from logs on its

@@ -56,7 +56,7 @@ pub struct BrokerClient {
 /// The information that the controller needs from one broker.
 #[derive(Clone, Debug, Default)]
 struct PendingRequests {
-    /// Partitions whose log end offset is needed for a recovery election, each with the highest leader epoch
+    /// Partitions whose log end offset is needed for an election, each with the highest leader epoch
     /// that the broker must reject from now on.
     log_ends: Vec<(PartitionKey, i32)>,
     /// Whether to list the topics in the broker's log directories that it does not serve.
@@ -188,12 +188,10 @@ impl Broker {
     async fn send_all(&self, handle: &Handle, wanted: PendingRequests) {
         for some in wanted.log_ends.chunks(log_ends::MAX_PARTITIONS) {
             let request = log_ends::Request { partitions: some.iter().copied().collect() };
-            let response =
-                self.send(&request.encode(), log_ends::Response::decode, |response| response.broker).await;
-            self.apply_response(handle, response, |state, response| {
-                for (key, report) in response.reports {
-                    state.controller.apply_log_end(self.id, key, report);
-                }
+            let decode = log_ends::Response::decode_with_high_watermarks;
+            let response = self.send(&request.encode(), decode, |(response, _)| response.broker).await;
+            self.apply_response(handle, response, |state, (response, high_watermarks)| {
+                state.controller.apply_log_positions(self.id, response.reports, &high_watermarks);
             });
         }
         if wanted.disk_topics {

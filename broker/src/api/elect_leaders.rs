@@ -189,7 +189,8 @@ fn check_election_result(state: &PartitionState, kind: ElectionType) -> Result<(
 
 fn too_late(topic: &Topic, index: i32, waited: Duration) -> Refusal {
     let message = format!(
-        "no leader was elected for {}-{index} within {waited:?}; check the operator's log",
+        "no leader was elected for {}-{index} within {waited:?}; the request is still pending. Check `milena health`, \
+         the KafkaTopic's Ready condition and the operator's log",
         topic.name
     );
     Refusal::new(ResponseError::RequestTimedOut, message)

@@ -249,10 +249,17 @@ impl Embedded {
 
     /// Records a broker's log ends for the next [`Embedded::decide`].
     pub fn apply_log_ends(&self, broker: i32, reports: BTreeMap<PartitionKey, Report>) {
-        let mut store = self.store.lock();
-        for (key, report) in reports {
-            store.controller().apply_log_end(broker, key, report);
-        }
+        self.apply_log_positions(broker, reports, &BTreeMap::new());
+    }
+
+    /// Records a broker's log ends and high watermarks for the next [`Embedded::decide`].
+    pub fn apply_log_positions(
+        &self,
+        broker: i32,
+        reports: BTreeMap<PartitionKey, Report>,
+        high_watermarks: &BTreeMap<PartitionKey, i64>,
+    ) {
+        self.store.lock().controller().apply_log_positions(broker, reports, high_watermarks);
     }
 
     /// Applies objects like `kubectl apply`, and returns a line for each one that changed.

@@ -81,7 +81,7 @@ pub struct Controller {
     pub(crate) requested_elections: BTreeMap<PartitionKey, ElectionRequest>,
     /// Delays the first topics of a new cluster while brokers are still starting.
     pub(crate) startup_wait: StartupWait,
-    /// Pending recovery elections, for partitions in which every ISR and ELR member may have lost data.
+    /// Recovery elections and unclean elections that are comparing logs.
     pub(crate) recoveries: Recoveries,
     /// Partitions that stay without a leader after an etcd restore until their state is recovered, and the
     /// last known states that brokers have reported for them.

@@ -14,8 +14,8 @@ pub enum ElectionReason {
     Preferred,
     /// The leader restarted and continues in a new leader epoch.
     Restarted,
-    /// Every ISR and ELR member may have lost its unsynced records, as after a power failure. One of them
-    /// leads with the log that it has left, so records may be lost.
+    /// Every ISR and ELR member may have lost its unsynced records, as after a power failure. The replica
+    /// with the most complete log leads, so records may be lost.
     Recovered,
     /// An unclean election chose a replica that may lack acknowledged records.
     Unclean,
@@ -106,6 +106,8 @@ impl Election<'_> {
 
     /// Runs an election that an administrator requested (KIP-460). Call this only if [`Self::decide`] returns
     /// `None`. Returns `None` if the election is not needed or not possible.
+    ///
+    /// This compares no logs, so leave unclean elections to a [`Controller`](crate::Controller).
     #[must_use]
     pub fn hold(&self, kind: ElectionType) -> Option<(PartitionState, ElectionReason)> {
         match kind {
@@ -125,9 +127,10 @@ impl Election<'_> {
         self.elect(*first, ElectionReason::Preferred)
     }
 
-    /// Runs an unclean election for an offline partition whose topic sets `unclean.leader.election.enable`.
+    /// Runs an unclean election for an offline partition, without comparing logs.
     /// Returns `None` as long as the liveness of any ISR or ELR member is unknown.
     #[must_use]
+    #[deprecated(note = "use `Controller`, which elects the most complete log")]
     pub fn last_resort(&self) -> Option<(PartitionState, ElectionReason)> {
         let members = || self.state.isr.iter().chain(&self.state.elr);
         let liveness = |member: &Member| self.brokers.get(&member.broker).map(|broker| broker.liveness);
@@ -137,23 +140,27 @@ impl Election<'_> {
         self.unclean()
     }
 
-    /// Elects any live replica. ISR and ELR members that still have their disk come first, because they lack
-    /// the fewest records. Ties are broken by replica order.
     fn unclean(&self) -> Option<(PartitionState, ElectionReason)> {
+        let serves = |id: &i32| self.brokers.get(id).is_some_and(|broker| self.serves(broker));
+        let elected = self.candidates().into_iter().find(serves)?;
+        let generation = self.brokers.get(&elected)?.generation;
+        Some((self.state.elect_unclean(elected, generation).ok()?, ElectionReason::Unclean))
+    }
+
+    /// Returns the replicas that are not known to be down or to have their log offline. ISR and ELR members
+    /// that still have their disk come first, and the others follow in replica order.
+    pub(crate) fn candidates(&self) -> Vec<i32> {
         let state = self.state;
-        let serves = |id: &&i32| self.brokers.get(id).is_some_and(|broker| self.serves(broker));
+        let may_serve =
+            |broker: &Broker| broker.liveness != Liveness::Dead && !broker.offline.contains(&self.key);
         let has_disk = |known: Option<Generation>, id: &i32| {
             let disk = self.brokers.get(id).map(|broker| broker.generation.disk);
             known.is_some_and(|known| Some(known.disk) == disk)
         };
-        let rank = |id: &&i32| match id {
-            id if has_disk(state.in_isr(**id), id) => 0,
-            id if has_disk(state.in_elr(**id), id) => 1,
-            _ => 2,
-        };
-        let elected = state.replicas.iter().filter(serves).min_by_key(rank)?;
-        let generation = self.brokers.get(elected)?.generation;
-        Some((state.elect_unclean(*elected, generation).ok()?, ElectionReason::Unclean))
+        let mut candidates = state.replicas.clone();
+        candidates.retain(|id| self.brokers.get(id).is_some_and(may_serve));
+        candidates.sort_by_key(|id| (!has_disk(state.in_isr(*id), id), !has_disk(state.in_elr(*id), id)));
+        candidates
     }
 
     fn find(&self, members: &[Member], wanted: impl Fn(&Broker) -> bool) -> Option<i32> {
@@ -176,12 +183,15 @@ impl Election<'_> {
     }
 
     /// Re-elects a partition's only ISR or ELR member after it has restarted with its disk but possibly
-    /// without its unsynced records. With a single member there are no logs to compare, so it leads at once
-    /// (safety rule 8).
+    /// without its unsynced records. If no other replica is live, there are no logs to compare, so it leads at
+    /// once (safety rule 8).
     fn recover_sole_member(&self) -> Option<PartitionState> {
         let mut members = self.state.isr.iter().chain(&self.state.elr);
         let (Some(only), None) = (members.next(), members.next()) else { return None };
         let broker = self.brokers.get(&only.broker).filter(|broker| self.serves(broker))?;
+        if self.candidates().len() > 1 {
+            return None;
+        }
         let epoch = self.state.leader_epoch;
         self.state.recover(only.broker, broker.generation, epoch).ok()
     }
@@ -205,8 +215,8 @@ pub fn explain(key: PartitionKey, state: &PartitionState, brokers: &Brokers) -> 
             Some(broker) if broker.liveness == Liveness::Dead => format!("broker {id} is down, so start it"),
             Some(broker) if broker.liveness == Liveness::Unknown => format!("broker {id} has not been seen alive yet"),
             Some(broker) if broker.generation.disk != member.generation.disk => format!(
-                "broker {id} restarted with a different disk that lacks these records; reattach the old volume, or delete \
-                 the topic"
+                "broker {id} restarted with a different disk that lacks these records; reattach the old volume, request \
+                 an unclean election (`milena health` shows what it would keep), or delete the topic"
             ),
             Some(broker) if broker.offline.contains(&key) => {
                 format!("the log directory of broker {id} is offline; check its disk, then restart the broker")

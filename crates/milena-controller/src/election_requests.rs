@@ -1,5 +1,5 @@
 //! Requested leader elections. They come from a KafkaTopic annotation or, in standalone mode, directly from a
-//! broker. Each request is attempted once.
+//! broker. Each request is attempted once. An unclean election stays pending until the logs have been compared.
 
 use std::cell::Cell;
 use std::collections::{HashMap, HashSet};
@@ -15,6 +15,7 @@ use crate::controller::{CachedTopic, Controller};
 use crate::election::{Election, ElectionReason};
 use crate::plan::{Note, Plan};
 use crate::preferred_leaders::MAX_ELECTIONS;
+use crate::tally::ElectionTally;
 
 /// A KafkaTopic's election annotation that was handled and must be removed. Call
 /// [`Controller::election_request_done`] after trying to remove it.
@@ -42,14 +43,22 @@ pub(crate) struct ElectionRequests {
 }
 
 impl ElectionRequests {
-    /// Runs the election that was requested for a partition, or else an automatic preferred leader election.
-    /// Returns the new partition state and the reason, or `None` if no election is possible.
-    pub(crate) fn hold(&self, ballot: &Election<'_>) -> Option<(PartitionState, ElectionReason)> {
-        let request = self.wishes.get(&ballot.key);
-        let request = request
-            .filter(|request| request.leader_epoch.is_none_or(|epoch| epoch == ballot.state.leader_epoch));
-        if let Some(held) = request.and_then(|request| ballot.hold(request.kind)) {
-            return Some(held);
+    /// Returns the type of election that was requested for a partition in its current leader epoch.
+    fn current_kind(&self, ballot: &Election<'_>) -> Option<ElectionType> {
+        let request = self.wishes.get(&ballot.key)?;
+        request.leader_epoch.is_none_or(|epoch| epoch == ballot.state.leader_epoch).then_some(request.kind)
+    }
+
+    /// Returns whether a partition has no leader, and an unclean election was requested for it.
+    pub(crate) fn is_unclean(&self, ballot: &Election<'_>) -> bool {
+        ballot.state.leader.is_none() && self.current_kind(ballot) == Some(ElectionType::Unclean)
+    }
+
+    /// Runs a requested or automatic preferred leader election. Returns the new partition state and the reason,
+    /// or `None` if no election is possible.
+    pub(crate) fn elect_preferred(&self, ballot: &Election<'_>) -> Option<(PartitionState, ElectionReason)> {
+        if self.current_kind(ballot) == Some(ElectionType::Preferred) {
+            return ballot.hold(ElectionType::Preferred);
         }
         let left = self.preferred_elections_left.get().checked_sub(1)?;
         let held = ballot.hold(ElectionType::Preferred)?;
@@ -97,9 +106,13 @@ impl Controller {
 
     /// Collects all pending election requests.
     pub(crate) fn collect_election_requests(&mut self) -> ElectionRequests {
-        let requests = std::mem::take(&mut self.requested_elections).into_iter().collect();
+        let requests = self.requested_elections.iter().map(|(key, request)| (*key, *request)).collect();
+        for key in self.requested_elections.keys() {
+            self.dirty_chunks.extend(self.chunks.chunks_of(key.topic_id));
+        }
         let mut pending = ElectionRequests { wishes: requests, ..ElectionRequests::default() };
         if self.cluster.is_none() {
+            self.requested_elections.clear();
             return pending;
         }
         for name in &self.election_topics {
@@ -128,21 +141,23 @@ impl Controller {
 
     /// Schedules the removal of the KafkaTopic annotations whose requested elections are finished. They are
     /// finished if this call to [`Controller::plan`] changed none of the partitions that the annotation
-    /// names, because each election is then either complete or impossible.
+    /// names, and none is waiting for log end offsets. Each election is then either complete or impossible.
     pub(crate) fn finish_election_requests(
         &mut self,
         requests: &ElectionRequests,
-        changed: &[PartitionKey],
+        tally: &ElectionTally,
         chunks: &Chunks,
         plan: &mut Plan,
     ) {
+        let mut unfinished: HashSet<&PartitionKey> = tally.pending.iter().collect();
+        self.requested_elections.retain(|key, _| unfinished.contains(key));
         if requests.topics.is_empty() {
             return;
         }
-        let changed: HashSet<&PartitionKey> = changed.iter().collect();
+        unfinished.extend(&tally.changed);
         for (name, id, unread) in &requests.topics {
             let election_requests = || requests.wishes.iter().filter(|(key, _)| key.topic_id == *id);
-            if election_requests().any(|(key, _)| changed.contains(key)) {
+            if election_requests().any(|(key, _)| unfinished.contains(key)) {
                 continue;
             }
             let (refused, failed) = match unread {

@@ -28,6 +28,7 @@ use crate::{
     election::{Election, ElectionReason},
     election_requests::{ElectionRequests, HandledElectionRequest},
     load_balancing::BalanceStatus,
+    recovery::Recovery,
     tally::ElectionTally,
     writes::Writes,
 };
@@ -201,6 +202,7 @@ impl Controller {
     pub fn plan(&mut self, now: Timestamp) -> Plan {
         let mut plan = Plan::default();
         self.update_handovers();
+        self.expire_recovery_waits(now);
         self.follow_moves_by_load(&mut plan.notes, now);
         let mut requests = self.collect_election_requests();
         let is_due;
@@ -217,7 +219,7 @@ impl Controller {
         if self.cluster.is_some() {
             let tally = self.hold_elections(&mut writes, &requests);
             self.confirmed.clear();
-            self.finish_election_requests(&requests, &tally.changed, &chunks, &mut plan);
+            self.finish_election_requests(&requests, &tally, &chunks, &mut plan);
             plan.unclean_elections = tally.unclean();
             if is_due && requests.reached_preferred_limit() {
                 self.rebalance = self.rebalance.schedule_now(now);
@@ -333,6 +335,7 @@ impl Controller {
     /// - A missing or soft-deleted topic expires.
     /// - New topics stop waiting for brokers.
     /// - A preferred leader election is due.
+    /// - A recovery election stops waiting for replicas outside the ISR and ELR.
     /// - Brokers must be polled for their load.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Timestamp> {
@@ -346,6 +349,7 @@ impl Controller {
             .chain(disks)
             .chain(self.rebalance.deadline())
             .chain(deleted)
+            .chain(self.next_recovery_deadline())
             .chain(self.load_balancer.deadline())
             .min()
     }
@@ -411,6 +415,25 @@ impl Controller {
         tally
     }
 
+    /// Returns a partition's next state if an election changes it, and the comparison of logs to continue with.
+    fn elect(
+        &self,
+        ballot: &Election<'_>,
+        requests: &ElectionRequests,
+        recovery: Option<Recovery>,
+        now: Timestamp,
+    ) -> (Option<(PartitionState, ElectionReason)>, Option<Recovery>) {
+        let clean = ballot.decide().or_else(|| requests.elect_preferred(ballot));
+        if clean.is_some() || ballot.state.leader.is_some() {
+            return (clean, None);
+        }
+        let is_unclean = requests.is_unclean(ballot)
+            || (!ballot.recovers_soon() && self.allows_unclean(ballot.key.topic_id));
+        let Some(mut recovery) = ballot.comparison(recovery, is_unclean) else { return (None, None) };
+        let recovered = ballot.recover(&mut recovery, now);
+        (recovered.or_else(|| ballot.elect_most_complete(&recovery).filter(|_| is_unclean)), Some(recovery))
+    }
+
     fn elect_in(
         &mut self,
         chunk: u32,
@@ -434,23 +457,17 @@ impl Controller {
             }
             let elected_in = state.leader.and_then(|id| elected_in.get(&id)).copied();
             let ballot = Election { key, state: &state, brokers: &self.brokers, elected_in };
-            let mut found = ballot
-                .decide()
-                .or_else(|| Self::try_recovery(&ballot, &mut heard, &mut waiting))
-                .or_else(|| requests.hold(&ballot));
-            let is_offline = match &found {
-                Some((_, why)) => *why == ElectionReason::Offline,
-                None => state.leader.is_none(),
-            };
-            if is_offline && !ballot.recovers_soon() && self.allows_unclean(key.topic_id) {
-                found = ballot.last_resort().or(found);
-            }
+            let (found, recovery) = self.elect(&ballot, requests, heard.remove(&key), writes.now);
+            waiting.extend(recovery.map(|recovery| (key, recovery)));
             let Some((next, why)) = found else {
                 leaders.extend(state.leader);
                 if let Some(next) = self.remove_dead(key, &state) {
                     writes.replace(chunk, name, &next);
                 }
                 if state.leader.is_none() {
+                    if requests.is_unclean(&ballot) && !ballot.candidates().is_empty() {
+                        tally.pending.push(key);
+                    }
                     // Reconcile the KafkaTopic, because its status explains why the partition has no leader
                     // and that reason may have changed.
                     self.dirty.extend(self.ids.get(&key.topic_id).into_iter().flatten().cloned());

@@ -1,42 +1,76 @@
-//! Recovery elections after all replicas lost power (safety rule 8).
+//! Elections that compare logs, because no live replica is known to have every committed record (safety
+//! rule 8).
 //!
-//! Once the log generation of every ISR and ELR member is known to have changed, each member is asked for its
-//! log end offset. When all have responded, the member with the longest log becomes the leader.
+//! A *recovery election* starts once the log generation of every ISR and ELR member is known to have changed,
+//! and waits for all members. An *unclean election* must be requested or enabled, and goes without the replicas
+//! that are down. Both ask the replicas for their log end offsets, and elect the most complete log.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use milena_crds::partition::{Generation, Member, PartitionKey, PartitionState, Report};
+use milena_internal::log_ends::HighWatermarks;
 
-use crate::broker::{Broker, Liveness};
+use crate::broker::{Broker, Brokers, Liveness};
 use crate::controller::Controller;
 use crate::election::{Election, ElectionReason};
 
-/// The pending recovery election of one partition.
-#[derive(Clone, Debug)]
+/// How long a recovery election waits for live replicas outside the ISR and ELR after all members have
+/// responded. Such a replica may have left the ISR because its disk hangs, and no guarantee depends on it.
+const NONMEMBER_TIMEOUT: SignedDuration = SignedDuration::from_secs(30);
+
+/// The pending comparison of one partition's logs.
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Recovery {
     /// Leader epoch and partition epoch of the partition state that the log end reports refer to.
     epochs: (i32, i32),
-    /// The replicas that must report their log end.
-    members: Vec<Member>,
-    reports: BTreeMap<i32, Report>,
+    /// The brokers to ask for their log end.
+    replicas: Vec<i32>,
+    /// Each broker's report and high watermark.
+    reports: BTreeMap<i32, (Report, i64)>,
+    nonmembers: NonmemberWait,
 }
 
-/// Pending recovery elections, by KafkaPartitions object.
+/// The progress of [`NONMEMBER_TIMEOUT`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum NonmemberWait {
+    #[default]
+    NotStarted,
+    Until(Timestamp),
+    Expired,
+}
+
+/// Pending comparisons, by KafkaPartitions object.
 pub(crate) type Recoveries = BTreeMap<u32, BTreeMap<PartitionKey, Recovery>>;
 
 impl Recovery {
-    /// Starts a recovery election for a partition in `state`.
-    pub(crate) fn new(state: &PartitionState) -> Self {
-        Self { epochs: epochs(state), members: members(state), reports: BTreeMap::new() }
+    /// Returns a broker's report, unless the report and the broker's Lease disagree on the log generation.
+    fn report(&self, id: i32, brokers: &Brokers) -> Option<Report> {
+        let (report, _) = self.reports.get(&id)?;
+        (report.generation == brokers.get(&id)?.generation).then_some(*report)
     }
 
-    /// Returns whether the collected log end reports refer to the partition state `state`.
-    pub(crate) fn is_for(&self, state: &PartitionState) -> bool {
-        self.epochs == epochs(state)
+    /// Returns the live brokers that have yet to report.
+    fn awaited(&self, brokers: &Brokers) -> impl Iterator<Item = i32> {
+        let is_alive = |id: &i32| brokers.get(id).is_some_and(|broker| broker.liveness == Liveness::Alive);
+        self.replicas.iter().copied().filter(is_alive).filter(|id| self.report(*id, brokers).is_none())
+    }
+
+    /// Returns the highest leader epoch that a replica has promised to reject.
+    fn refused_epoch(&self) -> i32 {
+        self.reports.values().map(|(report, _)| report.refuses).fold(self.epochs.0, i32::max)
+    }
+
+    fn deadline(&self) -> Option<Timestamp> {
+        match self.nonmembers {
+            NonmemberWait::Until(deadline) => Some(deadline),
+            NonmemberWait::NotStarted | NonmemberWait::Expired => None,
+        }
     }
 }
 
-/// Returns the replicas whose logs a recovery election compares: the ISR and ELR members. If it is unknown
+/// Returns the replicas that a recovery election must hear from: the ISR and ELR members. If it is unknown
 /// which replicas were in sync, returns all replicas, with a placeholder log generation that matches no real
 /// log.
 fn members(state: &PartitionState) -> Vec<Member> {
@@ -50,14 +84,10 @@ fn members(state: &PartitionState) -> Vec<Member> {
     }
 }
 
-fn epochs(state: &PartitionState) -> (i32, i32) {
-    (state.leader_epoch, state.partition_epoch)
-}
-
 impl Election<'_> {
     /// Returns whether the partition needs a recovery election: it has no leader, and the log generation of
     /// every ISR and ELR member is known to have changed.
-    pub(crate) fn needs_recovery(&self) -> bool {
+    fn needs_recovery(&self) -> bool {
         let changed = |member: &Member| {
             self.brokers.get(&member.broker).is_some_and(|broker| broker.generation != member.generation)
         };
@@ -77,28 +107,104 @@ impl Election<'_> {
         self.needs_recovery() && members.iter().all(serves) && members.iter().any(has_disk)
     }
 
-    /// Returns the result of the recovery election once all ISR and ELR members have reported their log end.
-    pub(crate) fn recover(&self, recovery: &Recovery) -> Option<(PartitionState, ElectionReason)> {
-        let mut refused = self.state.leader_epoch;
-        let mut candidates: Vec<(i32, Report)> = Vec::new();
-        for member in &recovery.members {
-            let (id, known) = (member.broker, self.brokers.get(&member.broker)?);
-            let report = recovery.reports.get(&id)?;
-            // Hold no recovery election if a replica still has the log generation that the ISR or ELR records
-            // for it. That replica has lost no records, so a normal election can choose it. Also wait if a
-            // replica's report and its Lease disagree on the generation.
-            if report.generation == member.generation || report.generation != known.generation {
-                return None;
-            }
-            refused = refused.max(report.refuses);
-            if self.state.is_unproven() || report.generation.disk == member.generation.disk {
-                candidates.push((id, *report));
+    /// Starts or continues the comparison of logs, if a leaderless partition needs one. `is_unclean` is whether an unclean
+    /// election is requested or enabled.
+    pub(crate) fn comparison(&self, known: Option<Recovery>, is_unclean: bool) -> Option<Recovery> {
+        let needs_recovery = self.needs_recovery();
+        if !needs_recovery && !is_unclean {
+            return None;
+        }
+        let (epochs, mut replicas) = (self.state.epochs(), self.candidates());
+        if needs_recovery {
+            replicas.extend(members(self.state).iter().map(|member| member.broker));
+        }
+        replicas.sort_unstable();
+        replicas.dedup();
+        Some(Recovery {
+            epochs,
+            replicas,
+            ..known.filter(|known| known.epochs == epochs).unwrap_or_default()
+        })
+    }
+
+    /// Returns the result of the recovery election once the replicas have reported their log end.
+    pub(crate) fn recover(
+        &self,
+        recovery: &mut Recovery,
+        now: Timestamp,
+    ) -> Option<(PartitionState, ElectionReason)> {
+        let (member, longest) = self.longest_member_log(recovery)?;
+        if recovery.nonmembers == NonmemberWait::NotStarted {
+            recovery.nonmembers = NonmemberWait::Until(now.checked_add(NONMEMBER_TIMEOUT).ok()?);
+        }
+        let mut longer = Vec::new();
+        for id in self.candidates() {
+            match recovery.report(id, self.brokers).zip(recovery.reports.get(&id)) {
+                Some((log, (_, committed))) if extends(&log, *committed, &longest) => longer.push((id, log)),
+                None if recovery.nonmembers != NonmemberWait::Expired => return None,
+                _ => {}
             }
         }
-        let (elected, report) = longest_log(&candidates)?;
-        self.brokers.get(&elected).filter(|broker| self.serves(broker))?;
-        Some((self.state.recover(elected, report.generation, refused).ok()?, ElectionReason::Recovered))
+        let refused = recovery.refused_epoch();
+        let next = match longest_log(&longer) {
+            Some((id, log)) => self.state.recover_from_replica(id, log.generation, refused),
+            None => self.state.recover(member, longest.generation, refused),
+        };
+        Some((next.ok().filter(|next| self.has_live_leader(next))?, ElectionReason::Recovered))
     }
+
+    /// Returns the longest log among the members that still have their disk, once all members have reported.
+    fn longest_member_log(&self, recovery: &Recovery) -> Option<(i32, Report)> {
+        let mut logs = Vec::new();
+        for member in members(self.state) {
+            let report = recovery.report(member.broker, self.brokers)?;
+            // Hold no recovery election if a replica still has the log generation that the ISR or ELR records
+            // for it. That replica has lost no records, so a normal election can choose it.
+            if report.generation == member.generation {
+                return None;
+            }
+            if self.state.is_unproven() || report.generation.disk == member.generation.disk {
+                logs.push((member.broker, report));
+            }
+        }
+        longest_log(&logs)
+    }
+
+    /// Returns the result of an unclean election once every live replica has reported its log end. There is no
+    /// timeout, because the replica that is slowest to open its log may be the only one that has records.
+    ///
+    /// A sole replica must report too. It has then seen the partition without a leader, which tells it to compare
+    /// its log with the bucket before it serves (safety rule 20).
+    pub(crate) fn elect_most_complete(
+        &self,
+        recovery: &Recovery,
+    ) -> Option<(PartitionState, ElectionReason)> {
+        let reports = self.candidates().into_iter().map(|id| Some((id, recovery.report(id, self.brokers)?)));
+        let mut logs: Vec<(i32, Report)> = reports.collect::<Option<_>>()?;
+        // A replica that has missed a deletion must not win a tie, or the deleted records would return.
+        logs.sort_by_key(|(_, log)| Reverse(log.log_start));
+        let start = logs.first()?.1.log_start;
+        logs.retain(|(_, log)| log.log_start == start || log.log_end > start);
+        let (elected, log) = longest_log(&logs)?;
+        let fenced = PartitionState { leader_epoch: recovery.refused_epoch(), ..self.state.clone() };
+        let next = fenced.elect_unclean(elected, log.generation).ok()?;
+        self.has_live_leader(&next).then_some((next, ElectionReason::Unclean))
+    }
+
+    fn has_live_leader(&self, state: &PartitionState) -> bool {
+        state.leader.and_then(|id| self.brokers.get(&id)).is_some_and(|broker| self.serves(broker))
+    }
+}
+
+/// Returns whether `log`, whose high watermark is `committed`, has all committed records of `member`, and more.
+///
+/// A higher leader epoch does not prove that. A replica may have led briefly and left the ISR, after which the
+/// members committed older records at the same offsets.
+fn extends(log: &Report, committed: i64, member: &Report) -> bool {
+    let is_longer = log.last_epoch >= member.last_epoch && log.log_end > member.log_end;
+    let is_same_history = log.last_epoch == member.last_epoch || committed == member.log_end;
+    // Records that may never have been committed are no reason to bring back deleted ones.
+    is_longer && (committed > member.log_end || (is_same_history && log.log_start >= member.log_start))
 }
 
 /// Returns the first candidate with the longest log.
@@ -112,22 +218,15 @@ fn longest_log(candidates: &[(i32, Report)]) -> Option<(i32, Report)> {
 }
 
 impl Controller {
-    /// Returns the log end offsets that recovery elections still need, as the partitions to ask each broker
+    /// Returns the log end offsets that elections still need, as the partitions to ask each broker
     /// about. Each partition comes with a leader epoch: the broker must reject that epoch and all lower ones
     /// once it has responded. Call this again until the result is empty.
     #[must_use]
     pub fn wanted_log_ends(&self) -> BTreeMap<i32, Vec<(PartitionKey, i32)>> {
         let mut wanted: BTreeMap<i32, Vec<(PartitionKey, i32)>> = BTreeMap::new();
         for (key, recovery) in self.recoveries.values().flatten() {
-            for member in &recovery.members {
-                let broker = self.brokers.get(&member.broker);
-                let broker = broker.filter(|broker| broker.liveness == Liveness::Alive);
-                let has_reported = |generation| {
-                    recovery.reports.get(&member.broker).is_some_and(|report| report.generation == generation)
-                };
-                if broker.is_some_and(|broker| !has_reported(broker.generation)) {
-                    wanted.entry(member.broker).or_default().push((*key, recovery.epochs.0));
-                }
+            for id in recovery.awaited(&self.brokers) {
+                wanted.entry(id).or_default().push((*key, recovery.epochs.0));
             }
         }
         wanted
@@ -136,29 +235,49 @@ impl Controller {
     /// Applies a broker's log end report for a partition. A response to a request for an older state is
     /// ignored.
     pub fn apply_log_end(&mut self, broker: i32, key: PartitionKey, report: Report) {
-        for (chunk, recoveries) in &mut self.recoveries {
-            let Some(recovery) = recoveries.get_mut(&key) else { continue };
-            if report.refuses >= recovery.epochs.0 {
-                recovery.reports.insert(broker, report);
-                self.dirty_chunks.insert(*chunk);
+        self.apply_log_positions(broker, [(key, report)].into(), &HighWatermarks::new());
+    }
+
+    /// Like [`Controller::apply_log_end`], for several partitions and with the high watermarks that the broker
+    /// has reported.
+    pub fn apply_log_positions(
+        &mut self,
+        broker: i32,
+        reports: BTreeMap<PartitionKey, Report>,
+        high_watermarks: &HighWatermarks,
+    ) {
+        for (key, report) in reports {
+            let committed = high_watermarks.get(&key).copied().unwrap_or(report.log_start);
+            for (chunk, recoveries) in &mut self.recoveries {
+                let Some(recovery) = recoveries.get_mut(&key) else { continue };
+                if report.refuses >= recovery.epochs.0 {
+                    recovery.reports.insert(broker, (report, committed));
+                    self.dirty_chunks.insert(*chunk);
+                }
             }
         }
     }
 
-    /// Runs the recovery election of a leaderless partition if all ISR and ELR members have reported their
-    /// log end. The responses so far are kept in `waiting`.
-    pub(crate) fn try_recovery(
-        ballot: &Election<'_>,
-        before: &mut BTreeMap<PartitionKey, Recovery>,
-        waiting: &mut BTreeMap<PartitionKey, Recovery>,
-    ) -> Option<(PartitionState, ElectionReason)> {
-        if !ballot.needs_recovery() {
-            return None;
+    /// Returns the live brokers whose log end offset a partition's election is waiting for.
+    pub(crate) fn awaited_log_ends(&self, key: PartitionKey) -> Vec<i32> {
+        let recoveries = self.recoveries.values().filter_map(|recoveries| recoveries.get(&key));
+        recoveries.flat_map(|recovery| recovery.awaited(&self.brokers)).collect()
+    }
+
+    /// Returns the next time at which a recovery election stops waiting for replicas outside the ISR and ELR.
+    pub(crate) fn next_recovery_deadline(&self) -> Option<Timestamp> {
+        self.recoveries.values().flat_map(BTreeMap::values).filter_map(Recovery::deadline).min()
+    }
+
+    /// Schedules the recovery elections whose [`NONMEMBER_TIMEOUT`] has passed.
+    pub(crate) fn expire_recovery_waits(&mut self, now: Timestamp) {
+        for (chunk, recoveries) in &mut self.recoveries {
+            for recovery in recoveries.values_mut() {
+                if recovery.deadline().is_some_and(|deadline| deadline <= now) {
+                    recovery.nonmembers = NonmemberWait::Expired;
+                    self.dirty_chunks.insert(*chunk);
+                }
+            }
         }
-        let known = before.remove(&ballot.key).filter(|recovery| recovery.is_for(ballot.state));
-        let recovery = known.unwrap_or_else(|| Recovery::new(ballot.state));
-        let elected = ballot.recover(&recovery);
-        waiting.insert(ballot.key, recovery);
-        elected
     }
 }

@@ -10,8 +10,8 @@ use milena_reasons::Reason;
 use milena_reasons::condition_type::{AWAITED_TOPIC_ID, PAUSED, READY, SPEC_APPLIED};
 use uuid::Uuid;
 
-use crate::broker::Brokers;
 use crate::chunks::StoredPartition;
+use crate::controller::Controller;
 use crate::election::explain;
 use crate::paused::is_paused;
 use crate::plan::Note;
@@ -100,7 +100,11 @@ pub(crate) fn note_earlier_records(name: &str, object: &KafkaTopic) -> Note {
 }
 
 /// Returns the readiness of a topic whose partitions all exist.
-pub(crate) fn of_partitions(topic_id: Uuid, found: &[StoredPartition], brokers: &Brokers) -> TopicReadiness {
+pub(crate) fn of_partitions(
+    topic_id: Uuid,
+    found: &[StoredPartition],
+    controller: &Controller,
+) -> TopicReadiness {
     let offline = |found: &&StoredPartition| found.state.as_ref().is_none_or(|state| state.leader.is_none());
     let count = found.iter().filter(offline).count();
     let Some(first) = found.iter().find(offline) else {
@@ -111,7 +115,10 @@ pub(crate) fn of_partitions(topic_id: Uuid, found: &[StoredPartition], brokers: 
         return TopicReadiness { ready: true, ..TopicReadiness::not_ready(Reason::Ready, message) };
     };
     let key = PartitionKey { topic_id, partition: first.partition };
-    let why = first.state.as_ref().map(|state| explain(key, state, brokers)).unwrap_or_default();
+    let cause = first.state.iter().map(|state| explain(key, state, &controller.brokers));
+    let awaited = controller.awaited_log_ends(key).into_iter();
+    let awaited = awaited.map(|id| format!("the election is waiting for the log end offset of broker {id}"));
+    let why = cause.chain(awaited).collect::<Vec<_>>().join("; ");
     let message =
         format!("{count} of {} partitions have no leader; partition {}: {why}", found.len(), first.partition);
     TopicReadiness::not_ready(Reason::PartitionsOffline, message)

@@ -28,6 +28,8 @@ pub(crate) struct ElectionTally {
     pub(crate) found_older: usize,
     /// Every partition that changed.
     pub(crate) changed: Vec<PartitionKey>,
+    /// Partitions whose requested unclean election is waiting for log end offsets.
+    pub(crate) pending: Vec<PartitionKey>,
 }
 
 impl ElectionTally {
@@ -93,8 +95,8 @@ impl ElectionTally {
         let loss = |((topic, reason), partitions): (&(Uuid, Reason), &Vec<(i32, i32)>)| {
             let how = match *reason {
                 Reason::UncleanElection => {
-                    "elected an out-of-sync replica because no in-sync replica was available; acknowledged records that it \
-                     did not have are lost"
+                    "elected the most complete live replica because no in-sync replica was available; acknowledged records \
+                     that neither it nor the bucket has are lost. `milena health` shows the offsets"
                 }
                 Reason::RestoredWithout => {
                     "after an etcd restore, recovered the partition state without the brokers that were \

@@ -14,6 +14,7 @@ mod isr_shrink;
 mod joining;
 mod lease;
 mod load_balancing;
+mod log_comparison;
 mod mirrors;
 mod moves;
 mod paused;

@@ -69,7 +69,7 @@ impl Controller {
                         None => self
                             .restore_readiness(id, &found, chunks)
                             .or_else(|| self.mirrored.missing_mirror_readiness(&found))
-                            .unwrap_or_else(|| status::of_partitions(id, &found, &self.brokers)),
+                            .unwrap_or_else(|| status::of_partitions(id, &found, self)),
                     }
                 }
                 Created::Wait(readiness) => {

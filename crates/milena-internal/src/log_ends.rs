@@ -1,10 +1,10 @@
 //! Fetches a broker's log end offsets, which the operator compares to elect a leader in a recovery election
-//! (safety rule 8).
+//! or an unclean election (safety rule 8).
 //!
 //! The request is `{"<topic id>/<partition>": <leader epoch>, …}`, with the leader epochs that the broker
 //! must reject from then on. The response is `{"broker": 1, "reports": {"<topic id>/<partition>":
 //! {"generation": "9f2c41d7-1", "lastEpoch": 3, "logStart": 0, "logEnd": 70, "refuses": 5}, …}}`. It omits
-//! partitions that the broker cannot report yet.
+//! partitions that the broker cannot report yet. Brokers after 0.2.1 add `"highWatermark"` to each report.
 
 use std::collections::BTreeMap;
 
@@ -18,6 +18,9 @@ use crate::frame::{self, malformed};
 pub(crate) const KEY: i16 = 0x4d4a;
 /// Maximum number of partitions in one request.
 pub const MAX_PARTITIONS: usize = 1000;
+
+/// The high watermark that a broker knows for each partition that it reports.
+pub type HighWatermarks = BTreeMap<PartitionKey, i64>;
 
 /// A request for the log end offsets of some partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -44,6 +47,8 @@ struct ReportJson {
     log_start: i64,
     log_end: i64,
     refuses: i32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    high_watermark: Option<i64>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -83,14 +88,21 @@ impl Response {
     /// Encodes the response as a frame with its length prefix.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let json = |report: &Report| ReportJson {
+        self.encode_with_high_watermarks(&HighWatermarks::new())
+    }
+
+    /// Like [`Response::encode`], and adds each partition's high watermark.
+    #[must_use]
+    pub fn encode_with_high_watermarks(&self, high_watermarks: &HighWatermarks) -> Vec<u8> {
+        let json = |key: &PartitionKey, report: &Report| ReportJson {
             generation: report.generation.to_string(),
             last_epoch: report.last_epoch,
             log_start: report.log_start,
             log_end: report.log_end,
             refuses: report.refuses,
+            high_watermark: high_watermarks.get(key).copied(),
         };
-        let reports = self.reports.iter().map(|(key, report)| (key.to_string(), json(report))).collect();
+        let reports = self.reports.iter().map(|(key, report)| (key.to_string(), json(key, report))).collect();
         frame::encode(KEY, &ResponseJson { broker: self.broker, reports })
     }
 
@@ -99,14 +111,24 @@ impl Response {
     /// # Errors
     /// Fails if the frame is malformed or has another API key or version.
     pub fn decode(frame: &[u8]) -> Result<Self, DecodeError> {
+        Ok(Self::decode_with_high_watermarks(frame)?.0)
+    }
+
+    /// Like [`Response::decode`], and also returns the high watermarks that the broker has included.
+    ///
+    /// # Errors
+    /// Fails if the frame is malformed or has another API key or version.
+    pub fn decode_with_high_watermarks(frame: &[u8]) -> Result<(Self, HighWatermarks), DecodeError> {
         let response: ResponseJson = frame::decode(KEY, frame)?;
-        let report = |(key, json): (String, ReportJson)| {
+        let (mut reports, mut high_watermarks) = (BTreeMap::new(), HighWatermarks::new());
+        for (key, json) in response.reports {
+            let key = frame::partition(&key)?;
             let generation = json.generation.parse().map_err(|_| malformed(&json.generation))?;
-            let ReportJson { last_epoch, log_start, log_end, refuses, .. } = json;
-            Ok((frame::partition(&key)?, Report { generation, last_epoch, log_start, log_end, refuses }))
-        };
-        let reports = response.reports.into_iter().map(report);
-        Ok(Self { broker: response.broker, reports: reports.collect::<Result<_, DecodeError>>()? })
+            let ReportJson { last_epoch, log_start, log_end, refuses, high_watermark, .. } = json;
+            reports.insert(key, Report { generation, last_epoch, log_start, log_end, refuses });
+            high_watermarks.extend(high_watermark.map(|offset| (key, offset)));
+        }
+        Ok((Self { broker: response.broker, reports }, high_watermarks))
     }
 }
 
@@ -147,7 +169,10 @@ mod tests {
             Report { generation, last_epoch: -1, log_start: i64::MAX, log_end: i64::MAX, refuses: 4 };
         let response = Response { broker: 2, reports: [(key(5), report)].into() };
         assert_eq!(Response::decode(&response.encode()[4..]).unwrap(), response);
-        assert!(response.encode().len() < MAX_FRAME / MAX_PARTITIONS, "the largest response fits");
+        let high_watermarks = [(key(5), i64::MAX)].into();
+        let frame = response.encode_with_high_watermarks(&high_watermarks);
+        assert_eq!(Response::decode_with_high_watermarks(&frame[4..]).unwrap(), (response, high_watermarks));
+        assert!(frame.len() < MAX_FRAME / MAX_PARTITIONS, "the largest response fits");
     }
 
     #[test]

@@ -170,6 +170,24 @@ impl PartitionState {
                 return Err(TransitionError::OtherDisk(broker));
             }
         }
+        self.recover_from_replica(broker, generation, refused)
+    }
+
+    /// Like [`PartitionState::recover`], but `broker` may be any replica. The caller must have checked that its
+    /// log contains every committed record that a member still has. [`check_transition`] sees no logs, so it
+    /// accepts only the election of a member.
+    ///
+    /// # Errors
+    /// [`TransitionError::NotEligible`] if `broker` is not a replica.
+    pub fn recover_from_replica(
+        &self,
+        broker: i32,
+        generation: Generation,
+        refused: i32,
+    ) -> Result<Self, TransitionError> {
+        if !self.replicas.contains(&broker) {
+            return Err(TransitionError::NotEligible(broker));
+        }
         let mut next = self.bump()?;
         let above = self.leader_epoch.max(refused);
         next.leader_epoch = above.checked_add(1).ok_or(TransitionError::EpochsUsedUp)?;
@@ -181,6 +199,14 @@ impl PartitionState {
         };
         next.set_isr(self, isr);
         next.checked()
+    }
+
+    /// Returns whether `self` can follow the leaderless state `old` by [`PartitionState::recover_from_replica`].
+    #[must_use]
+    pub fn is_recovery_of(&self, old: &Self) -> bool {
+        let refused = self.leader_epoch.saturating_sub(1);
+        let again = |leader| old.recover_from_replica(leader, self.in_isr(leader)?, refused).ok();
+        old.leader.is_none() && self.leader.and_then(again).as_ref() == Some(self)
     }
 
     pub(super) fn bump(&self) -> Result<Self, TransitionError> {

@@ -119,14 +119,13 @@ impl Fleet {
     }
 
     /// Runs the in-process partition controller once. Before that, passes it the log end offsets that it has
-    /// asked the brokers for. It compares them to elect a leader in a recovery election (safety rule 8).
+    /// asked the brokers for. It compares them in recovery elections and unclean elections (safety rule 8).
     pub fn decide(&self) {
         for (id, requested) in self.embedded.wanted_log_ends() {
             if let Some(running) = self.running.get(&id) {
-                self.embedded.apply_log_ends(
-                    id,
-                    reports::log_ends(&running.broker().node, &requested.into_iter().collect()),
-                );
+                let (reports, high_watermarks) =
+                    reports::log_ends(&running.broker().node, &requested.into_iter().collect());
+                self.embedded.apply_log_positions(id, reports, &high_watermarks);
             }
         }
         if let Err(error) = self.embedded.decide() {

@@ -13,6 +13,7 @@ use crate::{Broker, Liveness};
 /// Returns three brokers and a topic `a` with three in-sync replicas.
 fn world(partitions: i32) -> World {
     let mut world = World::new(3);
+    world.reports_empty_logs = true;
     world.create_with(
         "a",
         milena_crds::KafkaTopicSpec { replicas: Some(3), ..World::spec(partitions) },

@@ -7,7 +7,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use milena_crds::balance::Pinned;
 use milena_crds::deleted::DeletedTopic;
-use milena_crds::partition::{Generation, PartitionKey, PartitionState, check_transition};
+use milena_crds::partition::{Generation, PartitionKey, PartitionState, Report, check_transition};
 use milena_crds::partitions::{MAX_PARTITIONS_PER_OBJECT, RUN};
 use milena_crds::{KafkaPartitionsSpec, KafkaTopic, KafkaTopicSpec, names};
 use uuid::Uuid;
@@ -32,6 +32,8 @@ pub(crate) struct World {
     /// The value of the `milena.dev/restored` annotation that the controller has asked to remove from the
     /// KafkaCluster. It asks once all partition states have been recovered after an etcd restore.
     pub restored: Option<String>,
+    /// Whether brokers respond to every log end request at once, with an empty log.
+    pub reports_empty_logs: bool,
     uids: u128,
 }
 
@@ -49,6 +51,7 @@ impl World {
             writes: (0, 0),
             unclean: 0,
             restored: None,
+            reports_empty_logs: false,
             uids: 0,
         };
         // Disable periodic preferred leader elections unless a test enables them.
@@ -175,7 +178,21 @@ impl World {
         let unclean = self.unclean + plan.unclean_elections;
         self.carry_out(plan);
         assert_eq!(self.unclean, unclean, "every unclean election is counted");
-        !self.write_cluster_status() && idle
+        let has_reported = self.reports_empty_logs && self.report_empty_logs();
+        !self.write_cluster_status() && idle && !has_reported
+    }
+
+    /// Responds to all log end requests. Returns whether there were any.
+    fn report_empty_logs(&mut self) -> bool {
+        let wanted = self.controller.wanted_log_ends();
+        for (id, partitions) in &wanted {
+            let generation = self.brokers[id].generation;
+            for &(key, refuses) in partitions {
+                let report = Report { generation, last_epoch: -1, log_start: 0, log_end: 0, refuses };
+                self.controller.apply_log_end(*id, key, report);
+            }
+        }
+        !wanted.is_empty()
     }
 
     /// Simulates the write of the KafkaCluster's status, which lists the brokers that have already received
@@ -270,6 +287,7 @@ impl World {
                     let old: PartitionState = old.parse().unwrap();
                     match check_transition(&old, &new, 1) {
                         Err(_) if new.is_unclean_successor_of(&old) => self.unclean += 1,
+                        Err(_) if new.is_recovery_of(&old) && self.has_no_intact_member(&old) => {}
                         judged => judged.unwrap(),
                     }
                 }
@@ -280,6 +298,11 @@ impl World {
             }
         }
         self.chunks.insert(write.chunk, write.spec.clone());
+    }
+
+    fn has_no_intact_member(&self, state: &PartitionState) -> bool {
+        let mut members = state.isr.iter().chain(&state.elr);
+        members.all(|member| self.brokers[&member.broker].generation != member.generation)
     }
 
     pub fn id(&self, name: &str) -> Uuid {

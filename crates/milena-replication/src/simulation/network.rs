@@ -102,7 +102,8 @@ pub enum Message {
         life: u32,
         broker: usize,
         partition: usize,
-        report: Report,
+        /// The report and the high watermark.
+        report: (Report, i64),
     },
     /// An operator requests a broker's last known state of a partition.
     KnownStateRequest {

@@ -37,6 +37,7 @@ impl World {
         let Some(process) = &mut node.process else { return };
         let replica = &mut process.parts[partition].replica;
         let Some(report) = replica.report(epoch, &node.disk.logs[partition]) else { return };
+        let report = (report, process.parts[partition].high_watermark);
         self.trace(|| format!("broker {broker} reports its log end for partition {partition}: {report:?}"));
         self.publish(broker, partition);
         let response = Message::LogEndResponse { to: from, life, broker, partition, report };
@@ -50,7 +51,7 @@ impl World {
         life: u32,
         broker: usize,
         partition: usize,
-        report: Report,
+        (report, high_watermark): (Report, i64),
     ) {
         if self.operators[at].life != life {
             return;
@@ -69,6 +70,10 @@ impl World {
                 self.operators[at].controller.apply_log_end(other, key, empty);
             }
         }
-        self.operators[at].controller.apply_log_end(broker, key, report);
+        self.operators[at].controller.apply_log_positions(
+            broker,
+            [(key, report)].into(),
+            &[(key, high_watermark)].into(),
+        );
     }
 }

@@ -310,6 +310,10 @@ impl World {
             if old == new || is_back || self.is_state_recovery(before, partition) {
                 continue;
             }
+            let mut members = old.isr.iter().chain(&old.elr);
+            if new.is_recovery_of(old) && members.all(|member| !self.has_same_log_generation(member)) {
+                continue;
+            }
             let judged: Vec<_> = (1..=3).map(|min| check_transition(old, new, min)).collect();
             if let (true, Some(Err(why))) = (judged.iter().all(Result::is_err), judged.first()) {
                 self.checker.find(Violation::Illegal, why.to_string());

@@ -1,0 +1,162 @@
+//! The choice among replicas that are not known to have every committed record (safety rule 8).
+
+use milena_crds::elections::{ElectionRequest, ElectionType};
+use milena_crds::names;
+use milena_crds::partition::Report;
+use milena_crds::settings::retention::UNCLEAN_ELECTION;
+
+use super::World;
+use crate::Liveness;
+
+/// The last leader epoch, log start offset, high watermark and log end offset of a replica.
+type Log = (i32, i64, i64, i64);
+const EMPTY: Log = (-1, 0, 0, 0);
+const TRIGGERS: [fn(&mut World); 3] = [request, annotate, enable];
+
+fn request(world: &mut World) {
+    let leader_epoch = Some(world.states("a")[0].leader_epoch);
+    let request = ElectionRequest { kind: ElectionType::Unclean, partition: 0, leader_epoch };
+    world.controller.ask_elections(world.id("a"), [request]);
+    world.settle();
+}
+
+fn annotate(world: &mut World) {
+    let annotations = [(names::ELECT_LEADERS.to_owned(), "unclean:0".to_owned())];
+    world.change("a", |topic| topic.metadata.annotations = Some(annotations.into()));
+    world.settle();
+}
+
+fn enable(world: &mut World) {
+    world.change("a", |topic| drop(topic.spec.config.insert(UNCLEAN_ELECTION.to_owned(), "true".into())));
+    world.settle();
+}
+
+/// Returns a partition and its replicas. The first replica is the only member, and is down.
+fn offline() -> (World, [i32; 3]) {
+    let mut world = World::new(3);
+    world.create_with("a", milena_crds::KafkaTopicSpec { replicas: Some(3), ..World::spec(1) }, None);
+    world.settle();
+    let state = world.states("a").remove(0);
+    let next = state.change_isr(state.leader_epoch, state.isr[..1].to_vec(), 1).unwrap();
+    let (chunk, spec) = world.chunks.iter_mut().next().unwrap();
+    spec.partitions.values_mut().for_each(|text| *text = next.to_string());
+    world.controller.apply_chunk(*chunk, spec.clone());
+    world.kill(state.replicas[0]);
+    world.settle();
+    (world, state.replicas.try_into().unwrap())
+}
+
+fn respond(world: &mut World, id: i32, (last_epoch, log_start, committed, log_end): Log) {
+    let (key, refuses) = world.controller.wanted_log_ends()[&id][0];
+    let report =
+        Report { generation: world.brokers[&id].generation, last_epoch, log_start, log_end, refuses };
+    world.controller.apply_log_positions(id, [(key, report)].into(), &[(key, committed)].into());
+    world.settle();
+}
+
+fn leader(world: &World) -> Option<i32> {
+    world.states("a")[0].leader
+}
+
+#[test]
+fn every_unclean_election_takes_the_most_complete_log() {
+    for (worse, better) in [
+        (EMPTY, (0, 0, 0, 1000)),
+        ((0, 0, 9, 9), (0, 0, 9, 10)),
+        ((0, 0, 5, 99), (1, 0, 5, 10)),
+        // The worse log has missed a deletion.
+        ((0, 0, 10, 10), (0, 5, 10, 10)),
+        ((0, 0, 10, 10), (-1, 10, 10, 10)),
+    ] {
+        for (trigger, (loser, winner)) in TRIGGERS.into_iter().flat_map(|it| [(it, (1, 2)), (it, (2, 1))]) {
+            let (mut world, replicas) = offline();
+            assert!(world.controller.wanted_log_ends().is_empty());
+            trigger(&mut world);
+            respond(&mut world, replicas[loser], worse);
+            respond(&mut world, replicas[winner], better);
+            assert_eq!((leader(&world), world.unclean), (Some(replicas[winner]), 1), "{better:?}");
+            assert!(world.notes.iter().all(|note| note.reason != "ElectionNotHeld"));
+        }
+    }
+}
+
+#[test]
+fn unclean_election_waits_for_a_silent_replica_until_it_is_down() {
+    for trigger in TRIGGERS {
+        let (mut world, [_, empty, silent]) = offline();
+        trigger(&mut world);
+        respond(&mut world, empty, EMPTY);
+        assert!(world.condition("a").message.ends_with(&format!("log end offset of broker {silent}")));
+        assert!(!world.controller.is_dirty());
+        for (liveness, expected) in [(Liveness::Unknown, None), (Liveness::Dead, Some(empty))] {
+            world.set_liveness(silent, liveness);
+            world.settle();
+            assert_eq!(leader(&world), expected);
+        }
+    }
+}
+
+#[test]
+fn pending_request_ends_when_a_member_returns() {
+    for trigger in [request, annotate] {
+        let (mut world, [member, ..]) = offline();
+        trigger(&mut world);
+        world.start(member, true);
+        world.settle();
+        assert_eq!((leader(&world), world.unclean), (Some(member), 0));
+        world.kill(member);
+        world.settle();
+        assert!(world.controller.wanted_log_ends().is_empty());
+    }
+}
+
+#[test]
+fn pending_annotation_survives_a_restart_and_can_be_withdrawn() {
+    let (mut world, _) = offline();
+    annotate(&mut world);
+    world.restart_controller();
+    world.settle();
+    let [_, second, third] = world.states("a")[0].replicas[..] else { panic!() };
+    respond(&mut world, second, EMPTY);
+    world.change("a", |topic| topic.metadata.annotations = None);
+    respond(&mut world, third, EMPTY);
+    assert_eq!(leader(&world), None);
+}
+
+#[test]
+fn recovery_elects_a_nonmember_only_if_its_log_extends_the_members() {
+    for (kept, other, is_elected) in [
+        (EMPTY, (0, 0, 0, 9), true),
+        ((1, 0, 5, 5), (1, 0, 0, 9), true),
+        ((1, 0, 5, 5), (2, 0, 8, 9), true),
+        ((1, 0, 5, 5), (1, 0, 5, 5), false),
+        // It led briefly, and may have other records at offset 4.
+        ((1, 0, 5, 5), (2, 0, 4, 9), false),
+        // An earlier unclean election gave up its records.
+        ((1, 0, 5, 5), (0, 7, 9, 9), false),
+        // It has missed a deletion.
+        ((1, 3, 5, 5), (1, 0, 5, 9), false),
+    ] {
+        let (mut world, [member, empty, nonmember]) = offline();
+        world.start(member, false);
+        world.settle();
+        for (id, log) in [(member, kept), (empty, EMPTY), (nonmember, other)] {
+            respond(&mut world, id, log);
+        }
+        assert_eq!(leader(&world), Some(if is_elected { nonmember } else { member }), "{other:?}");
+        assert_eq!(world.states("a")[0].in_elr(member).is_some(), is_elected);
+        assert!(world.notes.iter().any(|note| note.reason == "PossibleLoss"));
+    }
+}
+
+#[test]
+fn recovery_stops_waiting_for_silent_nonmembers() {
+    let (mut world, [member, ..]) = offline();
+    world.start(member, false);
+    world.settle();
+    respond(&mut world, member, EMPTY);
+    assert_eq!(leader(&world), None);
+    world.now = world.controller.next_deadline().unwrap();
+    world.settle();
+    assert_eq!((leader(&world), world.controller.next_deadline()), (Some(member), None));
+}

@@ -4,6 +4,7 @@
 //! is down.
 
 mod disputes;
+mod elections;
 mod holds;
 mod metrics;
 
@@ -20,6 +21,7 @@ use milena_reasons::{AnyReason, Reason, Relayed};
 use milena_replicas::{Partition, View, stalls::aside};
 use milena_replication::PeerHealth;
 
+pub use elections::elections;
 pub use holds::holds;
 pub use metrics::HealthMetrics;
 
@@ -46,8 +48,8 @@ enum Blocker {
 }
 
 impl Blocker {
-    /// Returns the condition's reason, and the cause with its remedy.
-    fn describe(self, has_api_server: bool) -> (Reason, String) {
+    /// Returns the condition's reason, and the cause with its remedy for `topic`.
+    fn describe(self, topic: &str, has_api_server: bool) -> (Reason, String) {
         let (reason, cause) = match self {
             Blocker::Follower(id) => {
                 let remedy = match has_api_server {
@@ -76,7 +78,11 @@ impl Blocker {
                 (Reason::LogFailing, "the log has I/O errors. The broker's log gives the cause")
             }
             Blocker::Manifest => {
-                (Reason::WaitingForBucket, "the log is empty, and needs its start offset from the bucket")
+                let cause = format!(
+                    "the leader may lack records that the bucket has, and must read it first. If the bucket stays \
+                     unavailable, give up those records with `milena topics skip-bucket {topic}`"
+                );
+                return (Reason::WaitingForBucket, cause);
             }
             Blocker::NotLeading => (
                 Reason::WaitingForElection,
@@ -97,7 +103,8 @@ impl Blocker {
 /// The partitions that have the same [`Blocker`].
 struct Blocked {
     count: usize,
-    example: String,
+    /// The topic and index of the first partition.
+    example: (String, i32),
 }
 
 /// Returns the conditions that affect writes and failover, root causes first.
@@ -122,8 +129,9 @@ pub fn conditions(peers: &Peers) -> Vec<BrokerCondition> {
         );
         add(RESTORED, &Reason::Restoring, message);
     }
-    for (blocker, Blocked { count, example }) in blocked_partitions(peers) {
-        let (reason, cause) = blocker.describe(has_api_server(node));
+    for (blocker, Blocked { count, example: (topic, index) }) in blocked_partitions(peers) {
+        let (reason, cause) = blocker.describe(&topic, has_api_server(node));
+        let example = format!("{topic}-{index}");
         let partitions = if count == 1 { example } else { format!("{count} partitions, such as {example}") };
         add(BrokerCondition::WRITES, &reason, format!("{partitions}: {cause}"));
     }
@@ -200,7 +208,7 @@ fn blocked_partitions(peers: &Peers) -> BTreeMap<Blocker, Blocked> {
                     None => Some(Blocker::LogFailing),
                 };
                 if let Some(blocker) = blocker {
-                    let first = || Blocked { count: 0, example: format!("{}-{index}", topic.name) };
+                    let first = || Blocked { count: 0, example: (topic.name.to_string(), index) };
                     blocked.entry(blocker).or_insert_with(first).count += 1;
                 }
             }

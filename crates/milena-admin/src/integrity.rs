@@ -139,6 +139,18 @@ impl Cluster {
         self.set_integrity(replica.broker, topic, command).await
     }
 
+    /// Makes a leader that may lack committed records continue without those in the bucket. Returns `false` if it
+    /// was not waiting for the bucket.
+    ///
+    /// # Errors
+    /// Fails like [`Cluster::start_verification`].
+    pub async fn skip_bucket(&self, leader: i32, topic: &str, partition: i32) -> Result<bool> {
+        match self.set_integrity(leader, topic, format!("skip-bucket:{partition}")).await {
+            Err(error) if error.kafka().is_some_and(|it| it.is(ResponseError::InvalidRequest)) => Ok(false),
+            skipped => skipped.map(|()| true),
+        }
+    }
+
     async fn set_integrity(&self, broker: i32, topic: &str, command: String) -> Result<()> {
         let resource = Resource::Topic(topic.to_owned());
         let config = AlterableConfig::default()

@@ -36,10 +36,10 @@ mod dial;
 mod error;
 mod groups;
 mod health;
-mod holds;
 mod integrity;
 mod log_dirs;
 mod mirrors;
+mod notices;
 mod offsets;
 mod pipe;
 mod quotas;
@@ -82,10 +82,10 @@ pub use groups::{
 pub use health::{
     Condition, Diagnosis, Health, REMOTE_FAILURE_TAG, UnhealthyGroup, UnhealthyPartition, group_unhealthy,
 };
-pub use holds::HOLDS_TAG;
 pub use integrity::{DamagedRange, ReplicaIntegrity, VERIFIED_FETCH_TAG};
 pub use log_dirs::{LogDir, Replica};
 pub use mirrors::{Mirror, MirrorCondition, MirrorSwitch, MirroredTopic, PossiblyMissingRecords};
+pub use notices::{ELECTIONS_TAG, HOLDS_TAG};
 pub use offsets::{OffsetSpec, Offsets};
 pub use quotas::{QuotaEntity, Quotas, parse_limit};
 pub use reader::{InOrder, Query, Reader, Start};

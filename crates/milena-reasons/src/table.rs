@@ -282,7 +282,7 @@ reasons! {
         WaitingForReplica => "Writes with `acks=all` wait for a follower that is down or stalled.",
         IsrChangePending => "The API server has not stored an ISR change yet.",
         WaitingForElection => "The leader has stepped down, and no other is elected yet.",
-        WaitingForBucket => "An empty log needs its start offset from the bucket.",
+        WaitingForBucket => "A leader that may lack committed records must read the bucket first.",
         DiskFull DiskStalled LogFailing => "The leader's disk is full, does not complete writes, or has I/O errors.",
         [MirrorMissing] => "Writes or transactions wait for a KafkaMirror that was deleted.",
         MirrorSwitching => "Writes wait for a cutover or failback.",
@@ -294,6 +294,11 @@ reasons! {
         DiskOverloaded HeavyWriters => "The disk cannot keep up, or the heaviest producers are slowed down for that reason.",
         SlowReaders => "Unread responses fill their part of `milena.queued.max.response.bytes`.",
         StalledLogins => "Too many connections are authenticating, so silent ones are closed.",
+    }
+    "`milena health`: elections" {
+        SurvivingRecords => "A partition has no leader. The message says how far a replica or the bucket reaches.",
+        [UncleanElection PossibleLoss] => "What an election has kept, and the offset from which records may be lost.",
+        RecordsLost => "A partition lacks records that a restore point still has.",
     }
     "`milena health`: holds" {
         RestoredRecords => "Restored records are spared from deletion for a while.",

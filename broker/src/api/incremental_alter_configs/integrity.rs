@@ -1,5 +1,5 @@
-//! Setting the virtual config `milena.log.integrity` verifies or compares this broker's replicas of a topic, or
-//! skips records that have no good copy. The value is not stored.
+//! Setting the virtual config `milena.log.integrity` verifies or compares this broker's replicas of a topic,
+//! skips records that have no good copy, or stops waiting for the bucket. The value is not stored.
 
 use std::ops::Range;
 
@@ -33,10 +33,11 @@ pub async fn start(call: &Call, topic: &str, command: &str, validate_only: bool)
             format!("There is no topic '{topic}'."),
         ));
     };
-    if skip.is_none() && !["verify", "compare"].contains(&command) {
+    let skip_bucket = command.strip_prefix("skip-bucket:").and_then(|index| index.parse::<i32>().ok());
+    if skip.is_none() && skip_bucket.is_none() && !["verify", "compare"].contains(&command) {
         return Err(Refusal::new(
             ResponseError::InvalidConfig,
-            "The value must be verify, compare or skip:PARTITION:FIRST-LAST.",
+            "The value must be verify, compare, skip-bucket:PARTITION or skip:PARTITION:FIRST-LAST.",
         ));
     }
     if validate_only {
@@ -45,6 +46,12 @@ pub async fn start(call: &Call, topic: &str, command: &str, validate_only: bool)
     if let Some((index, offsets)) = skip {
         if !view.hosted.partition(id, index).is_some_and(|replica| replica.skip_damage(&offsets)) {
             let message = "Only a range that is reported as having no good copy can be skipped.";
+            return Err(Refusal::new(ResponseError::InvalidRequest, message));
+        }
+    } else if let Some(index) = skip_bucket {
+        let replica = view.hosted.partition(id, index);
+        if !replica.is_some_and(|replica| aside(true, || replica.stop_waiting_for_bucket())) {
+            let message = "This broker is not waiting for the bucket as the partition's leader.";
             return Err(Refusal::new(ResponseError::InvalidRequest, message));
         }
     } else {

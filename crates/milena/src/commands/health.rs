@@ -1,8 +1,11 @@
 //! `milena health`
 
+use std::collections::BTreeSet;
+
 use milena_admin::{
     BrokerCondition, Cluster, Condition, Diagnosis, Health, UnhealthyPartition, group_unhealthy,
 };
+use milena_reasons::Reason;
 use serde::Serialize;
 
 use super::{
@@ -18,6 +21,9 @@ use crate::{
     kubernetes::pod_problems,
     output::{Cell, Out, Style, Table, count},
 };
+
+/// Maximum number of lines about elections, unless the output is wide.
+const MAX_ELECTION_LINES: usize = 20;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -43,6 +49,10 @@ struct HealthReport {
     /// Deletions that brokers postpone on purpose. They do not fail the command.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     holds: Vec<BrokerCondition>,
+    /// What an unclean election would keep, or has lost. A past loss does not fail the command, because waiting
+    /// does not fix it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    elections: Vec<BrokerCondition>,
 }
 
 pub async fn run(args: Args, connect: &Connect, cluster: &Cluster, out: &mut Out) -> CommandResult {
@@ -61,8 +71,17 @@ pub async fn run(args: Args, connect: &Connect, cluster: &Cluster, out: &mut Out
     let pods = if has_down_pods { pod_problems(connect).await } else { Vec::new() };
     let mirrors = find_problems(cluster).await;
     let holds = cluster.holds(&health.brokers).await;
-    let report =
-        HealthReport { health, topics_hidden, standing_still: stalled, mirrors, conditions, pods, holds };
+    let elections = cluster.elections(&health.brokers).await;
+    let report = HealthReport {
+        health,
+        topics_hidden,
+        standing_still: stalled,
+        mirrors,
+        conditions,
+        pods,
+        holds,
+        elections,
+    };
     let (ailing, still) = (&report.health.ailing, &report.standing_still);
     match out.format() {
         Output::Json | Output::Yaml => out.value(&report)?,
@@ -74,6 +93,7 @@ pub async fn run(args: Args, connect: &Connect, cluster: &Cluster, out: &mut Out
             tables.extend((!still.is_empty()).then(|| groups_table(still, false)));
             let mut lines = vec![report.verdict(&headlines)];
             lines.extend(report.conditions.iter().chain(&report.holds).map(ToString::to_string));
+            lines.extend(report.election_lines(matches!(out.format(), Output::Wide)));
             lines.extend(report.pods.iter().cloned());
             out.message(&(lines.join("\n") + if tables.is_empty() { "" } else { "\n" }))?;
             out.tables(&tables, usize::MAX)?;
@@ -90,6 +110,22 @@ pub async fn run(args: Args, connect: &Connect, cluster: &Cluster, out: &mut Out
 }
 
 impl HealthReport {
+    fn election_lines(&self, is_wide: bool) -> Vec<String> {
+        let mut lines: Vec<String> = self.elections.iter().map(ToString::to_string).collect();
+        if !is_wide && let omitted @ 1.. = lines.len().saturating_sub(MAX_ELECTION_LINES) {
+            lines.truncate(MAX_ELECTION_LINES);
+            lines.push(format!("and {omitted} more; `milena health -o wide` lists them"));
+        }
+        lines
+    }
+
+    /// Returns a text such as "2 partitions" if any partition has an election entry with this reason.
+    fn partitions_with(&self, reason: Reason) -> Option<String> {
+        let entries = self.elections.iter().filter(|entry| entry.reason == reason.as_str());
+        let names: BTreeSet<_> = entries.map(|entry| entry.message.split(':').next()).collect();
+        (!names.is_empty()).then(|| count(names.len(), "partition"))
+    }
+
     fn verdict(&self, headlines: &[&str]) -> String {
         let health = &self.health;
         let (brokers, partitions) =
@@ -109,7 +145,15 @@ impl HealthReport {
                 format!("Unhealthy: {} not ready; {running}.", count(self.mirrors.len(), "mirror"))
             }
             _ if self.topics_hidden => format!("{NO_TOPICS_ALLOWED} {running}."),
-            (0, 0) if away.is_empty() => format!("Healthy: {brokers}, {partitions}."),
+            (0, 0) if away.is_empty() => {
+                match [Reason::RecordsLost, Reason::UncleanElection].map(|it| self.partitions_with(it)) {
+                    [Some(lost), _] => format!("Records were lost in {lost}; {running}."),
+                    [None, Some(unclean)] => format!(
+                        "Healthy: {brokers}, {partitions}. An unclean election may have lost records in {unclean}."
+                    ),
+                    [None, None] => format!("Healthy: {brokers}, {partitions}."),
+                }
+            }
             (0, 0) => format!(
                 "{} down, but no partition is under-replicated; {running}.",
                 count(health.missing.len(), "broker")

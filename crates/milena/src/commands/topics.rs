@@ -111,6 +111,16 @@ enum Action {
         #[command(flatten)]
         confirmation: ConfirmArgs,
     },
+    /// Let leaders that are waiting for an unavailable bucket continue without its newer records
+    SkipBucket {
+        /// Topic that `milena health` reports as waiting for the bucket
+        topic: String,
+        /// Only this partition
+        #[arg(short, long, value_name = "N")]
+        partition: Option<i32>,
+        #[command(flatten)]
+        confirmation: ConfirmArgs,
+    },
     /// List soft-deleted topics, which were deleted through Kubernetes or by a mirror and can be restored
     Deleted,
     /// Restore a soft-deleted or missing topic with its records, offsets, configs and id
@@ -163,6 +173,9 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult 
         }
         Some(Action::Delete { topics, confirmation }) => delete(&topics, confirmation, cluster, out).await,
         Some(Action::Verify { topic }) => integrity::verify(&topic, cluster, out).await,
+        Some(Action::SkipBucket { topic, partition, confirmation }) => {
+            integrity::skip_bucket(&topic, partition, confirmation, cluster, out).await
+        }
         Some(Action::SkipDamaged { topic, partition, offsets, confirmation }) => {
             integrity::skip(&topic, partition, offsets, confirmation, cluster, out).await
         }

@@ -1,4 +1,4 @@
-//! `milena topics verify` and `milena topics skip-damaged`
+//! `milena topics verify`, `milena topics skip-damaged` and `milena topics skip-bucket`
 
 use std::{
     collections::BTreeSet,
@@ -212,5 +212,41 @@ pub async fn skip(
     Err(CommandError::new_with_advice(
         format!("{subject} are not {outcome} yet"),
         "Run `milena health` to see the cause.",
+    ))
+}
+
+/// Makes the leaders that are waiting for the bucket continue with their own logs.
+pub async fn skip_bucket(
+    topic: &str,
+    only: Option<i32>,
+    confirmation: ConfirmArgs,
+    cluster: &Cluster,
+    out: &mut Out,
+) -> CommandResult {
+    let subject = only.map_or_else(|| topic.to_owned(), |index| format!("{topic}-{index}"));
+    let mut partitions = cluster.topic(topic).await?.partitions;
+    partitions.retain(|it| only.is_none_or(|index| index == it.partition));
+    if partitions.is_empty() {
+        return Err(milena_admin::Error::Missing(format!("partition {subject}")).into());
+    }
+    confirm(
+        confirmation.yes,
+        &format!("Give up the bucket's records of {subject} that are newer than the leader's log?"),
+    )?;
+    let mut was_waiting = false;
+    for it in partitions {
+        if let Some(leader) = it.leader
+            && cluster.skip_bucket(leader, topic, it.partition).await?
+        {
+            out.message(&format!("{topic}-{} continues without the bucket", it.partition))?;
+            was_waiting = true;
+        }
+    }
+    if was_waiting {
+        return Ok(());
+    }
+    Err(CommandError::new_with_advice(
+        format!("no leader of {subject} is waiting for the bucket"),
+        "Run `milena health` to see the state of its partitions.",
     ))
 }

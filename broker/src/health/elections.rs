@@ -1,0 +1,104 @@
+//! Reports what an unclean election would keep, and what past elections have lost (safety rule 8).
+
+use std::{sync::Arc, time::Duration};
+
+use futures::{StreamExt as _, stream};
+use k8s_openapi::jiff::Timestamp;
+use milena_admin::BrokerCondition;
+use milena_archive::tier::HistoryEnd;
+use milena_node::node::Node;
+use milena_reasons::{Reason, condition_type::ELECTION};
+use milena_replicas::{HistorySource, Partition, clock};
+use tokio::time::{Instant, timeout_at};
+
+/// Maximum number of offline partitions, and of past elections, that one broker describes.
+const MAX_PARTITIONS: usize = 1000;
+/// Time for all reads from the bucket. The command line waits 5 seconds for the response.
+const BUCKET_TIMEOUT: Duration = Duration::from_secs(3);
+/// Maximum number of partitions that are looked up in the bucket concurrently.
+const MAX_CONCURRENT: usize = 16;
+/// Time for which an election is reported, in milliseconds.
+const REPORT_MS: i64 = 24 * 60 * 60 * 1000;
+
+/// Returns one entry for each partition and finding. Every message starts with the partition's name.
+pub async fn elections(node: &Node) -> Vec<BrokerCondition> {
+    let (view, deadline) = (node.view(), Instant::now() + BUCKET_TIMEOUT);
+    let (mut messages, mut lookups) = (Vec::new(), Vec::new());
+    for replica in
+        view.hosted.replicas().filter(|replica| replica.state().leader.is_none()).take(MAX_PARTITIONS)
+    {
+        let end = describe_end(Some(HistoryEnd::of_log(&replica.reader())));
+        messages.push((Reason::SurvivingRecords, format!("{}: this replica {end}", replica.name())));
+        let first_live =
+            replica.state().replicas.iter().copied().find(|id| view.image.live_broker(*id).is_some());
+        if first_live == Some(node.id) && (replica.is_tiered() || replica.is_backed_up()) {
+            lookups.push(describe_bucket(Arc::clone(replica), deadline));
+        }
+    }
+    messages
+        .extend(view.hosted.replicas().filter_map(|replica| describe_outcome(replica)).take(MAX_PARTITIONS));
+    for lost in milena_archive_io::lost_records(node) {
+        let (first, last, time) =
+            (lost.offsets.start, lost.offsets.end.saturating_sub(1), format_time(lost.restore_point_ms));
+        let message = format!(
+            "{}-{}: offsets {first}-{last} were lost, but the restore point of {time} still has them",
+            lost.topic, lost.partition
+        );
+        messages.push((Reason::RecordsLost, message));
+    }
+    let in_bucket: Vec<_> = stream::iter(lookups).buffer_unordered(MAX_CONCURRENT).collect().await;
+    messages.extend(in_bucket.into_iter().flatten().map(|message| (Reason::SurvivingRecords, message)));
+    let condition = |(reason, message): (Reason, String)| BrokerCondition {
+        broker: node.id,
+        kind: ELECTION.to_owned(),
+        reason: reason.to_string(),
+        message,
+    };
+    messages.into_iter().map(condition).collect()
+}
+
+async fn describe_bucket(replica: Arc<Partition>, deadline: Instant) -> Option<String> {
+    let found = match timeout_at(deadline, Box::pin(replica.archived()?.read_ends())).await {
+        Ok(Ok(ends)) => format!(
+            "in the bucket, the tiered log {}, and the newest restore point {}",
+            describe_end(ends.segments),
+            describe_end(ends.restore_point.map(|(_, end)| end))
+        ),
+        Ok(Err(error)) => format!("the bucket cannot be read: {error}"),
+        Err(_) => format!("the bucket cannot be read within {BUCKET_TIMEOUT:?}"),
+    };
+    Some(format!("{}: {found}", replica.name()))
+}
+
+fn describe_end(end: Option<HistoryEnd>) -> String {
+    end.filter(|end| end.offset > 0)
+        .map_or_else(|| "has no records".to_owned(), |end| format!("ends at {end}"))
+}
+
+fn describe_outcome(replica: &Partition) -> Option<(Reason, String)> {
+    let recovery =
+        replica.last_recovery().filter(|last| clock::now_ms().saturating_sub(last.time_ms) < REPORT_MS)?;
+    // A new partition whose first state this replica has missed looks like one that lost its unsynced records.
+    if !recovery.is_unclean && !recovery.skipped_bucket && recovery.kept.offset == 0 {
+        return None;
+    }
+    let source = match recovery.source {
+        HistorySource::Segments => "the tiered log",
+        HistorySource::RestorePoint => "the newest restore point",
+        _ => "this replica's log",
+    };
+    let message = format!(
+        "{}: the election at {}{} kept {source} up to {}. Any records that leader epochs below {} wrote from offset {} on are lost",
+        replica.name(),
+        format_time(recovery.time_ms - recovery.time_ms % 1000),
+        if recovery.skipped_bucket { " continued without the bucket, and" } else { "" },
+        recovery.kept,
+        recovery.leader_epoch,
+        recovery.kept.offset
+    );
+    Some((if recovery.is_unclean { Reason::UncleanElection } else { Reason::PossibleLoss }, message))
+}
+
+fn format_time(time_ms: i64) -> String {
+    Timestamp::from_millisecond(time_ms).unwrap_or_default().to_string()
+}

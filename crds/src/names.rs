@@ -26,7 +26,7 @@ pub const POOL: &str = "milena.dev/pool";
 /// without this label, so they do not receive every renewal.
 pub const RENEWAL: &str = "milena.dev/renewal";
 /// Label on a broker's pod: `true` while Services should route to the pod. The operator removes the label
-/// before the pod terminates.
+/// before the pod terminates, and while the broker is [`WITHDRAWN`].
 pub const REACHABLE: &str = "milena.dev/reachable";
 /// Label on objects that the operator or a broker created: their role, for example `broker`.
 pub const COMPONENT: &str = "app.kubernetes.io/component";
@@ -161,6 +161,10 @@ pub const DAMAGE: &str = "milena.dev/damage";
 /// broker epoch of the dead process. Leaders remove that broker from their ISRs. Renewing the Lease clears
 /// the annotation.
 pub const BELIEVED_DEAD: &str = "milena.dev/believed-dead";
+/// Annotation on a broker's Lease while Services do not route to the broker: the operator's public key. It is
+/// valid only while [`OPERATOR_KEY`] has the same key, because an operator of an earlier release restores the
+/// routes but leaves this annotation behind.
+pub const WITHDRAWN: &str = "milena.dev/withdrawn";
 /// Annotation of a broker's Lease: the version of the `milena-internal` protocol that it supports.
 pub const INTERNAL_VERSION: &str = "milena.dev/internal-version";
 /// Annotation of a broker's Lease: the port and key for connections from other brokers and the operator, in

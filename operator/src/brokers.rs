@@ -31,7 +31,8 @@ use lease::{ParsedLease, PublishedState, read};
 pub use connected::ConnectedBrokers;
 pub use liveness::UnmarkedDeadBroker;
 pub use members::{MembershipChanges, MissingOperatorKey, Process, UnverifiedBroker};
-pub use reachable::MislabeledPod;
+pub use reachable::{RoutedPod, RoutingChange};
+pub use readiness::is_broker_ready;
 pub use zones::ZoneUpdate;
 
 /// Name of the broker container in its pod.
@@ -73,9 +74,7 @@ struct BrokerState {
     node: Option<String>,
     /// The IP address of the broker's pod.
     address: Option<IpAddr>,
-    /// The broker's pod, if its `milena.dev/reachable` label must be added or removed. Services route only to
-    /// pods with that label.
-    mislabeled: Option<MislabeledPod>,
+    reachability: reachable::Reachability,
     /// Whether the broker's pod runs but is not ready.
     is_unready: bool,
 }
@@ -96,6 +95,7 @@ impl Brokers {
         let record = self.records.entry(id).or_default();
         if is_held && record.parsed.as_ref().is_none_or(|before| before.renew_time != parsed.renew_time) {
             record.renewed = Some((now, parsed.published.broker.clone()));
+            record.reachability.apply_renewal(now);
         }
         let was_current = record.is_lease_current;
         record.is_lease_current = record

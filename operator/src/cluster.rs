@@ -94,6 +94,7 @@ struct Observed {
     assigns_users: bool,
     has_mirrors: bool,
     has_connects: bool,
+    serves_only_in_unready_pods: bool,
 }
 
 impl Observed {
@@ -117,6 +118,7 @@ impl Observed {
             assigns_users,
             has_mirrors: state.had_mirrors,
             has_connects: state.had_connects || role.is_some_and(|role| build::grants_connectors(role)),
+            serves_only_in_unready_pods: state.brokers.serve_only_in_unready_pods(),
         })
     }
 
@@ -128,8 +130,8 @@ impl Observed {
     }
 
     fn with_environment(&self, cluster: ResolvedCluster) -> ResolvedCluster {
-        let Self { assigns_users, has_mirrors, has_connects, .. } = *self;
-        ResolvedCluster { assigns_users, has_mirrors, has_connects, ..cluster }
+        let Self { assigns_users, has_mirrors, has_connects, serves_only_in_unready_pods, .. } = *self;
+        ResolvedCluster { assigns_users, has_mirrors, has_connects, serves_only_in_unready_pods, ..cluster }
     }
 
     fn rollout_record(&self, cluster: &ResolvedCluster) -> Result<Record, serde_json::Error> {

@@ -28,6 +28,7 @@ pub use connections::{ExitedProcess, ProbeOutcome, probe};
 use connections::Connections;
 use members::MembersUpdateInProgress;
 use operator_key::KeyWriteInProgress;
+use pod_labels::PodLabeler;
 
 /// The failure detector of one cluster.
 pub struct Liveness {
@@ -42,8 +43,8 @@ pub struct Liveness {
     is_confirmation_failing: bool,
     publishing_key: KeyWriteInProgress,
     updating_members: MembersUpdateInProgress,
-    /// The task that probes brokers with overdue renewals. It is aborted on drop.
-    _probing: JoinSet<()>,
+    /// The tasks that probe brokers and label their pods. They are aborted on drop.
+    _tasks: JoinSet<()>,
 }
 
 impl Liveness {
@@ -58,8 +59,9 @@ impl Liveness {
         let connections = Connections::new(context.identity.clone(), connected, gone);
         let (confirmed, publishing_key, updating_members) =
             (BTreeSet::new(), KeyWriteInProgress::default(), MembersUpdateInProgress::default());
-        let mut probing = JoinSet::new();
-        probing.spawn(lease_expiry::probe_overdue_brokers(
+        let mut tasks = JoinSet::new();
+        tasks.spawn(PodLabeler { handle: Arc::clone(&handle), context: context.clone(), clock }.run());
+        tasks.spawn(lease_expiry::probe_overdue_brokers(
             Arc::clone(&handle),
             context.identity.clone(),
             clock,
@@ -73,7 +75,7 @@ impl Liveness {
             is_confirmation_failing: false,
             publishing_key,
             updating_members,
-            _probing: probing,
+            _tasks: tasks,
         }
     }
 

@@ -95,9 +95,9 @@ pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
         }
         let span = reconciler::span("partitions", &task.handle.name);
         let is_idle = task.reconcile().instrument(span).await;
-        // Update the pods' labels and the brokers' zones only after the partition changes are written, so
-        // that these API requests never delay an election.
-        task.liveness.label_pods().await;
+        task.handle.wake_pod_labels.notify_one();
+        // Update the brokers' zones only after the partition changes are written, so that these API requests
+        // never delay an election.
         task.liveness.write_zones().await;
         task.liveness.connect();
         task.broker_client.send(&task.handle);

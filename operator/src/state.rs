@@ -137,6 +137,8 @@ pub struct Handle {
     pub wake_objects: Notify,
     /// Wakes the task that reconciles topics and partitions.
     pub wake_partitions: Notify,
+    /// Wakes the task that labels the pods that Services route to.
+    pub wake_pod_labels: Notify,
     /// Wakes the task that reconciles mirrors.
     pub wake_mirrors: Notify,
     /// Wakes the task that writes the backup Secrets.
@@ -172,6 +174,7 @@ impl Handle {
             state: Mutex::new(state),
             wake_objects: Notify::new(),
             wake_partitions: Notify::new(),
+            wake_pod_labels: Notify::new(),
             wake_mirrors: Notify::new(),
             wake_backup: Notify::new(),
             wake_node_ranges: Notify::new(),
@@ -492,11 +495,14 @@ impl Clusters {
         let now = self.clock.now();
         let Some((cluster, name, pod)) = split_change(change, cluster_label) else { return };
         self.change(&cluster, |state| {
+            let were_unready = state.brokers.serve_only_in_unready_pods();
             let is_changed = match pod {
                 Some(pod) => state.brokers.apply_pod(&cluster.1, &pod, now),
                 None => state.brokers.remove_pod(&cluster.1, &name, now),
             };
-            match (is_changed, state.has_external_listeners()) {
+            let affects_services =
+                state.has_external_listeners() || were_unready != state.brokers.serve_only_in_unready_pods();
+            match (is_changed, affects_services) {
                 (true, true) => Wake::Both,
                 (true, false) => Wake::Partitions,
                 (false, true) => Wake::Objects,

@@ -43,6 +43,7 @@ ORDER = [
     "test_connect.py",
     "test_iceberg.py",
     "test_lost_node.py",
+    "test_service_endpoints.py",
     "test_mirror.py",
     "test_pods.py",
     "test_pools.py",

@@ -36,8 +36,11 @@ pub async fn handle(
             .with_endpoint_type(BROKERS);
     }
     let view = call.node.view();
-    let visible =
-        view.image.brokers.iter().filter(|(_, broker)| broker.alive || request.include_fenced_brokers);
+    let visible = view
+        .image
+        .brokers
+        .iter()
+        .filter(|(_, broker)| broker.is_reachable() || request.include_fenced_brokers);
     let brokers = visible
         .map(|(id, broker)| {
             let endpoint = endpoint::of(call, *id, broker);
@@ -46,7 +49,7 @@ pub async fn handle(
                 .with_host(endpoint.host)
                 .with_port(endpoint.port)
                 .with_rack(endpoint.rack)
-                .with_is_fenced(!broker.alive)
+                .with_is_fenced(!broker.is_reachable())
         })
         .collect();
     let may = operations::on_cluster(call, request.include_cluster_authorized_operations).await;

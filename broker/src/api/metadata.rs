@@ -85,7 +85,7 @@ pub async fn handle(
     let may = operations::on_cluster(call, request.include_cluster_authorized_operations).await;
     MetadataResponse::default()
         .with_cluster_authorized_operations(may)
-        .with_brokers(brokers(call, peers, image))
+        .with_brokers(brokers(call, peers, image, &topics))
         .with_cluster_id(Some(StrBytes::from_string(image.cluster_id.to_string())))
         .with_controller_id(controller(image))
         .with_topics(topics)
@@ -320,11 +320,22 @@ pub fn offline_replicas(image: &ClusterImage, key: PartitionKey, state: &Partiti
     state.replicas.iter().copied().filter(is_offline).map(BrokerId).collect()
 }
 
-fn brokers(call: &Call, peers: &Peers, image: &ClusterImage) -> Vec<MetadataResponseBroker> {
+fn brokers(
+    call: &Call,
+    peers: &Peers,
+    image: &ClusterImage,
+    topics: &[MetadataResponseTopic],
+) -> Vec<MetadataResponseBroker> {
+    // A broker's election can arrive before the end of its withdrawal, because they come from different watches.
+    let leads = |id: i32| {
+        topics.iter().flat_map(|topic| &topic.partitions).any(|partition| partition.leader_id.0 == id)
+    };
     image
         .brokers
         .iter()
-        .filter(|(id, broker)| broker.alive || peers.replication.is_listed(**id))
+        .filter(|(id, broker)| {
+            broker.is_reachable() || (broker.alive && leads(**id)) || peers.replication.is_listed(**id)
+        })
         .map(|(id, broker)| {
             let endpoint = endpoint::of(call, *id, broker);
             MetadataResponseBroker::default()
@@ -337,9 +348,9 @@ fn brokers(call: &Call, peers: &Peers, image: &ClusterImage) -> Vec<MetadataResp
 }
 
 /// Returns the broker that clients are told is the controller. Any broker accepts controller requests, so
-/// this picks the first live broker, which is the same for all clients and is always in the list of brokers.
+/// this picks the first reachable broker, which is the same for all clients and is always listed.
 pub fn controller(image: &ClusterImage) -> BrokerId {
-    let first = image.brokers.iter().find(|(_, broker)| broker.alive);
+    let first = image.brokers.iter().find(|(_, broker)| broker.is_reachable());
     BrokerId(first.map_or(-1, |(id, _)| *id))
 }
 

@@ -25,7 +25,7 @@ impl Cluster for ClusterView {
     }
 
     fn brokers(&self) -> Vec<i32> {
-        self.image.brokers.iter().filter(|(_, broker)| broker.alive).map(|(id, _)| *id).collect()
+        self.image.brokers.iter().filter(|(_, broker)| broker.is_reachable()).map(|(id, _)| *id).collect()
     }
 
     fn broker(&self, id: i32, client: &Client) -> Option<zookeeper::Broker> {

@@ -440,6 +440,9 @@ impl ImageBuilder {
         } else {
             self.gone.remove(&id);
         }
+        if is_withdrawn(lease) {
+            broker.mark_withdrawn();
+        }
         broker.alive = self.brokers.get(&id).is_none_or(|known| known.alive);
         // Skip the liveness check if a live broker has only renewed its Lease.
         self.needs_liveness_check |= gone || !broker.alive || self.brokers.get(&id) != Some(&broker);
@@ -509,6 +512,16 @@ fn credentials(secret: &Secret) -> impl Iterator<Item = UserCredentials> {
             );
             None
         }
+    })
+}
+
+/// Returns whether the last active operator has withdrawn the broker from its Services. The broker epoch does
+/// not matter, because a restart does not restore the routes.
+fn is_withdrawn(lease: &Lease) -> bool {
+    let annotations = lease.annotations();
+    let keys = annotations.get(names::WITHDRAWN).zip(annotations.get(names::OPERATOR_KEY));
+    keys.is_some_and(|(key, operator)| {
+        operator.split(' ').any(|field| field.strip_prefix("key=") == Some(key.as_str()))
     })
 }
 

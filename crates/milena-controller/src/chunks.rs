@@ -29,6 +29,8 @@ pub struct Chunks {
     load: Load,
     /// Replica count of each broker, including replicas that are being removed.
     in_use: Counts,
+    /// Number of partitions that each broker leads.
+    led: Counts,
     totals: Totals,
     /// Under-replicated partitions.
     under_replicated: BTreeMap<PartitionKey, PartitionState>,
@@ -168,6 +170,7 @@ impl Chunks {
             totals.moving = one(totals.moving);
         }
         self.in_use.count(&state.replicas, there);
+        self.led.count(state.leader.as_slice(), there);
         let target = state.target();
         if there {
             self.load.add(&target)
@@ -181,6 +184,11 @@ impl Chunks {
                 self.under_replicated.remove(&key)
             };
         }
+    }
+
+    /// Returns whether the broker leads any partition.
+    pub(crate) fn leads_any(&self, broker: i32) -> bool {
+        self.led.0.contains_key(&broker)
     }
 
     /// Returns the partition counts.

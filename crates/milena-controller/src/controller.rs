@@ -473,6 +473,12 @@ impl Controller {
         found.filter_map(|found| Some((found.partition, found.state?))).collect()
     }
 
+    /// Returns whether any stored partition state names the broker as its leader.
+    #[must_use]
+    pub fn leads_any(&self, broker: i32) -> bool {
+        self.chunks.leads_any(broker)
+    }
+
     /// Removes a KafkaTopic from the indexes.
     fn forget(&mut self, name: &str) -> Option<CachedTopic> {
         let entry = self.topics.remove(name)?;

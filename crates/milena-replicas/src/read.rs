@@ -301,8 +301,12 @@ impl Partition {
     /// Returns the most caught-up in-sync replica in `rack` that has `offset` (KIP-392). Returns `None` if
     /// the leader itself is in that rack.
     pub fn nearer_replica(&self, image: &ClusterImage, rack: &str, offset: i64) -> Option<i32> {
-        let is_near =
-            |id: i32| image.live_broker(id).is_some_and(|broker| broker.rack.as_deref() == Some(rack));
+        let is_near = |id: i32| {
+            image
+                .brokers
+                .get(&id)
+                .is_some_and(|broker| broker.is_reachable() && broker.rack.as_deref() == Some(rack))
+        };
         if rack.is_empty() || !self.is_leader() || is_near(self.me.broker) {
             return None;
         }

@@ -71,6 +71,8 @@ pub struct PublishedState {
     pub is_held: bool,
     /// Whether the operator has already annotated the Lease to mark this broker process as dead.
     pub is_marked: bool,
+    /// The public key of the operator replica that has withdrawn the broker from its Services.
+    pub withdrawn_by: Option<String>,
 }
 
 /// Parses a broker's Lease. Returns None if it is not a broker's Lease or is not filled in yet.
@@ -134,6 +136,7 @@ pub fn read(cluster: &str, lease: &Lease) -> Option<(i32, ParsedLease)> {
         acquired: spec.acquire_time.as_ref().map(|time| time.0),
         is_held,
         is_marked: note(names::BELIEVED_DEAD).is_some_and(|text| *text == epoch.to_string()),
+        withdrawn_by: note(names::WITHDRAWN).cloned(),
     };
     let seconds = spec.lease_duration_seconds.and_then(|seconds| u64::try_from(seconds).ok());
     let bytes_to_send = note(names::BYTES_TO_SEND).and_then(|text| text.parse().ok());

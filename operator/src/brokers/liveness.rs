@@ -92,7 +92,8 @@ impl Brokers {
                 all.insert(id, Broker { liveness: Liveness::Unknown, ..broker.clone() });
             }
         }
-        for id in self.blocked_at_startup() {
+        // These brokers run, but cannot serve clients yet, so they must not be elected.
+        for id in self.blocked_at_startup().into_iter().chain(self.withdrawn()) {
             if let Some(broker) = all.get_mut(&id).filter(|broker| broker.liveness == Liveness::Alive) {
                 broker.liveness = Liveness::Unknown;
             }

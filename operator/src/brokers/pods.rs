@@ -8,7 +8,7 @@ use kube::ResourceExt as _;
 use milena_controller::lease::Instant;
 use milena_crds::names;
 
-use super::{Brokers, CONTAINER, MislabeledPod, readiness};
+use super::{Brokers, CONTAINER, RoutedPod, readiness};
 use crate::api::account_name;
 
 impl Brokers {
@@ -22,18 +22,21 @@ impl Brokers {
         if has_moved {
             record.node = node;
         }
-        record.mislabeled = MislabeledPod::of(pod);
+        let may_need_relabeling = record.reachability.pod.insert(RoutedPod::of(pod)).may_need_relabeling();
         let address = trusted_pod_address(cluster, pod);
         let has_address = address.is_some() && record.address != address;
         record.address = address;
         let was_unready = std::mem::replace(&mut record.is_unready, readiness::runs_unready(pod));
-        let is_changed =
-            record.mislabeled.is_some() || has_moved || has_address || was_unready != record.is_unready;
+        let is_changed = may_need_relabeling || has_moved || has_address || was_unready != record.is_unready;
         let Some(published) = record.parsed.as_ref().map(|parsed| &parsed.published) else {
             return is_changed;
         };
         let (epoch, acquired) = (published.epoch, published.acquired);
-        has_exited_since(pod, acquired) && self.apply_exit(id, epoch, now) || is_changed
+        let has_exited = has_exited_since(pod, acquired);
+        if has_exited {
+            record.reachability.reported_exit = Some(epoch);
+        }
+        has_exited && self.apply_exit(id, epoch, now) || is_changed
     }
 
     /// Records that a broker's pod was deleted, and that the broker process in its Lease has exited. That
@@ -42,9 +45,10 @@ impl Brokers {
     pub fn remove_pod(&mut self, cluster: &str, name: &str, now: Instant) -> bool {
         let Some(id) = names::broker_of_pod(cluster, name) else { return false };
         let Some(record) = self.records.get_mut(&id) else { return false };
-        (record.node, record.mislabeled, record.address) = (None, None, None);
+        (record.node, record.reachability.pod, record.address) = (None, None, None);
         record.is_unready = false;
         let Some(epoch) = record.parsed.as_ref().map(|parsed| parsed.published.epoch) else { return false };
+        record.reachability.reported_exit = Some(epoch);
         self.apply_exit(id, epoch, now)
     }
 

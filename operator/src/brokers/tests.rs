@@ -16,7 +16,7 @@ use super::{Brokers, MembershipChanges, MissingOperatorKey, UnverifiedBroker};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-fn lease(broker: i32, epoch: i32, renewed: u32) -> Lease {
+pub fn lease(broker: i32, epoch: i32, renewed: u32) -> Lease {
     serde_json::from_value(json!({
         "metadata": {
             "name": format!("demo-{broker}"),
@@ -35,7 +35,7 @@ fn lease(broker: i32, epoch: i32, renewed: u32) -> Lease {
     .unwrap()
 }
 
-fn pod(broker: i32, state: serde_json::Value) -> Pod {
+pub fn pod(broker: i32, state: serde_json::Value) -> Pod {
     serde_json::from_value(json!({
         "metadata": { "name": format!("demo-{broker}"), "labels": { "milena.dev/reachable": "true" } },
         "status": { "containerStatuses": [{
@@ -46,7 +46,7 @@ fn pod(broker: i32, state: serde_json::Value) -> Pod {
     .unwrap()
 }
 
-fn terminated(at: &str) -> serde_json::Value {
+pub fn terminated(at: &str) -> serde_json::Value {
     json!({ "terminated": { "exitCode": 137, "finishedAt": at } })
 }
 

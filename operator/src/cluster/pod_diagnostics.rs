@@ -8,7 +8,7 @@ use milena_kubeclient::explain_unready_pod;
 
 use super::validate::ResolvedCluster;
 use crate::api::with_timeout;
-use crate::brokers::CONTAINER;
+use crate::brokers::is_broker_ready;
 use crate::context::Context;
 use crate::error::Error;
 
@@ -54,8 +54,7 @@ pub async fn find(
         };
         why = last_warning(context, cluster, &about).await?.or(why);
     }
-    let mut containers = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
-    let state = if containers.any(|it| it.name == CONTAINER && it.ready) { "ready" } else { "running" };
+    let state = if is_broker_ready(pod) { "ready" } else { "running" };
     Ok(why.map(|why| PodFailure { is_refusal: false, message: format!("{name} is not {state}: {why}") }))
 }
 

@@ -53,6 +53,8 @@ pub struct ResolvedCluster {
     pub has_mirrors: bool,
     /// Whether a KafkaConnect in the cluster's namespace uses the cluster, or has used it.
     pub has_connects: bool,
+    /// Whether brokers are ready but none of their pods is, for example because of a sidecar.
+    pub serves_only_in_unready_pods: bool,
     /// The operator's defaults.
     pub defaults: Defaults,
     /// Why `spec.zookeeper` is ignored, if it is.
@@ -221,6 +223,7 @@ pub fn resolve(
         assigns_users: false,
         has_mirrors: false,
         has_connects: false,
+        serves_only_in_unready_pods: false,
         defaults: defaults.clone(),
     })
 }

@@ -44,14 +44,19 @@ pub async fn probe_overdue_brokers(handle: Arc<Handle>, identity: Identity, cloc
     let (handle, identity) = (&*handle, &identity);
     while !handle.is_closed() {
         let now = clock.now();
-        let (overdue, next) = {
+        let (overdue, vanished, next) = {
             let mut state = handle.state();
-            (state.brokers.begin_asking(now), state.brokers.next_overdue(now))
+            (state.brokers.begin_asking(now), state.brokers.vanished(), state.brokers.next_overdue(now))
         };
-        for (broker, process) in overdue {
+        let overdue = overdue.into_iter().map(|broker| (broker, false));
+        for ((broker, process), is_dead) in overdue.chain(vanished.into_iter().map(|broker| (broker, true))) {
             if probed.insert(broker) {
                 probes.push(async move {
-                    probe_broker(handle, identity, clock, broker, &process).await;
+                    if is_dead {
+                        probe_reachability(handle, identity, clock, broker, &process).await;
+                    } else {
+                        probe_broker(handle, identity, clock, broker, &process).await;
+                    }
                     sleep(PROBE_INTERVAL).await;
                     broker
                 });
@@ -66,9 +71,24 @@ pub async fn probe_overdue_brokers(handle: Arc<Handle>, identity: Identity, cloc
     }
 }
 
-/// Probes one broker and records the result.
+/// Probes one broker to decide whether Services should route to it. Returns whether it responded.
+async fn probe_reachability(
+    handle: &Handle,
+    identity: &Identity,
+    clock: Clock,
+    broker: i32,
+    process: &Process,
+) -> bool {
+    let begun = clock.now();
+    let has_responded = responds(identity, broker, process).await;
+    handle.state().brokers.apply_reachability(broker, has_responded, begun);
+    handle.wake_pod_labels.notify_one();
+    has_responded
+}
+
+/// Probes one broker, and also counts a response as a sign of life for elections.
 async fn probe_broker(handle: &Handle, identity: &Identity, clock: Clock, broker: i32, process: &Process) {
-    if responds(identity, broker, process).await
+    if probe_reachability(handle, identity, clock, broker, process).await
         && handle.state().brokers.apply_running(broker, process.epoch, clock.now())
     {
         handle.wake_partitions.notify_one();

@@ -45,6 +45,22 @@ static HAS_CHECKED_TIMESTAMPS: AtomicBool = AtomicBool::new(true);
 pub const OBJECT_STORAGE: &str = "milena.object.storage.version";
 static HAS_OBJECT_STORAGE: AtomicBool = AtomicBool::new(false);
 
+/// The entry that marks a broker as withdrawn from its Services. No broker declares it for itself, so it is
+/// never a feature of the cluster.
+const WITHDRAWN: &str = "milena.withdrawn";
+
+impl super::BrokerInfo {
+    /// Records that no Service routes to the broker. It still replicates.
+    pub fn mark_withdrawn(&mut self) {
+        self.features.0.push((WITHDRAWN.to_owned(), 1));
+    }
+
+    /// Returns whether the broker is up and clients can connect to it.
+    pub fn is_reachable(&self) -> bool {
+        self.alive && self.features.level(WITHDRAWN) == 0
+    }
+}
+
 /// Features of a broker, or of a cluster, with the highest level of each.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Features(Vec<(String, i16)>);

@@ -102,16 +102,21 @@ pub fn endpoint_slices(
     listener: &Listener,
     served: &ResolvedListeners,
 ) -> Vec<EndpointSlice> {
+    let routed = || served.locations.iter().filter(|location| !location.is_withdrawn);
+    // An unready sidecar may block traffic, so its pod is only a last resort.
+    let has_ready_pod = routed().any(|location| location.is_ready);
+    let bootstraps =
+        |location: &PodLocation| if has_ready_pod { location.is_ready } else { location.is_broker_ready };
     let mut all = if has_service_for_each_broker(listener) {
-        let ready: Vec<&PodLocation> = served.locations.iter().filter(|location| location.is_ready).collect();
+        let ready: Vec<&PodLocation> = routed().filter(|location| bootstraps(location)).collect();
         slices(cluster, listener, "bootstrap", &[BOOTSTRAP_PORT.to_owned()], &ready)
     } else {
         let of_pod = |location: &PodLocation| {
             let mut ports = vec![broker_port(location.broker)];
-            ports.extend(location.is_ready.then(|| BOOTSTRAP_PORT.to_owned()));
+            ports.extend(bootstraps(location).then(|| BOOTSTRAP_PORT.to_owned()));
             slices(cluster, listener, &location.broker.to_string(), &ports, &[location])
         };
-        served.locations.iter().flat_map(of_pod).collect()
+        routed().flat_map(of_pod).collect()
     };
     if served.is_migrating_slices {
         for slice in &mut all {

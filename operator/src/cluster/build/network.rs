@@ -25,7 +25,7 @@ pub fn headless_service(cluster: &ResolvedCluster) -> Service {
             cluster_ip: Some("None".to_owned()),
             publish_not_ready_addresses: Some(true),
             ports: Some(client_ports(cluster).chain([port("http", names::HTTP_PORT)]).collect()),
-            selector: Some(selector(&cluster.name)),
+            selector: Some(reachable_selector(&cluster.name)),
             type_: Some("ClusterIP".to_owned()),
             ..spec_with_ip_families(cluster.internal_listeners())
         }),
@@ -33,11 +33,13 @@ pub fn headless_service(cluster: &ResolvedCluster) -> Service {
     }
 }
 
-/// Builds the Service for bootstrapping clients and for the web console. It routes to any ready broker.
+/// Builds the Service for bootstrapping clients and for the web console. It routes to any ready pod. If
+/// sidecars leave no pod ready, it routes to all pods instead of none.
 pub fn bootstrap_service(cluster: &ResolvedCluster) -> Service {
     Service {
         metadata: metadata(cluster, names::bootstrap_service(&cluster.name)),
         spec: Some(ServiceSpec {
+            publish_not_ready_addresses: cluster.serves_only_in_unready_pods.then_some(true),
             ports: Some(client_ports(cluster).chain([port("http", names::HTTP_PORT)]).collect()),
             selector: Some(reachable_selector(&cluster.name)),
             type_: Some("ClusterIP".to_owned()),
@@ -75,6 +77,7 @@ pub fn zookeeper_service(cluster: &ResolvedCluster, requested: &ZooKeeper) -> Se
                 port: i32::from(requested.port),
                 ..port("zookeeper", names::ZOOKEEPER_PORT)
             }]),
+            publish_not_ready_addresses: cluster.serves_only_in_unready_pods.then_some(true),
             selector: Some(pod_selector(cluster, &first)),
             type_: Some("ClusterIP".to_owned()),
             ..spec_with_ip_families(cluster.internal_listeners())
@@ -104,15 +107,15 @@ pub fn disruption_budget(cluster: &ResolvedCluster, evictable: Evictable) -> Pod
     }
 }
 
-/// Returns a selector for pods that are not terminating. A pod must leave its Services before it disappears,
-/// because a client that is routed to a pod that no longer exists never gets a response.
+/// Returns a selector for pods that are neither terminating nor withdrawn, because a client that is routed to
+/// a pod that no longer exists never gets a response.
 fn reachable_selector(cluster: &str) -> BTreeMap<String, String> {
     let mut pods = selector(cluster);
     pods.insert(names::REACHABLE.to_owned(), true.to_string());
     pods
 }
 
-/// Returns a selector for one pod, as long as it is not terminating.
+/// Returns a selector for one pod, unless it is terminating or withdrawn.
 pub fn pod_selector(cluster: &ResolvedCluster, name: &str) -> BTreeMap<String, String> {
     let mut pod = reachable_selector(&cluster.name);
     pod.insert(POD_NAME.to_owned(), name.to_owned());

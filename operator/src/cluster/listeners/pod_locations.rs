@@ -10,6 +10,7 @@ use milena_crds::names;
 
 use super::addresses;
 use crate::api::with_timeout;
+use crate::brokers::is_broker_ready;
 use crate::cluster::stateful_sets;
 use crate::cluster::validate::ResolvedCluster;
 use crate::context::Context;
@@ -33,6 +34,10 @@ pub struct PodLocation {
     pub node: String,
     /// Whether the pod is ready.
     pub is_ready: bool,
+    /// Whether the broker's container is ready.
+    pub is_broker_ready: bool,
+    /// Whether the pod is withdrawn from its Services. The broker keeps its advertised address.
+    pub is_withdrawn: bool,
 }
 
 /// Lists the brokers' pods, bypassing the cache because clients are routed by the result.
@@ -60,6 +65,8 @@ fn read(cluster: &str, pod: &Pod) -> Option<PodLocation> {
         addresses,
         node: spec.node_name.clone()?,
         is_ready: stateful_sets::is_ready(pod),
+        is_broker_ready: is_broker_ready(pod),
+        is_withdrawn: !pod.labels().contains_key(names::REACHABLE),
     })
 }
 

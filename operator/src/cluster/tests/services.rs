@@ -14,6 +14,8 @@ fn served(spec: Value) -> Vec<DesiredObject> {
             .into(),
         node: "node".to_owned(),
         is_ready,
+        is_broker_ready: is_ready,
+        is_withdrawn: false,
     };
     let served = ResolvedListeners {
         locations: vec![location(0, true), location(1, false)],

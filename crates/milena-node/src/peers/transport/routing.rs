@@ -32,7 +32,7 @@ pub fn ingress_in_zone(
         return state.leader;
     }
     choose_ingress(state, |id| {
-        let broker = image.live_broker(id);
+        let broker = image.brokers.get(&id).filter(|broker| broker.is_reachable());
         broker.is_some_and(|broker| broker.rack.as_deref() == Some(zone) && !broker.offline.contains(&key))
     })
 }

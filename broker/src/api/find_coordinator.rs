@@ -70,12 +70,14 @@ async fn find(call: &Call, peers: &Peers, key_type: i8, key: &StrBytes) -> Resul
         .map_err(|refusal| unavailable(format!("failed to create {name}: {}", refusal.message)))?;
     let index = partition_for(key, topic.partition_count());
     wait_for_next_leader(peers, |image, broker| image.leader(name, index) == Some(broker)).await;
-    let image = peers.shown_image();
+    let image = call.node.view().image.clone();
     let topic = image.topic(name).cloned().unwrap_or(topic);
+    // Like Kafka, name a dead leader until it is replaced. librdkafka keeps asking while it cannot connect, but
+    // after 3 errors in a row, `send_offsets_to_transaction` stops asking and hangs.
     let leader = topic
         .partition(index)
         .and_then(|state| call.node.leader_of(topic.id, index, state).0)
-        .and_then(|leader| Some((leader, image.live_broker(leader)?)));
+        .and_then(|leader| Some((leader, image.brokers.get(&leader)?)));
     let Some((leader, broker)) = leader else {
         return Err(unavailable(format!("{name}-{index} has no leader")));
     };

@@ -4,8 +4,7 @@
 //! kubectl get --raw '/apis/milena.dev/v1alpha1/kafkapartitions?watch=true' | check_transitions MIN_ISR
 //! ```
 //!
-//! For each version of a resource, it prints a line of JSON with the number of new states, the partitions
-//! that had an unclean election, and the illegal transitions.
+//! For each version of a resource, it prints a line of JSON with its [`Findings`].
 
 use std::{collections::HashMap, env, error::Error, io};
 
@@ -18,14 +17,20 @@ use serde::Serialize;
 
 #[derive(Default, Serialize)]
 struct Findings {
+    /// Number of new states.
     states: usize,
+    /// Partitions that had an unclean election.
     unclean: Vec<String>,
+    /// Partitions whose recovery election chose a replica outside the ISR and ELR (rule 8).
+    recovered: Vec<String>,
+    /// Invalid states and illegal transitions.
     illegal: Vec<String>,
 }
 
 enum Transition {
     Legal,
     UncleanElection,
+    RecoveryElection,
 }
 
 fn check_state(
@@ -38,12 +43,13 @@ fn check_state(
     let Some(old) = previous.partitions.get(key) else { return Ok(Transition::Legal) };
     let old: PartitionState = old.parse()?;
     // A held state may be outdated, so its replacement follows a state that only the replicas know (rule 13).
-    let is_recovered =
+    let is_restored =
         previous.held.contains_key(key) && new.is_successor_of(&old) && new.leader_epoch > old.leader_epoch;
     match check_transition(&old, &new, min_isr.min(old.replicas.len())) {
         Ok(()) => Ok(Transition::Legal),
-        Err(_) if is_recovered => Ok(Transition::Legal),
+        Err(_) if is_restored => Ok(Transition::Legal),
         Err(_) if new.is_unclean_successor_of(&old) => Ok(Transition::UncleanElection),
+        Err(_) if new.is_recovery_of(&old) => Ok(Transition::RecoveryElection),
         Err(error) => Err(error.into()),
     }
 }
@@ -56,6 +62,7 @@ fn check_version(previous: &KafkaPartitionsSpec, current: &KafkaPartitionsSpec, 
             match check_state(previous, key, text, min_isr) {
                 Ok(Transition::Legal) => {}
                 Ok(Transition::UncleanElection) => findings.unclean.push(key.clone()),
+                Ok(Transition::RecoveryElection) => findings.recovered.push(key.clone()),
                 Err(error) => findings.illegal.push(format!("{key}: {error}")),
             }
         }

@@ -388,6 +388,9 @@ def check_transitions(index):
         yield from (Anomaly("illegal-transition", findings["time"], error) for error in findings["illegal"])
         if findings["unclean"] and index.round_of(findings) not in requests:
             yield Anomaly("unrequested-unclean-election", findings["time"], ", ".join(findings["unclean"]))
+        # Rule 8 applies only if a whole ISR could have stopped uncleanly.
+        if findings["recovered"] and len({hazard["broker"] for hazard in index.hazards(findings)}) < MIN_ISR:
+            yield Anomaly("election-outside-isr", findings["time"], ", ".join(findings["recovered"]))
 
 
 def check_accepted_durability(index):

@@ -18,7 +18,7 @@ progress     client: the Streams application has committed output
 durability   topics: the lowest replica count and the min.insync.replicas of each
 bystanders   steps, stalled: the last error of each client that made no progress during these steps
 replicas     topic, partition, digests: what each broker has on its disk, see replica_logs.py
-transitions  states, unclean, illegal: the findings for one version of a KafkaPartitions, see transitions.py
+transitions  states, unclean, recovered, illegal: the findings for one version of a KafkaPartitions, see transitions.py
 failover     seconds: from the API server's recovery until writes resumed without a broker
 bucket       requests, seconds, features: the bucket's traffic during a round
 step         name, broker, state: started, ended or skipped

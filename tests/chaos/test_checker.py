@@ -451,6 +451,8 @@ def test_source_diverges_only_by_a_repeated_marker(history, step, transaction, e
     ("step", "findings", "expected"),
     [
         ("kill", {}, ""),
+        ("kill", {"recovered": ["id/0"]}, "election-outside-isr"),
+        ("cut_power_of_all", {"recovered": ["id/0"]}, ""),
         ("kill", {"unclean": ["id/0"]}, "unrequested-unclean-election"),
         ("lose_isr_volumes", {"unclean": ["id/0"]}, ""),
         ("lose_isr_volumes", {"illegal": ["id/0: the leader epoch must not decrease"]}, "illegal-transition"),
@@ -458,7 +460,9 @@ def test_source_diverges_only_by_a_repeated_marker(history, step, transaction, e
 )
 def test_partition_states(history, step, findings, expected):
     history.add("step", name=step, state="started")
-    history.add("transitions", **{"states": 1, "unclean": [], "illegal": []} | findings)
+    if step == "cut_power_of_all":
+        history.lose_power("events")
+    history.add("transitions", **{"states": 1, "unclean": [], "recovered": [], "illegal": []} | findings)
     assert history.anomalies() == expected
 
 

@@ -16,7 +16,7 @@ use milena_internal::{
     restore_points::{LedPartition, Request, Response},
 };
 use milena_node::{coordinators::Coordinators, node::Node};
-use milena_replicas::{Partition, Reach};
+use milena_replicas::{HistorySource, Partition, Reach, View};
 use tokio::{
     sync::oneshot,
     task::block_in_place,
@@ -288,8 +288,9 @@ pub async fn save_packed(node: &Node, request: packs::Request) -> packs::Respons
     let Some((storage, marks)) = marked else { return interrupted().into() };
     storage.attempt.lock().uses_packs = true;
     let (packer, retention_ms) = (storage.packer.clone(), node.config().backup_retention_ms);
-    let epoch_ends = epoch_ends(node, &request);
+    let view = node.view();
     let save = async move {
+        let epoch_ends = epoch_ends(view, &request).await?;
         let mut saved = packer.lock().await.save(&request, marks, now_ms(), retention_ms).await?;
         saved.epoch_ends = epoch_ends;
         Ok(saved)
@@ -298,13 +299,24 @@ pub async fn save_packed(node: &Node, request: packs::Request) -> packs::Respons
 }
 
 /// Returns where the leader epochs of the previous restore point end in the partitions that this broker leads.
-fn epoch_ends(node: &Node, request: &packs::Request) -> Vec<(Uuid, i32, i64)> {
-    let view = node.view();
-    let find = |&(topic_id, partition, leader_epoch): &(Uuid, i32, i32)| {
-        let replica = view.hosted.partition(topic_id, partition).filter(|one| one.check_leads().is_ok())?;
-        Some((topic_id, partition, replica.archived()?.end_of_epoch(&**replica, leader_epoch)?))
-    };
-    request.ended_epochs.iter().filter_map(find).collect()
+async fn epoch_ends(view: Arc<View>, request: &packs::Request) -> Result<Vec<(Uuid, i32, i64)>, CutError> {
+    let (began, mut ends) = (std::time::Instant::now(), Vec::new());
+    for &(topic_id, partition, leader_epoch) in &request.ended_epochs {
+        let replica = view.hosted.partition(topic_id, partition).filter(|one| one.check_leads().is_ok());
+        let Some((replica, archived)) = replica.and_then(|one| Some((&**one, one.archived()?))) else {
+            continue;
+        };
+        let mut end = archived.end_of_epoch(replica, leader_epoch);
+        if replica.last_recovery().is_some_and(|last| {
+            last.leader_epoch > leader_epoch
+                && last.source == HistorySource::Log
+                && (last.is_unclean || last.skipped_bucket)
+        }) {
+            end = archived.find_replaced(replica, began).await?.into_iter().chain(end).min();
+        }
+        ends.extend(end.map(|end| (topic_id, partition, end)));
+    }
+    Ok(ends)
 }
 
 fn retain(storage: &Storage, node: &Node, sequences: &[u64]) {

@@ -105,6 +105,28 @@ impl ArchivedLog {
         tiered.into_iter().chain(on_disk.map(|one| one.start_offset)).min()
     }
 
+    /// Checks whether this leader has a record of another epoch in place of the newest restore point's last
+    /// record, and returns the start offset of that epoch. Unlike [`ArchivedLog::end_of_epoch`], this notices a
+    /// log from a history that an earlier election had abandoned. The restore point is looked up after `since`.
+    ///
+    /// # Errors
+    /// A bucket request failed.
+    pub async fn find_replaced(
+        &self,
+        local: &dyn LocalLog,
+        since: Instant,
+    ) -> Result<Option<i64>, TierError> {
+        let source = self.archive.newest_point(since).await?;
+        let Some(end) = self.read_backup(&source).await?.map(|backup| backup.end) else { return Ok(None) };
+        let reader = local.reader();
+        let epochs: Vec<(i32, i64)> = match end.offset > reader.log_start_offset() {
+            true => reader.epochs().iter().map(|one| (one.epoch, one.start_offset)).collect(),
+            false => self.manifest().ok_or(TierError::Changed)?.1.epochs.clone(),
+        };
+        let own = epochs.into_iter().rfind(|(_, start)| *start < end.offset);
+        Ok(own.filter(|(epoch, _)| *epoch != end.last_epoch).map(|(_, start)| start))
+    }
+
     /// Returns `None` if the restore point has no readable record of this partition.
     pub(super) async fn read_backup(&self, source: &Source) -> Result<Option<Backup<'_>>, TierError> {
         let Some(point) = source.point.as_ref().filter(|point| point.end_of(self.folder) > 0) else {

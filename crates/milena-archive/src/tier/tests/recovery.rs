@@ -7,7 +7,7 @@ use std::{
     cell::RefCell,
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, atomic::Ordering::SeqCst},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use milena_internal::{
@@ -88,11 +88,10 @@ impl Cluster for World {
             mark.save(request.sequence, self.now_ms()).await.unwrap();
         }
         for &(id, partition, epoch) in &request.ended_epochs {
-            saved.epoch_ends.push((
-                id,
-                partition,
-                self.leader.archived.end_of_epoch(&*self.leader, epoch).unwrap(),
-            ));
+            let (archived, local) = (&self.leader.archived, &*self.leader);
+            let replaced = archived.find_replaced(local, Instant::now()).await.unwrap();
+            let end = replaced.into_iter().chain(archived.end_of_epoch(local, epoch)).min();
+            saved.epoch_ends.push((id, partition, end.unwrap()));
         }
         packs::Response::Done(saved)
     }

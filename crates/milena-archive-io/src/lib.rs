@@ -312,7 +312,7 @@ pub async fn open_with_sibling(
     let remembered = claim::remembered(node, url);
     // Create the directory of a `file://` bucket only on first use. If it is missing later, its volume is not
     // mounted, and re-creating it would hide that.
-    if url.scheme() == Scheme::File && remembered.is_none() {
+    if url.scheme() == Scheme::File && remembered.is_none() && sibling.and_then(Storage::of).is_none() {
         std::fs::create_dir_all(url.root()).map_err(|error| format!("cannot create {url}: {error}"))?;
     }
     let ungated = Bucket::open(url, &args.options())?;

@@ -6,6 +6,7 @@
 
 use std::time::Instant;
 
+use milena_crds::partition::RemoteData;
 use milena_records::{BatchHeader, Batches};
 use milena_storage::{Log, StorageError};
 use tracing::warn;
@@ -58,7 +59,7 @@ impl Keeper {
             return Ok(None);
         }
         let source = log.archive.newest_point(since).await?;
-        let Some(point) = &source.point else { return Ok(None) };
+        let Some(point) = &source.point else { return self.confirm_no_backup(policy).map(|()| None) };
         let (reader, from) = (self.local.reader(), self.recovery_start()?);
         let own = HistoryEnd::of_log(&reader).max(HistoryEnd::of_manifest(&*self.manifest()?));
         let is_better = |end: HistoryEnd| end > own && end.offset > from;
@@ -75,6 +76,20 @@ impl Keeper {
                 && backup.objects.iter().flat_map(|objects| &objects.segments).any(|one| !one.id.is_tail)
         };
         Ok(backup.filter(|backup| is_better(backup.end) && !is_discarded(backup)))
+    }
+
+    /// Fails if a prefix without restore points should have some. A broker with an empty disk cannot tell a wrong
+    /// URL or an unmounted volume from a new prefix, and claims it.
+    fn confirm_no_backup(&self, policy: &Policy) -> Result<(), TierError> {
+        let is_expected =
+            self.local.remote().recorded().is_some_and(|state| state.data == RemoteData::Absent);
+        if !is_expected || !policy.tier.enabled || self.has_stored_manifest() {
+            return Ok(());
+        }
+        Err(TierError::Local(format!(
+            "{} has no consistent restore point; check the bucket's URL and endpoint, and that its volume is mounted",
+            self.log.archive.bucket.location()
+        )))
     }
 
     async fn copy_backup(&self, backup: &Backup<'_>, now_ms: i64) -> Result<(), TierError> {

@@ -312,3 +312,18 @@ async fn recovery_ends_before_a_missing_pack_and_reports_the_loss() {
     world.check().await;
     world.back_up().await;
 }
+
+#[tokio::test]
+async fn leader_waits_while_the_prefix_lacks_its_restore_points() {
+    let mut world = World::new(0).await;
+    world.produce(2);
+    world.leader.archived.record_backup(&*world.leader);
+    world.back_up().await;
+    let name = world.bucket.list("catalog").await.unwrap().pop().unwrap().name;
+    let (point, _) = world.bucket.get(&name).await.unwrap();
+    world.bucket.delete(&name).await.unwrap();
+    world.elect(0);
+    assert!(world.keeper.run_round(&world.policy).await.is_err() && world.leader.is_held());
+    world.bucket.put(&name, point).await.unwrap();
+    assert_eq!(world.served().await, [(0, 0), (1, 0)]);
+}

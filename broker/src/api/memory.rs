@@ -19,6 +19,10 @@ use super::{Call, CallError, accounts::ANONYMOUS, table};
 pub const ENTRY_BYTES: usize = 256;
 /// Estimated bytes of memory per encoded byte of a group's description, which consists mostly of short strings and lists.
 const BYTES_PER_ENCODED_BYTE: usize = 16;
+/// The version of Produce that KafkaJS sends.
+const KAFKAJS_PRODUCE: i16 = 7;
+/// The version of AddPartitionsToTxn that KafkaJS sends.
+const KAFKAJS_ADD_PARTITIONS: i16 = 1;
 
 impl Call {
     /// Reserves memory for the group description that was last added to a response. `groups` holds the
@@ -96,7 +100,7 @@ impl Call {
     /// Checks that this client may create the producer state that these batches for one topic need.
     ///
     /// # Errors
-    /// NOT_ENOUGH_REPLICAS, which all producers retry.
+    /// NOT_ENOUGH_REPLICAS, which all producers retry, or POLICY_VIOLATION (see [`Call::may_be_kafkajs`]).
     pub(super) fn admit_batches<'a>(
         &self,
         batches: impl IntoIterator<Item = (&'a Partition, &'a [u8])>,
@@ -108,16 +112,37 @@ impl Call {
             })
         });
         if has_state_budgets()
-            && let Some((replica, _)) = new.next()
+            && let Some((replica, records)) = new.next()
             && !self.admit_or_record(state, &replica.topic, (1 + new.count()) * NEW_PRODUCER_BYTES)
         {
-            return Err(PartitionError::new(
-                replica.index,
-                ResponseError::NotEnoughReplicas,
-                state.explain_refusal(),
-            ));
+            // The Java and Python clients that send the same version set the leader epoch to -1.
+            let must_not_retry = self.may_be_kafkajs(KAFKAJS_PRODUCE)
+                && BatchHeader::parse(records).is_ok_and(|header| header.partition_leader_epoch == 0);
+            let code = if must_not_retry {
+                ResponseError::PolicyViolation
+            } else {
+                ResponseError::NotEnoughReplicas
+            };
+            return Err(PartitionError::new(replica.index, code, state.explain_refusal()));
         }
         Ok(())
+    }
+
+    /// Returns the error of AddPartitionsToTxn if [`Call::admit_to_transaction`] has refused a partition.
+    pub(super) fn add_partitions_refusal(&self) -> ResponseError {
+        match self.may_be_kafkajs(KAFKAJS_ADD_PARTITIONS) {
+            true => ResponseError::PolicyViolation,
+            false => ResponseError::CoordinatorNotAvailable,
+        }
+    }
+
+    /// Returns whether the client sends `version` and, like KafkaJS, no software name.
+    ///
+    /// A refusal must fail its send. In a retry, KafkaJS partitions the records again, skips the brokers that have
+    /// accepted their part, and then reports success for records that it never sent.
+    fn may_be_kafkajs(&self, version: i16) -> bool {
+        self.head.api_version == version
+            && (self.forwarded.is_some() || self.peer().software.lock().is_none())
     }
 
     fn record_refusal(&self, budget: &'static str, reason: &str) {

@@ -162,7 +162,7 @@ async fn add_to_one(
         replicas.all(|replica| call.admit_to_transaction(&replica, producer.id))
     };
     if ClientState::Producers.is_full() && !partitions.iter().all(admits) {
-        return build_response(&transaction.topics, |_, _| Error::CoordinatorNotAvailable.code());
+        return build_response(&transaction.topics, |_, _| call.add_partitions_refusal().code());
     }
     // If a broker sent this request, it adds the partitions on behalf of a producer that bumps its epoch in
     // every transaction (KIP-890). A producer that sends AddPartitionsToTxn itself keeps its epoch, even if

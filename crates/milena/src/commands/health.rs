@@ -146,12 +146,16 @@ impl HealthReport {
             }
             _ if self.topics_hidden => format!("{NO_TOPICS_ALLOWED} {running}."),
             (0, 0) if away.is_empty() => {
-                match [Reason::RecordsLost, Reason::UncleanElection].map(|it| self.partitions_with(it)) {
-                    [Some(lost), _] => format!("Records were lost in {lost}; {running}."),
-                    [None, Some(unclean)] => format!(
-                        "Healthy: {brokers}, {partitions}. An unclean election may have lost records in {unclean}."
-                    ),
-                    [None, None] => format!("Healthy: {brokers}, {partitions}."),
+                let reasons = [Reason::RecordsLost, Reason::UncleanElection, Reason::PossibleLoss];
+                match reasons.map(|reason| self.partitions_with(reason)) {
+                    [Some(some), ..] => format!("Records were lost in {some}; {running}."),
+                    [_, Some(some), _] => {
+                        format!("An unclean election may have lost records in {some}; {running}.")
+                    }
+                    [.., Some(some)] => {
+                        format!("Healthy: {brokers}, {partitions}. Unsynced records may be lost in {some}.")
+                    }
+                    _ => format!("Healthy: {brokers}, {partitions}."),
                 }
             }
             (0, 0) => format!(

@@ -111,10 +111,14 @@ enum Action {
         #[command(flatten)]
         confirmation: ConfirmArgs,
     },
-    /// Let leaders that are waiting for an unavailable bucket continue without its newer records
+    /// Let leaders that are waiting for an unavailable bucket continue with only their own logs
     SkipBucket {
-        /// Topic that `milena health` reports as waiting for the bucket
-        topic: String,
+        /// Topics that `milena health` reports as waiting for the bucket
+        #[arg(value_name = "TOPIC", required_unless_present = "all")]
+        topics: Vec<String>,
+        /// All topics, including internal ones
+        #[arg(long, conflicts_with_all = ["topics", "partition"])]
+        all: bool,
         /// Only this partition
         #[arg(short, long, value_name = "N")]
         partition: Option<i32>,
@@ -173,8 +177,8 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult 
         }
         Some(Action::Delete { topics, confirmation }) => delete(&topics, confirmation, cluster, out).await,
         Some(Action::Verify { topic }) => integrity::verify(&topic, cluster, out).await,
-        Some(Action::SkipBucket { topic, partition, confirmation }) => {
-            integrity::skip_bucket(&topic, partition, confirmation, cluster, out).await
+        Some(Action::SkipBucket { topics, all, partition, confirmation }) => {
+            integrity::skip_bucket((!all).then_some(&topics[..]), partition, confirmation, cluster, out).await
         }
         Some(Action::SkipDamaged { topic, partition, offsets, confirmation }) => {
             integrity::skip(&topic, partition, offsets, confirmation, cluster, out).await

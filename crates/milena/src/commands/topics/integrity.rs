@@ -215,31 +215,34 @@ pub async fn skip(
     ))
 }
 
-/// Makes the leaders that are waiting for the bucket continue with their own logs.
+/// Makes the leaders that are waiting for the bucket continue with their own logs. `None` selects all topics.
 pub async fn skip_bucket(
-    topic: &str,
+    names: Option<&[String]>,
     only: Option<i32>,
     confirmation: ConfirmArgs,
     cluster: &Cluster,
     out: &mut Out,
 ) -> CommandResult {
-    let subject = only.map_or_else(|| topic.to_owned(), |index| format!("{topic}-{index}"));
-    let mut partitions = cluster.topic(topic).await?.partitions;
-    partitions.retain(|it| only.is_none_or(|index| index == it.partition));
-    if partitions.is_empty() {
-        return Err(milena_admin::Error::Missing(format!("partition {subject}")).into());
+    let mut topics = if names.is_none() { cluster.topics().await? } else { Vec::new() };
+    for name in names.unwrap_or_default() {
+        topics.push(cluster.topic(name).await?);
     }
-    confirm(
-        confirmation.yes,
-        &format!("Give up the bucket's records of {subject} that are newer than the leader's log?"),
-    )?;
+    let subject = names.map_or_else(|| "any topic".to_owned(), |names| names.join(", "));
+    let subject = only.map(|index| format!("partition {index} of {subject}")).unwrap_or(subject);
+    let question = format!(
+        "Give up the bucket's records beyond the log of each waiting leader of {subject}? If a log is empty, that \
+         is ALL of the partition's records."
+    );
+    confirm(confirmation.yes, &question)?;
     let mut was_waiting = false;
-    for it in partitions {
-        if let Some(leader) = it.leader
-            && cluster.skip_bucket(leader, topic, it.partition).await?
-        {
-            out.message(&format!("{topic}-{} continues without the bucket", it.partition))?;
-            was_waiting = true;
+    for topic in &topics {
+        for it in topic.partitions.iter().filter(|it| only.is_none_or(|index| index == it.partition)) {
+            if let Some(leader) = it.leader
+                && cluster.skip_bucket(leader, &topic.name, it.partition).await?
+            {
+                out.message(&format!("{}-{} continues without the bucket", topic.name, it.partition))?;
+                was_waiting = true;
+            }
         }
     }
     if was_waiting {

@@ -33,8 +33,8 @@ pub fn respond(broker: &Broker, question: &Request) -> Vec<u8> {
     let (node, id) = (&broker.node, broker.node.id);
     match question {
         Request::LogEnds(question) => {
-            let (reports, high_watermarks) = log_ends(node, &question.partitions);
-            log_ends::Response { broker: id, reports }.encode_with_high_watermarks(&high_watermarks)
+            let (reports, histories) = log_ends(node, &question.partitions);
+            log_ends::Response { broker: id, reports }.encode_with_histories(&histories)
         }
         Request::KnownStates(question) => {
             let (partitions, generation) = (known_states(node, &question.partitions), generation(&node.dirs));
@@ -65,7 +65,7 @@ pub fn mirror_reports(broker: &Broker) -> Vec<MirrorReport> {
     reports
 }
 
-/// Reports log end offsets and high watermarks, which the operator compares if no live replica is known to
+/// Reports log end offsets and histories, which the operator compares if no live replica is known to
 /// have every committed record. `requested` maps each partition to the leader epoch that the election is for.
 ///
 /// A partition is reported only if its log is open on this broker, it has no leader, and this broker has seen
@@ -74,7 +74,7 @@ pub fn mirror_reports(broker: &Broker) -> Vec<MirrorReport> {
 pub fn log_ends(
     node: &Node,
     requested: &BTreeMap<PartitionKey, i32>,
-) -> (BTreeMap<PartitionKey, Report>, log_ends::HighWatermarks) {
+) -> (BTreeMap<PartitionKey, Report>, log_ends::Histories) {
     let view = node.view();
     if view.image.unkept {
         // Report nothing while the latest metadata is not saved on disk. A replica that reports its log end
@@ -89,7 +89,8 @@ pub fn log_ends(
             broker = node.id, partition = %partition.name(), last_epoch = report.last_epoch, end = report.log_end,
             "reported the log end offset for an election"
         );
-        Some(((*key, report), (*key, partition.high_watermark())))
+        let epochs = partition.reader().epochs().iter().map(|it| (it.epoch, it.start_offset)).collect();
+        Some(((*key, report), (*key, log_ends::History::new(partition.high_watermark(), epochs))))
     };
     requested.iter().filter_map(report).unzip()
 }

@@ -188,10 +188,10 @@ impl Broker {
     async fn send_all(&self, handle: &Handle, wanted: PendingRequests) {
         for some in wanted.log_ends.chunks(log_ends::MAX_PARTITIONS) {
             let request = log_ends::Request { partitions: some.iter().copied().collect() };
-            let decode = log_ends::Response::decode_with_high_watermarks;
+            let decode = log_ends::Response::decode_with_histories;
             let response = self.send(&request.encode(), decode, |(response, _)| response.broker).await;
-            self.apply_response(handle, response, |state, (response, high_watermarks)| {
-                state.controller.apply_log_positions(self.id, response.reports, &high_watermarks);
+            self.apply_response(handle, response, |state, (response, histories)| {
+                state.controller.apply_log_positions(self.id, response.reports, &histories);
             });
         }
         if wanted.disk_topics {

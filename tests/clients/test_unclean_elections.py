@@ -99,6 +99,12 @@ class Cluster:
             values[record.partition].append(record.value)
         return [values[partition] for partition in self.partitions]
 
+    def wait_until_in_sync(self):
+        def check():
+            return all(set(isr) == set(ids) & self.running for _, ids, isr in self.admin.partitions("orders"))
+
+        wait.until(check, "the running replicas to be in sync", every=0.3)
+
     def wait_for_segments(self, value):
         def is_uploaded(partition):
             segments = self.bucket.glob(f"topics/*/{partition}/*.segment")
@@ -141,7 +147,12 @@ def test_every_combination_keeps_the_best_surviving_source(start_broker, tmp_pat
         """Stops a broker while a transaction is open, so that it misses the marker."""
         if producer:
             producer.write("orders", outcome, cluster.partitions)
+        snapshot(cluster.volume(*FATES[fate]), tmp_path / fate)
         cluster.control("stop", *FATES[fate])
+        if clients != "transactions":
+            # After a power failure, it does not know which of its records are committed.
+            shutil.rmtree(cluster.volume(*FATES[fate]))
+            shutil.move(tmp_path / fate, cluster.volume(*FATES[fate]))
         if producer:
             assert producer.end(outcome == b"committed") == 0
             wait.until(lambda: not milena("-b", cluster.bootstrap, "transactions"), "the markers", every=0.3)
@@ -150,6 +161,10 @@ def test_every_combination_keeps_the_best_surviving_source(start_broker, tmp_pat
     fall_behind("stale", b"committed")
     cluster.write(b"round 2")
     snapshot(cluster.volume(*FATES["rolled back"]), tmp_path / "snapshot")
+    # Some partitions continue in a later leader epoch.
+    cluster.control("stop", *FATES["rolled back"])
+    cluster.control("start", *FATES["rolled back"])
+    cluster.wait_until_in_sync()
     cluster.write(b"round 3")
     if bucket == "segments":
         cluster.wait_for_segments(b"round 3")
@@ -225,7 +240,7 @@ def test_stale_replica_wins_over_empty_disks_and_health_reports_the_loss(start_b
 def test_leader_waits_for_the_bucket_until_it_is_given_up(start_broker, tmp_path, gives_up):
     cluster = Cluster(start_broker, tmp_path, "restore point", [[1, 2]])
     cluster.write(b"kept")
-    refused = milena("-b", cluster.bootstrap, "topics", "skip-bucket", "orders", "--yes", check=False)
+    refused = milena("-b", cluster.bootstrap, "topics", "skip-bucket", "--all", "--yes", check=False)
     assert refused.returncode and "waiting for the bucket" in refused.stderr
     cluster.control("stop", 2)
     cluster.write(b"backed up")
@@ -268,5 +283,5 @@ class TestKubernetes:
             cluster.wait_for_health("3 brokers running", "orders-0: this replica ends at offset 10")
             cluster.kubectl("annotate", "kt/orders", "milena.dev/elect-leaders=unclean:0,unclean:1,unclean:2")
             cluster.wait_for_event("orders", "UncleanElection")
-            cluster.wait_for_health("Healthy", "from offset 10 on are lost")
+            wait.until(lambda: "from offset 10 on are lost" in cluster.milena("health").stdout, "the report", 0.5)
             assert len(admin.read_all("orders")) == 10

@@ -252,14 +252,14 @@ impl Embedded {
         self.apply_log_positions(broker, reports, &BTreeMap::new());
     }
 
-    /// Records a broker's log ends and high watermarks for the next [`Embedded::decide`].
+    /// Records a broker's log ends and histories for the next [`Embedded::decide`].
     pub fn apply_log_positions(
         &self,
         broker: i32,
         reports: BTreeMap<PartitionKey, Report>,
-        high_watermarks: &BTreeMap<PartitionKey, i64>,
+        histories: &milena_controller::Histories,
     ) {
-        self.store.lock().controller().apply_log_positions(broker, reports, high_watermarks);
+        self.store.lock().controller().apply_log_positions(broker, reports, histories);
     }
 
     /// Applies objects like `kubectl apply`, and returns a line for each one that changed.

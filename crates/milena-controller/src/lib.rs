@@ -73,4 +73,5 @@ pub use deprecated::{Answer, BalanceStanding, WishesDone};
 pub use disruption::Evictable;
 pub use election_requests::HandledElectionRequest;
 pub use load_balancing::{BalanceStatus, MOVE_REASONS};
+pub use milena_internal::log_ends::{Histories, History};
 pub use plan::{ChunkWrite, HandledAnnotation, Note, PartitionRun, Plan, StatusWrite, Summary};

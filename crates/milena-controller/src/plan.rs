@@ -335,7 +335,7 @@ impl Controller {
     /// - A missing or soft-deleted topic expires.
     /// - New topics stop waiting for brokers.
     /// - A preferred leader election is due.
-    /// - A recovery election stops waiting for replicas outside the ISR and ELR.
+    /// - An automatic election stops waiting for log end offsets.
     /// - Brokers must be polled for their load.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Timestamp> {
@@ -427,11 +427,14 @@ impl Controller {
         if clean.is_some() || ballot.state.leader.is_some() {
             return (clean, None);
         }
-        let is_unclean = requests.is_unclean(ballot)
-            || (!ballot.recovers_soon() && self.allows_unclean(ballot.key.topic_id));
+        let is_automatic = !ballot.recovers_soon() && self.allows_unclean(ballot.key.topic_id);
+        let is_unclean = is_automatic || requests.is_unclean(ballot);
         let Some(mut recovery) = ballot.comparison(recovery, is_unclean) else { return (None, None) };
-        let recovered = ballot.recover(&mut recovery, now);
-        (recovered.or_else(|| ballot.elect_most_complete(&recovery).filter(|_| is_unclean)), Some(recovery))
+        let mut found = ballot.recover(&mut recovery, now);
+        if found.is_none() && is_unclean {
+            found = ballot.elect_most_complete(&mut recovery, is_automatic, now);
+        }
+        (found, Some(recovery))
     }
 
     fn elect_in(

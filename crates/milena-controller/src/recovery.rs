@@ -10,15 +10,15 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use milena_crds::partition::{Generation, Member, PartitionKey, PartitionState, Report};
-use milena_internal::log_ends::HighWatermarks;
+use milena_internal::log_ends::{Histories, History};
 
 use crate::broker::{Broker, Brokers, Liveness};
 use crate::controller::Controller;
 use crate::election::{Election, ElectionReason};
 
-/// How long a recovery election waits for live replicas outside the ISR and ELR after all members have
-/// responded. Such a replica may have left the ISR because its disk hangs, and no guarantee depends on it.
-const NONMEMBER_TIMEOUT: SignedDuration = SignedDuration::from_secs(30);
+/// How long an automatic election that has a log to elect waits for the other live replicas. Such a replica may
+/// have left the ISR because its disk hangs, and no guarantee depends on it.
+const REPORT_TIMEOUT: SignedDuration = SignedDuration::from_secs(30);
 
 /// The pending comparison of one partition's logs.
 #[derive(Clone, Debug, Default)]
@@ -27,14 +27,14 @@ pub(crate) struct Recovery {
     epochs: (i32, i32),
     /// The brokers to ask for their log end.
     replicas: Vec<i32>,
-    /// Each broker's report and high watermark.
-    reports: BTreeMap<i32, (Report, i64)>,
-    nonmembers: NonmemberWait,
+    /// Each broker's report and history.
+    reports: BTreeMap<i32, (Report, History)>,
+    wait: Wait,
 }
 
-/// The progress of [`NONMEMBER_TIMEOUT`].
+/// The progress of [`REPORT_TIMEOUT`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum NonmemberWait {
+enum Wait {
     #[default]
     NotStarted,
     Until(Timestamp),
@@ -62,10 +62,16 @@ impl Recovery {
         self.reports.values().map(|(report, _)| report.refuses).fold(self.epochs.0, i32::max)
     }
 
+    fn start_timeout(&mut self, now: Timestamp) {
+        if self.wait == Wait::NotStarted {
+            self.wait = Wait::Until(now.checked_add(REPORT_TIMEOUT).unwrap_or(now));
+        }
+    }
+
     fn deadline(&self) -> Option<Timestamp> {
-        match self.nonmembers {
-            NonmemberWait::Until(deadline) => Some(deadline),
-            NonmemberWait::NotStarted | NonmemberWait::Expired => None,
+        match self.wait {
+            Wait::Until(deadline) => Some(deadline),
+            Wait::NotStarted | Wait::Expired => None,
         }
     }
 }
@@ -134,14 +140,12 @@ impl Election<'_> {
         now: Timestamp,
     ) -> Option<(PartitionState, ElectionReason)> {
         let (member, longest) = self.longest_member_log(recovery)?;
-        if recovery.nonmembers == NonmemberWait::NotStarted {
-            recovery.nonmembers = NonmemberWait::Until(now.checked_add(NONMEMBER_TIMEOUT).ok()?);
-        }
+        recovery.start_timeout(now);
         let mut longer = Vec::new();
         for id in self.candidates() {
             match recovery.report(id, self.brokers).zip(recovery.reports.get(&id)) {
-                Some((log, (_, committed))) if extends(&log, *committed, &longest) => longer.push((id, log)),
-                None if recovery.nonmembers != NonmemberWait::Expired => return None,
+                Some((log, (_, history))) if extends(&log, history, &longest) => longer.push((id, log)),
+                None if recovery.wait != Wait::Expired => return None,
                 _ => {}
             }
         }
@@ -170,17 +174,30 @@ impl Election<'_> {
         longest_log(&logs)
     }
 
-    /// Returns the result of an unclean election once every live replica has reported its log end. There is no
-    /// timeout, because the replica that is slowest to open its log may be the only one that has records.
+    /// Returns the result of an unclean election once every live replica has reported its log end. A requested
+    /// election has no timeout, and an automatic one has none while all logs are empty, because the replica that is
+    /// slowest to open its log may be the only one that has records.
     ///
     /// A sole replica must report too. It has then seen the partition without a leader, which tells it to compare
     /// its log with the bucket before it serves (safety rule 20).
     pub(crate) fn elect_most_complete(
         &self,
-        recovery: &Recovery,
+        recovery: &mut Recovery,
+        is_automatic: bool,
+        now: Timestamp,
     ) -> Option<(PartitionState, ElectionReason)> {
-        let reports = self.candidates().into_iter().map(|id| Some((id, recovery.report(id, self.brokers)?)));
-        let mut logs: Vec<(i32, Report)> = reports.collect::<Option<_>>()?;
+        let candidates = self.candidates();
+        let mut logs: Vec<(i32, Report)> =
+            candidates.iter().filter_map(|id| Some((*id, recovery.report(*id, self.brokers)?))).collect();
+        if logs.len() < candidates.len() {
+            if !is_automatic || logs.iter().all(|(_, log)| log.log_end == 0) {
+                return None;
+            }
+            recovery.start_timeout(now);
+            if recovery.wait != Wait::Expired {
+                return None;
+            }
+        }
         // A replica that has missed a deletion must not win a tie, or the deleted records would return.
         logs.sort_by_key(|(_, log)| Reverse(log.log_start));
         let start = logs.first()?.1.log_start;
@@ -196,13 +213,16 @@ impl Election<'_> {
     }
 }
 
-/// Returns whether `log`, whose high watermark is `committed`, has all committed records of `member`, and more.
+/// Returns whether `log` has all committed records of `member`, and more.
 ///
 /// A higher leader epoch does not prove that. A replica may have led briefly and left the ISR, after which the
 /// members committed older records at the same offsets.
-fn extends(log: &Report, committed: i64, member: &Report) -> bool {
+fn extends(log: &Report, history: &History, member: &Report) -> bool {
     let is_longer = log.last_epoch >= member.last_epoch && log.log_end > member.log_end;
-    let is_same_history = log.last_epoch == member.last_epoch || committed == member.log_end;
+    let committed = history.high_watermark().max(log.log_start);
+    let is_same_history = log.last_epoch == member.last_epoch
+        || history.epoch_before(member.log_end) == Some(member.last_epoch)
+        || committed == member.log_end;
     // Records that may never have been committed are no reason to bring back deleted ones.
     is_longer && (committed > member.log_end || (is_same_history && log.log_start >= member.log_start))
 }
@@ -235,23 +255,24 @@ impl Controller {
     /// Applies a broker's log end report for a partition. A response to a request for an older state is
     /// ignored.
     pub fn apply_log_end(&mut self, broker: i32, key: PartitionKey, report: Report) {
-        self.apply_log_positions(broker, [(key, report)].into(), &HighWatermarks::new());
+        self.apply_log_positions(broker, [(key, report)].into(), &Histories::new());
     }
 
-    /// Like [`Controller::apply_log_end`], for several partitions and with the high watermarks that the broker
+    /// Like [`Controller::apply_log_end`], for several partitions and with the histories that the broker
     /// has reported.
     pub fn apply_log_positions(
         &mut self,
         broker: i32,
         reports: BTreeMap<PartitionKey, Report>,
-        high_watermarks: &HighWatermarks,
+        histories: &Histories,
     ) {
         for (key, report) in reports {
-            let committed = high_watermarks.get(&key).copied().unwrap_or(report.log_start);
             for (chunk, recoveries) in &mut self.recoveries {
                 let Some(recovery) = recoveries.get_mut(&key) else { continue };
                 if report.refuses >= recovery.epochs.0 {
-                    recovery.reports.insert(broker, (report, committed));
+                    recovery
+                        .reports
+                        .insert(broker, (report, histories.get(&key).cloned().unwrap_or_default()));
                     self.dirty_chunks.insert(*chunk);
                 }
             }
@@ -264,17 +285,17 @@ impl Controller {
         recoveries.flat_map(|recovery| recovery.awaited(&self.brokers)).collect()
     }
 
-    /// Returns the next time at which a recovery election stops waiting for replicas outside the ISR and ELR.
+    /// Returns the next time at which an automatic election stops waiting for reports.
     pub(crate) fn next_recovery_deadline(&self) -> Option<Timestamp> {
         self.recoveries.values().flat_map(BTreeMap::values).filter_map(Recovery::deadline).min()
     }
 
-    /// Schedules the recovery elections whose [`NONMEMBER_TIMEOUT`] has passed.
+    /// Schedules the elections whose [`REPORT_TIMEOUT`] has passed.
     pub(crate) fn expire_recovery_waits(&mut self, now: Timestamp) {
         for (chunk, recoveries) in &mut self.recoveries {
             for recovery in recoveries.values_mut() {
                 if recovery.deadline().is_some_and(|deadline| deadline <= now) {
-                    recovery.nonmembers = NonmemberWait::Expired;
+                    recovery.wait = Wait::Expired;
                     self.dirty_chunks.insert(*chunk);
                 }
             }

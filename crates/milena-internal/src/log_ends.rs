@@ -4,7 +4,8 @@
 //! The request is `{"<topic id>/<partition>": <leader epoch>, …}`, with the leader epochs that the broker
 //! must reject from then on. The response is `{"broker": 1, "reports": {"<topic id>/<partition>":
 //! {"generation": "9f2c41d7-1", "lastEpoch": 3, "logStart": 0, "logEnd": 70, "refuses": 5}, …}}`. It omits
-//! partitions that the broker cannot report yet. Brokers after 0.2.1 add `"highWatermark"` to each report.
+//! partitions that the broker cannot report yet. Brokers after 0.2.1 add a [`History`] to each report, as
+//! `"history": {"highWatermark": 60, "epochs": [[0, 0], [3, 50]]}`.
 
 use std::collections::BTreeMap;
 
@@ -19,8 +20,40 @@ pub(crate) const KEY: i16 = 0x4d4a;
 /// Maximum number of partitions in one request.
 pub const MAX_PARTITIONS: usize = 1000;
 
-/// The high watermark that a broker knows for each partition that it reports.
-pub type HighWatermarks = BTreeMap<PartitionKey, i64>;
+/// Maximum number of leader epochs in a [`History`].
+const MAX_EPOCHS: usize = 16;
+
+/// Evidence of whether a log continues a shorter one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct History {
+    high_watermark: i64,
+    epochs: Vec<(i32, i64)>,
+}
+
+impl History {
+    /// Keeps the newest of a log's `epochs`, which are leader epochs with their first offsets, oldest first.
+    #[must_use]
+    pub fn new(high_watermark: i64, mut epochs: Vec<(i32, i64)>) -> Self {
+        epochs.drain(..epochs.len().saturating_sub(MAX_EPOCHS));
+        Self { high_watermark, epochs }
+    }
+
+    /// Returns the high watermark that the replica knows. It forgets it when its machine restarts.
+    #[must_use]
+    pub fn high_watermark(&self) -> i64 {
+        self.high_watermark
+    }
+
+    /// Returns the leader epoch of the last record below `offset`, if the history reaches back that far.
+    #[must_use]
+    pub fn epoch_before(&self, offset: i64) -> Option<i32> {
+        self.epochs.iter().rfind(|(_, start)| *start < offset).map(|(epoch, _)| *epoch)
+    }
+}
+
+/// The history of each log that a broker reports.
+pub type Histories = BTreeMap<PartitionKey, History>;
 
 /// A request for the log end offsets of some partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,7 +81,7 @@ struct ReportJson {
     log_end: i64,
     refuses: i32,
     #[serde(skip_serializing_if = "Option::is_none")]
-    high_watermark: Option<i64>,
+    history: Option<History>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -88,19 +121,19 @@ impl Response {
     /// Encodes the response as a frame with its length prefix.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        self.encode_with_high_watermarks(&HighWatermarks::new())
+        self.encode_with_histories(&Histories::new())
     }
 
-    /// Like [`Response::encode`], and adds each partition's high watermark.
+    /// Like [`Response::encode`], and adds each log's history.
     #[must_use]
-    pub fn encode_with_high_watermarks(&self, high_watermarks: &HighWatermarks) -> Vec<u8> {
+    pub fn encode_with_histories(&self, histories: &Histories) -> Vec<u8> {
         let json = |key: &PartitionKey, report: &Report| ReportJson {
             generation: report.generation.to_string(),
             last_epoch: report.last_epoch,
             log_start: report.log_start,
             log_end: report.log_end,
             refuses: report.refuses,
-            high_watermark: high_watermarks.get(key).copied(),
+            history: histories.get(key).cloned(),
         };
         let reports = self.reports.iter().map(|(key, report)| (key.to_string(), json(key, report))).collect();
         frame::encode(KEY, &ResponseJson { broker: self.broker, reports })
@@ -111,24 +144,24 @@ impl Response {
     /// # Errors
     /// Fails if the frame is malformed or has another API key or version.
     pub fn decode(frame: &[u8]) -> Result<Self, DecodeError> {
-        Ok(Self::decode_with_high_watermarks(frame)?.0)
+        Ok(Self::decode_with_histories(frame)?.0)
     }
 
-    /// Like [`Response::decode`], and also returns the high watermarks that the broker has included.
+    /// Like [`Response::decode`], and also returns the histories that the broker has included.
     ///
     /// # Errors
     /// Fails if the frame is malformed or has another API key or version.
-    pub fn decode_with_high_watermarks(frame: &[u8]) -> Result<(Self, HighWatermarks), DecodeError> {
+    pub fn decode_with_histories(frame: &[u8]) -> Result<(Self, Histories), DecodeError> {
         let response: ResponseJson = frame::decode(KEY, frame)?;
-        let (mut reports, mut high_watermarks) = (BTreeMap::new(), HighWatermarks::new());
+        let (mut reports, mut histories) = (BTreeMap::new(), Histories::new());
         for (key, json) in response.reports {
             let key = frame::partition(&key)?;
             let generation = json.generation.parse().map_err(|_| malformed(&json.generation))?;
-            let ReportJson { last_epoch, log_start, log_end, refuses, high_watermark, .. } = json;
+            let ReportJson { last_epoch, log_start, log_end, refuses, history, .. } = json;
             reports.insert(key, Report { generation, last_epoch, log_start, log_end, refuses });
-            high_watermarks.extend(high_watermark.map(|offset| (key, offset)));
+            histories.extend(history.map(|history| (key, history)));
         }
-        Ok((Self { broker: response.broker, reports }, high_watermarks))
+        Ok((Self { broker: response.broker, reports }, histories))
     }
 }
 
@@ -169,9 +202,9 @@ mod tests {
             Report { generation, last_epoch: -1, log_start: i64::MAX, log_end: i64::MAX, refuses: 4 };
         let response = Response { broker: 2, reports: [(key(5), report)].into() };
         assert_eq!(Response::decode(&response.encode()[4..]).unwrap(), response);
-        let high_watermarks = [(key(5), i64::MAX)].into();
-        let frame = response.encode_with_high_watermarks(&high_watermarks);
-        assert_eq!(Response::decode_with_high_watermarks(&frame[4..]).unwrap(), (response, high_watermarks));
+        let histories = [(key(5), History::new(i64::MAX, vec![(i32::MAX, i64::MAX); 100]))].into();
+        let frame = response.encode_with_histories(&histories);
+        assert_eq!(Response::decode_with_histories(&frame[4..]).unwrap(), (response, histories));
         assert!(frame.len() < MAX_FRAME / MAX_PARTITIONS, "the largest response fits");
     }
 

@@ -123,9 +123,9 @@ impl Fleet {
     pub fn decide(&self) {
         for (id, requested) in self.embedded.wanted_log_ends() {
             if let Some(running) = self.running.get(&id) {
-                let (reports, high_watermarks) =
+                let (reports, histories) =
                     reports::log_ends(&running.broker().node, &requested.into_iter().collect());
-                self.embedded.apply_log_positions(id, reports, &high_watermarks);
+                self.embedded.apply_log_positions(id, reports, &histories);
             }
         }
         if let Err(error) = self.embedded.decide() {

@@ -6,7 +6,7 @@ use milena_crds::partition::Report;
 use milena_crds::settings::retention::UNCLEAN_ELECTION;
 
 use super::World;
-use crate::Liveness;
+use crate::{History, Liveness};
 
 /// The last leader epoch, log start offset, high watermark and log end offset of a replica.
 type Log = (i32, i64, i64, i64);
@@ -46,11 +46,20 @@ fn offline() -> (World, [i32; 3]) {
     (world, state.replicas.try_into().unwrap())
 }
 
-fn respond(world: &mut World, id: i32, (last_epoch, log_start, committed, log_end): Log) {
+fn respond(world: &mut World, id: i32, log: Log) {
+    respond_with_epochs(world, id, log, Vec::new());
+}
+
+fn respond_with_epochs(world: &mut World, id: i32, log: Log, epochs: Vec<(i32, i64)>) {
+    let (last_epoch, log_start, committed, log_end) = log;
     let (key, refuses) = world.controller.wanted_log_ends()[&id][0];
     let report =
         Report { generation: world.brokers[&id].generation, last_epoch, log_start, log_end, refuses };
-    world.controller.apply_log_positions(id, [(key, report)].into(), &[(key, committed)].into());
+    world.controller.apply_log_positions(
+        id,
+        [(key, report)].into(),
+        &[(key, History::new(committed, epochs))].into(),
+    );
     world.settle();
 }
 
@@ -159,4 +168,41 @@ fn recovery_stops_waiting_for_silent_nonmembers() {
     world.now = world.controller.next_deadline().unwrap();
     world.settle();
     assert_eq!((leader(&world), world.controller.next_deadline()), (Some(member), None));
+}
+
+#[test]
+fn leader_epochs_show_whether_a_rebooted_nonmember_extends_the_members() {
+    for (second_epoch_start, is_elected) in [(4, false), (5, true), (6, true)] {
+        let (mut world, [member, empty, nonmember]) = offline();
+        world.start(member, false);
+        world.settle();
+        respond(&mut world, member, (1, 0, 0, 5));
+        respond(&mut world, empty, EMPTY);
+        respond_with_epochs(
+            &mut world,
+            nonmember,
+            (3, 0, 0, 9),
+            vec![(1, 0), (2, second_epoch_start), (3, 8)],
+        );
+        assert_eq!(leader(&world), Some(if is_elected { nonmember } else { member }));
+    }
+}
+
+#[test]
+fn only_an_automatic_unclean_election_with_records_stops_waiting() {
+    for (is_automatic, log, ends) in
+        [(true, (0, 0, 0, 1), true), (true, EMPTY, false), (false, (0, 0, 0, 1), false)]
+    {
+        let (mut world, [_, replica, _]) = offline();
+        if is_automatic {
+            enable(&mut world)
+        } else {
+            request(&mut world)
+        }
+        respond(&mut world, replica, log);
+        assert_eq!(leader(&world), None);
+        world.now = world.controller.next_deadline().unwrap_or(world.now);
+        world.settle();
+        assert_eq!(leader(&world), ends.then_some(replica));
+    }
 }

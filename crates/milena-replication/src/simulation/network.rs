@@ -102,8 +102,7 @@ pub enum Message {
         life: u32,
         broker: usize,
         partition: usize,
-        /// The report and the high watermark.
-        report: (Report, i64),
+        report: (Report, milena_controller::History),
     },
     /// An operator requests a broker's last known state of a partition.
     KnownStateRequest {

@@ -1,11 +1,13 @@
 //! Simulated recovery elections (safety rule 8), in which operators request log end offsets from brokers.
 
+use milena_controller::History;
 use milena_crds::partition::{PartitionKey, Report};
 
 use super::network::Message;
 use super::rules::Broken;
 use super::store::TOPIC;
 use super::world::World;
+use crate::LogView as _;
 
 impl World {
     /// Sends the log end requests that an operator needs for its recovery elections.
@@ -37,7 +39,11 @@ impl World {
         let Some(process) = &mut node.process else { return };
         let replica = &mut process.parts[partition].replica;
         let Some(report) = replica.report(epoch, &node.disk.logs[partition]) else { return };
-        let report = (report, process.parts[partition].high_watermark);
+        let log = &node.disk.logs[partition];
+        let mut epochs: Vec<_> =
+            (log.log_start()..log.log_end()).filter_map(|at| Some((log.epoch_at(at)?, at))).collect();
+        epochs.dedup_by_key(|(epoch, _)| *epoch);
+        let report = (report, History::new(process.parts[partition].high_watermark, epochs));
         self.trace(|| format!("broker {broker} reports its log end for partition {partition}: {report:?}"));
         self.publish(broker, partition);
         let response = Message::LogEndResponse { to: from, life, broker, partition, report };
@@ -51,7 +57,7 @@ impl World {
         life: u32,
         broker: usize,
         partition: usize,
-        (report, high_watermark): (Report, i64),
+        (report, history): (Report, History),
     ) {
         if self.operators[at].life != life {
             return;
@@ -73,7 +79,7 @@ impl World {
         self.operators[at].controller.apply_log_positions(
             broker,
             [(key, report)].into(),
-            &[(key, high_watermark)].into(),
+            &[(key, history)].into(),
         );
     }
 }

@@ -83,7 +83,8 @@ def transaction(id, topic, records, offsets, commit=None):
     sender = TRANSACTIONAL[id]
     sender.begin_transaction()
     for record in records:
-        sender.produce(topic, decode(record.get("value")), decode(record.get("key")), partition=record["partition"])
+        more = {} if record["partition"] is None else {"partition": record["partition"]}
+        sender.produce(topic, decode(record.get("value")), decode(record.get("key")), **more)
     for group, name, partition, offset in offsets:
         consumer = Consumer({**SERVER, "group.id": group})
         sender.send_offsets_to_transaction(

@@ -43,11 +43,11 @@ def topic_of(name):
 
 def produce(topic, records, acks=None, codec="none", idempotent=None):
     """Produces the records and returns the partition and offset of each. With `acks=0`, the offsets are None."""
-    chosen = []
+    chosen, default = [], pykafka.partitioners.RandomPartitioner()
 
-    def partitioner(partitions, _key):
+    def partitioner(partitions, key):
         wanted = chosen[-1]
-        return next(p for p in sorted(partitions, key=lambda p: p.id) if wanted is None or p.id == wanted)
+        return default(partitions, key) if wanted is None else next(p for p in partitions if p.id == wanted)
 
     more = {} if acks is None else {"required_acks": {"all": -1}.get(acks, acks)}
     sender = topic_of(topic).get_producer(

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"strings"
 	"time"
@@ -78,15 +79,23 @@ var franzCodecs = map[string]kgo.CompressionCodec{
 	"lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
 }
 
+func (f *franz) openProducer(request Request, options ...kgo.Opt) (*kgo.Client, error) {
+	if request.hasPartitions() {
+		options = append(options, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	}
+	return f.open(options...)
+}
+
 func (f *franz) producer(request Request) (*kgo.Client, error) {
 	acks, _ := request.Acks.(float64)
 	all := request.Acks == nil || request.Acks == "all"
-	key := request.Codec + map[bool]string{true: "all"}[all] + map[bool]string{true: "one"}[acks == 1]
+	idempotent := all && (request.Idempotent == nil || *request.Idempotent)
+	key := fmt.Sprint(request.Codec, all, acks, idempotent, request.hasPartitions())
 	if known := f.producers[key]; known != nil {
 		return known, nil
 	}
 	options := []kgo.Opt{
-		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(franzCodecs[request.Codec]),
+		kgo.ProducerBatchCompression(franzCodecs[request.Codec]),
 		kgo.AllowAutoTopicCreation(), kgo.UnknownTopicRetries(-1),
 		// Keeps the records of one call in one batch.
 		kgo.ProducerLinger(20 * time.Millisecond),
@@ -96,9 +105,12 @@ func (f *franz) producer(request Request) (*kgo.Client, error) {
 		if acks == 1 {
 			ack = kgo.LeaderAck()
 		}
-		options = append(options, kgo.RequiredAcks(ack), kgo.DisableIdempotentWrite())
+		options = append(options, kgo.RequiredAcks(ack))
 	}
-	made, err := f.open(options...)
+	if !idempotent {
+		options = append(options, kgo.DisableIdempotentWrite())
+	}
+	made, err := f.openProducer(request, options...)
 	f.producers[key] = made
 	return made, err
 }
@@ -242,7 +254,7 @@ func (f *franz) Transaction(request Request) (any, error) {
 	client := f.transactional[request.ID]
 	if client == nil {
 		var err error
-		client, err = f.open(kgo.TransactionalID(request.ID), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		client, err = f.openProducer(request, kgo.TransactionalID(request.ID))
 		if err != nil {
 			return nil, err
 		}

@@ -108,6 +108,9 @@ func (l *Login) tls() (*tls.Config, error) {
 
 func (r Request) autoCommit() bool { return r.AutoCommit == nil || *r.AutoCommit }
 
+// hasPartitions reports whether the records name their partitions. Otherwise, the default partitioner chooses.
+func (r Request) hasPartitions() bool { return len(r.Records) == 0 || r.Records[0].Partition != nil }
+
 // Library is the interface that each client implements.
 type Library interface {
 	Produce(Request) (any, error)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"os"
 	"strings"
 	"sync"
@@ -51,7 +52,6 @@ func (s *saramaClient) config() *sarama.Config {
 	config.Metadata.Retry.Max = 100
 	config.Producer.Retry.Max = 100
 	config.Producer.Return.Successes = true
-	config.Producer.Partitioner = sarama.NewManualPartitioner
 	config.Consumer.IsolationLevel = sarama.ReadCommitted
 	config.Consumer.Offsets.Initial = sarama.OffsetOldest
 	config.Metadata.RefreshFrequency = 5 * time.Second
@@ -97,8 +97,16 @@ func idempotent(config *sarama.Config) {
 	config.Net.MaxOpenRequests = 1
 }
 
+func (s *saramaClient) producerConfig(request Request) *sarama.Config {
+	config := s.config()
+	if request.hasPartitions() {
+		config.Producer.Partitioner = sarama.NewManualPartitioner
+	}
+	return config
+}
+
 func (s *saramaClient) producer(request Request) (sarama.SyncProducer, error) {
-	config, key := s.config(), request.Codec
+	config, key := s.producerConfig(request), fmt.Sprint(request.Codec, request.hasPartitions())
 	config.Producer.Compression = saramaCodecs[request.Codec]
 	switch acks := request.Acks.(type) {
 	case float64:
@@ -259,7 +267,7 @@ func (s *saramaClient) Committed(request Request) (any, error) {
 func (s *saramaClient) Transaction(request Request) (any, error) {
 	producer := s.transactional[request.ID]
 	if producer == nil {
-		config := s.config()
+		config := s.producerConfig(request)
 		idempotent(config)
 		config.Producer.Transaction.ID = request.ID
 		var err error

@@ -151,7 +151,8 @@ public class Driver {
         }
         producer.beginTransaction();
         for (JsonNode one : request.get("records")) {
-            producer.send(new ProducerRecord<>(request.get("topic").asText(), one.get("partition").asInt(),
+            producer.send(new ProducerRecord<>(request.get("topic").asText(),
+                given(one, "partition") ? one.get("partition").asInt() : null,
                 bytes(one.get("key")), bytes(one.get("value"))));
         }
         for (JsonNode one : request.get("offsets")) {

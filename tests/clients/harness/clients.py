@@ -77,7 +77,7 @@ class Library:
     def __init__(
         self, name, command, lacks=(), survives_outage=True, long=False, protocol=None, settings=None, **hello
     ):
-        self.name, self._command, self._hello, self.long = name, command, hello, long
+        self.name, self.command, self._hello, self.long = name, command, hello, long
         self.can = EVERYTHING - frozenset(lacks)
         self.survives_outage, self.protocol = survives_outage, protocol
         # Converts a `Login` to client configs, for libraries that need nothing else to authenticate.
@@ -96,7 +96,7 @@ class Library:
             hello = {**hello, "settings": self.settings(self._login, bootstrap)}
         elif self._login:
             hello = {**hello, "login": self._login.fields()}
-        return Driver([str(part) for part in self._command()], bootstrap, **hello)
+        return Driver([str(part) for part in self.command()], bootstrap, **hello)
 
     def driver(self, bootstrap):
         known = self._drivers.get(bootstrap)

@@ -10,6 +10,34 @@ Each cell is the result of testing the real client against a real broker: `yes` 
 `-` means that the client does not support the feature. `tests/clients/run --matrix docs/reference/clients.md` generates it.
 
 """
+LEDGER = """
+## Lost and duplicated records
+
+The ledger test compares acknowledged, stored and consumed records. Each library writes to 4 partitions with `acks=all`,
+with and without keys, and also with idempotence and transactions if it has them. It passes if it loses and duplicates
+nothing on Milena that it keeps on Apache Kafka 4.4 in the same run. The command-line tools are not tested.
+
+| Events | Allowed |
+|---|---|
+| An idle period, old timestamps, a mirror's cutover | No error, loss or duplicate |
+| A full memory budget | Errors |
+| Leader changes, a restart, too few in-sync replicas, a crash, frozen brokers, full disks, a change of the replication transport, an outage of a mirror's source | Errors, duplicates without idempotence, and repeated delivery to a group |
+
+Kafka 4.4 does not support kafka-python 1.3.5 and PyKafka, so only this table applies to them.
+
+These faults occur on both Milena and Kafka:
+
+"""
+# Timing decides whether a run shows these faults, so they are listed here. test_ledger.py fails if one is missing.
+LOSSES = {
+    "KafkaJS 2.2.4": """**loses and duplicates acknowledged records** if it retries a `send` that spans several partitions, such as
+  after a leader change or a restart. Keys, idempotence and transactions do not prevent this. The retry skips brokers that
+  have responded, and partitions records without keys again. Give all records of a `send` the same key, or use another library.""",
+}
+FAILURES = {
+    "Sarama 1.50.3": "can block in a send with idempotence or transactions after a broker crash. Restart the producer.",
+    "kafka-python 3.0.12": "can fail a transaction after it was idle for `producer.id.expiration.ms`. Restart the producer.",
+}
 
 
 class Recorder:
@@ -43,4 +71,5 @@ def table(cells):
     widths = [max(len(row[column]) for row in rows) for column in range(len(rows[0]))]
     lines = ["| " + " | ".join(cell.ljust(width) for cell, width in zip(row, widths)) + " |" for row in rows]
     lines.insert(1, "|" + "|".join("-" * (width + 2) for width in widths) + "|")
-    return HEADER + "\n".join(lines) + "\n"
+    faults = "".join(f"- {library} {fault}\n" for library, fault in [*LOSSES.items(), *FAILURES.items()])
+    return HEADER + "\n".join(lines) + "\n" + LEDGER + faults

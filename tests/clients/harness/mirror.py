@@ -277,10 +277,10 @@ def new_cluster_id():
 
 
 @contextlib.contextmanager
-def three_apache_kafkas(release):
+def three_apache_kafkas(release, more=""):
     """Yields the 3 brokers of a KRaft cluster. The first is also the controller."""
     replicated = "offsets.topic.replication.factor=3\ntransaction.state.log.replication.factor=3\n"
-    brokers, cluster = [ApacheKafka(release, replicated) for _ in range(3)], new_cluster_id()
+    brokers, cluster = [ApacheKafka(release, replicated + more) for _ in range(3)], new_cluster_id()
     first = brokers[0]
     with contextlib.ExitStack() as stack:
         for number, one in enumerate(brokers):

@@ -1,0 +1,274 @@
+"""Runs producers and consumers of many libraries at once, and compares what they report with the log."""
+
+import collections
+import contextlib
+import itertools
+import threading
+import uuid
+from concurrent import futures
+
+from . import clients, wait
+from .driver import ClientError
+from .records import Record, Seen
+
+PARTITIONS = 4
+PLAIN, IDEMPOTENT, TRANSACTIONAL = "plain", "idempotent", "transactional"
+PIPELINED, CONSUMER = "pipelined", "consumer"
+LOST, DUPLICATED, UNCOMMITTED, FAILED = "lost", "duplicated", "visible after an abort", "failed"
+# The libraries whose drivers can keep several requests in flight.
+PIPELINING = ("Java client 4.4", "confluent-kafka 2.16.1", "kafka-python 3.0.12")
+# Seconds after a disruption until a blocked application is restarted, as by a liveness probe. Some libraries never
+# recover by themselves.
+RESTART_AFTER = 45
+
+# Identifies an application across clusters. A send has records with and without keys, or `one_key` for all records.
+Role = collections.namedtuple("Role", "library mode one_key", defaults=[False])
+Finding = collections.namedtuple("Finding", "role event kind details")
+
+
+def topics_of(event):
+    """Returns an event's topics by producer mode. With its own topics, an event cannot cause findings in the next."""
+    return {PLAIN: event, IDEMPOTENT: event, TRANSACTIONAL: f"{event}-transactions", PIPELINED: f"{event}-pipelined"}
+
+
+def roles_of(library):
+    modes = [PLAIN] if "records" in library.can else []
+    # Every library that has idempotence also has transactions.
+    modes += [IDEMPOTENT, TRANSACTIONAL] if "idempotent" in library.can else []
+    roles = [Role(library.name, mode) for mode in [*modes, CONSUMER]]
+    if library.name in PIPELINING:
+        roles.append(Role(library.name, PIPELINED))
+    if library.name.startswith("KafkaJS"):
+        # Its known losses in sends to several partitions must not excuse other losses.
+        roles += [Role(library.name, mode, one_key=True) for mode in modes]
+    return roles
+
+
+class Application:
+    """A driver process that is restarted after any error that its library reports."""
+
+    def __init__(self, role, name, bootstrap):
+        self.role, self.name, self.bootstrap = role, name, bootstrap
+        self.library, self.driver, self.errors = clients.BY_NAME[role.library], None, []
+
+    def call(self, op, **arguments):
+        self.driver = self.driver or self.library.open(self.bootstrap)
+        return self.driver.call(op, **arguments)
+
+    def fail(self, error):
+        self.errors.append(str(error)[:300])
+        self.close()
+
+    def kill(self):
+        """Makes a call fail that blocks another thread."""
+        if driver := self.driver:
+            driver.kill()
+
+    def close(self):
+        if self.driver:
+            self.driver.close()
+        self.driver = None
+
+
+class Producer(Application):
+    """Sends unique values with `acks=all` and the library's partitioner. It never sends a value again."""
+
+    def begin(self, event):
+        self.topic, self.numbers = topics_of(event)[self.role.mode], itertools.count()
+        self.acknowledged, self.aborted, self.errors = [], [], []
+
+    def send(self, count, commit=True, timestamp=None):
+        """Sends `count` records in one call or transaction, and returns whether that succeeded."""
+        values = [f"{self.name}-{next(self.numbers)}".encode() for _ in range(count)]
+        keys = [value if index % 4 == 3 else None for index, value in enumerate(values)]
+        if self.role.one_key:
+            keys = values[:1] * count
+        records = [Record(value, key, timestamp=timestamp, partition=None).wire() for value, key in zip(values, keys)]
+        try:
+            if self.role.mode == TRANSACTIONAL:
+                self.aborted += [] if commit else values
+                self.call("transaction", id=self.name, topic=self.topic, records=records, offsets=[], commit=commit)
+                self.acknowledged += values if commit else []
+            else:
+                idempotent = self.role.mode != PLAIN
+                self.call("produce", topic=self.topic, records=records, acks="all", idempotent=idempotent)
+                self.acknowledged += values
+        except (ClientError, AssertionError) as error:
+            self.fail(error)
+            return False
+        return True
+
+    def send_round(self, timestamp=None):
+        timestamp = timestamp if "timestamps" in self.library.can else None
+        # With these sizes, a round-robin partitioner starts each attempt at another partition.
+        for count, commit in [(4, True), (9, True), (4, False)]:
+            self.send(count, commit, timestamp)
+
+    def send_until(self, stopped):
+        if self.role.mode == PIPELINED:
+            self._flood_until(stopped)
+        while not stopped.is_set():
+            self.send(4)
+            stopped.wait(0.5)
+
+    def _flood_until(self, stopped):
+        name = f"{self.name}-{next(self.numbers)}"
+        try:
+            self.call("flood", name=name, topic=self.topic, partitions=PARTITIONS, pause=0.02)
+            stopped.wait()
+            result = self.call("flood_stop", name=name)
+            self.acknowledged += [value.encode() for value, *_ in result["acked"]]
+            self.errors += [error for _, error in result["failed"]]
+        except (ClientError, AssertionError) as error:
+            self.fail(error)
+
+    def audit(self, logs):
+        prefix = f"{self.name}-".encode()
+        stored = collections.Counter(record.value for record in logs[self.topic] if record.value.startswith(prefix))
+        return {
+            LOST: [value for value in self.acknowledged if value not in stored],
+            DUPLICATED: [value for value, count in stored.items() if count > 1],
+            UNCOMMITTED: [value for value in self.aborted if value in stored],
+            FAILED: self.errors,
+        }
+
+
+class Consumer(Application):
+    """The only member of a group. It reads the records of all plain and idempotent producers."""
+
+    subscription = None
+
+    def begin(self, event):
+        self.topic, self.errors = topics_of(event)[PLAIN], []
+        self.received = collections.Counter()
+        if not self.library.survives_outage:
+            self.close()
+
+    def catch_up(self, log):
+        """Waits until the consumer has received the last record of each partition."""
+        ends = {record.partition: self._identify(record) for record in log}.values()
+
+        def check():
+            self._drain()
+            assert all(end in self.received for end in ends), self.errors
+            return True
+
+        wait.until(check, f"{self.role} to read {self.topic}", every=0.3)
+
+    def _drain(self):
+        try:
+            if self.driver and self.subscription != self.topic:
+                self.call("leave", name=self.name)
+            if not self.driver or self.subscription != self.topic:
+                options = {"protocol": self.library.protocol} if self.library.protocol else {}
+                group = f"{self.name}-{self.topic}"
+                self.call("join", name=self.name, group=group, topics=[self.topic], session_ms=20_000, **options)
+                self.subscription = self.topic
+            response = self.call("drain", name=self.name)
+            self.received.update(self._identify(Seen.of(record)) for record in response["records"])
+            assert not response["error"], response["error"]
+        except (ClientError, AssertionError) as error:
+            self.fail(error)
+
+    @staticmethod
+    def _identify(record):
+        return record.partition, record.offset, record.value
+
+    def audit(self, logs):
+        return {
+            LOST: [record.value for record in logs[self.topic] if self._identify(record) not in self.received],
+            DUPLICATED: [value for (*_, value), count in self.received.items() if count > 1],
+            FAILED: self.errors,
+        }
+
+
+class Ledger:
+    """The applications of one cluster."""
+
+    def __init__(self, bootstrap, roles):
+        self.applications = [
+            (Consumer if role.mode == CONSUMER else Producer)(role, f"app{number}", bootstrap)
+            for number, role in enumerate(roles)
+        ]
+        self.producers = [one for one in self.applications if isinstance(one, Producer)]
+        self.consumers = [one for one in self.applications if isinstance(one, Consumer)]
+        # Build the drivers now, because builds are not thread-safe.
+        for application in self.applications:
+            application.library.command()
+        self.auditor = clients.BY_NAME["confluent-kafka 2.16.1"].open(bootstrap)
+        self.pool = futures.ThreadPoolExecutor(len(roles))
+
+    def close(self):
+        for application in self.applications:
+            application.kill()
+        self.pool.shutdown()
+        for process in [*self.applications, self.auditor]:
+            process.close()
+
+    def begin(self, event, may_fail):
+        self.event, self.topics = event, sorted(set(topics_of(event).values()))
+        self.restart_after = RESTART_AFTER if may_fail else None
+        for application in self.applications:
+            application.begin(event)
+
+    def _start(self, applications, action):
+        return {self.pool.submit(action, application): application for application in applications}
+
+    def _finish(self, tasks):
+        timeout = self.restart_after
+        while blocked := futures.wait(tasks, timeout).not_done:
+            # On a slow machine, the next attempt may need more time.
+            timeout *= 2
+            for task in blocked:
+                tasks[task].kill()
+        for task in tasks:
+            task.result()
+
+    def send(self, count):
+        """Makes each producer send `count` new records at a time until a send succeeds."""
+
+        def send(producer):
+            assert any(producer.send(count) for _ in range(5)), (producer.role, self.event, producer.errors)
+
+        self._finish(self._start(self.producers, send))
+
+    def send_round(self, timestamp=None):
+        self._finish(self._start(self.producers, lambda producer: producer.send_round(timestamp)))
+
+    @contextlib.contextmanager
+    def sending(self):
+        """Keeps all producers sending in the background."""
+        stopped = threading.Event()
+        tasks = self._start(self.producers, lambda producer: producer.send_until(stopped))
+        try:
+            yield
+        finally:
+            stopped.set()
+        self._finish(tasks)
+
+    def read(self, topic):
+        """Returns a topic's committed records. A last record per partition proves that no others are still hidden."""
+        last, partitions = uuid.uuid4().hex.encode(), list(range(PARTITIONS))
+        self.auditor.call("produce", topic=topic, records=[Record(last, partition=one).wire() for one in partitions])
+
+        def read():
+            log = [Seen.of(record) for record in self.auditor.call("read_all", topic=topic, partitions=partitions)]
+            return len({record.partition for record in log if record.value == last}) == PARTITIONS and log
+
+        return wait.until(read, f"the end of {topic}", every=0.3)
+
+    def catch_up(self):
+        log = self.read(topics_of(self.event)[PLAIN])
+        self._finish(self._start(self.consumers, lambda consumer: consumer.catch_up(log)))
+        return log
+
+    def audit(self):
+        """Returns the findings of the current event."""
+        consumed = topics_of(self.event)[PLAIN]
+        logs = {topic: self.catch_up() if topic == consumed else self.read(topic) for topic in self.topics}
+        return [
+            Finding(application.role, self.event, kind, details)
+            for application in self.applications
+            for kind, details in application.audit(logs).items()
+            if details
+        ]

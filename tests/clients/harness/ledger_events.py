@@ -1,0 +1,171 @@
+"""The events of the ledger test. Each is a function of a cluster and a ledger whose applications are running."""
+
+import contextlib
+import random
+import signal
+import time
+
+from . import messages, wait, wire
+from .ledger import Ledger, topics_of
+from .ledger_clusters import BROKER, TOPIC
+
+TRANSPORT = "milena.replication.transport"
+NOT_ENOUGH_REPLICAS, STORAGE_ERROR = 19, 56
+TWO_DAYS_MS = 2 * 86_400_000
+# Seconds for which producers keep sending into a fault.
+FAULT_SECONDS = 3
+
+
+def expire_producers(cluster, topics):
+    cluster.configure(BROKER, [""], "producer.id.expiration.ms", "1000")
+    cluster.wait_until_producers_expire(topics)
+    cluster.configure(BROKER, [""], "producer.id.expiration.ms", "86400000")
+
+
+def idle(cluster, ledger):
+    expire_producers(cluster, ledger.topics)
+
+
+def backfill(cluster, ledger):
+    """Old timestamps expire a producer with the default configs. Transaction markers have the current time."""
+    ledger.send_round(timestamp=int(time.time() * 1000) - TWO_DAYS_MS)
+
+    def has_expired():
+        limit = time.time() * 1000 - TWO_DAYS_MS
+        return all(state["LastTimestamp"] > limit for state in cluster.producers(ledger.topics[:1]))
+
+    wait.until(has_expired, "the producers to expire", every=0.3)
+
+
+def leader_change(cluster, ledger):
+    """Moves one leader at a time, so that sends fail in part: first between sends, and then during them."""
+    for index in range(3):
+        cluster.move_leader(ledger.topics, index, 1)
+        ledger.send_round()
+    with ledger.sending():
+        for index in range(3):
+            cluster.move_leader(ledger.topics, index, 2)
+
+
+def restart(cluster, ledger):
+    """Restarts a broker cleanly. For a part of its downtime, too few replicas are in sync."""
+    with ledger.sending():
+        cluster.stop_broker()
+        for minimum in ("3", None):
+            time.sleep(FAULT_SECONDS)
+            cluster.configure(TOPIC, ledger.topics, "min.insync.replicas", minimum)
+        cluster.start_broker()
+        cluster.wait_until_settled(ledger.topics)
+
+
+def crash(cluster, ledger):
+    with ledger.sending():
+        time.sleep(1)
+        cluster.crash()
+        cluster.wait_until_settled(ledger.topics)
+
+
+def freeze(cluster, ledger):
+    """Stops all brokers for longer than the usual request timeout of 30 s, so retries race with the first attempts."""
+    with ledger.sending():
+        time.sleep(1)
+        cluster.send_signal(signal.SIGSTOP)
+        time.sleep(33)
+        cluster.send_signal(signal.SIGCONT)
+        cluster.wait_until_settled(ledger.topics)
+
+
+def full_disk(cluster, ledger):
+    """Reserves more space than the disks have."""
+    with ledger.sending():
+        cluster.configure(BROKER, [""], "log.dir.reserved.bytes", str(1 << 60))
+        wait.until(lambda: STORAGE_ERROR in probe(cluster, ledger.topics[0]), "a storage error", every=0.3)
+        time.sleep(FAULT_SECONDS)
+        cluster.configure(BROKER, [""], "log.dir.reserved.bytes", None)
+        wait.until(lambda: 0 in probe(cluster, ledger.topics[0]), "a successful write", every=0.3)
+        cluster.wait_until_settled(ledger.topics)
+
+
+def probe(cluster, topic):
+    """Writes to each broker, and yields the error codes."""
+    for address in cluster.addresses:
+        with wire.Connection(address) as connection:
+            yield connection.produce_once(topic, 0, wire.batch([b"probe"]))[0]
+
+
+def transport_change(cluster, ledger):
+    """Moves producers from their ingress to the leaders and back. In between, consumers are redirected to followers."""
+    with ledger.sending():
+        for transport in ("direct", None):
+            cluster.configure(TOPIC, ledger.topics, TRANSPORT, transport)
+            time.sleep(FAULT_SECONDS)
+
+
+def source_outage(cluster, ledger):
+    """Stops a mirror's source for longer than the 5 s for which the target holds a request."""
+    with ledger.sending():
+        cluster.source.server.stop()
+        time.sleep(5 + FAULT_SECONDS)
+        cluster.source.server.start()
+        cluster.source.wait_until_settled(ledger.topics)
+
+
+def cutover(cluster, ledger):
+    with ledger.sending():
+        time.sleep(1)
+        cluster.server.cut()
+
+
+def random_word():
+    """Returns a name that brokers do not recognize as generated."""
+    return "".join(random.choices("ghijklmnopqrstuvwxyz", k=10))
+
+
+def add_producers(cluster, topic):
+    """Writes as 100 new producers with a new client ID, and returns whether the broker admitted any."""
+    batches = [{"Index": 0, "Records": wire.batch([b""], random.getrandbits(62), 0, 0)} for _ in range(100)]
+    with messages.Client(cluster.addresses[0], random_word()) as client:
+        data = [{"Name": topic, "PartitionData": batches}]
+        (response,) = client.call("Produce", 9, Acks=-1, TimeoutMs=wait.PATIENCE * 1000, TopicData=data)["Responses"]
+    return any(result["ErrorCode"] != NOT_ENOUGH_REPLICAS for result in response["PartitionResponses"])
+
+
+def full_budget(cluster, ledger):
+    """Fills the budget for producer state, until the brokers refuse every new producer from the test's address."""
+    expire_producers(cluster, ledger.topics)
+    # Each producer is then known to one partition, so a send can be refused in part.
+    ledger.send(1)
+
+    def refuses_new_topic():
+        cluster.create([topic := random_word()])
+        is_refused = not add_producers(cluster, topic)
+        wait.until(lambda: not add_producers(cluster, topic), "a refusal", every=0)
+        topics.append(topic)
+        return is_refused
+
+    topics = []
+    wait.until(refuses_new_topic, "the budget to fill")
+    with ledger.sending():
+        time.sleep(FAULT_SECONDS)
+        cluster.call("DeleteTopics", 5, TopicNames=topics, TimeoutMs=wait.PATIENCE * 1000)
+
+
+# The events in which clients lose a leader, and so cannot avoid errors.
+DISRUPTIVE = {"leader_change", "restart", "crash", "freeze", "full_disk", "transport_change", "source_outage"}
+MAY_FAIL = {*DISRUPTIVE, "full_budget"}
+
+
+def run(cluster, roles, events):
+    """Takes the applications through the events, and returns the findings."""
+    findings = []
+    with contextlib.closing(Ledger(cluster.bootstrap, roles)) as ledger:
+        for event in events:
+            cluster.create(set(topics_of(event.__name__).values()))
+            ledger.begin(event.__name__, event.__name__ in MAY_FAIL)
+            ledger.send(16)
+            ledger.catch_up()
+            event(cluster, ledger)
+            ledger.send_round()
+            ledger.send(16)
+            findings += ledger.audit()
+    return findings

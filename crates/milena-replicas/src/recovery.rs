@@ -11,7 +11,7 @@ use std::{
 use milena_archive::tier::{HistoryEnd, TierError};
 use milena_coordinators::transactions::Marker;
 use milena_crds::partition::{Member, PartitionState};
-use milena_records::{Batch, Batches};
+use milena_records::{Batch, BatchHeader, Batches};
 use milena_storage::{Log, Origin, StorageError};
 use parking_lot::Mutex;
 use tracing::{info, warn};
@@ -20,6 +20,8 @@ use super::{Partition, append::marker_batch, clock, log_start};
 
 /// Name of the marker file in the log's directory.
 const HOLD_FILE: &str = "begins-in-bucket";
+/// More sequence numbers than a producer uses between two restore points.
+const SKIPPED_SEQUENCES: i32 = 1 << 28;
 
 /// The source of the history with which a leader continued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -249,18 +251,31 @@ impl Partition {
     }
 
     /// Aborts the transactions that were open at the restore point, which has their batches without records.
-    /// Otherwise they would block `read_committed` consumers.
+    /// Otherwise they would block `read_committed` consumers, or commit in part.
     fn abort_emptied_transactions(&self, log: &mut Log, leader_epoch: i32) -> Result<(), StorageError> {
         let open = log.producers().open_transactions().filter_map(|(id, _)| self.doubts.describe(log, id));
-        let open: Vec<_> =
-            open.filter(|one| one.first_offset >= log.log_start_offset() && !self.is_mirrored()).collect();
+        let open: Vec<_> = open.filter(|_| !self.is_mirrored()).collect();
         for open in open {
-            let first = self.reader().read(open.first_offset, 1, i64::MAX, true)?.bytes;
-            if Batches::new(&first).next().transpose()?.is_some_and(|batch| batch.header.record_count == 0) {
-                let (producer, coordinator_epoch) = (open.producer, open.coordinator_epoch);
-                let marker = marker_batch(Marker { producer, coordinator_epoch, is_commit: false })?;
-                log.append(&Batch::parse(&marker)?, Origin::Coordinator, leader_epoch, clock::now_ms())?;
-            }
+            let (producer, coordinator_epoch) = (open.producer, open.coordinator_epoch);
+            let last_offset = log.producers().last_data_offset(producer.id);
+            let Some(offset) = last_offset.filter(|offset| *offset >= log.log_start_offset()) else {
+                continue;
+            };
+            let bytes = self.reader().read(offset, 1, i64::MAX, true)?.bytes;
+            let last = Batches::new(&bytes).next().transpose()?.map(|batch| batch.header);
+            let Some(last) = last.filter(|last| last.record_count == 0) else { continue };
+            // The producer may still be in this transaction. After an empty batch that skips sequence numbers, every
+            // replica rejects its next batch, so it aborts. A higher producer epoch would fence it for good.
+            let skip = BatchHeader {
+                base_offset: log.log_end_offset(),
+                partition_leader_epoch: leader_epoch,
+                last_offset_delta: 0,
+                base_sequence: last.base_sequence.wrapping_add(SKIPPED_SEQUENCES) & i32::MAX,
+                ..last
+            };
+            log.append_as_follower(&skip.emptied().to_bytes(), clock::now_ms())?;
+            let marker = marker_batch(Marker { producer, coordinator_epoch, is_commit: false })?;
+            log.append(&Batch::parse(&marker)?, Origin::Coordinator, leader_epoch, clock::now_ms())?;
         }
         self.doubts.prune(log);
         Ok(())

@@ -213,6 +213,11 @@ impl ProducerState {
         }
     }
 
+    /// Returns the offset of a producer's newest data record in its current epoch.
+    pub fn last_data_offset(&self, producer_id: i64) -> Option<i64> {
+        Some(self.producers.get(&producer_id)?.last()?.last_offset)
+    }
+
     /// Returns whether the log has state for a producer.
     pub fn knows(&self, producer_id: i64) -> bool {
         self.producers.contains_key(&producer_id)

@@ -153,7 +153,8 @@ impl Opener<'_> {
                 let partition = Partition::new(name, topic.id, *index, self.me, config, state, log);
                 let partition = partition.led_before(led_before).committed_to(dir.high_watermark(&tp));
                 let partition = (self.give_bucket)(topic, partition, is_new);
-                if dir.open_mode() == OpenMode::Recover && !dir.was_soft_deleted(&tp) {
+                let may_have_lost = self.dirs.has_new_generation() || dir.open_mode() == OpenMode::Recover;
+                if may_have_lost && !dir.was_soft_deleted(&tp) {
                     partition.suspect_unsynced_loss();
                 }
                 Opened::Open(Box::new(partition))

@@ -107,6 +107,8 @@ pub(super) struct StartupState {
     pub(super) lost: BTreeSet<Uuid>,
     /// Whether the previous startup found that the data was restored from a snapshot.
     pub(super) restored: bool,
+    /// Whether this startup has raised the log generation.
+    pub(super) is_raised: bool,
 }
 
 /// Computes the log generation for this startup. It increases if any data directory may have lost
@@ -164,7 +166,7 @@ pub(super) fn start(seen: Vec<DirAtStartup>, boot_id: &str) -> StartupState {
             }
         })
         .collect();
-    StartupState { boots, lost, restored: above.is_some() }
+    StartupState { is_raised: generation != before, boots, lost, restored: above.is_some() }
 }
 
 impl GenerationFile {

@@ -18,6 +18,8 @@ pub struct LogDirs {
     /// Whether a directory that this broker has used is missing.
     lost: bool,
     restored: bool,
+    /// Whether this startup has raised the log generation.
+    is_raised: bool,
 }
 
 /// Describes a restore of the broker's volumes from a snapshot. The restored files have outdated counters, so
@@ -36,7 +38,13 @@ pub struct SnapshotRestore {
 
 impl From<LogDir> for LogDirs {
     fn from(dir: LogDir) -> LogDirs {
-        LogDirs { dirs: vec![Arc::new(dir)], unopened: Vec::new(), lost: false, restored: false }
+        LogDirs {
+            dirs: vec![Arc::new(dir)],
+            unopened: Vec::new(),
+            lost: false,
+            restored: false,
+            is_raised: false,
+        }
     }
 }
 
@@ -84,7 +92,13 @@ impl LogDirs {
                  then restart the broker"
             );
         }
-        Ok(LogDirs { dirs, lost: !started.lost.is_empty(), restored: started.restored, unopened })
+        Ok(LogDirs {
+            dirs,
+            lost: !started.lost.is_empty(),
+            restored: started.restored,
+            is_raised: started.is_raised,
+            unopened,
+        })
     }
 
     /// Returns all directories that were opened, including those that have failed since.
@@ -134,6 +148,11 @@ impl LogDirs {
     /// Returns the shared log generation.
     pub fn generation(&self) -> Option<Generation> {
         self.dirs.first().map(|dir| dir.generation())
+    }
+
+    /// Returns whether this startup has raised the log generation, because some directory may have lost records.
+    pub fn has_new_generation(&self) -> bool {
+        self.is_raised
     }
 
     /// Returns whether this is the first startup after [`LogDirs::mark_restored`].

@@ -236,6 +236,10 @@ impl LocalLog for Partition {
         Partition::is_held(self)
     }
 
+    fn is_compacted(&self) -> bool {
+        self.config.load().log.cleanup_compact
+    }
+
     fn is_mirrored(&self) -> bool {
         Partition::is_mirrored(self)
     }

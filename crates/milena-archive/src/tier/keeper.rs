@@ -80,6 +80,10 @@ pub trait LocalLog: Send + Sync {
     ) -> Result<(), TierError> {
         Ok(())
     }
+    /// Returns whether compaction may remove records from the local log.
+    fn is_compacted(&self) -> bool {
+        true
+    }
     /// Returns whether the partition is mirrored from another cluster. Mirroring can move the log start
     /// offset past the manifest's end offset.
     fn is_mirrored(&self) -> bool {

@@ -31,7 +31,8 @@ impl Mark {
         let previous = pins.saved.lock().clone();
         let start = self.end_of(&self.reusable_objects(previous.as_deref()));
         // Each chain reads the log again, so the log must keep the tombstones of the keys in earlier objects.
-        let may_lose_tombstones = start > self.tail.start && !self.local.remote().keeps_tombstones();
+        let may_lose_tombstones =
+            start > self.tail.start && self.local.is_compacted() && !self.local.remote().keeps_tombstones();
         let previous_end = pins.marked_end.swap(self.tail.end, Ordering::SeqCst);
         // While uploads are disabled, an object of its own spares a partition the upload for each new chain.
         if start >= self.tail.end || may_lose_tombstones || self.position.scope == Scope::Copied {

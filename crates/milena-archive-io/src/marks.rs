@@ -303,15 +303,19 @@ async fn epoch_ends(view: Arc<View>, request: &packs::Request) -> Result<Vec<(Uu
     let (began, mut ends) = (std::time::Instant::now(), Vec::new());
     for &(topic_id, partition, leader_epoch) in &request.ended_epochs {
         let replica = view.hosted.partition(topic_id, partition).filter(|one| one.check_leads().is_ok());
-        let Some((replica, archived)) = replica.and_then(|one| Some((&**one, one.archived()?))) else {
+        let Some(replica) = replica.map(|one| &**one) else { continue };
+        let recovery = replica.last_recovery().filter(|last| last.leader_epoch > leader_epoch);
+        let Some(archived) = replica.archived() else {
+            // Restore points have no end offsets of a coordinator's partition, so only a possible loss is reported.
+            ends.extend(
+                recovery.filter(|last| last.is_unclean).map(|last| (topic_id, partition, last.kept.offset)),
+            );
             continue;
         };
         let mut end = archived.end_of_epoch(replica, leader_epoch);
-        if replica.last_recovery().is_some_and(|last| {
-            last.leader_epoch > leader_epoch
-                && last.source == HistorySource::Log
-                && (last.is_unclean || last.skipped_bucket)
-        }) {
+        if recovery
+            .is_some_and(|last| last.source == HistorySource::Log && (last.is_unclean || last.skipped_bucket))
+        {
             end = archived.find_replaced(replica, began).await?.into_iter().chain(end).min();
         }
         ends.extend(end.map(|end| (topic_id, partition, end)));

@@ -142,7 +142,8 @@ async fn mark_and_save(
     let mut catalog = Catalog { groups, sequence: Some(sequence), ..after.catalog };
     set_ends(&mut catalog, &marked, &after.unplaced).map_err(CutError::Failed)?;
     let mut point = RestorePoint { time_ms, catalog, records: Records::default() };
-    for led in marked.iter().filter(|led| led.end > 0) {
+    let marked: Vec<_> = marked.into_iter().filter(|led| led.end > 0).chain(paused).collect();
+    for led in &marked {
         point.records.leader_epochs.entry(led.topic_id).or_default().insert(led.partition, led.leader_epoch);
     }
     if !cluster.supports_packs() {

@@ -3,7 +3,7 @@
 //! End offsets alone do not show every loss, because producers may have filled the offsets again. The leaders
 //! therefore report where the leader epoch of the previous restore point ends in their logs.
 
-use std::ops::Range;
+use std::{collections::BTreeSet, ops::Range};
 
 use milena_internal::restore_points::LedPartition;
 use serde::{Deserialize, Serialize};
@@ -38,6 +38,23 @@ impl RestorePoint {
             (earlier < leader_epoch).then_some((topic_id, partition, earlier))
         };
         marked.iter().filter_map(ended).collect()
+    }
+
+    /// Returns whether a coordinator has had an unclean election since the `previous` restore point, and offsets
+    /// that were committed then are missing or lower now.
+    pub(super) fn has_lost_offsets_since(&self, previous: &RestorePoint) -> bool {
+        let topics: BTreeSet<Uuid> = self.catalog.topics.values().map(|topic| topic.id).collect();
+        let offset = |group: &str, topic: &str, partition: &i32| {
+            Some(self.catalog.groups.get(group)?.get(topic)?.get(partition)?.offset)
+        };
+        self.records.epoch_ends.keys().any(|(topic_id, _)| !topics.contains(topic_id))
+            && previous.catalog.groups.iter().any(|(group, topics)| {
+                topics.iter().any(|(topic, partitions)| {
+                    partitions
+                        .iter()
+                        .any(|(partition, earlier)| offset(group, topic, partition) < Some(earlier.offset))
+                })
+            })
     }
 
     /// Returns the records of the `previous` restore point that this new restore point lacks.

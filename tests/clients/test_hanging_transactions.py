@@ -202,6 +202,18 @@ def test_repeated_marker_ends_its_own_transaction(start_broker, brokers, earlier
     assert [values(server, partition).count(b"whole") for partition in (0, 1)] == [2 * (earlier + 1)] * 2
 
 
+@pytest.mark.parametrize("purged", [1, 2])
+def test_repeated_marker_ends_its_own_transaction_after_a_purge(server, purged):
+    producer = Transaction(server, "app")
+    finish(producer.write("orders", b"old").write("orders", b"old"), True)
+    topics = [{"Name": "orders", "Partitions": [{"PartitionIndex": 0, "Offset": purged}]}]
+    shares.call(server.bootstrap, "DeleteRecords", 2, Topics=topics, TimeoutMs=60_000)
+    server.restart()
+    finish(producer.write("orders", b"whole"), True)
+    lose_power(server, {topic: offset(server, topic) - 1 for topic in (STATE, "orders")}, reboots=True)
+    assert values(server) == [b"old"] * (2 - purged) + [b"whole"]
+
+
 def test_coordinator_catches_up_with_the_partitions_coordinator_epoch(server):
     producer = Transaction(server, "app")
     topics = [{"Name": "orders", "PartitionIndexes": [0]}]

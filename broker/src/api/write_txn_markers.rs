@@ -61,9 +61,9 @@ async fn write(
     } else if marker.producer.id < 0 || marker.producer.epoch < 0 {
         (Codes::default(), ResponseError::InvalidRequest.code())
     } else if call.peer().is_broker() {
-        let (codes, receipts) = match requested.unknown_tagged_fields.contains_key(&REPEATED_TAG) {
-            true => write_repeated_markers(coordinators, marker, &partitions).await,
-            false => write_coordinator_markers(coordinators, marker, &partitions).await,
+        let (codes, receipts) = match requested.unknown_tagged_fields.get(&REPEATED_TAG) {
+            Some(tag) => write_repeated_markers(coordinators, marker, &partitions, tag).await,
+            None => write_coordinator_markers(coordinators, marker, &partitions).await,
         };
         result.unknown_tagged_fields.insert(RECEIPTS_TAG, receipts);
         (codes, 0)

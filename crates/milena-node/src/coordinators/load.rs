@@ -32,7 +32,9 @@ pub async fn load<M: HostedMachine>(
     if !committed(shard, end).await {
         return Ok(None);
     }
-    if shard.partition.last_recovery().is_some_and(|recovery| recovery.kept.offset >= end) {
+    let syncs_each_write = || shard.partition.with_log(|log| log.config().flush_messages) == Some(1);
+    let recovery = shard.partition.last_recovery().filter(|recovery| recovery.kept.offset >= end);
+    if recovery.is_some_and(|recovery| recovery.is_unclean || !syncs_each_write()) {
         replay.note_possible_loss();
     }
     let mut effects = EffectsOf::<M>::default();

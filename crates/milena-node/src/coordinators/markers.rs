@@ -24,14 +24,18 @@ use tokio::time::{sleep, timeout};
 use tracing::debug;
 
 use super::{
-    Coordinators, OFFSETS_TOPIC, TransactionCoordinator, hanging::admits, mirrored::wait_for_source_marker,
-    outcomes::receipt, repeated_markers::has_later_transaction, shard::Shard,
+    Coordinators, OFFSETS_TOPIC, TransactionCoordinator,
+    hanging::admits,
+    mirrored::wait_for_source_marker,
+    outcomes::receipt,
+    repeated_markers::{TransactionTimes, has_later_transaction},
+    shard::Shard,
 };
 use crate::peers::PeerRequestError;
 
 /// Tagged field of a marker's result in WriteTxnMarkers, with the partitions' receipts, 8 bytes each.
 pub const RECEIPTS_TAG: i32 = 0x4d21;
-/// Empty tagged field of a marker in WriteTxnMarkers, which selects [`write_repeated_markers`].
+/// Tagged field of a marker in WriteTxnMarkers, with two times of 8 bytes each. It selects [`write_repeated_markers`].
 pub const REPEATED_TAG: i32 = 0x4d22;
 /// Version of the WriteTxnMarkers requests that brokers send each other.
 const WRITE_TXN_MARKERS_VERSION: i16 = 1;
@@ -48,7 +52,7 @@ enum Sender {
     Administrator,
     Coordinator,
     /// A coordinator whose log may have lost the completion of the marker's transaction.
-    OutdatedCoordinator,
+    OutdatedCoordinator(TransactionTimes),
 }
 
 /// The result of sending markers to one leader.
@@ -92,9 +96,14 @@ pub async fn send(coordinators: Arc<Coordinators>, shard: Arc<Shard<TransactionC
 fn senders(shard: &Shard<TransactionCoordinator>, markers: &[PendingMarkers]) -> Option<Vec<Sender>> {
     let mut senders = None;
     shard.look(|coordinator| {
-        let sender = |one: &PendingMarkers| match coordinator.may_have_completed(&one.id) {
-            true => Sender::OutdatedCoordinator,
-            false => Sender::Coordinator,
+        let sender = |one: &PendingMarkers| match coordinator.describe(&one.id) {
+            Some(it) if coordinator.may_have_completed(&one.id) => {
+                Sender::OutdatedCoordinator(TransactionTimes {
+                    started_ms: it.started_ms,
+                    decided_ms: it.updated_ms,
+                })
+            }
+            _ => Sender::Coordinator,
         };
         senders = Some(markers.iter().map(sender).collect());
     });
@@ -311,7 +320,10 @@ fn marker_of((pending_markers, sender): (&PendingMarkers, Sender)) -> WritableTx
             .with_partition_indexes(partitions.iter().copied().collect())
     });
     let Marker { producer, coordinator_epoch, is_commit } = pending_markers.marker;
-    let tag = (sender == Sender::OutdatedCoordinator).then(|| (REPEATED_TAG, Bytes::new()));
+    let tag = match sender {
+        Sender::OutdatedCoordinator(times) => Some((REPEATED_TAG, times.encode())),
+        Sender::Administrator | Sender::Coordinator => None,
+    };
     WritableTxnMarker::default()
         .with_unknown_tagged_fields(tag.into_iter().collect())
         .with_producer_id(ProducerId(producer.id))
@@ -356,13 +368,15 @@ pub async fn write_coordinator_markers(
 }
 
 /// Like [`write_coordinator_markers`], for a transaction that may have completed already. Acknowledges the marker
-/// without writing it if it could end a later transaction.
+/// without writing it if it could end a later transaction. `tag` is the value of [`REPEATED_TAG`].
 pub async fn write_repeated_markers(
     coordinators: &Coordinators,
     marker: Marker,
     partitions: &Topics,
+    tag: &[u8],
 ) -> (Codes, Bytes) {
-    write_each(coordinators, marker, partitions, Sender::OutdatedCoordinator).await
+    write_each(coordinators, marker, partitions, Sender::OutdatedCoordinator(TransactionTimes::decode(tag)))
+        .await
 }
 
 async fn write_each(
@@ -381,8 +395,8 @@ async fn write_each(
         // Ending a transaction can bump the epoch.
         let is_admitted = sender == Sender::Administrator
             || admits(coordinators, &partition, producer, producer.epoch.saturating_sub(1)).await;
-        if sender == Sender::OutdatedCoordinator
-            && has_later_transaction(coordinators, &partition, producer).await?
+        if let Sender::OutdatedCoordinator(times) = sender
+            && has_later_transaction(coordinators, &partition, producer, times).await?
         {
             return Ok(None);
         }

@@ -221,6 +221,7 @@ async fn reconcile(
     }
 
     Steps { handle, context, observed: &observed, saved, findings }.run().await;
+    handle.wake_pod_labels.notify_one();
 
     // Poll, because the cause of a refusal may be something that is not watched, such as an admission policy.
     findings.check_again_in(findings.failures.problems.first().map(|_| POLL_INTERVAL));

@@ -5,6 +5,7 @@
 
 pub mod backup_format;
 pub mod backup_ledger;
+mod external_routes;
 mod partitions;
 mod summary;
 mod write_responses;
@@ -36,6 +37,7 @@ use backup_ledger::Ledger;
 use partitions::ChunkIndex;
 use write_responses::Deletions;
 
+pub use external_routes::{SERVICE_NAME_LABEL, broker_port};
 pub use partitions::Versions;
 pub use summary::{Summary, summarize};
 

@@ -138,3 +138,19 @@ def test_bootstrap_falls_back_to_pods_with_unready_sidecars(demo):
     until(lambda: bootstrap() == (False, {0}), "the ready pod", every=1)
     with frozen(demo, 0):
         until(lambda: bootstrap() == (True, {1}), "the fallback without the silent broker", every=1)
+
+
+def test_withdrawal_lasts_until_the_external_route_is_back(demo):
+    def is_withdrawn():
+        return "milena.dev/withdrawn" in demo.get("lease/demo-0")["metadata"]["annotations"]
+
+    limit = {"count/endpointslices.discovery.k8s.io": "2"}
+    demo.apply_object("v1", "ResourceQuota", "slices", spec={"hard": limit})
+    demo.set_status("quota/slices", hard=limit, used=limit)
+    with frozen(demo, 0):
+        wait_for_routes(demo, {1, 2})
+    demo.wait_for_advice("kc/demo", "exceeded quota")
+    assert is_withdrawn()
+    demo.kubectl("delete", "quota/slices")
+    until(lambda: not is_withdrawn(), "the end of the withdrawal", every=1)
+    assert external_brokers(demo) == BROKERS

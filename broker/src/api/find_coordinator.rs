@@ -72,12 +72,13 @@ async fn find(call: &Call, peers: &Peers, key_type: i8, key: &StrBytes) -> Resul
     wait_for_next_leader(peers, |image, broker| image.leader(name, index) == Some(broker)).await;
     let image = call.node.view().image.clone();
     let topic = image.topic(name).cloned().unwrap_or(topic);
-    // Like Kafka, name a dead leader until it is replaced. librdkafka keeps asking while it cannot connect, but
-    // after 3 errors in a row, `send_offsets_to_transaction` stops asking and hangs.
+    // Like Kafka, name a dead leader as long as Metadata lists it. librdkafka keeps asking while it cannot
+    // connect, but after 3 errors in a row, `send_offsets_to_transaction` stops asking and hangs.
     let leader = topic
         .partition(index)
         .and_then(|state| call.node.leader_of(topic.id, index, state).0)
-        .and_then(|leader| Some((leader, image.brokers.get(&leader)?)));
+        .and_then(|leader| Some((leader, image.brokers.get(&leader)?)))
+        .filter(|(leader, broker)| broker.alive || peers.replication.is_listed(*leader));
     let Some((leader, broker)) = leader else {
         return Err(unavailable(format!("{name}-{index} has no leader")));
     };

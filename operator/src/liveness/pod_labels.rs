@@ -65,11 +65,13 @@ impl PodLabeler {
             return Vec::new();
         }
         let (operator, state) = (self.context.identity.key().to_string(), self.handle.state());
-        state.brokers.routing_changes(
-            &operator,
-            |broker| state.controller.leads_any(broker),
-            self.clock.now(),
-        )
+        let leads = |broker: i32| state.controller.leads_any(broker);
+        let mut changes = state.brokers.routing_changes(&operator, leads, self.clock.now());
+        // The KafkaCluster's reconciler restores the external routes after it has seen the label.
+        changes.retain(|(broker, change)| {
+            *change != RoutingChange::ClearWithdrawn || !state.lacks_external_route(*broker)
+        });
+        changes
     }
 
     async fn write(&self, broker: i32, change: &RoutingChange) -> Result<(), Error> {

@@ -15,20 +15,16 @@ use super::{metadata, network};
 use crate::api::MANAGER;
 use crate::cluster::listeners::{PodLocation, ResolvedListeners};
 use crate::cluster::validate::ResolvedCluster;
+use crate::state::SERVICE_NAME_LABEL;
+
+pub use crate::state::broker_port;
 
 /// Name of the port that routes to any broker.
 pub const BOOTSTRAP_PORT: &str = "tcp-bootstrap";
-/// EndpointSlice label that names its Service.
-const SERVICE: &str = "kubernetes.io/service-name";
 /// EndpointSlice label that names its controller.
 const SLICE_MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
 /// Annotation of an EndpointSlice that is taking over from another one. Its removal rewrites the slice.
 const MIGRATING: &str = "milena.dev/migrating";
-
-/// Returns the name of the port that routes to one broker.
-pub fn broker_port(broker: i32) -> String {
-    format!("tcp-broker-{broker}")
-}
 
 /// Returns whether each broker needs its own Service. A load balancer checks per Service which nodes have a
 /// pod. With `externalTrafficPolicy: Local`, a shared Service would send one broker's clients to another
@@ -131,7 +127,8 @@ pub fn is_superseded_slice(cluster: &ResolvedCluster, slice: &DynamicObject) -> 
     cluster.external_listeners().any(|listener| {
         let service = names::external_service(&cluster.name, &listener.name);
         let is_shared = slice.name_any().starts_with(&format!("{service}-bootstrap"));
-        slice.labels().get(SERVICE) == Some(&service) && is_shared != has_service_for_each_broker(listener)
+        slice.labels().get(SERVICE_NAME_LABEL) == Some(&service)
+            && is_shared != has_service_for_each_broker(listener)
     })
 }
 
@@ -167,7 +164,7 @@ fn slices(
         let suffix = if index == 0 { String::new() } else { format!("-{}", family.to_lowercase()) };
         let mut metadata = metadata(cluster, format!("{service}-{name}{suffix}"));
         metadata.labels.get_or_insert_default().extend(BTreeMap::from([
-            (SERVICE.to_owned(), service.clone()),
+            (SERVICE_NAME_LABEL.to_owned(), service.clone()),
             (SLICE_MANAGED_BY.to_owned(), MANAGER.to_owned()),
         ]));
         EndpointSlice {

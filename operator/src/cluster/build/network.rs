@@ -17,7 +17,7 @@ use crate::cluster::validate::ResolvedCluster;
 const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
 
 /// Builds the headless Service that gives each pod a DNS name. It includes unready pods, which brokers and
-/// clients must still reach.
+/// clients must still reach, but no terminating or withdrawn pods.
 pub fn headless_service(cluster: &ResolvedCluster) -> Service {
     Service {
         metadata: metadata(cluster, names::headless_service(&cluster.name)),

@@ -115,10 +115,7 @@ impl Call {
             && let Some((replica, records)) = new.next()
             && !self.admit_or_record(state, &replica.topic, (1 + new.count()) * NEW_PRODUCER_BYTES)
         {
-            // The Java and Python clients that send the same version set the leader epoch to -1.
-            let must_not_retry = self.may_be_kafkajs(KAFKAJS_PRODUCE)
-                && BatchHeader::parse(records).is_ok_and(|header| header.partition_leader_epoch == 0);
-            let code = if must_not_retry {
+            let code = if BatchHeader::parse(records).is_ok_and(|header| self.may_be_from_kafkajs(&header)) {
                 ResponseError::PolicyViolation
             } else {
                 ResponseError::NotEnoughReplicas
@@ -134,6 +131,11 @@ impl Call {
             true => ResponseError::PolicyViolation,
             false => ResponseError::CoordinatorNotAvailable,
         }
+    }
+
+    /// Returns whether KafkaJS may have sent this batch. Java clients set the leader epoch to -1.
+    pub(super) fn may_be_from_kafkajs(&self, batch: &BatchHeader) -> bool {
+        batch.partition_leader_epoch == 0 && self.may_be_kafkajs(KAFKAJS_PRODUCE)
     }
 
     /// Returns whether the client sends `version` and, like KafkaJS, no software name.

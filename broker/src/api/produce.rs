@@ -190,8 +190,9 @@ impl Appended {
 
     fn append_batches(&mut self, errors: &Codes) {
         let (call, acks) = (&self.call, self.request.acks);
-        let by_producer = self.outcomes.0.chunk_by_mut(budget::share_admission);
-        for outcome in by_producer.flat_map(|outcomes| budget::admit(call, outcomes)) {
+        let groups =
+            self.outcomes.0.chunk_by_mut(|first, second| budget::share_admission(call, first, second));
+        for outcome in groups.flat_map(|outcomes| budget::admit(call, outcomes)) {
             let Outcome::Routed(Batch { replica, records }, destination) = outcome else { continue };
             let Destination::Log(guard) = *destination else { continue };
             let result = match transactions::coordinator_error(call, errors, replica) {

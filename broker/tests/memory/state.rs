@@ -160,19 +160,32 @@ fn new_producers_are_refused_and_known_ones_stay_deduplicated() {
 
 /// Produces one batch to each of the first `partitions` partitions, and returns the number of refused batches.
 fn count_refused(client: &mut Client, topic: &str, producer_id: i64, partitions: i32) -> usize {
+    produce_errors(client, 9, topic, producer_id, partitions).len()
+}
+
+fn produce_errors(
+    client: &mut Client,
+    version: i16,
+    topic: &str,
+    producer_id: i64,
+    partitions: i32,
+) -> Vec<i16> {
     let mut batch = BatchBuilder::new(0).producer(producer_id, 0, 0);
     batch.append(milena_replicas::clock::now_ms(), None, Some(b"v"), &[]).unwrap();
-    let data = PartitionProduceData::default().with_records(Some(batch.build().unwrap()));
+    let mut batch = batch.build().unwrap().to_vec();
+    // Like KafkaJS, send the leader epoch 0.
+    batch[12..16].fill(0);
+    let data = PartitionProduceData::default().with_records(Some(batch.into()));
     let data = (0..partitions).map(|index| data.clone().with_index(index)).collect();
     let topic = TopicProduceData::default().with_name(name(topic)).with_partition_data(data);
     let request =
         ProduceRequest::default().with_acks(-1).with_timeout_ms(TEST_TIMEOUT_MS).with_topic_data(vec![topic]);
-    let responses = client.ask(9, &request).responses.remove(0).partition_responses;
-    responses.iter().filter(|response| response.error_code != 0).count()
+    let responses = client.ask(version, &request).responses.remove(0).partition_responses;
+    responses.iter().map(|response| response.error_code).filter(|code| *code != 0).collect()
 }
 
 #[test]
-fn pods_with_changing_client_ids_are_refused_whole_requests_and_other_topics_stay_writable() {
+fn pods_with_changing_client_ids_are_refused_and_other_topics_stay_writable() {
     let broker = start(&[]);
     let mut client = broker.connect();
     for topic in ["events", "orders"] {
@@ -184,11 +197,13 @@ fn pods_with_changing_client_ids_are_refused_whole_requests_and_other_topics_sta
         let suffix: String = pod.to_string().bytes().map(|digit| char::from(digit - b'0' + b'm')).collect();
         client = broker.connect();
         client.client_id = format!("importer-{suffix}").leak();
-        Some(count_refused(&mut client, "events", pod, 50)).filter(|refused| *refused > 0)
+        Some(count_refused(&mut client, "events", pod, 50)).filter(|refused| *refused == 50)
     });
     assert_eq!(count_refused(&mut bystander(&broker), "orders", 9_000, 50), 0);
     assert_eq!(refused, Some(50));
-    assert_eq!(count_refused(&mut client, "events", 1, 11), 11, "the producer is new to one partition");
+    assert_eq!(count_refused(&mut client, "events", 1, 11), 1, "the producer is new to one partition");
+    let like_kafkajs = produce_errors(&mut client, 7, "events", 1, 11);
+    assert_eq!(like_kafkajs, [ResponseError::PolicyViolation.code(); 11]);
     assert_eq!(count_refused(&mut client, "events", 1, 10), 0);
 }
 

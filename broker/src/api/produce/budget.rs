@@ -1,6 +1,6 @@
 //! Applies the memory budget for producer state to a Produce request.
 //!
-//! A producer's batches are admitted or refused together. After an error for one partition, KafkaJS sends other
+//! Batches are admitted one by one, except those of KafkaJS. After an error for one partition, it sends other
 //! records with the sequence numbers of the accepted batches, and the log would drop them as duplicates.
 
 use milena_records::BatchHeader;
@@ -10,9 +10,12 @@ use super::{Batch, Call, Destination, Outcome};
 use crate::api::memory::has_state_budgets;
 
 /// Returns whether two adjacent batches must be admitted together.
-pub(super) fn share_admission(first: &Outcome, second: &Outcome) -> bool {
-    let producer_id = |outcome| Some(BatchHeader::parse(&for_log(outcome)?.records).ok()?.producer_id);
-    !has_state_budgets() || producer_id(first) == producer_id(second)
+pub(super) fn share_admission(call: &Call, first: &Outcome, second: &Outcome) -> bool {
+    let header = |outcome| BatchHeader::parse(&for_log(outcome)?.records).ok();
+    has_state_budgets()
+        && header(first).zip(header(second)).is_some_and(|(first, second)| {
+            first.producer_id == second.producer_id && call.may_be_from_kafkajs(&first)
+        })
 }
 
 /// Rejects all of these batches if one needs producer state that the client may not create. Returns `outcomes`.

@@ -70,15 +70,17 @@ async fn find(call: &Call, peers: &Peers, key_type: i8, key: &StrBytes) -> Resul
         .map_err(|refusal| unavailable(format!("failed to create {name}: {}", refusal.message)))?;
     let index = partition_for(key, topic.partition_count());
     wait_for_next_leader(peers, |image, broker| image.leader(name, index) == Some(broker)).await;
-    let image = call.node.view().image.clone();
+    let image = peers.shown_image();
     let topic = image.topic(name).cloned().unwrap_or(topic);
-    // Like Kafka, name a dead leader as long as Metadata lists it. librdkafka keeps asking while it cannot
-    // connect, but after 3 errors in a row, `send_offsets_to_transaction` stops asking and hangs.
+    // Kafka names a dead leader as long as Metadata lists it, and librdkafka relies on that: after 3 errors in a
+    // row, `send_offsets_to_transaction` stops asking and hangs. Other clients retry the error, whereas some fail
+    // on a refused connection.
+    let names_dead_leader = |leader: i32| is_librdkafka(call) && peers.replication.is_listed(leader);
     let leader = topic
         .partition(index)
         .and_then(|state| call.node.leader_of(topic.id, index, state).0)
         .and_then(|leader| Some((leader, image.brokers.get(&leader)?)))
-        .filter(|(leader, broker)| broker.alive || peers.replication.is_listed(*leader));
+        .filter(|(leader, broker)| broker.alive || names_dead_leader(*leader));
     let Some((leader, broker)) = leader else {
         return Err(unavailable(format!("{name}-{index} has no leader")));
     };
@@ -88,6 +90,11 @@ async fn find(call: &Call, peers: &Peers, key_type: i8, key: &StrBytes) -> Resul
         .with_node_id(BrokerId(leader))
         .with_host(endpoint.host)
         .with_port(endpoint.port))
+}
+
+fn is_librdkafka(call: &Call) -> bool {
+    let software = call.peer().software.lock();
+    software.as_ref().is_some_and(|(name, _)| name == "librdkafka" || name.starts_with("confluent-kafka"))
 }
 
 /// Validates a share partition key. Only brokers may look up share coordinators.

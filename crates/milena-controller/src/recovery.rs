@@ -105,12 +105,15 @@ impl Election<'_> {
     pub(crate) fn recovers_soon(&self) -> bool {
         let broker = |member: &Member| self.brokers.get(&member.broker);
         let serves = |member: &Member| broker(member).is_some_and(|broker| self.serves(broker));
-        let has_disk = |member: &Member| {
-            let is_its = |broker: &Broker| broker.generation.disk == member.generation.disk;
-            self.state.is_unproven() || broker(member).is_some_and(is_its)
-        };
         let members = members(self.state);
-        self.needs_recovery() && members.iter().all(serves) && members.iter().any(has_disk)
+        self.needs_recovery()
+            && members.iter().all(serves)
+            && members.iter().any(|member| self.has_disk(member))
+    }
+
+    fn has_disk(&self, member: &Member) -> bool {
+        let is_its = |broker: &Broker| broker.generation.disk == member.generation.disk;
+        self.state.is_unproven() || self.brokers.get(&member.broker).is_some_and(is_its)
     }
 
     /// Starts or continues the comparison of logs, if a leaderless partition needs one. `is_unclean` is whether an unclean
@@ -176,7 +179,7 @@ impl Election<'_> {
 
     /// Returns the result of an unclean election once every live replica has reported its log end. A requested
     /// election has no timeout, and an automatic one has none while all logs are empty, because the replica that is
-    /// slowest to open its log may be the only one that has records.
+    /// slowest to open its log may be the only one that has records. Neither skips a member that has its disk.
     ///
     /// A sole replica must report too. It has then seen the partition without a leader, which tells it to compare
     /// its log with the bucket before it serves (safety rule 20).
@@ -190,7 +193,12 @@ impl Election<'_> {
         let mut logs: Vec<(i32, Report)> =
             candidates.iter().filter_map(|id| Some((*id, recovery.report(*id, self.brokers)?))).collect();
         if logs.len() < candidates.len() {
-            if !is_automatic || logs.iter().all(|(_, log)| log.log_end == 0) {
+            let awaits_member = members(self.state).iter().any(|member| {
+                candidates.contains(&member.broker)
+                    && self.has_disk(member)
+                    && logs.iter().all(|(id, _)| *id != member.broker)
+            });
+            if !is_automatic || awaits_member || logs.iter().all(|(_, log)| log.log_end == 0) {
                 return None;
             }
             recovery.start_timeout(now);

@@ -206,3 +206,16 @@ fn only_an_automatic_unclean_election_with_records_stops_waiting() {
         assert_eq!(leader(&world), ends.then_some(replica));
     }
 }
+
+#[test]
+fn automatic_unclean_election_waits_for_a_member_that_may_be_alive() {
+    let (mut world, [member, stale, empty]) = offline();
+    world.set_liveness(member, Liveness::Unknown);
+    enable(&mut world);
+    respond(&mut world, stale, (0, 0, 0, 1));
+    respond(&mut world, empty, EMPTY);
+    assert_eq!((leader(&world), world.controller.next_deadline()), (None, None));
+    world.kill(member);
+    world.settle();
+    assert_eq!(leader(&world), Some(stale));
+}

@@ -146,7 +146,7 @@ impl Brokers {
         self.processes().into_iter().filter(|(id, _)| expired.contains(id)).collect()
     }
 
-    /// Returns whether so many Leases expired together that an API server problem is the more likely cause.
+    /// Returns whether enough Leases expired together to make an API server problem the more likely cause.
     pub fn is_suspicious(&self, now: Instant) -> bool {
         matches!(self.leases.judge(now), Verdict::Suspicious(_))
     }

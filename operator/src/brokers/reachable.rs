@@ -83,7 +83,7 @@ impl BrokerState {
         self.parsed.as_ref()?.published.withdrawn_by.as_deref()
     }
 
-    /// Returns whether the broker was declared dead although Kubernetes believes that it runs. After a reported
+    /// Returns whether the broker was declared dead although Kubernetes reports it as running. After a reported
     /// crash, the node refuses connections, so no client waits, and a withdrawal would only slow the restart.
     fn has_vanished(&self) -> bool {
         let Some(published) = self.parsed.as_ref().map(|parsed| &parsed.published) else { return false };

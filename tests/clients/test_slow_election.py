@@ -31,7 +31,11 @@ def test_librdkafka_sends_offsets_to_the_next_coordinator(tmp_path, admin_of, re
 
         def key_on(broker, key_type):
             keys = map(str, itertools.count())
-            return next(key for key in keys if until(lambda key=key: find_coordinator(demo, 0, key_type, key))["NodeId"] == broker)
+            return next(
+                key
+                for key in keys
+                if until(lambda key=key: find_coordinator(demo, 0, key_type, key))["NodeId"] == broker
+            )
 
         transaction = {"id": key_on(0, TRANSACTION), "topic": "orders", "records": [], "commit": True}
         group, other_group = key_on(2, GROUP), key_on(0, GROUP)

@@ -91,7 +91,9 @@ def read_replica(demo):
     return response["Responses"][0]["Partitions"][0]["PreferredReadReplica"]
 
 
-@pytest.mark.parametrize("successor", ["current", pytest.param("released", marks=pytest.mark.upgrade(release="previous"))])
+@pytest.mark.parametrize(
+    "successor", ["current", pytest.param("released", marks=pytest.mark.upgrade(release="previous"))]
+)
 def test_broker_that_returns_without_operator_replicates_but_gets_no_clients(demo, successor, monkeypatch):
     def assert_in_sync_but_not_advertised():
         until(lambda: all(set(one["IsrNodes"]) == BROKERS for one in partitions(demo)), "full ISRs", every=0.5)

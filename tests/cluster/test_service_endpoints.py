@@ -1,12 +1,11 @@
 """Services stop routing to a broker whose node has vanished, and keep routing while only sidecars are unready."""
 
 import pytest
+from harness import client, cuts, operators, replicas, zones
 from harness.clusters import pods, uids
 from harness.kube import NO_REBALANCE_DELAY, cluster, is_serving, topic
 from harness.wait import until
 from harness.zoned import APPLICATION
-
-from harness import client, cuts, operators, replicas, zones
 
 pytestmark = pytest.mark.long
 BELIEVED_DEAD = "milena.dev/believed-dead"

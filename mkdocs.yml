@@ -109,6 +109,7 @@ nav:
   - Production:
       - Checklist: production/checklist.md
       - Sizing: production/sizing.md
+      - Client configs: production/client-configs.md
       - Failure modes: production/failure-modes.md
       - Troubleshooting: production/troubleshooting.md
   - Reference:

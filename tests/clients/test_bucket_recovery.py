@@ -193,6 +193,31 @@ def test_records_that_were_deleted_after_the_restore_point_stay_deleted(start, d
     assert cluster.values() == [*(record.value for record in records[6:]), b"new"]
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("disk", ["stale", "empty"])
+def test_key_that_compaction_erased_does_not_return(start, disk):
+    cluster = start("segments")
+    config = {"cleanup.policy": "compact", "delete.retention.ms": "0", "min.cleanable.dirty.ratio": "0"}
+    cluster.admin.call("alter_config", topic="orders", changes=config)
+    cluster.admin.call("create_topic", topic="offline", partitions=1, assignment=[[2]], config={})
+    cluster.admin.produce("orders", [Record(b"secret", key=b"erased")])
+    cluster.back_up()
+    # Broker 2 and the newest restore point keep the value.
+    cluster.control("stop", 2)
+    cluster.admin.produce("orders", [Record(None, key=b"erased")])
+
+    def is_erased():
+        cluster.admin.produce("orders", [Record(b"kept", key=b"other")])
+        return set(cluster.values()) == {b"kept"}
+
+    wait.until(is_erased, "compaction to remove the value and its tombstone", every=0.5)
+    cluster.control("stop", 1)
+    if disk == "empty":
+        shutil.rmtree(cluster.volume(2))
+    cluster.control("start", 2)
+    assert is_erased()
+
+
 def test_sole_replica_gets_its_unsynced_records_back_after_a_power_failure(start):
     cluster = start()
     cluster.write(1, b"synced")
@@ -212,6 +237,7 @@ def test_sole_replica_gets_its_unsynced_records_back_after_a_power_failure(start
 
 def test_clean_elections_and_partitions_without_backups_wait_for_no_bucket(start):
     cluster = start()
+    cluster.create("unused", **{"cleanup.policy": "compact"})
     cluster.write(1, b"backed up")
     cluster.back_up()
     cluster.bucket.rename(cluster.away)
@@ -227,4 +253,5 @@ def test_clean_elections_and_partitions_without_backups_wait_for_no_bucket(start
     cluster.control("start", 1)
     for topic in ("recent", "local"):
         cluster.write(1, b"after an unclean election", topic)
+    cluster.admin.produce("unused", [Record(b"first", key=b"key")])
     assert cluster.produce_at(1, b"early") == NOT_LEADER

@@ -168,7 +168,7 @@ impl Partition {
 
     /// Returns whether the control plane or the log shows that segments or restore points may have records.
     pub fn is_backed_up(&self) -> bool {
-        self.may_have_remote_records() || (self.is_tiered() && self.remote().recorded().is_some())
+        self.may_have_remote_records() || (self.is_tiered() && self.remote().was_backed_up())
     }
 
     /// Holds the log. The file is not synced, because a power failure sets the hold again.
@@ -265,7 +265,7 @@ impl Partition {
             let last = Batches::new(&bytes).next().transpose()?.map(|batch| batch.header);
             let Some(last) = last.filter(|last| last.record_count == 0) else { continue };
             // The producer may still be in this transaction. After an empty batch that skips sequence numbers, every
-            // replica rejects its next batch, so it aborts. A higher producer epoch would fence it for good.
+            // replica rejects its next batch, so it aborts. A higher producer epoch is fatal for some clients.
             let skip = BatchHeader {
                 base_offset: log.log_end_offset(),
                 partition_leader_epoch: leader_epoch,
@@ -276,6 +276,10 @@ impl Partition {
             log.append_as_follower(&skip.emptied().to_bytes(), clock::now_ms())?;
             let marker = marker_batch(Marker { producer, coordinator_epoch, is_commit: false })?;
             log.append(&Batch::parse(&marker)?, Origin::Coordinator, leader_epoch, clock::now_ms())?;
+            warn!(
+                partition = %self.name(), producer = producer.id, first_offset = open.first_offset,
+                "aborted a transaction whose records the restore point lacks; it may still commit in other partitions"
+            );
         }
         self.doubts.prune(log);
         Ok(())

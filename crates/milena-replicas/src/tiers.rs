@@ -248,6 +248,11 @@ impl LocalLog for Partition {
         Partition::remote(self)
     }
 
+    fn propose_backed_up(&self, leader_epoch: i32) {
+        self.update_remote(|tracker| tracker.propose_backed_up(leader_epoch));
+        self.watchers.mark();
+    }
+
     fn propose_remote(&self, leader_epoch: i32, data: RemoteData) {
         self.update_remote(|tracker| tracker.propose(leader_epoch, data));
         self.watchers.mark();

@@ -3,7 +3,6 @@
 use std::{sync::Arc, time::Instant};
 
 use bytes::Bytes;
-use milena_crds::partition::RemoteData;
 use milena_records::Batches;
 use tokio::sync::{Mutex, SemaphorePermit};
 use tracing::error;
@@ -89,11 +88,11 @@ impl ArchivedLog {
     /// Gives a partition that a restore point saves an entry in the control plane, even if it has no manifest.
     /// The entry tells later leaders that the bucket may have records that they lack (safety rule 20).
     pub fn record_backup(&self, local: &dyn LocalLog) {
-        if local.remote().recorded().is_none()
+        if !local.remote().was_backed_up()
             && let Some((leader_epoch, manifest)) = self.manifest()
             && manifest.segments.is_empty()
         {
-            local.propose_remote(leader_epoch, RemoteData::Absent);
+            local.propose_backed_up(leader_epoch);
             self.archive.proposals.notify_one();
         }
     }

@@ -101,6 +101,8 @@ pub trait LocalLog: Send + Sync {
     /// Asks the control plane to store `data`, which says whether the partition has records in the bucket.
     /// [`Self::remote`] returns the new state only after it is stored.
     fn propose_remote(&self, _leader_epoch: i32, _data: RemoteData) {}
+    /// Like [`Self::propose_remote`], for [`RemoteTracker::propose_backed_up`].
+    fn propose_backed_up(&self, _leader_epoch: i32) {}
 }
 
 /// The leader's task that uploads, expires and compacts one partition's segments in the bucket during one

@@ -6,7 +6,6 @@
 
 use std::time::Instant;
 
-use milena_crds::partition::RemoteData;
 use milena_records::{BatchHeader, Batches};
 use milena_storage::{Log, StorageError};
 use tracing::warn;
@@ -81,8 +80,9 @@ impl Keeper {
     /// Fails if a prefix without restore points should have some. A broker with an empty disk cannot tell a wrong
     /// URL or an unmounted volume from a new prefix, and claims it.
     fn confirm_no_backup(&self, policy: &Policy) -> Result<(), TierError> {
+        let remote = self.local.remote();
         let is_expected =
-            self.local.remote().recorded().is_some_and(|state| state.data == RemoteData::Absent);
+            remote.was_backed_up() && !remote.is_discarded() && self.local.reader().log_end_offset() == 0;
         if !is_expected || !policy.tier.enabled || self.has_stored_manifest() {
             return Ok(());
         }

@@ -8,6 +8,10 @@ use milena_storage::{LogConfig, TierConfig};
 
 use crate::manifest::Manifest;
 
+/// The lowest version of [`RemoteData::Absent`] for a partition that has had records in the bucket, in segments or in
+/// restore points. Version 1 only says that nothing is tiered. Earlier releases reject other kinds of state.
+const BACKED_UP_VERSION: u32 = 2;
+
 /// Tracks whether a partition has records in the bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RemoteTracker {
@@ -60,6 +64,22 @@ impl RemoteTracker {
     /// Returns whether the control plane has recorded that the partition has a manifest in the bucket.
     pub fn is_present(&self) -> bool {
         matches!(self.recorded, Some(RemoteState { data: RemoteData::Present { .. }, .. }))
+    }
+
+    /// Returns whether the control plane has recorded that segments or restore points have had records.
+    pub fn was_backed_up(&self) -> bool {
+        self.recorded
+            .is_some_and(|state| state.data != RemoteData::Absent || state.version >= BACKED_UP_VERSION)
+    }
+
+    /// Proposes to record that a restore point has records of a partition without tiered segments.
+    pub fn propose_backed_up(&mut self, leader_epoch: i32) {
+        if !self.was_backed_up()
+            && self.proposal(leader_epoch).is_none_or(|state| state.data == RemoteData::Absent)
+        {
+            self.proposed =
+                Some((leader_epoch, RemoteState { version: BACKED_UP_VERSION, data: RemoteData::Absent }));
+        }
     }
 
     /// Returns whether a user discarded the records in the bucket (`remote.log.delete.on.disable`).

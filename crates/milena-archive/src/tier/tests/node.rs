@@ -278,6 +278,13 @@ impl LocalLog for Node {
         *self.remote.lock()
     }
 
+    fn propose_backed_up(&self, leader_epoch: i32) {
+        let mut remote = self.remote.lock();
+        remote.propose_backed_up(leader_epoch);
+        let state = remote.to_record(leader_epoch, None);
+        remote.observe(state);
+    }
+
     fn propose_remote(&self, leader_epoch: i32, data: RemoteData) {
         let mut remote = self.remote.lock();
         remote.propose(leader_epoch, data);

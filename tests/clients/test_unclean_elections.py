@@ -54,7 +54,9 @@ class Cluster:
         self.process = start_broker(config=CONFIG | BUCKETS[bucket], arguments=arguments)
         self.bootstrap, self.partitions = self.process.bootstrap, list(range(len(assignment)))
         self.admin, config = Admin(self.bootstrap), {"min.insync.replicas": "1"}
-        self.admin.call("create_topic", topic="orders", partitions=len(assignment), assignment=assignment, config=config)
+        self.admin.call(
+            "create_topic", topic="orders", partitions=len(assignment), assignment=assignment, config=config
+        )
 
     def control(self, verb, *brokers):
         for broker in brokers:
@@ -76,7 +78,9 @@ class Cluster:
         def attempt():
             for broker in self.running:
                 topics = [{"Name": "orders", "PartitionData": [{"Index": it, "Records": batch} for it in pending]}]
-                response = self.call(broker, "Produce", 7, TransactionalId=None, Acks=-1, TimeoutMs=60_000, TopicData=topics)
+                response = self.call(
+                    broker, "Produce", 7, TransactionalId=None, Acks=-1, TimeoutMs=60_000, TopicData=topics
+                )
                 results = response["Responses"][0]["PartitionResponses"]
                 pending.difference_update(result["Index"] for result in results if result["ErrorCode"] == 0)
                 if not pending:
@@ -88,7 +92,9 @@ class Cluster:
     def elect(self):
         """Requests the elections once. A partition may already have a leader from a recovery election."""
         topics = [{"Topic": "orders", "Partitions": self.partitions}]
-        response = self.call(0, "ElectLeaders", 1, ElectionType=1, TopicPartitions=topics, TimeoutMs=wait.PATIENCE * 1000)
+        response = self.call(
+            0, "ElectLeaders", 1, ElectionType=1, TopicPartitions=topics, TimeoutMs=wait.PATIENCE * 1000
+        )
         not_needed = 84
         assert {it["ErrorCode"] for it in response["ReplicaElectionResults"][0]["PartitionResult"]} <= {0, not_needed}
 
@@ -108,7 +114,9 @@ class Cluster:
     def wait_for_segments(self, value):
         def is_uploaded(partition):
             segments = self.bucket.glob(f"topics/*/{partition}/*.segment")
-            return any(value in it.read_bytes() and it.stem in it.with_name("manifest.json").read_text() for it in segments)
+            return any(
+                value in it.read_bytes() and it.stem in it.with_name("manifest.json").read_text() for it in segments
+            )
 
         wait.until(lambda: all(map(is_uploaded, self.partitions)), "the uploads", every=0.5)
 
@@ -285,3 +293,23 @@ class TestKubernetes:
             cluster.wait_for_event("orders", "UncleanElection")
             wait.until(lambda: "from offset 10 on are lost" in cluster.milena("health").stdout, "the report", 0.5)
             assert len(admin.read_all("orders")) == 10
+
+    def test_restore_point_has_the_records_after_all_disks_are_lost(self, tmp_path):
+        with operated.running(tmp_path) as cluster:
+            url = f"file://{tmp_path}/bucket"
+            for number in range(3):
+                cluster.run_broker(number, MILENA_OBJECT_STORAGE=url)
+            # The brokers take their real URL from their environment.
+            cluster.change("kc/demo", objectStorage={"url": "s3://records/demo"}, config=BUCKETS["restore point"])
+            admin = Admin(",".join(f"{host}:{cluster.port}" for host in operated.HOSTS))
+            admin.produce("orders", numbered(10), acks="all")
+            wait.until(lambda: next_restore_point(url)["tieredTopics"], "a restore point with the records")
+            for number in range(3):
+                cluster.stop(f"demo-{number}")
+                shutil.rmtree(tmp_path / f"data-{number}")
+            for number in range(3):
+                cluster.run_broker(number, MILENA_OBJECT_STORAGE=url)
+            cluster.wait_for_health("3 brokers running", "the newest restore point ends at offset 10")
+            cluster.kubectl("annotate", "kt/orders", "milena.dev/elect-leaders=unclean:0,unclean:1,unclean:2")
+            assert admin.produce("orders", numbered(1, "new"), acks="all") == [[0, 10]]
+            assert len(admin.read_all("orders")) == 11

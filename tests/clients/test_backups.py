@@ -1,5 +1,6 @@
 """Restoring a cluster from its bucket (here a directory): restore points, and copies isolated from their origin."""
 
+import contextlib
 import json
 import os
 import shutil
@@ -52,7 +53,12 @@ def topics(broker):
 
 
 def files(folder):
-    return {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
+    found = {}
+    for path in folder.rglob("*"):
+        # A running broker renames its temporary files.
+        with contextlib.suppress(FileNotFoundError, IsADirectoryError):
+            found[path] = path.read_bytes()
+    return found
 
 
 @pytest.fixture

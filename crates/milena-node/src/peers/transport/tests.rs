@@ -8,9 +8,10 @@ use futures::{
 use milena_admin::BrokerCondition;
 use milena_archive::bucket::{Bucket, Faults};
 use milena_control::cluster::{BrokerInfo, ClusterImage};
+use milena_coordinators::Guard;
 use milena_protocol::ProduceRequest;
 use milena_records::BatchBuilder;
-use milena_replicas::{TransportObject, testing::leads};
+use milena_replicas::{ProduceVersion, TransportObject, testing::leads_in};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
@@ -128,16 +129,27 @@ async fn lasting_delay_causes_a_fallback_but_one_stall_does_not() {
 #[tokio::test]
 async fn failed_batch_leaves_a_gap_only_if_its_retry_could_be_overtaken() {
     // The parameters are `acks`, the producer ID, and whether the next request arrives before the failure.
-    for (acks, producer_id, is_pipelined, has_gap) in
-        [(-1, -1, true, true), (0, -1, true, false), (-1, 7, true, false), (-1, -1, false, false)]
-    {
+    // The log knows producer 7, so it rejects that producer's later batches by itself.
+    for (acks, producer_id, is_pipelined, has_gap) in [
+        (-1, -1, true, true),
+        (0, -1, true, false),
+        (-1, 7, true, false),
+        (-1, 8, true, true),
+        (-1, -1, false, false),
+    ] {
         let (transport, session) = (TransportState::new(Budgets::default()), ProducerSession::default());
         let mut original = ProduceRequest::read(0, Bytes::from_static(&[0; 10])).unwrap();
         original.acks = acks;
-        let mut batch = BatchBuilder::new(0).producer(producer_id, 0, 0);
-        batch.append(0, None, None, &[]).unwrap();
+        let batch = |producer_id, sequence| {
+            let mut batch = BatchBuilder::new(0).producer(producer_id, 0, sequence);
+            batch.append(0, None, None, &[]).unwrap();
+            batch.build().unwrap()
+        };
+        let dir = TempDir::new().unwrap();
+        let replica = leads_in(dir.path(), 4);
+        replica.produce_checked(batch(7, 0), true, ProduceVersion(9), Guard::Epoch, &|_, _| Ok(())).unwrap();
         let mut request = ForwardedRequest::new(9, &original);
-        request.push(Arc::new(leads(4)), batch.build().unwrap());
+        request.push(Arc::new(replica), batch(producer_id, 1));
         let results = transport.forward(&session, Route { leader: 1, through_bucket: true }, request).await;
         if is_pipelined {
             session.set_routes(&[]).await;

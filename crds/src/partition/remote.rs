@@ -39,6 +39,7 @@ pub enum RemoteData {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RemoteState {
     /// Incremented whenever `data` changes, so that a delayed change cannot overwrite a newer one.
+    /// An absent state starts at version 2, or rises to it, once a restore point saves records (safety rule 20).
     pub version: u32,
     /// Whether the bucket has records of the partition.
     pub data: RemoteData,

@@ -193,7 +193,8 @@ def elect_unclean_leaders(cluster):
         offline = [key.split("/") for key, state in lacking.items() if state.leader is None]
         for topic in cluster.space.list("kafkatopics", fields="spec.cluster=demo"):
             topic_id = topic.get("status", {}).get("topicId")
-            if requests := [f"unclean:{number}" for owner, number in offline if owner == topic_id]:
+            # The operator ignores a request that it has carried out before, unless the suffix differs.
+            if requests := [f"unclean:{number}#{time.time_ns()}" for owner, number in offline if owner == topic_id]:
                 annotation = f"milena.dev/elect-leaders={','.join(requests)}"
                 cluster.space.run("annotate", "--overwrite", "kafkatopic", topic["metadata"]["name"], annotation)
         require(not offline, f"{len(offline)} partitions are offline")

@@ -19,7 +19,7 @@ pub fn sections() -> impl Iterator<Item = (&'static str, &'static [Row])> {
     iter::once(("Condition types", condition_type::ROWS)).chain(table::SECTIONS.iter().copied())
 }
 
-/// A reason that arrived as a string and is passed on unchanged, because it may come from a newer release.
+/// A reason that arrived as a string and is forwarded unchanged, because it may come from a newer release.
 #[derive(Clone, Copy, Debug)]
 pub struct Relayed<'a>(pub &'a str);
 

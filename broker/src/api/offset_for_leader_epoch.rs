@@ -1,6 +1,6 @@
 //! OffsetForLeaderEpoch (KIP-101, KIP-320): returns the end offset of a leader epoch.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use kafka_protocol::{
     ResponseError,
@@ -17,7 +17,12 @@ use milena_replicas::{PartitionError, View};
 use super::{Call, ingress::ForLeaders};
 
 /// The version that brokers send to each other.
-const PROXIED_VERSION: i16 = 4;
+pub(super) const PROXIED_VERSION: i16 = 4;
+/// Tagged field of a partition in which its leader sends the header of a producer's batch. Brokers of 0.2.1 and
+/// earlier ignore it.
+pub(super) const BATCH_HEADER_TAG: i32 = 0x4d81;
+/// The response to [`BATCH_HEADER_TAG`] if the batch overtakes a batch that failed at this broker.
+pub(super) const OVERTAKES: ResponseError = ResponseError::OutOfOrderSequenceNumber;
 
 /// Handles OffsetForLeaderEpoch.
 pub async fn handle(
@@ -40,8 +45,10 @@ pub async fn handle(
             let may = may_all || call.is_allowed(describe, kind, &topic.topic);
             let mut find = |requested: &OffsetForLeaderPartition| match may {
                 true => {
-                    for_leaders.add(call, &topic.topic, requested.partition, requested);
-                    find(&view, &topic.topic, requested)
+                    // The leader would take the client's tagged fields for this broker's.
+                    let untagged = requested.clone().with_unknown_tagged_fields(BTreeMap::new());
+                    for_leaders.add(call, &topic.topic, requested.partition, &untagged);
+                    find(call, &view, &topic.topic, requested)
                 }
                 false => Err(PartitionError::unauthorized(requested.partition)),
             };
@@ -66,6 +73,7 @@ fn partition_response(index: i32, found: Result<(i32, i64), PartitionError>) -> 
 }
 
 fn find(
+    call: &Call,
     view: &View,
     topic: &str,
     requested: &OffsetForLeaderPartition,
@@ -78,6 +86,12 @@ fn find(
         )
     })?;
     let replica = view.replica(topic, requested.partition)?;
+    if let Some(header) = requested.unknown_tagged_fields.get(&BATCH_HEADER_TAG)
+        && call.peer().is_broker()
+        && call.node.failed_batches.check(&replica, header).is_err()
+    {
+        return Err(PartitionError::new(replica.index, OVERTAKES, "an earlier batch of the producer failed"));
+    }
     replica.check_epoch(requested.current_leader_epoch)?;
     replica.epoch_end(requested.leader_epoch)
 }

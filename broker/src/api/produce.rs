@@ -62,6 +62,8 @@ enum Step {
     Authorize,
     /// Queue batches for their leaders, behind the connection's earlier requests.
     Forward,
+    /// Ask the other replicas whether an earlier batch of an unknown producer has failed there.
+    CheckOrder,
     /// Ask the transaction coordinator to verify or add these partitions, and append.
     JoinTransaction(Box<Membership>),
     /// Append, proxy or reject the batches with [`Destination::Diverted`].
@@ -166,6 +168,10 @@ impl Appended {
                     self.begin()
                 }
                 Step::Forward => self.forward().await,
+                Step::CheckOrder => {
+                    Box::pin(self.check_order(coordinators.peers())).await;
+                    self.join_or_append()
+                }
                 Step::JoinTransaction(membership) => {
                     let errors = join(coordinators, membership).await;
                     self.append(&errors)
@@ -176,6 +182,13 @@ impl Appended {
     }
 
     fn begin_append(&mut self) -> Step {
+        match self.outcomes.0.iter().find_map(failures::without_predecessor) {
+            Some(_) => Step::CheckOrder,
+            None => self.join_or_append(),
+        }
+    }
+
+    fn join_or_append(&mut self) -> Step {
         match transactions::prepare(&self.call, &self.request, &mut self.outcomes) {
             Some(membership) => Step::JoinTransaction(Box::new(membership)),
             None => self.append(&Codes::default()),

@@ -97,3 +97,19 @@ fn new_leader_remembers_only_the_failures_that_no_retry_has_resolved() {
     assert_eq!(send(&mut client, 1), None);
     assert_eq!(send_sized(&mut client, PRODUCER_ID + 1, 1, 1), RETRY);
 }
+
+#[test]
+fn batches_do_not_overtake_a_batch_that_another_replica_rejected() {
+    let three = Three::start_with(&[]);
+    three.create(1);
+    let id = three.leader(0);
+    let [mut leader, mut follower] = [id, (id + 1) % 3].map(|id| three.connect(id).unwrap());
+    let [healthy, gives_up] = [PRODUCER_ID + 1, PRODUCER_ID + 2];
+    until("the leader accepts writes", || send_sized(&mut leader, PRODUCER_ID + 3, 0, 1).is_none());
+    for producer_id in [PRODUCER_ID, gives_up] {
+        assert_eq!(send_sized(&mut follower, producer_id, 0, 1), Some(ResponseError::NotLeaderOrFollower));
+    }
+    assert_eq!(send_sized(&mut leader, healthy, 5, 1), None);
+    assert_eq!([1, 2, 0, 1, 2].map(|sequence| send(&mut leader, sequence)), [RETRY, RETRY, None, None, None]);
+    assert_eq!([1, 1].map(|sequence| send_sized(&mut leader, gives_up, sequence, 1)), [RETRY, None]);
+}

@@ -3,7 +3,8 @@
 //! A log accepts any sequence number from a producer that it does not know. If it accepted the second batch, every
 //! retry of the first would fail as out of order. The sequence number alone proves nothing, because the producer may
 //! only have expired, and a needless retry makes some clients lose records. So the broker remembers the failures.
-//! The replica cannot do that, because a batch may fail before the replica exists.
+//! The replica cannot do that, because a batch may fail before the replica exists. A leader also has the other
+//! replicas check such a batch against their failures.
 
 use std::{
     collections::HashMap,
@@ -28,8 +29,8 @@ const MAX_NAME_BYTES: usize = 249;
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 enum Topic {
+    /// Used only if the broker did not know the topic, because a re-created topic has the same name.
     Name(Arc<str>),
-    /// Used only if the broker did not know the topic's name.
     Id(Uuid),
 }
 
@@ -72,10 +73,10 @@ impl FailedBatches {
         if !batch.has_producer_id() || name.len() > MAX_NAME_BYTES {
             return;
         }
-        let topic = match view.image.topic_by_id(id) {
-            _ if id.is_nil() => Topic::Name(name.into()),
-            Some(topic) => Topic::Name(topic.name.clone()),
-            None => Topic::Id(id),
+        let topic = match view.image.topic(name) {
+            _ if !id.is_nil() => Topic::Id(id),
+            Some(topic) => Topic::Id(topic.id),
+            None => Topic::Name(name.into()),
         };
         let key = Key { topic, partition, producer_id: batch.producer_id };
         if key.is_known(view) {
@@ -111,9 +112,10 @@ impl FailedBatches {
             producer_id: batch.producer_id,
         });
         let [by_name, by_id] = self.update(|failures| keys.map(|key| failures.remove(&key)));
-        let overtakes = by_name.or(by_id).is_some_and(|failed| {
-            failed.producer_epoch == batch.producer_epoch && failed.base_sequence < batch.base_sequence
-        });
+        let overtakes =
+            by_id.or(by_name).filter(|failed| failed.at.elapsed() < MAX_AGE).is_some_and(|failed| {
+                failed.producer_epoch == batch.producer_epoch && failed.base_sequence < batch.base_sequence
+            });
         if overtakes { Err(replica.overtaking_error()) } else { Ok(()) }
     }
 

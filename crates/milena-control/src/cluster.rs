@@ -8,6 +8,7 @@ mod zones;
 
 pub use features::{
     CHECKED_TIMESTAMPS, Features, LOG_REPAIR, NEARBY_READS, OBJECT_STORAGE, SHARE_VERSION, STREAMS_VERSION,
+    WITHDRAWAL,
 };
 pub use image::{BrokerInfo, ClusterImage, Entity, Settings, Topic};
 pub use users::{User, Users, acls};

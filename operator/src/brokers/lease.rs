@@ -73,6 +73,8 @@ pub struct PublishedState {
     pub is_marked: bool,
     /// The public key of the operator replica that has withdrawn the broker from its Services.
     pub withdrawn_by: Option<String>,
+    /// Whether the broker hides withdrawn brokers from clients.
+    pub hides_withdrawn: bool,
 }
 
 /// Parses a broker's Lease. Returns None if it is not a broker's Lease or is not filled in yet.
@@ -115,6 +117,7 @@ pub fn read(cluster: &str, lease: &Lease) -> Option<(i32, ParsedLease)> {
     let is_startup_blocked = note(names::STARTUP_BLOCKED)
         .and_then(|text| text.strip_prefix(&format!("{epoch} "))?.parse().ok())
         .or_else(|| note(names::OBJECT_STORAGE).map(|text| legacy_messages::is_startup_blocked(text)));
+    let has_feature = |name: &str| note(names::FEATURES).is_some_and(|all| all.contains(name));
     let published = PublishedState {
         epoch,
         broker,
@@ -127,16 +130,13 @@ pub fn read(cluster: &str, lease: &Lease) -> Option<(i32, ParsedLease)> {
         object_storage: note(names::OBJECT_STORAGE).filter(|_| is_held).cloned(),
         is_startup_blocked: is_held && is_startup_blocked == Some(true),
         // After a downgrade, the broker no longer maintains the annotation.
-        damage: note(names::DAMAGE)
-            .filter(|_| {
-                is_held && note(names::FEATURES).is_some_and(|all| all.contains("milena.log.repair.version"))
-            })
-            .cloned(),
+        damage: note(names::DAMAGE).filter(|_| is_held && has_feature("milena.log.repair.version")).cloned(),
         rollback: RollbackReport::read(lease.annotations()),
         acquired: spec.acquire_time.as_ref().map(|time| time.0),
         is_held,
         is_marked: note(names::BELIEVED_DEAD).is_some_and(|text| *text == epoch.to_string()),
         withdrawn_by: note(names::WITHDRAWN).cloned(),
+        hides_withdrawn: has_feature("milena.withdrawal.version"),
     };
     let seconds = spec.lease_duration_seconds.and_then(|seconds| u64::try_from(seconds).ok());
     let bytes_to_send = note(names::BYTES_TO_SEND).and_then(|text| text.parse().ok());

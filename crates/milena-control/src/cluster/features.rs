@@ -13,6 +13,7 @@ const OWN: &[(&str, i16)] = &[
     ("transaction.version", 2),
     (NEARBY_READS, 1),
     (LOG_REPAIR, 1),
+    (WITHDRAWAL, 1),
 ];
 
 /// Enables share groups at level 1, and their dead-letter topics at level 2.
@@ -44,6 +45,10 @@ static HAS_CHECKED_TIMESTAMPS: AtomicBool = AtomicBool::new(true);
 /// - Level 4: the broker also saves slow partitions in packs for restore points.
 pub const OBJECT_STORAGE: &str = "milena.object.storage.version";
 static HAS_OBJECT_STORAGE: AtomicBool = AtomicBool::new(false);
+
+/// The feature that a broker declares if it hides withdrawn brokers from clients. It is not listed in ApiVersions
+/// responses.
+pub const WITHDRAWAL: &str = "milena.withdrawal.version";
 
 /// The entry that marks a broker as withdrawn from its Services. No broker declares it for itself, so it is
 /// never a feature of the cluster.

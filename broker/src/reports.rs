@@ -14,7 +14,12 @@ use milena_crds::{
     partition::{PartitionKey, RememberedState, Report},
 };
 use milena_internal::{
-    Request, disk_topics, disk_topics::DiskTopic, known_states, known_states::PartitionRequest, log_ends,
+    Request, disk_topics,
+    disk_topics::DiskTopic,
+    known_states,
+    known_states::PartitionRequest,
+    log_ends,
+    log_ends::{Deletion, Deletions},
     mirrors,
 };
 use milena_node::node::Node;
@@ -32,10 +37,7 @@ use crate::{
 pub fn respond(broker: &Broker, question: &Request) -> Vec<u8> {
     let (node, id) = (&broker.node, broker.node.id);
     match question {
-        Request::LogEnds(question) => {
-            let (reports, histories) = log_ends(node, &question.partitions);
-            log_ends::Response { broker: id, reports }.encode_with_histories(&histories)
-        }
+        Request::LogEnds(question) => respond_with_log_ends(node, question, &Deletions::new()),
         Request::KnownStates(question) => {
             let (partitions, generation) = (known_states(node, &question.partitions), generation(&node.dirs));
             known_states::Response { broker: id, generation, partitions }.encode()
@@ -48,6 +50,12 @@ pub fn respond(broker: &Broker, question: &Request) -> Vec<u8> {
         Request::Usage(_) => block_in_place(|| usage::measure(node)).encode(),
         Request::Mirrors(_) => mirrors::Response { broker: id, mirrors: mirror_reports(broker) }.encode(),
     }
+}
+
+/// Applies the deletions, and returns the encoded log end offsets.
+pub fn respond_with_log_ends(node: &Node, request: &log_ends::Request, deletions: &Deletions) -> Vec<u8> {
+    let (reports, histories) = log_ends(node, &request.partitions, deletions);
+    log_ends::Response { broker: node.id, reports }.encode_with_histories(&histories)
 }
 
 /// Returns this broker's report for each mirror.
@@ -74,6 +82,7 @@ pub fn mirror_reports(broker: &Broker) -> Vec<MirrorReport> {
 pub fn log_ends(
     node: &Node,
     requested: &BTreeMap<PartitionKey, i32>,
+    deletions: &Deletions,
 ) -> (BTreeMap<PartitionKey, Report>, log_ends::Histories) {
     let view = node.view();
     if view.image.unkept {
@@ -84,13 +93,21 @@ pub fn log_ends(
     }
     let report = |(key, epoch): (&PartitionKey, &i32)| {
         let partition = view.hosted.partition(key.topic_id, key.partition)?;
+        let missed = deletions.get(key).copied();
+        if let Some(missed) = missed
+            && !partition.apply_missed_deletion(*epoch, missed.leader_epoch, missed.offset)
+        {
+            return None;
+        }
         let report = partition.report(*epoch)?;
         info!(
             broker = node.id, partition = %partition.name(), last_epoch = report.last_epoch, end = report.log_end,
             "reported the log end offset for an election"
         );
         let epochs = partition.reader().epochs().iter().map(|it| (it.epoch, it.start_offset)).collect();
-        Some(((*key, report), (*key, log_ends::History::new(partition.high_watermark(), epochs))))
+        let own = partition.last_deletion().map(|(leader_epoch, offset)| Deletion::new(leader_epoch, offset));
+        let history = log_ends::History::new(partition.high_watermark(), epochs);
+        Some(((*key, report), (*key, history.with_deletion(own.max(missed).unwrap_or_default()))))
     };
     requested.iter().filter_map(report).unzip()
 }

@@ -59,6 +59,8 @@ struct PendingRequests {
     /// Partitions whose log end offset is needed for an election, each with the highest leader epoch
     /// that the broker must reject from now on.
     log_ends: Vec<(PartitionKey, i32)>,
+    /// Deletions that the broker must apply to these partitions first.
+    deletions: log_ends::Deletions,
     /// Whether to list the topics in the broker's log directories that it does not serve.
     disk_topics: bool,
     /// Partitions whose last known state is needed.
@@ -70,7 +72,9 @@ struct PendingRequests {
 fn pending_requests(state: &State) -> BTreeMap<i32, PendingRequests> {
     let mut wanted: BTreeMap<i32, PendingRequests> = BTreeMap::new();
     for (broker, logs) in state.controller.wanted_log_ends() {
-        wanted.entry(broker).or_default().log_ends = logs;
+        let pending = wanted.entry(broker).or_default();
+        pending.log_ends = logs;
+        pending.deletions = state.controller.missed_deletions(broker);
     }
     for broker in state.controller.wanted_disk_topics() {
         wanted.entry(broker).or_default().disk_topics = true;
@@ -189,7 +193,8 @@ impl Broker {
         for some in wanted.log_ends.chunks(log_ends::MAX_PARTITIONS) {
             let request = log_ends::Request { partitions: some.iter().copied().collect() };
             let decode = log_ends::Response::decode_with_histories;
-            let response = self.send(&request.encode(), decode, |(response, _)| response.broker).await;
+            let request = request.encode_with_deletions(&wanted.deletions);
+            let response = self.send(&request, decode, |(response, _)| response.broker).await;
             self.apply_response(handle, response, |state, (response, histories)| {
                 state.controller.apply_log_positions(self.id, response.reports, &histories);
             });

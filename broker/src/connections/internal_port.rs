@@ -7,7 +7,7 @@ use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use milena_archive_io::{answer_restore_point, save_packed};
-use milena_internal::{Member, Request, lag, packs, repair, restore_points, schemas};
+use milena_internal::{Member, Request, lag, log_ends, packs, repair, restore_points, schemas};
 use milena_net::{Connection, ConnectionLimits, Connections, FairShare, Listener, Slot};
 use milena_node::{
     auth::Requester,
@@ -221,7 +221,11 @@ async fn handle_registry_request(
 
 async fn handle_operator_request(connection: &Connection, frame: &[u8], broker: &Broker) -> io::Result<()> {
     let question = Request::decode(frame).ok_or_else(|| invalid("unknown request from the operator"))?;
-    let response = reports::respond(broker, &question.map_err(invalid)?);
+    // Only this authenticated port accepts deletions.
+    let response = match log_ends::Request::decode_with_deletions(frame) {
+        Ok((request, deletions)) => reports::respond_with_log_ends(&broker.node, &request, &deletions),
+        Err(_) => reports::respond(broker, &question.map_err(invalid)?),
+    };
     connection.write_all(&mut [io::IoSlice::new(&response)]).await
 }
 

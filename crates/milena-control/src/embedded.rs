@@ -247,6 +247,11 @@ impl Embedded {
         self.store.lock().controller().wanted_log_ends()
     }
 
+    /// Returns the deletions that a broker must apply before it reports its log end offsets.
+    pub fn missed_deletions(&self, broker: i32) -> milena_internal::log_ends::Deletions {
+        self.store.lock().controller().missed_deletions(broker)
+    }
+
     /// Records a broker's log ends for the next [`Embedded::decide`].
     pub fn apply_log_ends(&self, broker: i32, reports: BTreeMap<PartitionKey, Report>) {
         self.apply_log_positions(broker, reports, &BTreeMap::new());

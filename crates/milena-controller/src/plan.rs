@@ -434,6 +434,9 @@ impl Controller {
         if found.is_none() && is_unclean {
             found = ballot.elect_most_complete(&mut recovery, is_automatic, now);
         }
+        if recovery.request_missed_deletion(found.as_ref().and_then(|(next, _)| next.leader)) {
+            found = None;
+        }
         (found, Some(recovery))
     }
 

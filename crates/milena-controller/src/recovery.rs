@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use milena_crds::partition::{Generation, Member, PartitionKey, PartitionState, Report};
-use milena_internal::log_ends::{Histories, History};
+use milena_internal::log_ends::{Deletion, Deletions, Histories, History};
 
 use crate::broker::{Broker, Brokers, Liveness};
 use crate::controller::Controller;
@@ -30,6 +30,8 @@ pub(crate) struct Recovery {
     /// Each broker's report and history.
     reports: BTreeMap<i32, (Report, History)>,
     wait: Wait,
+    /// The winner, and a deletion that it must apply before it is elected.
+    missed_deletion: Option<(i32, Deletion)>,
 }
 
 /// The progress of [`REPORT_TIMEOUT`].
@@ -54,7 +56,21 @@ impl Recovery {
     /// Returns the live brokers that have yet to report.
     fn awaited(&self, brokers: &Brokers) -> impl Iterator<Item = i32> {
         let is_alive = |id: &i32| brokers.get(id).is_some_and(|broker| broker.liveness == Liveness::Alive);
-        self.replicas.iter().copied().filter(is_alive).filter(|id| self.report(*id, brokers).is_none())
+        let is_awaited = |id: &i32| self.report(*id, brokers).is_none() || self.deletion_for(*id).is_some();
+        self.replicas.iter().copied().filter(is_alive).filter(is_awaited)
+    }
+
+    fn deletion_for(&self, id: i32) -> Option<Deletion> {
+        self.missed_deletion.filter(|(winner, _)| *winner == id).map(|(_, deletion)| deletion)
+    }
+
+    /// Returns whether another replica knows of a later deletion than the winner. The winner is then asked to apply
+    /// it and to report again, so that it never serves the deleted records.
+    pub(crate) fn request_missed_deletion(&mut self, winner: Option<i32>) -> bool {
+        let latest = self.reports.values().filter_map(|(_, history)| history.deletion()).max();
+        let known = winner.and_then(|id| self.reports.get(&id)?.1.deletion());
+        self.missed_deletion = winner.zip(latest).filter(|_| known.is_some() && known < latest);
+        self.missed_deletion.is_some()
     }
 
     /// Returns the highest leader epoch that a replica has promised to reject.
@@ -258,6 +274,13 @@ impl Controller {
             }
         }
         wanted
+    }
+
+    /// Returns the deletions to send to a broker with the request for [`Controller::wanted_log_ends`].
+    #[must_use]
+    pub fn missed_deletions(&self, broker: i32) -> Deletions {
+        let recoveries = self.recoveries.values().flatten();
+        recoveries.filter_map(|(key, recovery)| Some((*key, recovery.deletion_for(broker)?))).collect()
     }
 
     /// Applies a broker's log end report for a partition. A response to a request for an older state is

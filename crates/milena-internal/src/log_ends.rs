@@ -5,7 +5,8 @@
 //! must reject from then on. The response is `{"broker": 1, "reports": {"<topic id>/<partition>":
 //! {"generation": "9f2c41d7-1", "lastEpoch": 3, "logStart": 0, "logEnd": 70, "refuses": 5}, …}}`. It omits
 //! partitions that the broker cannot report yet. Brokers after 0.2.1 add a [`History`] to each report, as
-//! `"history": {"highWatermark": 60, "epochs": [[0, 0], [3, 50]]}`.
+//! `"history": {"highWatermark": 60, "epochs": [[0, 0], [3, 50]], "deletion": {"leaderEpoch": 0, "offset": 0}}`.
+//! A request to such a broker can have `[<leader epoch>, <deletion>]` in place of a leader epoch.
 
 use std::collections::BTreeMap;
 
@@ -23,12 +24,35 @@ pub const MAX_PARTITIONS: usize = 1000;
 /// Maximum number of leader epochs in a [`History`].
 const MAX_EPOCHS: usize = 16;
 
+/// A deletion of the start of a log, by DeleteRecords or retention. Later deletions are greater.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Deletion {
+    /// The leader epoch at `offset`. It identifies the history whose records were deleted.
+    pub leader_epoch: i32,
+    /// The log start offset after the deletion.
+    pub offset: i64,
+}
+
+impl Deletion {
+    /// Describes the deletion of the records below `offset`.
+    #[must_use]
+    pub fn new(leader_epoch: i32, offset: i64) -> Self {
+        Self { leader_epoch, offset }
+    }
+}
+
+/// The deletions that a broker must apply before it reports.
+pub type Deletions = BTreeMap<PartitionKey, Deletion>;
+
 /// Evidence of whether a log continues a shorter one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct History {
     high_watermark: i64,
     epochs: Vec<(i32, i64)>,
+    deletion: Option<Deletion>,
 }
 
 impl History {
@@ -36,7 +60,19 @@ impl History {
     #[must_use]
     pub fn new(high_watermark: i64, mut epochs: Vec<(i32, i64)>) -> Self {
         epochs.drain(..epochs.len().saturating_sub(MAX_EPOCHS));
-        Self { high_watermark, epochs }
+        Self { high_watermark, epochs, deletion: None }
+    }
+
+    /// Adds the latest deletion that the replica knows of.
+    #[must_use]
+    pub fn with_deletion(self, deletion: Deletion) -> Self {
+        Self { deletion: Some(deletion), ..self }
+    }
+
+    /// Returns the latest deletion that the replica knows of, or `None` if its release cannot apply one.
+    #[must_use]
+    pub fn deletion(&self) -> Option<Deletion> {
+        self.deletion
     }
 
     /// Returns the high watermark that the replica knows. It forgets it when its machine restarts.
@@ -90,12 +126,29 @@ struct ResponseJson {
     reports: BTreeMap<String, ReportJson>,
 }
 
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum RequestJson {
+    Epoch(i32),
+    WithDeletion(i32, Deletion),
+}
+
 impl Request {
     /// Encodes the request as a frame with its length prefix.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let texts: BTreeMap<String, i32> =
-            self.partitions.iter().map(|(key, epoch)| (key.to_string(), *epoch)).collect();
+        self.encode_with_deletions(&Deletions::new())
+    }
+
+    /// Like [`Request::encode`], and adds deletions. Brokers of 0.2.1 reject a request that has any.
+    #[must_use]
+    pub fn encode_with_deletions(&self, deletions: &Deletions) -> Vec<u8> {
+        let json = |key: &PartitionKey, epoch: i32| match deletions.get(key) {
+            Some(deletion) => RequestJson::WithDeletion(epoch, *deletion),
+            None => RequestJson::Epoch(epoch),
+        };
+        let texts: BTreeMap<String, RequestJson> =
+            self.partitions.iter().map(|(key, epoch)| (key.to_string(), json(key, *epoch))).collect();
         frame::encode(KEY, &texts)
     }
 
@@ -105,15 +158,31 @@ impl Request {
     /// Fails if the frame is malformed, has another API key or version, or lists more than [`MAX_PARTITIONS`]
     /// partitions.
     pub fn decode(frame: &[u8]) -> Result<Self, DecodeError> {
-        let texts: BTreeMap<String, i32> = frame::decode(KEY, frame)?;
+        Ok(Self::decode_with_deletions(frame)?.0)
+    }
+
+    /// Like [`Request::decode`], and also returns the deletions.
+    ///
+    /// # Errors
+    /// See [`Request::decode`].
+    pub fn decode_with_deletions(frame: &[u8]) -> Result<(Self, Deletions), DecodeError> {
+        let texts: BTreeMap<String, RequestJson> = frame::decode(KEY, frame)?;
         if texts.len() > MAX_PARTITIONS {
             return Err(DecodeError(format!(
                 "the request lists {} partitions; the limit is {MAX_PARTITIONS}",
                 texts.len()
             )));
         }
-        let partitions = texts.into_iter().map(|(key, epoch)| Ok((frame::partition(&key)?, epoch)));
-        Ok(Self { partitions: partitions.collect::<Result<_, DecodeError>>()? })
+        let (mut partitions, mut deletions) = (BTreeMap::new(), Deletions::new());
+        for (key, json) in texts {
+            let key = frame::partition(&key)?;
+            let (RequestJson::Epoch(epoch) | RequestJson::WithDeletion(epoch, _)) = json;
+            partitions.insert(key, epoch);
+            if let RequestJson::WithDeletion(_, deletion) = json {
+                deletions.insert(key, deletion);
+            }
+        }
+        Ok((Self { partitions }, deletions))
     }
 }
 
@@ -197,12 +266,19 @@ mod tests {
         let length = u32::from_be_bytes(frame[..4].try_into().unwrap());
         assert_eq!(usize::try_from(length).unwrap(), frame.len() - 4);
         assert_eq!(Request::decode(&frame[4..]).unwrap(), request);
+        assert!(frame.ends_with(br#"/1":9}"#), "0.2.1 expects a number");
+        let deletion = Deletion::new(i32::MAX, i64::MAX);
+        let deletions: Deletions = [(key(1), deletion)].into();
+        let frame = request.encode_with_deletions(&deletions);
+        assert_eq!(Request::decode_with_deletions(&frame[4..]).unwrap(), (request, deletions));
         let generation = Generation { disk: 0xa, unclean_starts: 2 };
         let report =
             Report { generation, last_epoch: -1, log_start: i64::MAX, log_end: i64::MAX, refuses: 4 };
         let response = Response { broker: 2, reports: [(key(5), report)].into() };
         assert_eq!(Response::decode(&response.encode()[4..]).unwrap(), response);
-        let histories = [(key(5), History::new(i64::MAX, vec![(i32::MAX, i64::MAX); 100]))].into();
+        let histories =
+            [(key(5), History::new(i64::MAX, vec![(i32::MAX, i64::MAX); 100]).with_deletion(deletion))]
+                .into();
         let frame = response.encode_with_histories(&histories);
         assert_eq!(Response::decode_with_histories(&frame[4..]).unwrap(), (response, histories));
         assert!(frame.len() < MAX_FRAME / MAX_PARTITIONS, "the largest response fits");

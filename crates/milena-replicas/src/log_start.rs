@@ -1,11 +1,12 @@
 //! Saves a changed log start offset in the log's directory. The data directory's checkpoint is written only once
 //! a minute, and is ignored if it is damaged. Without this second copy, deleted records would be served again.
 
-use std::{fs, io::Write as _};
+use std::{fs, io::Write as _, sync::atomic::Ordering};
 
+use milena_crds::names::SHARE_STATE_TOPIC;
 use milena_records::crc32c;
 use milena_storage::{Log, OpenMode, StorageError};
-use tracing::warn;
+use tracing::{info, warn};
 
 use crate::Partition;
 
@@ -82,6 +83,45 @@ pub fn restore_log_start(log: &mut Log, mode: OpenMode) -> Result<(), StorageErr
 }
 
 impl Partition {
+    /// Returns the leader epoch at the log start offset, and that offset, if a deletion has set it.
+    pub fn last_deletion(&self) -> Option<(i32, i64)> {
+        let reader = self.reader();
+        let (start, epochs) = (reader.replicated_log_start(), reader.epochs());
+        let entry = epochs.iter().rfind(|it| it.start_offset < start).or(epochs.first())?;
+        (start > 0 && self.shares_deletions()).then_some((entry.epoch, start))
+    }
+
+    /// Applies another replica's [`Partition::last_deletion`] before an election (safety rule 8). Returns false
+    /// unless the partition is without a leader in `election_epoch`.
+    pub fn apply_missed_deletion(&self, election_epoch: i32, leader_epoch: i32, offset: i64) -> bool {
+        let apply = |log: &mut Log| {
+            let state = self.state();
+            if state.leader.is_some() || state.leader_epoch != election_epoch {
+                return false;
+            }
+            // Two logs that have the same leader epoch agree up to its end. Other records only reuse the offsets.
+            let common = self.reader().epoch_end_offset(leader_epoch).filter(|end| end.epoch == leader_epoch);
+            let start = common.map_or(0, |end| end.end_offset.min(offset));
+            if start > log.log_start_offset() && self.shares_deletions() {
+                if let Err(error) = log.delete_records(start) {
+                    self.storage_error(&error);
+                } else {
+                    save(log);
+                    self.high_watermark.fetch_max(start, Ordering::AcqRel);
+                    info!(partition = %self.name(), start, "applied a deletion that this replica had missed");
+                }
+            }
+            true
+        };
+        self.with_log(apply).unwrap_or(false)
+    }
+
+    /// Returns whether one replica's log start offset is valid for all. A tiered partition has its start offset in
+    /// the manifest, and the share coordinator's deletions rely on later snapshots, which an election can lose.
+    fn shares_deletions(&self) -> bool {
+        !self.is_tiered() && !self.may_have_remote_records() && &*self.topic != SHARE_STATE_TOPIC
+    }
+
     /// Returns a follower that keeps records below this leader's log start offset, because no recorded deletion
     /// explains that offset.
     pub fn follower_below_unconfirmed_start(&self) -> Option<i32> {

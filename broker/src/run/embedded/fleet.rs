@@ -123,8 +123,9 @@ impl Fleet {
     pub fn decide(&self) {
         for (id, requested) in self.embedded.wanted_log_ends() {
             if let Some(running) = self.running.get(&id) {
+                let deletions = self.embedded.missed_deletions(id);
                 let (reports, histories) =
-                    reports::log_ends(&running.broker().node, &requested.into_iter().collect());
+                    reports::log_ends(&running.broker().node, &requested.into_iter().collect(), &deletions);
                 self.embedded.apply_log_positions(id, reports, &histories);
             }
         }

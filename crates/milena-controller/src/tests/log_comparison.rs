@@ -4,6 +4,7 @@ use milena_crds::elections::{ElectionRequest, ElectionType};
 use milena_crds::names;
 use milena_crds::partition::Report;
 use milena_crds::settings::retention::UNCLEAN_ELECTION;
+use milena_internal::log_ends::Deletion;
 
 use super::World;
 use crate::{History, Liveness};
@@ -51,15 +52,15 @@ fn respond(world: &mut World, id: i32, log: Log) {
 }
 
 fn respond_with_epochs(world: &mut World, id: i32, log: Log, epochs: Vec<(i32, i64)>) {
-    let (last_epoch, log_start, committed, log_end) = log;
+    respond_with_history(world, id, log, History::new(log.2, epochs));
+}
+
+fn respond_with_history(world: &mut World, id: i32, log: Log, history: History) {
+    let (last_epoch, log_start, _, log_end) = log;
     let (key, refuses) = world.controller.wanted_log_ends()[&id][0];
     let report =
         Report { generation: world.brokers[&id].generation, last_epoch, log_start, log_end, refuses };
-    world.controller.apply_log_positions(
-        id,
-        [(key, report)].into(),
-        &[(key, History::new(committed, epochs))].into(),
-    );
+    world.controller.apply_log_positions(id, [(key, report)].into(), &[(key, history)].into());
     world.settle();
 }
 
@@ -218,4 +219,29 @@ fn automatic_unclean_election_waits_for_a_member_that_may_be_alive() {
     world.kill(member);
     world.settle();
     assert_eq!(leader(&world), Some(stale));
+}
+
+#[test]
+fn winner_applies_a_missed_deletion_unless_it_is_down_or_an_earlier_release() {
+    let history = |offset| History::default().with_deletion(Deletion::new(0, offset));
+    for (trigger, is_down) in TRIGGERS.into_iter().flat_map(|it| [(it, false), (it, true)]) {
+        let (mut world, [_, short, long]) = offline();
+        trigger(&mut world);
+        respond_with_history(&mut world, short, (0, 5, 0, 7), history(5));
+        respond_with_history(&mut world, long, (0, 0, 0, 9), history(0));
+        assert_eq!(leader(&world), None);
+        assert!(world.controller.missed_deletions(long).into_values().eq([Deletion::new(0, 5)]));
+        if is_down {
+            world.kill(long);
+            world.settle();
+        } else {
+            respond_with_history(&mut world, long, (0, 5, 0, 9), history(5));
+        }
+        assert_eq!(leader(&world), Some(if is_down { short } else { long }));
+    }
+    let (mut world, [_, short, earlier_release]) = offline();
+    request(&mut world);
+    respond_with_history(&mut world, short, (0, 5, 0, 7), history(5));
+    respond(&mut world, earlier_release, (0, 0, 0, 9));
+    assert_eq!(leader(&world), Some(earlier_release));
 }

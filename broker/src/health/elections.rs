@@ -40,10 +40,11 @@ pub async fn elections(node: &Node) -> Vec<BrokerCondition> {
     for lost in milena_archive_io::lost_records(node) {
         let (first, last, time) =
             (lost.offsets.start, lost.offsets.end.saturating_sub(1), format_time(lost.restore_point_ms));
-        let message = format!(
-            "{}-{}: offsets {first}-{last} were lost, but the restore point of {time} still has them",
-            lost.topic, lost.partition
-        );
+        let subject = match lost.is_group_offsets() {
+            true => format!("{}: committed offsets of consumer groups", lost.topic),
+            false => format!("{}-{}: offsets {first}-{last}", lost.topic, lost.partition),
+        };
+        let message = format!("{subject} were lost, but the restore point of {time} still has them");
         messages.push((Reason::RecordsLost, message));
     }
     let in_bucket: Vec<_> = stream::iter(lookups).buffer_unordered(MAX_CONCURRENT).collect().await;

@@ -30,6 +30,18 @@ pub struct LostRecords {
     pub restore_point_ms: i64,
 }
 
+impl LostRecords {
+    /// Describes lost group offsets. Restore points list them by group, so they have no partition or offset range.
+    pub(super) fn of_group_offsets(restore_point_ms: i64) -> LostRecords {
+        LostRecords { topic: "__consumer_offsets".to_owned(), partition: -1, offsets: 0..0, restore_point_ms }
+    }
+
+    /// Returns whether consumer groups have lost committed offsets. `partition` and `offsets` are then unused.
+    pub fn is_group_offsets(&self) -> bool {
+        self.partition < 0
+    }
+}
+
 impl RestorePoint {
     /// Returns the partitions that have had an election since this restore point, with their earlier epochs.
     pub(super) fn ended_epochs(&self, marked: &[LedPartition]) -> Vec<(Uuid, i32, i32)> {

@@ -126,11 +126,11 @@ impl RestorePoints {
     fn record_losses(&self, point: &mut RestorePoint, previous: Option<&RestorePoint>) {
         let Some((&time_ms, last)) = self.last_consistent() else { return };
         let mut lost = previous.map(|previous| point.lost_since(previous)).unwrap_or_default();
+        if previous.is_some_and(|previous| point.has_lost_offsets_since(previous)) {
+            lost.insert(0, LostRecords::of_group_offsets(time_ms));
+        }
         let mut topics: Vec<&str> = lost.iter().map(|lost| &*lost.topic).collect();
         topics.dedup();
-        if previous.is_some_and(|previous| point.has_lost_offsets_since(previous)) {
-            topics.push("__consumer_offsets");
-        }
         let records = &mut point.records;
         records.losses.extend(last.losses.iter().filter(|earlier_ms| self.points.contains_key(earlier_ms)));
         if !topics.is_empty() {

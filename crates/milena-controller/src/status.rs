@@ -118,10 +118,25 @@ pub(crate) fn of_partitions(
     let cause = first.state.iter().map(|state| explain(key, state, &controller.brokers));
     let awaited = controller.awaited_log_ends(key).into_iter();
     let awaited = awaited.map(|id| format!("the election is waiting for the log end offset of broker {id}"));
-    let why = cause.chain(awaited).collect::<Vec<_>>().join("; ");
+    let why =
+        cause.chain(repeated_election_hint(key, controller)).chain(awaited).collect::<Vec<_>>().join("; ");
     let message =
         format!("{count} of {} partitions have no leader; partition {}: {why}", found.len(), first.partition);
     TopicReadiness::not_ready(Reason::PartitionsOffline, message)
+}
+
+/// Returns the annotation to use if `unclean:N` would be ignored, because it has been carried out before.
+fn repeated_election_hint(key: PartitionKey, controller: &Controller) -> Option<String> {
+    let mut topics = controller.ids.get(&key.topic_id)?.iter().filter_map(|name| controller.topics.get(name));
+    let done =
+        topics.find_map(|topic| topic.object.status.as_ref()?.carried_out.get(names::ELECT_LEADERS))?;
+    let first = format!("unclean:{}", key.partition);
+    let used = done.iter().rfind(|request| milena_crds::topic::requests::plain(request) == first)?;
+    let next = (2..u16::MAX).map(|number| format!("{first}#{number}")).find(|it| !done.contains(it))?;
+    Some(format!(
+        "the request {used} was carried out before and is now ignored, so another unclean election needs {}={next}",
+        names::ELECT_LEADERS
+    ))
 }
 
 /// Returns the readiness of a topic that was paused before its partitions were created.

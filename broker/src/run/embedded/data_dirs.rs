@@ -59,11 +59,13 @@ impl ClusterData {
 
     /// Opens the log directories of the other brokers. Returns the directories of all brokers, in the order of `ids`.
     pub fn into_broker_dirs(self, cli: &Cli, ids: &[i32]) -> Result<Vec<Arc<LogDirs>>, String> {
+        // In a copy of the whole cluster, the logs are as old as the metadata.
+        let open = if self.first_dirs.were_copied() { open_dirs } else { open_member_dirs };
         let mut dirs = vec![self.first_dirs];
         for &id in ids.iter().skip(1) {
             let paths: Vec<PathBuf> =
                 cli.data_dir.iter().map(|dir| dir.join(format!("broker.{id}"))).collect();
-            dirs.push(open_dirs(&paths, id, Some(self.embedded.cluster_id().to_string()))?);
+            dirs.push(open(&paths, id, Some(self.embedded.cluster_id().to_string()))?);
         }
         Ok(dirs)
     }
@@ -81,9 +83,26 @@ fn has_objects(dir: &Path) -> bool {
     dir.join(OBJECTS).is_dir()
 }
 
-pub fn open_dirs(paths: &[PathBuf], id: i32, cluster_id: Option<String>) -> Result<Arc<LogDirs>, String> {
+fn open_dirs(paths: &[PathBuf], id: i32, cluster_id: Option<String>) -> Result<Arc<LogDirs>, String> {
     let owner = Owner { cluster_id: cluster_id.as_deref(), node_id: id };
     LogDirs::open(paths, owner).map(Arc::new).map_err(|error| error.to_string())
+}
+
+/// Opens a broker's directories in a cluster that may have run without them. A copy gets a new log generation even
+/// after a clean shutdown, because the original may have acknowledged more records (safety rule 3).
+pub fn open_member_dirs(
+    paths: &[PathBuf],
+    id: i32,
+    cluster_id: Option<String>,
+) -> Result<Arc<LogDirs>, String> {
+    let dirs = open_dirs(paths, id, cluster_id.clone())?;
+    if !dirs.were_copied() || dirs.has_new_generation() {
+        return Ok(dirs);
+    }
+    warn!(broker = id, "the data directory was replaced by a copy, which may lack acknowledged records");
+    dirs.raise_generation().map_err(|error| error.to_string())?;
+    drop(dirs);
+    open_dirs(paths, id, cluster_id)
 }
 
 /// Removes a broker's witness files, and starts new ones if it is about to replicate. After a crash, they keep a

@@ -19,7 +19,7 @@ use tracing::{error, info, warn};
 
 use super::{
     brokers::{InternalPort, broker, broker_info},
-    data_dirs::{open_dirs, reset_witnesses},
+    data_dirs::{open_member_dirs, reset_witnesses},
     ports::address,
 };
 use crate::{
@@ -191,7 +191,7 @@ impl Fleet {
     async fn open(&self, paths: &[PathBuf], id: i32) -> Result<Arc<LogDirs>, String> {
         let begun = Instant::now();
         loop {
-            match open_dirs(paths, id, Some(self.embedded.cluster_id().to_string())) {
+            match open_member_dirs(paths, id, Some(self.embedded.cluster_id().to_string())) {
                 Err(_) if begun.elapsed() < UNLOCK_TIMEOUT => {
                     tokio::time::sleep(Duration::from_millis(20)).await
                 }

@@ -20,6 +20,7 @@ pub struct LogDirs {
     restored: bool,
     /// Whether this startup has raised the log generation.
     is_raised: bool,
+    is_copied: bool,
 }
 
 /// Describes a restore of the broker's volumes from a snapshot. The restored files have outdated counters, so
@@ -44,6 +45,7 @@ impl From<LogDir> for LogDirs {
             lost: false,
             restored: false,
             is_raised: false,
+            is_copied: false,
         }
     }
 }
@@ -69,6 +71,7 @@ impl LogDirs {
             }
         }
         let (seen, claimed): (Vec<_>, Vec<LockedDir>) = claimed.into_iter().unzip();
+        let is_copied = seen.iter().any(|one| one.stored.as_ref().is_some_and(|file| file.is_copied()));
         let started = generation::start(seen, &fs::boot_id());
         let mut dirs = Vec::new();
         for (one, boot) in claimed.into_iter().zip(started.boots) {
@@ -97,6 +100,7 @@ impl LogDirs {
             lost: !started.lost.is_empty(),
             restored: started.restored,
             is_raised: started.is_raised,
+            is_copied,
             unopened,
         })
     }
@@ -153,6 +157,11 @@ impl LogDirs {
     /// Returns whether this startup has raised the log generation, because some directory may have lost records.
     pub fn has_new_generation(&self) -> bool {
         self.is_raised
+    }
+
+    /// Returns whether this is the first startup of a file-by-file copy of some directory.
+    pub fn were_copied(&self) -> bool {
+        self.is_copied
     }
 
     /// Returns whether this is the first startup after [`LogDirs::mark_restored`].

@@ -123,6 +123,18 @@ pub fn exchange_examples() -> Vec<Vec<u8>> {
     .collect()
 }
 
+/// Decodes a request to rewind group offsets.
+pub fn rewind(input: &[u8]) {
+    let _ = milena_node::coordinators::decode_rewind_request(input);
+}
+
+/// Returns a seed input for [`rewind`].
+pub fn rewind_examples() -> Vec<Vec<u8>> {
+    let request = br#"[[["__consumer_offsets",3]],[{"topic":"a","partition":0,"leaderEpoch":2,
+        "topicId":"00000000-0000-0000-0000-000000000007","kept":{"start":0,"end":9}}]]"#;
+    vec![request.to_vec()]
+}
+
 /// Fuzz target that parses the KRaft metadata log in `folder` and discards the result.
 pub fn quorum(folder: &Path) {
     let _ = quorum::position(folder);

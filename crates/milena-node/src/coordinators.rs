@@ -63,7 +63,7 @@ pub use membership::{Membership, join};
 pub use mirrored::PartitionRelay;
 pub use orphans::Orphans;
 pub use outcomes::{OUTCOMES_TAG, handle_outcomes_request};
-pub use rewinds::{REWIND_TAG, handle_rewind_request, rewind_offsets};
+pub use rewinds::{REWIND_TAG, decode_rewind_request, handle_rewind_request, rewind_offsets};
 use shard::Shard;
 pub use share_jobs::MAX_CONCURRENT_SHARE_REQUESTS;
 use share_state::{RequestLimits, ShareCoordinator};

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use milena_crds::partition::{Generation, PartitionKey, Report};
-use milena_internal::log_ends::{Request, Response};
+use milena_internal::log_ends::{Deletion, Request, Response};
 use milena_internal::{Introduction, IntroductionResponse, Member};
 use milena_records::{Batch, BatchBuilder, Codec, Compression, MessageFormat, RecordsError, down_convert};
 use milena_storage::{Log, LogDir, Origin, Owner, StorageError, TopicPartition};
@@ -41,9 +41,11 @@ pub fn inquiries() -> Vec<Vec<u8>> {
     let report = Report { generation, last_epoch: 3, log_start: 0, log_end: 70, refuses: 5 };
     let response = Response { broker: 1, reports: [(key(5), report)].into() };
     let body = |frame: Vec<u8>| frame.get(4..).unwrap_or_default().to_vec();
+    let deletions = question.partitions.keys().map(|key| (*key, Deletion::new(3, 50))).collect();
     let key = "5c".repeat(32);
     vec![
         body(question.encode()),
+        body(question.encode_with_deletions(&deletions)),
         body(response.encode()),
         body(Introduction { from: Member::Broker(1), to: 2, encrypt: false }.encode()),
         body(IntroductionResponse { broker: 2, encrypt: true, refused: None }.encode()),

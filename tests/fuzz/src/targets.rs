@@ -52,6 +52,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "request", longest: 4096, run: wire::request, seeds: samples::requests },
     Target { name: "fetch_answer", longest: 4096, run: wire::fetch_answer, seeds: samples::noise },
     Target { name: "exchange", longest: 4096, run: fuzzing::exchange, seeds: fuzzing::exchange_examples },
+    Target { name: "rewind", longest: 4096, run: fuzzing::rewind, seeds: fuzzing::rewind_examples },
     Target { name: "inquiry", longest: 4096, run: wire::inquiry, seeds: samples::inquiries },
     Target { name: "zookeeper", longest: 8192, run: zookeeper::conversation, seeds: zookeeper::samples },
     Target { name: "schema", longest: 2048, run: schemas::schema_and_record, seeds: schemas::samples },

@@ -43,7 +43,7 @@ pub(super) async fn send(
     logs: &[RecoveredLog],
 ) -> Option<Vec<CoordinatorId>> {
     if leader == coordinators.node.id {
-        return Some(apply(coordinators, ids, logs).await);
+        return Some(apply(coordinators, ids, &index_logs(logs)).await);
     }
     // An earlier release ignores the tag. The filter keeps its response small.
     let request = ListGroupsRequest::default()
@@ -60,20 +60,30 @@ pub(super) async fn send(
 
 /// Handles another broker's value of [`REWIND_TAG`]. Returns `None` if it is malformed.
 pub async fn handle_rewind_request(coordinators: &Coordinators, request: &[u8]) -> Option<Bytes> {
-    let (ids, logs): (Vec<CoordinatorId>, Vec<RecoveredLog>) = serde_json::from_slice(request).ok()?;
+    let (ids, logs) = decode_rewind_request(request)?;
     serde_json::to_vec(&apply(coordinators, ids, &logs).await).ok().map(Bytes::from)
+}
+
+/// Decodes a request into the coordinators' partitions and the recovered logs. It is public for the fuzz target.
+#[doc(hidden)]
+pub fn decode_rewind_request(request: &[u8]) -> Option<(Vec<(String, i32)>, RecoveredLogs)> {
+    let (ids, logs): (Vec<CoordinatorId>, Vec<RecoveredLog>) = serde_json::from_slice(request).ok()?;
+    Some((ids, index_logs(&logs)))
+}
+
+fn index_logs(logs: &[RecoveredLog]) -> RecoveredLogs {
+    let mut recovered = RecoveredLogs::default();
+    for log in logs {
+        recovered.insert(&log.topic, log.topic_id, log.partition, log.leader_epoch, log.kept.clone());
+    }
+    recovered
 }
 
 async fn apply(
     coordinators: &Coordinators,
     ids: Vec<CoordinatorId>,
-    logs: &[RecoveredLog],
+    recovered: &RecoveredLogs,
 ) -> Vec<CoordinatorId> {
-    let mut recovered = RecoveredLogs::default();
-    for log in logs {
-        recovered.insert(&log.topic, log.topic_id, log.partition, log.leader_epoch, log.kept.clone());
-    }
-    let recovered = &recovered;
     let results = ids.into_iter().map(|(topic, index)| async move {
         match topic.as_str() {
             OFFSETS_TOPIC => rewind_groups(coordinators, index, recovered).await?,

@@ -8,7 +8,7 @@ use milena_admin::BrokerCondition;
 use milena_archive::tier::HistoryEnd;
 use milena_node::node::Node;
 use milena_reasons::{Reason, condition_type::ELECTION};
-use milena_replicas::{HistorySource, Partition, clock};
+use milena_replicas::{HistorySource, Partition, RecoveryReport, clock};
 use tokio::time::{Instant, timeout_at};
 
 /// Maximum number of offline partitions, and of past elections, that one broker describes.
@@ -36,7 +36,7 @@ pub async fn elections(node: &Node) -> Vec<BrokerCondition> {
         }
     }
     messages
-        .extend(view.hosted.replicas().filter_map(|replica| describe_outcome(replica)).take(MAX_PARTITIONS));
+        .extend(view.hosted.replicas().flat_map(|replica| describe_outcomes(replica)).take(MAX_PARTITIONS));
     for lost in milena_archive_io::lost_records(node) {
         let (first, last, time) =
             (lost.offsets.start, lost.offsets.end.saturating_sub(1), format_time(lost.restore_point_ms));
@@ -76,28 +76,38 @@ fn describe_end(end: Option<HistoryEnd>) -> String {
         .map_or_else(|| "has no records".to_owned(), |end| format!("ends at {end}"))
 }
 
-fn describe_outcome(replica: &Partition) -> Option<(Reason, String)> {
-    let recovery =
-        replica.last_recovery().filter(|last| clock::now_ms().saturating_sub(last.time_ms) < REPORT_MS)?;
-    // A new partition whose first state this replica has missed looks like one that lost its unsynced records.
-    if !recovery.is_unclean && !recovery.skipped_bucket && recovery.kept.offset == 0 {
-        return None;
-    }
+fn describe_outcomes(replica: &Partition) -> Vec<(Reason, String)> {
+    let reports = replica.recovery_reports().into_iter().rev();
+    let recent = reports.filter(|report| clock::now_ms().saturating_sub(report.recovery.time_ms) < REPORT_MS);
+    recent.map(|report| describe_outcome(replica, &report)).collect()
+}
+
+fn describe_outcome(replica: &Partition, report: &RecoveryReport) -> (Reason, String) {
+    let recovery = report.recovery;
+    let aborted = report.aborted.iter().min_by_key(|one| one.first_offset).map(|first| {
+        format!(
+            ". Transactions that were aborted here, but may have committed in other partitions: {} (the first is producer {}'s, at offset {})",
+            report.aborted.len(),
+            first.producer_id,
+            first.first_offset
+        )
+    });
     let source = match recovery.source {
         HistorySource::Segments => "the tiered log",
         HistorySource::RestorePoint => "the newest restore point",
         _ => "this replica's log",
     };
     let message = format!(
-        "{}: the election at {}{} kept {source} up to {}. Any records that leader epochs below {} wrote from offset {} on are lost",
+        "{}: the election at {}{} kept {source} up to {}. Any records that leader epochs below {} wrote from offset {} on are lost{}",
         replica.name(),
         format_time(recovery.time_ms - recovery.time_ms % 1000),
         if recovery.skipped_bucket { " continued without the bucket, and" } else { "" },
         recovery.kept,
         recovery.leader_epoch,
-        recovery.kept.offset
+        recovery.kept.offset,
+        aborted.unwrap_or_default()
     );
-    Some((if recovery.is_unclean { Reason::UncleanElection } else { Reason::PossibleLoss }, message))
+    (if recovery.is_unclean { Reason::UncleanElection } else { Reason::PossibleLoss }, message)
 }
 
 fn format_time(time_ms: i64) -> String {

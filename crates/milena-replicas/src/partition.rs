@@ -355,6 +355,7 @@ impl Partition {
         new.set_config(self.mirroring.log_config(&self.config.load()));
         self.listen(&new);
         log_start::save(&new);
+        self.save_recovery_reports(&new);
         if self.is_held() {
             self.hold_log(&new);
         }

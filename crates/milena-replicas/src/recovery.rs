@@ -14,17 +14,23 @@ use milena_crds::partition::{Member, PartitionState};
 use milena_records::{Batch, BatchHeader, Batches};
 use milena_storage::{Log, Origin, StorageError};
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 
-use super::{Partition, append::marker_batch, clock, log_start};
+use super::{
+    Partition,
+    append::marker_batch,
+    clock, log_start,
+    recovery_reports::{self, AbortedByRecovery, RecoveryReport},
+};
 
-/// Name of the marker file in the log's directory.
+/// Name of the marker file in the log's directory. It is empty unless the replica was out of sync.
 const HOLD_FILE: &str = "begins-in-bucket";
 /// More sequence numbers than a producer uses between two restore points.
 const SKIPPED_SEQUENCES: i32 = 1 << 28;
 
 /// The source of the history with which a leader continued.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum HistorySource {
     /// The leader's own log.
@@ -36,7 +42,7 @@ pub enum HistorySource {
 }
 
 /// The result of the election of a replica that may have lacked committed records.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Recovery {
     /// The leader epoch of the election.
@@ -68,13 +74,20 @@ pub(super) struct RecoveryState {
     is_held: AtomicBool,
     suspicion: Mutex<Option<Suspicion>>,
     last: Mutex<Option<Box<Recovery>>>,
+    pub(super) reports: Mutex<Vec<RecoveryReport>>,
 }
 
 impl RecoveryState {
     /// Returns the state of a log that was just opened.
     pub(super) fn of(log: &Log) -> RecoveryState {
-        let suspicion = log.dir().join(HOLD_FILE).exists().then_some(Suspicion::Unsynced);
-        RecoveryState { suspicion: suspicion.into(), ..RecoveryState::default() }
+        let suspicion = fs::metadata(log.dir().join(HOLD_FILE))
+            .ok()
+            .map(|file| if file.len() == 0 { Suspicion::Unsynced } else { Suspicion::OutOfSync });
+        RecoveryState {
+            suspicion: suspicion.into(),
+            reports: recovery_reports::load(log).into(),
+            ..RecoveryState::default()
+        }
     }
 
     pub(super) fn is_suspected(&self) -> bool {
@@ -145,7 +158,7 @@ impl Partition {
         self.hold_if_backed_up(log);
         if begins_to_lead {
             let own = HistoryEnd::of_log(&self.reader());
-            *self.recovery.last.lock() = Some(Box::new(Recovery {
+            let recovery = Recovery {
                 leader_epoch: state.leader_epoch,
                 time_ms: clock::now_ms(),
                 is_unclean: suspicion == Suspicion::OutOfSync,
@@ -153,8 +166,13 @@ impl Partition {
                 kept: own,
                 source: HistorySource::Log,
                 skipped_bucket: false,
-            }));
-            if !self.is_held() {
+            };
+            *self.recovery.last.lock() = Some(Box::new(recovery));
+            if self.is_held() {
+                // The file may predate the knowledge that this replica was out of sync.
+                self.hold_log(log);
+            } else {
+                self.report_recovery(log, recovery, Vec::new());
                 self.release_hold(log);
             }
         }
@@ -174,7 +192,9 @@ impl Partition {
     /// Holds the log. The file is not synced, because a power failure sets the hold again.
     pub(super) fn hold_log(&self, log: &Log) {
         self.recovery.is_held.store(true, Ordering::Release);
-        if let Err(error) = fs::File::create(log.dir().join(HOLD_FILE)) {
+        let is_out_of_sync = *self.recovery.suspicion.lock() == Some(Suspicion::OutOfSync);
+        let content = if is_out_of_sync { "out-of-sync\n" } else { "" };
+        if let Err(error) = fs::write(log.dir().join(HOLD_FILE), content) {
             warn!(
                 partition = %self.name(), %error,
                 "cannot create the begins-in-bucket marker file; after a restart, this replica may not wait for the bucket"
@@ -230,11 +250,16 @@ impl Partition {
         let Some(log) = guard.as_mut().filter(|_| self.is_held() && self.leads_in(leader_epoch)) else {
             return false;
         };
-        if let Err(error) = self.abort_emptied_transactions(log, leader_epoch) {
+        let mut aborted = Vec::new();
+        if let Err(error) = self.abort_emptied_transactions(log, leader_epoch, &mut aborted) {
             // Their coordinators or an administrator end them instead (safety rule 27).
             self.storage_error(&error);
         }
         self.update_recovery(|last| last.skipped_bucket = skipped_bucket);
+        let last = self.recovery.last.lock().as_deref().copied();
+        if let Some(last) = last.filter(|last| last.leader_epoch == leader_epoch) {
+            self.report_recovery(log, last, aborted);
+        }
         self.release_hold(log);
         self.advance();
         let end = log.log_end_offset();
@@ -251,8 +276,13 @@ impl Partition {
     }
 
     /// Aborts the transactions that were open at the restore point, which has their batches without records.
-    /// Otherwise they would block `read_committed` consumers, or commit in part.
-    fn abort_emptied_transactions(&self, log: &mut Log, leader_epoch: i32) -> Result<(), StorageError> {
+    /// Otherwise they would block `read_committed` consumers, or commit in part. Adds them to `aborted`.
+    fn abort_emptied_transactions(
+        &self,
+        log: &mut Log,
+        leader_epoch: i32,
+        aborted: &mut Vec<AbortedByRecovery>,
+    ) -> Result<(), StorageError> {
         let open = log.producers().open_transactions().filter_map(|(id, _)| self.doubts.describe(log, id));
         let open: Vec<_> = open.filter(|_| !self.is_mirrored()).collect();
         for open in open {
@@ -264,6 +294,12 @@ impl Partition {
             let bytes = self.reader().read(offset, 1, i64::MAX, true)?.bytes;
             let last = Batches::new(&bytes).next().transpose()?.map(|batch| batch.header);
             let Some(last) = last.filter(|last| last.record_count == 0) else { continue };
+            aborted.push(AbortedByRecovery {
+                producer_id: producer.id,
+                producer_epoch: producer.epoch,
+                first_offset: open.first_offset,
+                is_confirmed: false,
+            });
             // The producer may still be in this transaction. After an empty batch that skips sequence numbers, every
             // replica rejects its next batch, so it aborts. A higher producer epoch is fatal for some clients.
             let skip = BatchHeader {
@@ -278,7 +314,7 @@ impl Partition {
             log.append(&Batch::parse(&marker)?, Origin::Coordinator, leader_epoch, clock::now_ms())?;
             warn!(
                 partition = %self.name(), producer = producer.id, first_offset = open.first_offset,
-                "aborted a transaction whose records the restore point lacks; it may still commit in other partitions"
+                "aborted a transaction whose records the restore point lacks; it may have committed in other partitions"
             );
         }
         self.doubts.prune(log);

@@ -3,12 +3,13 @@
 use std::{fmt, ops::Range};
 
 use milena_storage::{EpochEntry, LogReader};
+use serde::{Deserialize, Serialize};
 
 use crate::manifest::Manifest;
 
 /// The end of one copy of a partition's records. The greater end belongs to the more complete history, as in
 /// an election after a power failure (safety rule 8).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct HistoryEnd {
     /// Leader epoch of the last record, or -1 if there is none.

@@ -36,6 +36,8 @@ const BATCHED: i16 = 4;
 const EPOCH_PER_TRANSACTION: i16 = 5;
 /// First version whose clients understand PRODUCER_FENCED.
 const KNOWS_FENCED: i16 = 2;
+/// The first version of EndTxn whose clients know TRANSACTION_ABORTABLE.
+const END_KNOWS_ABORTABLE: i16 = 4;
 
 /// Returns the error code to send to the client. Request versions below `knows_fenced` do not have
 /// PRODUCER_FENCED, so they get INVALID_PRODUCER_EPOCH instead.
@@ -275,6 +277,10 @@ pub async fn end(
         // INVALID_PRODUCER_ID_MAPPING instead. That makes the producer get a new epoch, which fences any
         // delayed request.
         Err(Error::InvalidTxnState) if !request.is_commit && call.head.api_version < KNOWS_FENCED => {
+            (None, Error::InvalidProducerIdMapping.code())
+        }
+        // Older clients also abort after this error, and then continue.
+        Err(Error::TransactionAbortable) if call.head.api_version < END_KNOWS_ABORTABLE => {
             (None, Error::InvalidProducerIdMapping.code())
         }
         Err(error) => (None, code(call, error.code(), KNOWS_FENCED)),

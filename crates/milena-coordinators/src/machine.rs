@@ -112,9 +112,6 @@ pub trait Replay: Default {
 
     /// Applies the commit or abort marker of a producer's transaction.
     fn end_transaction(&mut self, producer_id: i64, is_committed: bool);
-
-    /// Reports, after the last record, that the log may have lost committed records at its end.
-    fn note_possible_loss(&mut self) {}
 }
 
 /// The reason why a coordinator cannot serve a request. Clients retry.

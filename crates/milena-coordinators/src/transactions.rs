@@ -27,6 +27,7 @@ mod placeholder;
 mod receipts;
 mod record;
 mod requests;
+mod safeguards;
 mod transaction;
 
 pub use coordinator::{Config, Coordinator, Effects, Event, Response};

@@ -21,7 +21,6 @@ mod membership;
 mod mirrored;
 mod orphans;
 mod outcomes;
-mod repeated_markers;
 mod rewinds;
 mod settings;
 mod shard;

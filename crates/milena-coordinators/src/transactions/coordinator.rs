@@ -8,9 +8,9 @@ use std::{
 use super::{
     Error, Receipt, Replay,
     pause::Pause,
-    receipts::MAY_HAVE_COMPLETED,
     record,
     requests::Held,
+    safeguards::Safeguards,
     transaction::{NO_TIMEOUT, Producer, State, Topics, Transaction},
 };
 use crate::{DeletedTopic, Machine, Unavailable, Write, WriteId};
@@ -85,6 +85,8 @@ pub(super) struct Slot {
     pub(super) unmarked: Topics,
     /// The receipts for the marker that are not in the log yet.
     pub(super) receipts: Vec<Receipt>,
+    /// The safeguards of the latest state, which may not be committed yet.
+    pub(super) safeguards: Safeguards,
 }
 
 impl Slot {
@@ -127,8 +129,6 @@ pub struct Coordinator<R> {
     slot_bytes: usize,
     /// Transactional ids whose transaction is committing or aborting and still has markers to send.
     pub(super) ending: BTreeSet<Arc<str>>,
-    /// Transactional ids whose decided transaction [may have completed](Self::may_have_completed).
-    pub(super) maybe_completed: BTreeSet<Arc<str>>,
     /// Transactional ids whose open transaction waits for its outcome in a mirror's source cluster, or will
     /// wait once a pending write is committed.
     pub(super) waiting: BTreeSet<Arc<str>>,
@@ -158,7 +158,6 @@ impl<R> Coordinator<R> {
             slots: HashMap::new(),
             slot_bytes: 0,
             ending: BTreeSet::new(),
-            maybe_completed: BTreeSet::new(),
             waiting: BTreeSet::new(),
             pause: None,
             timers: BTreeSet::new(),
@@ -220,7 +219,9 @@ impl<R> Coordinator<R> {
         } else {
             self.ending.insert(id.clone());
         }
-        let slot = Slot { now: next, is_changing: false, times_out_ms, unmarked, receipts: Vec::new() };
+        let safeguards = self.slots.get(id).map(|slot| slot.safeguards).unwrap_or_default();
+        let slot =
+            Slot { now: next, is_changing: false, times_out_ms, unmarked, receipts: Vec::new(), safeguards };
         self.slot_bytes += slot.memory_bytes(id);
         if let Some(replaced) = self.slots.insert(id.clone(), slot) {
             self.slot_bytes = self.slot_bytes.saturating_sub(replaced.memory_bytes(id));
@@ -231,19 +232,19 @@ impl<R> Coordinator<R> {
     pub(super) fn change(
         &mut self,
         id: &Arc<str>,
-        next: Option<Transaction>,
+        mut next: Option<Transaction>,
         response: Option<(R, Response)>,
         now_ms: i64,
         effects: &mut Effects<R>,
     ) {
         let write = WriteId(self.next_write);
         self.next_write = self.next_write.wrapping_add(1);
-        let receipts = self.slots.get(id).map(|slot| slot.receipts.as_slice()).unwrap_or_default();
-        if !next.as_ref().is_some_and(|next| next.state.is_ending()) {
-            self.maybe_completed.remove(id);
+        if let (Some(slot), Some(next)) = (self.slots.get_mut(id), &mut next) {
+            slot.safeguards.advance(slot.now.state, next, self.leader_epoch);
         }
-        let flagged = self.may_have_completed(id).then(|| [receipts, &[MAY_HAVE_COMPLETED]].concat());
-        match record::encode(id, next.as_ref(), flagged.as_deref().unwrap_or(receipts)) {
+        let (receipts, safeguards) =
+            self.slots.get(id).map(|slot| (slot.receipts.as_slice(), slot.safeguards)).unwrap_or_default();
+        match record::encode(id, next.as_ref(), receipts, safeguards) {
             Ok(record) => {
                 let (timestamp_ms, records) = (self.wall_clock_ms(now_ms), vec![record]);
                 effects.writes.push(Write { id: write, timestamp_ms, records, transaction: None });

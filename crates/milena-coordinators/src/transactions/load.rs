@@ -4,16 +4,16 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use super::coordinator::{Config, Coordinator, Effects};
-use super::receipts::MAY_HAVE_COMPLETED;
 use super::record;
+use super::safeguards::Safeguards;
 use super::transaction::Transaction;
 use crate::groups::log::DecodeError;
 
 /// The state replayed from a partition of `__transaction_state`.
 #[derive(Debug, Default)]
 pub struct Replay {
-    /// The latest state of each transactional id, and whether later states may be lost.
-    transactions: HashMap<Arc<str>, (Transaction, bool)>,
+    /// The latest state of each transactional id.
+    transactions: HashMap<Arc<str>, (Transaction, Safeguards)>,
 }
 
 impl crate::Replay for Replay {
@@ -23,8 +23,8 @@ impl crate::Replay for Replay {
         let Some(id) = record::decode_key(key)? else { return Ok(()) };
         match value {
             Some(value) => {
-                let (transaction, receipts) = record::decode_with_receipts(value)?;
-                self.transactions.insert(id, (transaction, receipts.contains(&MAY_HAVE_COMPLETED)));
+                let (transaction, _, safeguards) = record::decode(value)?;
+                self.transactions.insert(id, (transaction, safeguards));
             }
             None => drop(self.transactions.remove(&id)),
         }
@@ -43,10 +43,6 @@ impl crate::Replay for Replay {
     }
 
     fn end_transaction(&mut self, _producer_id: i64, _is_committed: bool) {}
-
-    fn note_possible_loss(&mut self) {
-        self.transactions.values_mut().for_each(|(_, may_be_outdated)| *may_be_outdated = true);
-    }
 }
 
 impl Replay {
@@ -60,14 +56,16 @@ impl Replay {
         effects: &mut Effects<R>,
     ) -> Coordinator<R> {
         let mut coordinator = Coordinator::new(config, leader_epoch, now_ms);
-        for (id, (transaction, may_be_outdated)) in self.transactions {
+        for (id, (transaction, safeguards)) in self.transactions {
             let next = transaction.state.is_ending().then(|| Transaction {
                 marker_epoch: transaction.marker_epoch.max(leader_epoch).saturating_add(1),
                 ..transaction.clone()
             });
             coordinator.set(&id, transaction, now_ms);
+            if let Some(slot) = coordinator.slots.get_mut(&id) {
+                slot.safeguards = Safeguards { is_inherited: next.is_some(), ..safeguards };
+            }
             if next.is_some() {
-                coordinator.maybe_completed.extend(may_be_outdated.then(|| id.clone()));
                 coordinator.change(&id, next, None, now_ms, effects);
             }
         }

@@ -9,6 +9,9 @@ use super::coordinator::{Coordinator, Effects, Event, Slot};
 use super::transaction::{Producer, State, Topics};
 use crate::LogRecord;
 
+/// Number of coordinator epochs to skip after a partition has fenced a marker. Each lost transaction has used one.
+const CATCH_UP_EPOCHS: i32 = 4096;
+
 /// A commit or abort marker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Marker {
@@ -85,10 +88,33 @@ impl<R> Coordinator<R> {
     /// that the delayed marker cannot end a later transaction. That epoch is persisted first, so it is never
     /// reused.
     pub fn retry_marker(&mut self, id: &Arc<str>, marker: Marker, now_ms: i64, effects: &mut Effects<R>) {
+        self.raise_epoch(id, marker, 1, now_ms, effects);
+    }
+
+    /// Reports that a partition has seen a higher coordinator epoch, which this coordinator's log may have lost. A
+    /// deposed coordinator cannot commit a higher epoch, so it stays fenced.
+    pub fn retry_fenced_marker(
+        &mut self,
+        id: &Arc<str>,
+        marker: Marker,
+        now_ms: i64,
+        effects: &mut Effects<R>,
+    ) {
+        self.raise_epoch(id, marker, CATCH_UP_EPOCHS, now_ms, effects);
+    }
+
+    fn raise_epoch(
+        &mut self,
+        id: &Arc<str>,
+        marker: Marker,
+        step: i32,
+        now_ms: i64,
+        effects: &mut Effects<R>,
+    ) {
         let Some(slot) = self.slots.get(id).filter(|_| self.is_due(id, marker)) else { return };
         let mut next = slot.now.clone();
         next.partitions.clone_from(&slot.unmarked);
-        next.marker_epoch = marker.coordinator_epoch.saturating_add(1);
+        next.marker_epoch = marker.coordinator_epoch.saturating_add(step);
         self.change(id, Some(next), None, now_ms, effects);
     }
 

@@ -15,17 +15,7 @@ const MAX_RECEIPTS: usize = 16_384;
 /// Identifies the records of one transaction in one partition.
 pub type Receipt = i64;
 
-/// A reserved receipt in the record of a decided transaction that [may have completed](Coordinator::may_have_completed).
-pub(super) const MAY_HAVE_COMPLETED: Receipt = 0;
-
 impl<R> Coordinator<R> {
-    /// Returns whether the log may have lost the completion of this decided transaction. Its markers could then
-    /// end a later transaction of the producer.
-    #[must_use]
-    pub fn may_have_completed(&self, id: &str) -> bool {
-        self.maybe_completed.contains(id)
-    }
-
     /// Adds the receipts of a marker. Call this before [`Coordinator::marker_written`].
     pub fn add_receipts(&mut self, id: &str, marker: Marker, receipts: &[Receipt]) {
         if self.is_due(id, marker)
@@ -76,7 +66,7 @@ impl crate::Replay for ReceiptSearch {
 
     fn record(&mut self, _offset: i64, key: &[u8], value: Option<&[u8]>) -> Result<(), DecodeError> {
         let Some(value) = record::decode_key(key)?.and(value) else { return Ok(()) };
-        let (transaction, receipts) = record::decode_with_receipts(value)?;
+        let (transaction, receipts, _) = record::decode(value)?;
         let is_commit = matches!(transaction.state, State::PrepareCommit | State::CompleteCommit);
         for receipt in receipts {
             self.0.entry(receipt).and_modify(|outcome| *outcome = Some(is_commit));

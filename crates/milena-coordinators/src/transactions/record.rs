@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
 
-use super::{Anchor, Generation, Producer, Receipt, State, Topics, Transaction};
+use super::{Anchor, Generation, Producer, Receipt, State, Topics, Transaction, safeguards::Safeguards};
 use crate::{
     LogRecord,
     groups::log::{
@@ -37,6 +37,10 @@ const ANCHOR: u32 = 0x4d4c;
 /// Number of the tagged field with the receipts that have arrived since the previous record, 8 bytes each.
 /// Earlier Milena versions skip it.
 const RECEIPTS: u32 = 0x4d4d;
+/// Numbers of the tagged field for [`Safeguards::first_epoch`], and of the empty one that is present if
+/// [`Safeguards::has_lost_records`] is set. Earlier Milena versions skip them.
+const FIRST_EPOCH: u32 = 0x4d4e;
+const LOST_RECORDS: u32 = 0x4d4f;
 
 /// The first `transaction.version` in which each transaction has its own epoch.
 const EPOCH_PER_TRANSACTION: i16 = 2;
@@ -46,15 +50,20 @@ pub(super) fn encode(
     id: &str,
     transaction: Option<&Transaction>,
     receipts: &[Receipt],
+    safeguards: Safeguards,
 ) -> Result<LogRecord, EncodeError> {
     let mut key = Vec::new();
     put_i16(&mut key, KEY);
     put_string(&mut key, id)?;
-    let value = transaction.map(|transaction| value(transaction, receipts)).transpose()?;
+    let value = transaction.map(|transaction| value(transaction, receipts, safeguards)).transpose()?;
     Ok(LogRecord { key: Bytes::from(key), value: value.map(Bytes::from) })
 }
 
-fn value(transaction: &Transaction, receipts: &[Receipt]) -> Result<Vec<u8>, EncodeError> {
+fn value(
+    transaction: &Transaction,
+    receipts: &[Receipt],
+    safeguards: Safeguards,
+) -> Result<Vec<u8>, EncodeError> {
     let mut out = Vec::new();
     put_i16(&mut out, VALUE);
     put_i64(&mut out, transaction.producer.id);
@@ -82,6 +91,8 @@ fn value(transaction: &Transaction, receipts: &[Receipt]) -> Result<Vec<u8>, Enc
         (IN_DOUBT, transaction.is_in_doubt.then(Vec::new)),
         (ANCHOR, transaction.anchor.as_deref().map(encode_anchor).transpose()?),
         (RECEIPTS, (!receipts.is_empty()).then(|| receipts.iter().flat_map(|it| it.to_be_bytes()).collect())),
+        (FIRST_EPOCH, safeguards.first_epoch.map(|epoch| epoch.to_be_bytes().to_vec())),
+        (LOST_RECORDS, safeguards.has_lost_records.then(Vec::new)),
     ];
     let fields: Vec<(u32, Vec<u8>)> =
         fields.into_iter().filter_map(|(tag, field)| Some((tag, field?))).collect();
@@ -134,9 +145,9 @@ pub(super) fn decode_key(key: &[u8]) -> Result<Option<Arc<str>>, DecodeError> {
     }
 }
 
-/// Reads a value of any version that Kafka writes, and its receipts.
-pub(super) fn decode_with_receipts(value: &[u8]) -> Result<(Transaction, Vec<Receipt>), DecodeError> {
-    let (mut reader, mut receipts) = (Reader::new(value), Vec::new());
+/// Reads a value of any version that Kafka writes, with its receipts and safeguards.
+pub(super) fn decode(value: &[u8]) -> Result<(Transaction, Vec<Receipt>, Safeguards), DecodeError> {
+    let (mut reader, mut receipts, mut safeguards) = (Reader::new(value), Vec::new(), Safeguards::default());
     let version = reader.i16()?;
     if !(0..=VALUE).contains(&version) {
         return Err(DecodeError::Version(version));
@@ -151,7 +162,7 @@ pub(super) fn decode_with_receipts(value: &[u8]) -> Result<(Transaction, Vec<Rec
     read.updated_ms = reader.i64()?;
     read.started_ms = reader.i64()?;
     if version == 0 {
-        return Ok((read, receipts));
+        return Ok((read, receipts, safeguards));
     }
     reader.tagged_fields(|tag, field| {
         match tag {
@@ -165,11 +176,13 @@ pub(super) fn decode_with_receipts(value: &[u8]) -> Result<(Transaction, Vec<Rec
             IN_DOUBT => read.is_in_doubt = true,
             ANCHOR => read.anchor = Some(Box::new(decode_anchor(field)?)),
             RECEIPTS => receipts.extend(std::iter::from_fn(|| field.i64().ok())),
+            FIRST_EPOCH => safeguards.first_epoch = Some(field.i32()?),
+            LOST_RECORDS => safeguards.has_lost_records = true,
             _ => {}
         }
         Ok(())
     })?;
-    Ok((read, receipts))
+    Ok((read, receipts, safeguards))
 }
 
 fn topics(reader: &mut Reader<'_>) -> Result<Topics, DecodeError> {

@@ -240,7 +240,7 @@ impl<R> Coordinator<R> {
             return Err(Error::ConcurrentTransactions);
         }
         match (slot.now.state, request.is_commit) {
-            (State::Ongoing, _) => Ok(self.decide(slot, request, now_ms)),
+            (State::Ongoing, _) => self.decide(slot, request, now_ms),
             // The client is retrying because it missed the first response.
             (State::CompleteCommit, true) | (State::CompleteAbort, false) => {
                 Ok(Outcome::Respond(slot.now.producer))
@@ -274,16 +274,20 @@ impl<R> Coordinator<R> {
             // (KAFKA-20785).
             (State::CompleteAbort, true) if is_repeated => Err(Error::ProducerFenced),
             _ if is_repeated => Err(Error::InvalidTxnState),
-            (State::Ongoing, _) | (_, false) => Ok(self.decide(slot, request, now_ms)),
+            (State::Ongoing, _) | (_, false) => self.decide(slot, request, now_ms),
             _ => Err(Error::InvalidTxnState),
         }
     }
 
-    fn decide(&self, slot: &Slot, request: &End, now_ms: i64) -> Outcome {
+    fn decide(&self, slot: &Slot, request: &End, now_ms: i64) -> Result<Outcome, Error> {
+        // A mirror's source may have committed the transaction already.
+        if request.is_commit && slot.safeguards.has_lost_records && !slot.now.waits_for_source() {
+            return Err(Error::TransactionAbortable);
+        }
         let now_ms = self.wall_clock_ms(now_ms);
         let next = slot.now.ended(request.is_commit, request.generation, request.new_id, now_ms);
         let producer = next.completed(now_ms).producer;
-        Outcome::Change(next, Ok(producer))
+        Ok(Outcome::Change(next, Ok(producer)))
     }
 
     fn slot(&self, id: &str) -> Result<&Slot, Error> {

@@ -127,7 +127,8 @@ pub struct Transaction {
     /// The producer's transaction protocol version.
     pub generation: Generation,
     /// The minimum coordinator epoch for the commit and abort markers of this transactional id. It is raised
-    /// before a marker is resent, so that a delayed earlier attempt cannot end a later transaction.
+    /// before a marker is resent, so that a delayed earlier attempt cannot end a later transaction. It is
+    /// also raised for each transaction that keeps its producer epoch.
     pub marker_epoch: i32,
     /// Whether this ongoing transaction's commit was forwarded to a mirror's source cluster and the outcome
     /// is unknown. The transaction is not aborted until the outcome is known.

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use kafka_protocol::ResponseError;
 use milena_coordinators::transactions::{Marker, Producer};
 use milena_crds::partition::PartitionKey;
 use milena_replicas::{Doubt, OpenTransaction, Partition, View, stalls::aside};
@@ -80,6 +81,27 @@ pub(super) async fn admits(
     timeout(CHECK_WAIT, checked).await.unwrap_or(false)
 }
 
+/// Returns whether the producer's open transaction is later than that of a marker which is repeated since coordinator
+/// epoch `since`. The coordinator's log has then lost the open transaction, which is now hanging.
+///
+/// # Errors
+/// The coordinator must retry.
+pub(super) fn has_later_transaction(
+    coordinators: &Coordinators,
+    partition: &Arc<Partition>,
+    producer: Producer,
+    since: i32,
+) -> Result<bool, ResponseError> {
+    let is_later = |open: &OpenTransaction| open.producer == producer && open.coordinator_epoch >= since;
+    let Some(open) = partition.open_transaction(producer.id).filter(is_later) else { return Ok(false) };
+    // The pending check would clear the doubt, because the coordinator owes a marker.
+    if open.doubt == Some(Doubt::Unconfirmed) {
+        return Err(ResponseError::ConcurrentTransactions);
+    }
+    mark_hanging(partition, &open, coordinator_epochs(&coordinators.node.view()));
+    Ok(true)
+}
+
 /// Checks a partition's open transactions whenever the partition or a coordinator has a new leader epoch, because
 /// only then can a log have lost records. Runs until the broker stops.
 pub async fn check_open_transactions(coordinators: Arc<Coordinators>, mut stop: watch::Receiver<bool>) {
@@ -90,7 +112,7 @@ pub async fn check_open_transactions(coordinators: Arc<Coordinators>, mut stop: 
             // A held leader may still take open transactions from the bucket (safety rule 20).
             let is_recovering =
                 coordinators.node.view().hosted.replicas().any(|it| it.is_held() && it.is_leader());
-            let is_complete = checker.check(&coordinators).await && !is_recovering;
+            let is_complete = forbid_commits(&coordinators).await & checker.check(&coordinators).await;
             coordinators.checks.finished.notify_waiters();
             pause = if is_complete { MIN_PAUSE } else { MAX_PAUSE.min(pause * 2) };
             sleep(pause).await;
@@ -98,6 +120,7 @@ pub async fn check_open_transactions(coordinators: Arc<Coordinators>, mut stop: 
                 tokio::select! {
                     Ok(()) = views.changed() => {}
                     () = coordinators.checks.requested.notified() => {}
+                    () = sleep(MIN_PAUSE), if is_recovering => {}
                 }
             }
         }
@@ -106,6 +129,28 @@ pub async fn check_open_transactions(coordinators: Arc<Coordinators>, mut stop: 
         () = run => {}
         _ = stop.wait_for(|is_stopping| *is_stopping) => {}
     }
+}
+
+/// Tells the coordinators about the transactions that recoveries have aborted, so that they commit nowhere else.
+/// Returns false if that must be repeated.
+async fn forbid_commits(coordinators: &Coordinators) -> bool {
+    let (view, mut aborted) = (coordinators.node.view(), Vec::new());
+    for partition in view.hosted.replicas() {
+        aborted
+            .extend(partition.unconfirmed_aborts().into_iter().map(|producer| (partition.clone(), producer)));
+    }
+    if aborted.is_empty() {
+        return true;
+    }
+    let queries: Vec<_> =
+        aborted.iter().map(|(partition, producer)| Query::aborted(partition, *producer)).collect();
+    let verdicts = outcomes::request(coordinators, &view.image, &queries).await;
+    for ((partition, producer), verdict) in aborted.iter().zip(&verdicts) {
+        if *verdict != Verdict::Unavailable {
+            partition.confirm_abort(*producer);
+        }
+    }
+    !verdicts.contains(&Verdict::Unavailable)
 }
 
 #[derive(Default)]
@@ -191,17 +236,13 @@ impl Checker {
 }
 
 /// Returns the leader epoch of each partition of `__transaction_state`.
-pub(super) fn coordinator_epochs(view: &View) -> Arc<[i32]> {
+fn coordinator_epochs(view: &View) -> Arc<[i32]> {
     let states = view.image.topic(TRANSACTIONS_TOPIC).into_iter().flat_map(|topic| &topic.partitions);
     states.map(|state| state.as_ref().map_or(-1, |state| state.leader_epoch)).collect()
 }
 
 /// Records that no coordinator knows the transaction in `coordinator_epochs`.
-pub(super) fn mark_hanging(
-    partition: &Arc<Partition>,
-    open: &OpenTransaction,
-    coordinator_epochs: Arc<[i32]>,
-) {
+fn mark_hanging(partition: &Arc<Partition>, open: &OpenTransaction, coordinator_epochs: Arc<[i32]>) {
     if partition.set_doubt(open, Some(Doubt::Hanging(coordinator_epochs))) && !open.is_hanging() {
         tokio::spawn(warn_if_still_hanging(Arc::downgrade(partition), open.clone()));
     }

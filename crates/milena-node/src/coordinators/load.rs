@@ -26,16 +26,11 @@ pub async fn load<M: HostedMachine>(
 ) -> Result<Option<(M, EffectsOf<M>)>, String> {
     let reader = shard.partition.reader().clone();
     let end = reader.log_end_offset();
-    let mut replay: M::Replay = spawn_blocking(move || read(Default::default(), &reader, end))
+    let replay: M::Replay = spawn_blocking(move || read(Default::default(), &reader, end))
         .await
         .map_err(|error| error.to_string())??;
     if !committed(shard, end).await {
         return Ok(None);
-    }
-    let syncs_each_write = || shard.partition.with_log(|log| log.config().flush_messages) == Some(1);
-    let recovery = shard.partition.last_recovery().filter(|recovery| recovery.kept.offset >= end);
-    if recovery.is_some_and(|recovery| recovery.is_unclean || !syncs_each_write()) {
-        replay.note_possible_loss();
     }
     let mut effects = EffectsOf::<M>::default();
     let machine = M::start(replay, config, shard.leader_epoch, clock::now_ms(), &mut effects);

@@ -25,17 +25,16 @@ use tracing::debug;
 
 use super::{
     Coordinators, OFFSETS_TOPIC, TransactionCoordinator,
-    hanging::admits,
+    hanging::{admits, has_later_transaction},
     mirrored::wait_for_source_marker,
     outcomes::receipt,
-    repeated_markers::{TransactionTimes, has_later_transaction},
     shard::Shard,
 };
 use crate::peers::PeerRequestError;
 
 /// Tagged field of a marker's result in WriteTxnMarkers, with the partitions' receipts, 8 bytes each.
 pub const RECEIPTS_TAG: i32 = 0x4d21;
-/// Tagged field of a marker in WriteTxnMarkers, with two times of 8 bytes each. It selects [`write_repeated_markers`].
+/// Tagged field of a marker in WriteTxnMarkers, with a coordinator epoch of 4 bytes. It selects [`write_repeated_markers`].
 pub const REPEATED_TAG: i32 = 0x4d22;
 /// Version of the WriteTxnMarkers requests that brokers send each other.
 const WRITE_TXN_MARKERS_VERSION: i16 = 1;
@@ -51,8 +50,8 @@ const REFUSED_MARKER_DELAY: Duration = Duration::from_millis(50);
 enum Sender {
     Administrator,
     Coordinator,
-    /// A coordinator whose log may have lost the completion of the marker's transaction.
-    OutdatedCoordinator(TransactionTimes),
+    /// A coordinator that repeats its predecessor's marker, with [`TransactionCoordinator::repeated_since`].
+    Successor(i32),
 }
 
 /// The result of sending markers to one leader.
@@ -60,8 +59,10 @@ struct SendResult {
     leader: i32,
     /// Markers that were written, with their receipts.
     done: Vec<(PendingMarkers, Vec<Receipt>)>,
-    /// Markers that need a higher coordinator epoch, because they got no response or were fenced.
+    /// Markers that need a higher coordinator epoch, because they got no response.
     lost: Vec<PendingMarkers>,
+    /// Markers whose coordinator epoch was too low.
+    fenced: Vec<PendingMarkers>,
 }
 
 /// Markers awaiting a response, by leader and transactional id.
@@ -85,6 +86,9 @@ pub async fn send(coordinators: Arc<Coordinators>, shard: Arc<Shard<TransactionC
                 owed.remove(&result.leader);
                 mark_markers_written(&shard, result.done);
                 mark_markers_lost(&shard, &result.lost);
+                for PendingMarkers { id, marker, .. } in &result.fenced {
+                    let _ = shard.act(|it, now_ms, effects| it.retry_fenced_marker(id, *marker, now_ms, effects));
+                }
             }
             () = shard.news.notified() => {}
             _ = views.changed() => {}
@@ -96,14 +100,8 @@ pub async fn send(coordinators: Arc<Coordinators>, shard: Arc<Shard<TransactionC
 fn senders(shard: &Shard<TransactionCoordinator>, markers: &[PendingMarkers]) -> Option<Vec<Sender>> {
     let mut senders = None;
     shard.look(|coordinator| {
-        let sender = |one: &PendingMarkers| match coordinator.describe(&one.id) {
-            Some(it) if coordinator.may_have_completed(&one.id) => {
-                Sender::OutdatedCoordinator(TransactionTimes {
-                    started_ms: it.started_ms,
-                    decided_ms: it.updated_ms,
-                })
-            }
-            _ => Sender::Coordinator,
+        let sender = |one: &PendingMarkers| {
+            coordinator.repeated_since(&one.id).map_or(Sender::Coordinator, Sender::Successor)
         };
         senders = Some(markers.iter().map(sender).collect());
     });
@@ -270,17 +268,15 @@ async fn send_to_leader(
         let request = WriteTxnMarkersRequest::default().with_markers(markers.map(marker_of).collect());
         coordinators.peers.ask(leader, WRITE_TXN_MARKERS_VERSION, &request, RESPONSE_TIMEOUT).await.map(codes)
     };
-    let mut result = SendResult { leader, done: Vec::new(), lost: Vec::new() };
+    let mut result = SendResult { leader, done: Vec::new(), lost: Vec::new(), fenced: Vec::new() };
     let mut all_written = true;
     match outcomes {
         Ok(outcomes) => {
             for (one, (codes, receipts)) in pending_markers.into_iter().zip(outcomes) {
                 let partitions = written(&one.partitions, &codes);
                 all_written &= partitions == one.partitions;
-                // This coordinator's log may have lost a raise of the epoch. A deposed coordinator cannot commit
-                // another raise, so it stays fenced.
                 if codes.values().any(|code| *code == ResponseError::TransactionCoordinatorFenced.code()) {
-                    result.lost.push(one.clone());
+                    result.fenced.push(one.clone());
                 }
                 let receipts = receipts.as_chunks().0.iter().copied().map(Receipt::from_be_bytes).collect();
                 result.done.push((PendingMarkers { partitions, ..one }, receipts));
@@ -321,7 +317,7 @@ fn marker_of((pending_markers, sender): (&PendingMarkers, Sender)) -> WritableTx
     });
     let Marker { producer, coordinator_epoch, is_commit } = pending_markers.marker;
     let tag = match sender {
-        Sender::OutdatedCoordinator(times) => Some((REPEATED_TAG, times.encode())),
+        Sender::Successor(since) => Some((REPEATED_TAG, Bytes::copy_from_slice(&since.to_be_bytes()))),
         Sender::Administrator | Sender::Coordinator => None,
     };
     WritableTxnMarker::default()
@@ -375,8 +371,8 @@ pub async fn write_repeated_markers(
     partitions: &Topics,
     tag: &[u8],
 ) -> (Codes, Bytes) {
-    write_each(coordinators, marker, partitions, Sender::OutdatedCoordinator(TransactionTimes::decode(tag)))
-        .await
+    let sender = tag.try_into().map(i32::from_be_bytes).map_or(Sender::Coordinator, Sender::Successor);
+    write_each(coordinators, marker, partitions, sender).await
 }
 
 async fn write_each(
@@ -395,8 +391,8 @@ async fn write_each(
         // Ending a transaction can bump the epoch.
         let is_admitted = sender == Sender::Administrator
             || admits(coordinators, &partition, producer, producer.epoch.saturating_sub(1)).await;
-        if let Sender::OutdatedCoordinator(times) = sender
-            && has_later_transaction(coordinators, &partition, producer, times).await?
+        if let Sender::Successor(since) = sender
+            && has_later_transaction(coordinators, &partition, producer, since)?
         {
             return Ok(None);
         }

@@ -46,6 +46,9 @@ pub(super) struct Query {
     receipt: Receipt,
     /// Whether the coordinator must also search its log for the receipt.
     search: bool,
+    /// Whether the partition has aborted the transaction, so that the coordinator must reject its commit.
+    #[serde(default)]
+    is_aborted: bool,
 }
 
 impl Query {
@@ -57,15 +60,21 @@ impl Query {
             producer_epoch: open.producer.epoch,
             receipt: receipt(partition, open),
             search: open.doubt.is_some(),
+            is_aborted: false,
         }
     }
 
-    /// Asks about the same producer's earlier transaction that began at `first_offset`.
-    pub fn earlier(partition: &Partition, open: &OpenTransaction, first_offset: i64) -> Query {
-        let mut earlier = open.clone();
-        earlier.first_offset = first_offset;
-        earlier.leader_epoch = partition.reader().epoch_at(first_offset).unwrap_or(-1);
-        Query { search: true, ..Query::new(partition, &earlier) }
+    /// Reports a transaction that a recovery has aborted. The verdict is `Unavailable` until that is logged.
+    pub fn aborted(partition: &Partition, producer: Producer) -> Query {
+        Query {
+            topic: partition.topic.to_string(),
+            index: partition.index,
+            producer_id: producer.id,
+            producer_epoch: producer.epoch,
+            receipt: 0,
+            search: false,
+            is_aborted: true,
+        }
     }
 }
 
@@ -167,7 +176,7 @@ async fn shard_verdicts(
     let index = usize::try_from(shard.partition.index).ok()?;
     let (mut verdicts, mut wanted) = (vec![Verdict::Unknown; queries.len()], Vec::new());
     let mut ids: HashMap<_, _> = queries.iter().map(|query| (query.producer_id, None)).collect();
-    let is_loaded = shard.look(|coordinator| {
+    let loaded = shard.act(|coordinator, now_ms, effects| {
         for (id, transaction) in coordinator.list() {
             for producer_id in [transaction.producer.id, transaction.previous_id] {
                 ids.entry(producer_id).and_modify(|found| *found = Some(id.clone()));
@@ -184,7 +193,9 @@ async fn shard_verdicts(
             if let Some(is_commit) = coordinator.pending_outcome(id, query.receipt) {
                 *verdict = Verdict::Ended { is_commit };
             } else if is_proxied || coordinator.owes_marker(id, producer, &query.topic, query.index) {
-                *verdict = Verdict::Current { index };
+                let is_pending =
+                    query.is_aborted && !is_proxied && !coordinator.forbid_commit(id, now_ms, effects);
+                *verdict = if is_pending { Verdict::Unavailable } else { Verdict::Current { index } };
             }
             wanted.extend(query.search.then_some(query.receipt));
         }
@@ -199,5 +210,5 @@ async fn shard_verdicts(
                 search.outcome(query.receipt).map_or(*verdict, |is_commit| Verdict::Ended { is_commit });
         }
     }
-    (is_loaded && shard.is_current()).then_some(verdicts)
+    (loaded.is_ok() && shard.is_current()).then_some(verdicts)
 }

@@ -33,16 +33,19 @@ fn empty() -> Transaction {
 }
 
 fn decode_value(value: &[u8]) -> Result<Transaction, DecodeError> {
-    decode_with_receipts(value).map(|(transaction, _)| transaction)
+    decode(value).map(|(transaction, ..)| transaction)
 }
 
 #[test]
 fn encoding_matches_kafka() {
-    let written = encode("id", Some(&ongoing()), &[]).unwrap();
+    let written = encode("id", Some(&ongoing()), &[], Safeguards::default()).unwrap();
     assert_eq!(written.key, bytes(KEY_OF_ID));
     assert_eq!(written.value.unwrap(), bytes(VERSION_1));
-    assert_eq!(encode("id", Some(&empty()), &[]).unwrap().value.unwrap(), bytes(EMPTY_VERSION_1));
-    assert_eq!(encode("id", None, &[]).unwrap().value, None);
+    assert_eq!(
+        encode("id", Some(&empty()), &[], Safeguards::default()).unwrap().value.unwrap(),
+        bytes(EMPTY_VERSION_1)
+    );
+    assert_eq!(encode("id", None, &[], Safeguards::default()).unwrap().value, None);
 }
 
 #[test]
@@ -58,8 +61,9 @@ fn every_version_of_kafka_is_read() {
 #[test]
 fn milena_tagged_fields_round_trip() {
     let transaction = Transaction { marker_epoch: 7, last_epoch: 2, next_id: 9, ..ongoing() };
-    let written = encode("id", Some(&transaction), &[7, -1]).unwrap().value.unwrap();
-    assert_eq!(decode_with_receipts(&written).unwrap(), (transaction, vec![7, -1]));
+    let safeguards = Safeguards { first_epoch: Some(6), has_lost_records: true, is_inherited: false };
+    let written = encode("id", Some(&transaction), &[7, -1], safeguards).unwrap().value.unwrap();
+    assert_eq!(decode(&written).unwrap(), (transaction, vec![7, -1], safeguards));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::transactions::{Anchor, Config, LAST_EPOCH, Mirroring, Replay, record};
+use crate::transactions::{Anchor, Config, LAST_EPOCH, Mirroring, Replay, record, safeguards::Safeguards};
 use crate::{LogRecord, Machine, Replay as _};
 
 const ID: &str = "id";
@@ -22,7 +22,7 @@ impl Server {
     fn with(epoch: i16) -> (Self, Producer) {
         let producer = Producer { id: 7, epoch };
         let known = Transaction { producer, ..Transaction::new(producer.id, TIMEOUT_MS) };
-        let log = vec![record::encode(ID, Some(&known), &[]).unwrap()];
+        let log = vec![record::encode(ID, Some(&known), &[], Safeguards::default()).unwrap()];
         (Self { coordinator: load(&log), log, now_ms: 0 }, producer)
     }
 
@@ -398,4 +398,43 @@ fn withdrawn_commit_times_out_unless_it_is_anchored() {
         server.time_out();
         assert_eq!(server.state(), expected);
     }
+}
+
+#[test]
+fn repeated_marker_names_the_first_epoch_of_its_own_transaction() {
+    let (mut server, producer) = Server::with(3);
+    let end =
+        End { id: ID.to_owned(), producer, is_commit: true, generation: Generation::First, new_id: NEW_ID };
+    let marker = |server: &Server| server.coordinator.markers().next().unwrap().marker;
+    let mut last_epoch = 0;
+    for _ in 0..3 {
+        server.add(producer);
+        server.call(|coordinator, now_ms, effects| coordinator.end(&end, (), now_ms, effects));
+        let first = marker(&server);
+        assert!(first.coordinator_epoch > last_epoch);
+        server.call(|coordinator, now_ms, effects| {
+            coordinator.retry_marker(&ID.into(), first, now_ms, effects)
+        });
+        assert_eq!(server.coordinator.repeated_since(ID), None);
+        assert_eq!(load(&server.log).repeated_since(ID), Some(first.coordinator_epoch));
+        last_epoch = marker(&server).coordinator_epoch;
+        server.write_markers();
+        assert_eq!(load(&server.log).repeated_since(ID), None);
+    }
+}
+
+#[test]
+fn forbidden_commit_survives_a_failover_and_ends_with_its_transaction() {
+    let (mut server, producer) = Server::with(3);
+    server.add(producer);
+    for is_logged in [false, true] {
+        server
+            .call(|it, now_ms, effects| assert_eq!(it.forbid_commit(&ID.into(), now_ms, effects), is_logged));
+    }
+    server.coordinator = load(&server.log);
+    assert_eq!(server.end(producer, true), Err(Error::TransactionAbortable));
+    let producer = server.end(producer, false).unwrap();
+    server.write_markers();
+    server.add(producer);
+    assert_eq!(server.end(producer, true), Ok(next(producer)));
 }

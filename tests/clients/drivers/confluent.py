@@ -307,9 +307,9 @@ def offsets(topic, partition, at):
         consumer.close()
 
 
-def join(name, group, topics, session_ms=10000, auto_commit=True, protocol="classic"):
+def join(name, group, topics, session_ms=10000, auto_commit=True, protocol="classic", interval_ms=500):
     # With `group.protocol=consumer`, the session timeout and the heartbeat interval are broker configs.
-    timeouts = {"session.timeout.ms": session_ms, "heartbeat.interval.ms": 500} if protocol == "classic" else {}
+    timeouts = {"session.timeout.ms": session_ms, "heartbeat.interval.ms": interval_ms} if protocol == "classic" else {}
 
     def opened():
         consumer = Consumer(
@@ -319,7 +319,7 @@ def join(name, group, topics, session_ms=10000, auto_commit=True, protocol="clas
                 "client.id": name,
                 "auto.offset.reset": "earliest",
                 "enable.auto.commit": auto_commit,
-                "auto.commit.interval.ms": 500,
+                "auto.commit.interval.ms": interval_ms,
                 "group.protocol": protocol,
                 **timeouts,
                 "topic.metadata.refresh.interval.ms": 5000,

@@ -190,16 +190,16 @@ def offsets(topic, partition, at):
         consumer.close()
 
 
-def join(name, group, topics, session_ms=10000, auto_commit=True):
+def join(name, group, topics, session_ms=10000, auto_commit=True, interval_ms=500):
     def opened():
         consumer = open_consumer(
             group_id=group,
             client_id=name,
             auto_offset_reset="earliest",
             enable_auto_commit=auto_commit,
-            auto_commit_interval_ms=500,
+            auto_commit_interval_ms=interval_ms,
             session_timeout_ms=session_ms,
-            heartbeat_interval_ms=500,
+            heartbeat_interval_ms=interval_ms,
             metadata_max_age_ms=5000,
         )
         for topic in topics:

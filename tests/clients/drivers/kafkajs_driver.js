@@ -70,7 +70,7 @@ class Member {
     this.consumer = kafka.consumer({
       groupId: options.group,
       sessionTimeout: options.session_ms,
-      heartbeatInterval: 500,
+      heartbeatInterval: options.interval_ms ?? 500,
       metadataMaxAge: 5000,
       maxWaitTimeInMs: 100,
       readUncommitted: false,
@@ -125,6 +125,8 @@ const operations = {
       ...loginOptions(login),
       clientId: 'tests',
       brokers: bootstrap.split(','),
+      // With the default of 1 s, a busy machine causes retries, which lose and duplicate records on any broker.
+      connectionTimeout: PATIENCE,
       logLevel: logLevel.ERROR,
       logCreator: () => (entry) => console.error(JSON.stringify(entry)),
       retry: { initialRetryTime: 50, maxRetryTime: 1000, retries: 1000 },

@@ -122,17 +122,17 @@ def offsets(topic, partition, at):
     return answer[0] if answer else None
 
 
-def join(name, group, topics, session_ms=10000, auto_commit=True):
+def join(name, group, topics, session_ms=10000, auto_commit=True, interval_ms=500):
     managed = {"managed": "zookeeper_hosts" not in OPTIONS}
     if managed["managed"]:
-        managed["heartbeat_interval_ms"] = 500
+        managed["heartbeat_interval_ms"] = interval_ms
 
     def opened():
         return topic_of(topics[0]).get_balanced_consumer(
             group.encode(),
             **managed,
             auto_commit_enable=auto_commit,
-            auto_commit_interval_ms=500,
+            auto_commit_interval_ms=interval_ms,
             consumer_timeout_ms=200,
             auto_offset_reset=OffsetType.EARLIEST,
         )

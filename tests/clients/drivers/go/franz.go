@@ -282,9 +282,9 @@ type franzMember struct {
 func (f *franz) Join(request Request) (Consumer, error) {
 	options := []kgo.Opt{
 		kgo.ConsumerGroup(request.Group), kgo.ConsumeTopics(request.Topics...), kgo.ClientID(request.Name),
-		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.HeartbeatInterval(500 * time.Millisecond),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.HeartbeatInterval(request.interval()),
 		kgo.SessionTimeout(time.Duration(request.SessionMs) * time.Millisecond), kgo.MetadataMaxAge(5 * time.Second),
-		kgo.AutoCommitInterval(500 * time.Millisecond),
+		kgo.AutoCommitInterval(request.interval()),
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	if request.Protocol == "consumer" {

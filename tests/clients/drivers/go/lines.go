@@ -3,6 +3,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
@@ -66,6 +67,7 @@ type Request struct {
 	Name       string   `json:"name"`
 	Group      string   `json:"group"`
 	SessionMs  int      `json:"session_ms"`
+	IntervalMs int      `json:"interval_ms"`
 	AutoCommit *bool    `json:"auto_commit"`
 	Protocol   string   `json:"protocol"`
 	Offsets    [][]any  `json:"offsets"`
@@ -110,6 +112,11 @@ func (r Request) autoCommit() bool { return r.AutoCommit == nil || *r.AutoCommit
 
 // hasPartitions reports whether the records name their partitions. Otherwise, the default partitioner chooses.
 func (r Request) hasPartitions() bool { return len(r.Records) == 0 || r.Records[0].Partition != nil }
+
+// interval returns the time between a member's heartbeats, and between its commits.
+func (r Request) interval() time.Duration {
+	return time.Duration(cmp.Or(r.IntervalMs, 500)) * time.Millisecond
+}
 
 // Library is the interface that each client implements.
 type Library interface {

@@ -304,9 +304,9 @@ func (s *saramaClient) Join(request Request) (Consumer, error) {
 	config := s.config()
 	config.ClientID = request.Name
 	config.Consumer.Group.Session.Timeout = time.Duration(request.SessionMs) * time.Millisecond
-	config.Consumer.Group.Heartbeat.Interval = 500 * time.Millisecond
+	config.Consumer.Group.Heartbeat.Interval = request.interval()
 	config.Consumer.Offsets.AutoCommit.Enable = request.autoCommit()
-	config.Consumer.Offsets.AutoCommit.Interval = 500 * time.Millisecond
+	config.Consumer.Offsets.AutoCommit.Interval = request.interval()
 	group, err := sarama.NewConsumerGroup(s.seeds, request.Group, config)
 	ctx, cancel := context.WithCancel(context.Background())
 	return &saramaMember{group: group, auto: request.autoCommit(), topics: request.Topics, ctx: ctx, cancel: cancel}, err

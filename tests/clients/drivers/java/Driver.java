@@ -270,15 +270,16 @@ public class Driver {
         String name = request.get("name").asText();
         List<String> topics = new ArrayList<>();
         request.get("topics").forEach(topic -> topics.add(topic.asText()));
+        int interval = request.path("interval_ms").asInt(500);
         Properties config = properties("group.id", request.get("group").asText(), "client.id", name,
-            "auto.offset.reset", "earliest", "auto.commit.interval.ms", 500,
+            "auto.offset.reset", "earliest", "auto.commit.interval.ms", interval,
             "metadata.max.age.ms", 5000,
             "enable.auto.commit", !given(request, "auto_commit") || request.get("auto_commit").asBoolean());
         if (given(request, "protocol")) {
             // The broker sets the session timeout and the heartbeat interval.
             config.put("group.protocol", request.get("protocol").asText());
         } else {
-            config.put("heartbeat.interval.ms", 500);
+            config.put("heartbeat.interval.ms", interval);
             config.put("session.timeout.ms", given(request, "session_ms") ? request.get("session_ms").asInt() : 10000);
         }
         MEMBERS.put(name, new Member(config, topics));

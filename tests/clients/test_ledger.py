@@ -1,14 +1,17 @@
 """No library loses or duplicates records on Milena that it keeps on Apache Kafka 4.4."""
 
 import contextlib
+import functools
 
 import pytest
 
-from harness import clients, ledger, matrix, tools
+from harness import clients, ledger, matrix, tools, wait
 from harness import ledger_events as events
 from harness.broker import QUICK_GROUPS, Broker
 from harness.ledger_clusters import KafkaCluster, MilenaCluster, MirrorCluster
 from harness.mirror import Mirroring, three_apache_kafkas
+from harness.transactions import Transaction
+from test_schemas import Registry, avro
 from test_transport import Zones
 
 pytestmark = pytest.mark.own_broker
@@ -19,14 +22,23 @@ CONFIG = {
     "offsets.topic.num.partitions": 3,
     "transaction.state.log.num.partitions": 3,
     "producer.id.expiration.check.interval.ms": 500,
+    "group.consumer.heartbeat.interval.ms": 3000,
+    "group.consumer.session.timeout.ms": 25_000,
 }
 KAFKA_CONFIG = {
-    **CONFIG,
     **QUICK_GROUPS,
+    **CONFIG,
     "group.consumer.min.heartbeat.interval.ms": 500,
     "group.consumer.min.session.timeout.ms": 10_000,
     "transaction.abort.timed.out.transaction.cleanup.interval.ms": 10_000,
     "transaction.state.log.min.isr": 2,
+}
+# Topics that enable tiering keep records on disk for about a second.
+TIERING = {
+    "log.local.retention.ms": 1,
+    "log.retention.check.interval.ms": 1000,
+    "remote.log.manager.task.interval.ms": 1000,
+    "milena.remote.segment.ms": 1000,
 }
 COMMON_EVENTS = [events.idle, events.backfill, events.leader_change, events.restart, events.crash, events.freeze]
 # Kafka 4 has removed the API versions of these libraries.
@@ -37,8 +49,8 @@ FAILS_AFTER_IDLE = ledger.Role("kafka-python 3.0.12", ledger.TRANSACTIONAL)
 
 
 @contextlib.contextmanager
-def three_brokers(*arguments):
-    with contextlib.closing(Broker(CONFIG, ["--brokers", "3", *arguments])) as server:
+def milena_cluster(*arguments, brokers=3):
+    with contextlib.closing(Broker(CONFIG, ["--brokers", str(brokers), *arguments])) as server:
         server.start()
         try:
             yield MilenaCluster(server)
@@ -46,53 +58,101 @@ def three_brokers(*arguments):
             print(server.output()[-6000:])
 
 
-def run_on_kafka(roles):
-    roles = [role for role in roles if not role.library.startswith(TOO_OLD)]
-    if not roles:
+def with_modes(roles, *modes):
+    return [role for role in roles if role.mode in modes]
+
+
+@functools.cache
+def run_on_kafka(library):
+    """Returns a library's findings on Kafka. They are needed only if it loses or duplicates records on Milena."""
+    if library.name.startswith(TOO_OLD):
         return []
     properties = "".join(f"{key}={value}\n" for key, value in KAFKA_CONFIG.items())
     with three_apache_kafkas(tools.NEWEST, properties) as brokers:
-        return events.run(KafkaCluster(brokers), roles, COMMON_EVENTS)
+        return events.run(KafkaCluster(brokers), ledger.roles_of(library), COMMON_EVENTS)
 
 
 def run_direct(roles):
-    with three_brokers() as cluster:
+    with milena_cluster() as cluster:
         return events.run(cluster, roles, [*COMMON_EVENTS, events.full_disk])
 
 
-def run_with_small_budget(roles):
-    roles = [role for role in roles if role.mode not in (ledger.PLAIN, ledger.CONSUMER)]
-    with three_brokers("--memory-limit", "32Mi") as cluster:
-        return events.run(cluster, roles, [events.full_budget]) if roles else []
+def run_with_producer_budget(roles):
+    roles = with_modes(roles, ledger.IDEMPOTENT, ledger.TRANSACTIONAL, ledger.PIPELINED)
+    with milena_cluster("--memory-limit", "32Mi") as cluster:
+        return events.run(cluster, roles, [events.full_budget])
+
+
+def run_with_coordinator_budgets(roles):
+    roles = with_modes(roles, ledger.TRANSACTIONAL, ledger.CONSUMER)
+    with milena_cluster("--memory-limit", "32Mi") as cluster:
+        return events.run(cluster, roles, [events.full_coordinator_budgets])
+
+
+def run_without_schemas(roles):
+    roles = with_modes(roles, ledger.PLAIN, ledger.IDEMPOTENT, ledger.TRANSACTIONAL)
+    registry = Registry(wait.free_ports(4))
+    with milena_cluster(*registry.arguments, brokers=4) as cluster:
+        for topic in ledger.topics_of("schemas_outage").values():
+            assert registry.register(f"{topic}-key", avro("Key")) == 1
+        move = {"Name": "_schemas", "Partitions": [{"PartitionIndex": 0, "Replicas": [events.SCHEMAS_BROKER]}]}
+        cluster.call("AlterPartitionReassignments", 0, Topics=[move])
+        wait.until(lambda: cluster.partitions(["_schemas"])[0]["ReplicaNodes"] == [events.SCHEMAS_BROKER], "the move")
+        # The restart empties the brokers' schema caches.
+        cluster.server.restart()
+        # Create `__transaction_state` on the other brokers, so that the outage moves no coordinator.
+        cluster.control("stop", events.SCHEMAS_BROKER)
+        Transaction(cluster, "first")
+        cluster.control("start", events.SCHEMAS_BROKER)
+        cluster.wait_until_settled(["_schemas"])
+        return events.run(cluster, roles, [events.schemas_outage])
+
+
+def run_after_power_failure(roles):
+    with milena_cluster() as cluster:
+        return events.run(cluster, with_modes(roles, ledger.TRANSACTIONAL), [events.hanging_transaction])
 
 
 def run_through_ingress(roles):
-    with Zones(CONFIG) as server:
-        sequence = [events.idle, events.transport_change, events.leader_change, events.restart]
+    with Zones({**CONFIG, **TIERING}) as server:
+        sequence = [events.idle, events.transport_change, events.leader_change, events.restart, events.tiered_read]
         return events.run(MilenaCluster(server), roles, sequence)
 
 
 def run_through_mirror(roles):
-    with three_brokers() as source, Mirroring(source, brokers=3, config=CONFIG) as target:
-        return events.run(MirrorCluster(target, source), roles, [events.backfill, events.source_outage, events.cutover])
+    with milena_cluster() as source, Mirroring(source, brokers=3, config=CONFIG, keepSourceInStep=True) as target:
+        sequence = [events.backfill, events.source_outage, events.cutover, events.failback, events.stalled_cutover]
+        return events.run(MirrorCluster(target, source), roles, sequence)
+
+
+RUNS = [
+    run_direct,
+    run_with_producer_budget,
+    run_with_coordinator_budgets,
+    run_without_schemas,
+    run_after_power_failure,
+    run_through_ingress,
+    run_through_mirror,
+]
 
 
 def is_inevitable(finding):
     """A client that loses a leader may report errors, and at-least-once delivery may repeat records."""
     if finding.kind == ledger.FAILED:
         return finding.event in events.MAY_FAIL or (finding.role, finding.event) == (FAILS_AFTER_IDLE, "idle")
-    may_repeat = finding.kind == ledger.DUPLICATED and finding.role.mode in (ledger.PLAIN, ledger.CONSUMER)
-    return finding.event in events.DISRUPTIVE and may_repeat
+    may_repeat = {ledger.PLAIN: events.DISRUPTIVE, ledger.CONSUMER: events.REBALANCING}
+    return finding.kind == ledger.DUPLICATED and finding.event in may_repeat.get(finding.role.mode, ())
 
 
-def is_shared(finding, on_kafka):
+def is_shared(finding, library):
     """Returns whether the same application also lost or duplicated records on Kafka.
 
     Timing decides which disruption exposes a library's fault, so all count as one. Nothing excuses other findings.
     """
-    faults = [one for one in on_kafka if one.event in events.DISRUPTIVE and not is_inevitable(one)]
-    is_comparable = finding.event in events.DISRUPTIVE and finding.kind != ledger.UNCOMMITTED
-    return is_comparable and any(one.role == finding.role for one in faults)
+    if finding.event not in events.DISRUPTIVE or finding.kind == ledger.UNCOMMITTED:
+        return False
+    faults = [one for one in run_on_kafka(library) if one.event in events.DISRUPTIVE and not is_inevitable(one)]
+    return any(one.role == finding.role for one in faults)
 
 
 @pytest.fixture(scope="module")
@@ -103,12 +163,7 @@ def roles(request):
     return [role for library in libraries for role in ledger.roles_of(library)]
 
 
-@pytest.fixture(scope="module")
-def on_kafka(roles):
-    return run_on_kafka(roles)
-
-
-@pytest.fixture(scope="module", params=[run_direct, run_with_small_budget, run_through_ingress, run_through_mirror])
+@pytest.fixture(scope="module", params=RUNS)
 def on_milena(request, roles):
     return request.param(roles)
 
@@ -116,9 +171,9 @@ def on_milena(request, roles):
 @pytest.mark.long
 @pytest.mark.xdist_group("ledger")
 @pytest.mark.parametrize("client", clients.parameters(LIBRARIES))
-def test_library_keeps_what_it_keeps_on_kafka(client, on_kafka, on_milena):
+def test_library_keeps_what_it_keeps_on_kafka(client, on_milena):
     faults = [one for one in on_milena if one.role.library == client.name and not is_inevitable(one)]
-    assert not (worse := [one for one in faults if not is_shared(one, on_kafka)]), "\n".join(map(str, worse))
+    assert not (worse := [one for one in faults if not is_shared(one, client)]), "\n".join(map(str, worse))
     assert not faults or client.name in matrix.LOSSES, f"the clients page does not mention {faults}"
     assert not any(one.role.one_key for one in faults), f"the advice on the clients page is wrong: {faults}"
 
@@ -126,6 +181,6 @@ def test_library_keeps_what_it_keeps_on_kafka(client, on_kafka, on_milena):
 def test_expired_producers_keep_their_records():
     libraries = [one for one in LIBRARIES if "idempotent" in one.can and not one.long]
     roles = [ledger.Role(one.name, mode) for one in libraries for mode in (ledger.IDEMPOTENT, ledger.TRANSACTIONAL)]
-    with three_brokers() as cluster:
+    with milena_cluster() as cluster:
         findings = events.run(cluster, roles, [events.idle, events.backfill])
     assert not (faults := [one for one in findings if not is_inevitable(one)]), "\n".join(map(str, faults))

@@ -4,6 +4,7 @@ import collections
 import contextlib
 import itertools
 import threading
+import time
 import uuid
 from concurrent import futures
 
@@ -20,6 +21,15 @@ PIPELINING = ("Java client 4.4", "confluent-kafka 2.16.1", "kafka-python 3.0.12"
 # Seconds after a disruption until a blocked application is restarted, as by a liveness probe. Some libraries never
 # recover by themselves.
 RESTART_AFTER = 45
+# Seconds for which producers keep sending into a fault.
+FAULT_SECONDS = 3
+# Keys name the schema with ID 1, so that a topic can validate them.
+KEY_PREFIX = b"\0\0\0\0\1"
+# Number of drivers that start at once. More would starve the brokers of a small machine.
+PARALLEL_STARTS = 3
+# The usual interval of heartbeats and commits, because the drivers' short one keeps the brokers busy. Old libraries
+# need a session timeout below their request timeout of 30 s.
+MEMBER_TIMING = {"session_ms": 25_000, "interval_ms": 3000}
 
 # Identifies an application across clusters. A send has records with and without keys, or `one_key` for all records.
 Role = collections.namedtuple("Role", "library mode one_key", defaults=[False])
@@ -50,13 +60,32 @@ class Application:
     def __init__(self, role, name, bootstrap):
         self.role, self.name, self.bootstrap = role, name, bootstrap
         self.library, self.driver, self.errors = clients.BY_NAME[role.library], None, []
+        # The transactional ID, or the prefix of group IDs.
+        self.id, self.called_at = name, None
+
+    def open(self):
+        self.driver = self.driver or self.library.open(self.bootstrap)
 
     def call(self, op, **arguments):
-        self.driver = self.driver or self.library.open(self.bootstrap)
-        return self.driver.call(op, **arguments)
+        self.open()
+        self.called_at = time.monotonic()
+        try:
+            return self.driver.call(op, **arguments)
+        finally:
+            self.called_at = None
+
+    def is_refused(self):
+        """Returns whether the library has reported an error, or has been retrying for a while."""
+        called_at = self.called_at
+        return self.errors or (called_at and time.monotonic() - called_at > FAULT_SECONDS)
+
+    def change_id(self):
+        self.id += "-new"
 
     def fail(self, error):
         self.errors.append(str(error)[:300])
+        if self.driver:
+            print(f"{self.role} failed on {self.topic}:\n{self.driver.errors(3000)}")
         self.close()
 
     def kill(self):
@@ -80,14 +109,14 @@ class Producer(Application):
     def send(self, count, commit=True, timestamp=None):
         """Sends `count` records in one call or transaction, and returns whether that succeeded."""
         values = [f"{self.name}-{next(self.numbers)}".encode() for _ in range(count)]
-        keys = [value if index % 4 == 3 else None for index, value in enumerate(values)]
+        keys = [KEY_PREFIX + value if index % 4 == 3 else None for index, value in enumerate(values)]
         if self.role.one_key:
-            keys = values[:1] * count
+            keys = [KEY_PREFIX + values[0]] * count
         records = [Record(value, key, timestamp=timestamp, partition=None).wire() for value, key in zip(values, keys)]
         try:
             if self.role.mode == TRANSACTIONAL:
                 self.aborted += [] if commit else values
-                self.call("transaction", id=self.name, topic=self.topic, records=records, offsets=[], commit=commit)
+                self.call("transaction", id=self.id, topic=self.topic, records=records, offsets=[], commit=commit)
                 self.acknowledged += values if commit else []
             else:
                 idempotent = self.role.mode != PLAIN
@@ -109,12 +138,12 @@ class Producer(Application):
             self._flood_until(stopped)
         while not stopped.is_set():
             self.send(4)
-            stopped.wait(0.5)
+            stopped.wait(1)
 
     def _flood_until(self, stopped):
         name = f"{self.name}-{next(self.numbers)}"
         try:
-            self.call("flood", name=name, topic=self.topic, partitions=PARTITIONS, pause=0.02)
+            self.call("flood", name=name, topic=self.topic, partitions=PARTITIONS, pause=0.05)
             stopped.wait()
             result = self.call("flood_stop", name=name)
             self.acknowledged += [value.encode() for value, *_ in result["acked"]]
@@ -136,13 +165,23 @@ class Producer(Application):
 class Consumer(Application):
     """The only member of a group. It reads the records of all plain and idempotent producers."""
 
-    subscription = None
+    group = None
+
+    def close(self):
+        super().close()
+        self.group = None
 
     def begin(self, event):
         self.topic, self.errors = topics_of(event)[PLAIN], []
         self.received = collections.Counter()
         if not self.library.survives_outage:
             self.close()
+
+    def change_id(self):
+        """Joins a new group, which reads the topic from its start."""
+        super().change_id()
+        self.received.clear()
+        self._drain()
 
     def catch_up(self, log):
         """Waits until the consumer has received the last record of each partition."""
@@ -156,14 +195,14 @@ class Consumer(Application):
         wait.until(check, f"{self.role} to read {self.topic}", every=0.3)
 
     def _drain(self):
+        group = f"{self.id}-{self.topic}"
         try:
-            if self.driver and self.subscription != self.topic:
+            if self.group not in (None, group):
                 self.call("leave", name=self.name)
-            if not self.driver or self.subscription != self.topic:
+            if self.group != group:
                 options = {"protocol": self.library.protocol} if self.library.protocol else {}
-                group = f"{self.name}-{self.topic}"
-                self.call("join", name=self.name, group=group, topics=[self.topic], session_ms=20_000, **options)
-                self.subscription = self.topic
+                self.call("join", name=self.name, group=group, topics=[self.topic], **MEMBER_TIMING, **options)
+                self.group = group
             response = self.call("drain", name=self.name)
             self.received.update(self._identify(Seen.of(record)) for record in response["records"])
             assert not response["error"], response["error"]
@@ -210,6 +249,19 @@ class Ledger:
         self.restart_after = RESTART_AFTER if may_fail else None
         for application in self.applications:
             application.begin(event)
+        self.open()
+
+    def open(self):
+        with futures.ThreadPoolExecutor(PARALLEL_STARTS) as pool:
+            list(pool.map(Application.open, self.applications))
+
+    def change_ids(self, applications):
+        self._finish(self._start(applications, lambda application: application.change_id()))
+
+    def wait_until_refused(self):
+        """Waits until a fault has reached every producer, however slow the machine is."""
+        for producer in self.producers:
+            wait.until(producer.is_refused, f"{producer.role} to be refused", every=0.3)
 
     def _start(self, applications, action):
         return {self.pool.submit(action, application): application for application in applications}

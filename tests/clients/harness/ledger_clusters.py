@@ -94,17 +94,18 @@ class Cluster:
 
 class MilenaCluster(Cluster):
     def __init__(self, server):
-        super().__init__(list(range(server.count)), server.addresses)
+        super().__init__([0, 1, 2], server.addresses[:3])
         self.server = server
 
-    def _control(self, command):
-        subprocess.run([BINARY, command, "0", "--data-dir", self.server.data_dir], check=True, capture_output=True)
+    def control(self, command, broker=0):
+        arguments = [BINARY, command, str(broker), "--data-dir", self.server.data_dir]
+        subprocess.run(arguments, check=True, capture_output=True)
 
     def stop_broker(self):
-        self._control("stop")
+        self.control("stop")
 
     def start_broker(self):
-        self._control("start")
+        self.control("start")
 
     def crash(self):
         self.server.restart(kill=True)

@@ -2,18 +2,23 @@
 
 import contextlib
 import random
+import re
 import signal
 import time
 
-from . import messages, wait, wire
-from .ledger import Ledger, topics_of
-from .ledger_clusters import BROKER, TOPIC
+from . import backups, messages, segment, wait, wire
+from .cli import milena
+from .ledger import FAULT_SECONDS, TRANSACTIONAL, Ledger, topics_of
+from .ledger_clusters import BROKER, INDEXES, TOPIC
+from .transactions import Transaction
 
 TRANSPORT = "milena.replication.transport"
-NOT_ENOUGH_REPLICAS, STORAGE_ERROR = 19, 56
+COORDINATOR_NOT_AVAILABLE, NOT_ENOUGH_REPLICAS, STORAGE_ERROR = 15, 19, 56
 TWO_DAYS_MS = 2 * 86_400_000
-# Seconds for which producers keep sending into a fault.
-FAULT_SECONDS = 3
+# Longer than the usual request timeout of 30 s.
+FREEZE_SECONDS = 33
+# An additional broker that has the only replica of `_schemas`.
+SCHEMAS_BROKER = 3
 
 
 def expire_producers(cluster, topics):
@@ -66,11 +71,11 @@ def crash(cluster, ledger):
 
 
 def freeze(cluster, ledger):
-    """Stops all brokers for longer than the usual request timeout of 30 s, so retries race with the first attempts."""
+    """Stops all brokers until requests time out, so retries race with the first attempts."""
     with ledger.sending():
         time.sleep(1)
         cluster.send_signal(signal.SIGSTOP)
-        time.sleep(33)
+        time.sleep(FREEZE_SECONDS)
         cluster.send_signal(signal.SIGCONT)
         cluster.wait_until_settled(ledger.topics)
 
@@ -91,6 +96,55 @@ def probe(cluster, topic):
     for address in cluster.addresses:
         with wire.Connection(address) as connection:
             yield connection.produce_once(topic, 0, wire.batch([b"probe"]))[0]
+
+
+def schemas_outage(cluster, ledger):
+    """Validates keys while `_schemas` has no leader. Batches without keys pass, so sends fail in part."""
+    cluster.control("stop", SCHEMAS_BROKER)
+    cluster.configure(TOPIC, ledger.topics, "confluent.key.schema.validation", "true")
+    with ledger.sending():
+        ledger.wait_until_refused()
+        cluster.control("start", SCHEMAS_BROKER)
+        cluster.wait_until_settled(["_schemas"])
+
+
+def hanging_transaction(cluster, ledger):
+    """Restarts the producers after a power failure, which left each with a hanging transaction in one partition."""
+    server, topic = cluster.server, topics_of(ledger.event)[TRANSACTIONAL]
+    for producer in ledger.producers:
+        producer.close()
+    transactions = [Transaction(server, producer.id) for producer in ledger.producers]
+    logs = server.data_dir.rglob("__transaction_state-*/*.log")
+    sizes = {path: max((batch.end for batch in segment.batches(path)), default=0) for path in logs}
+    for producer, transaction in zip(ledger.producers, transactions):
+        producer.aborted.append(f"{producer.name}-hanging".encode())
+        transaction.write(topic, producer.aborted[-1])
+    server.kill()
+    for path, size in sizes.items():
+        segment.cut(path, size)
+    server.start()
+    cluster.wait_until_settled([*ledger.topics, "__transaction_state"])
+    ledger.open()
+
+    def abort_one():
+        health = milena("-b", cluster.bootstrap, "health", check=None).stdout
+        assert (command := re.search("`milena (transactions abort .*?)`", health)), health
+        return milena("-b", cluster.bootstrap, *command[1].split())
+
+    with ledger.sending():
+        ledger.wait_until_refused()
+        for _ in transactions:
+            wait.until(abort_one, "a hanging transaction", every=0.3)
+
+
+def tiered_read(cluster, ledger):
+    """New groups ask their ingress for records that only the bucket has."""
+    topic = ledger.topics[0]
+    cluster.configure(TOPIC, [topic], "remote.storage.enable", "true")
+    for index in INDEXES:
+        backups.wait_in_bucket(cluster.server, topic, 1, index)
+    ledger.change_ids(ledger.consumers)
+    ledger.catch_up()
 
 
 def transport_change(cluster, ledger):
@@ -114,6 +168,25 @@ def cutover(cluster, ledger):
     with ledger.sending():
         time.sleep(1)
         cluster.server.cut()
+
+
+def stalled_cutover(cluster, ledger):
+    """Freezes the source during a cutover, so that attempts are abandoned and the requests that they hold time out."""
+    start = len(cluster.server.output())
+    with ledger.sending():
+        cluster.source.send_signal(signal.SIGSTOP)
+        cluster.server.set_serving("Here")
+        time.sleep(FREEZE_SECONDS)
+        wait.until(lambda: "CutGivenUp" in cluster.server.output()[start:], "an abandoned attempt", every=0.3)
+        cluster.source.send_signal(signal.SIGCONT)
+        cluster.server.serves("Here")
+
+
+def failback(cluster, ledger):
+    with ledger.sending():
+        time.sleep(1)
+        cluster.server.set_serving("Source")
+        cluster.server.serves("Source")
 
 
 def random_word():
@@ -150,13 +223,48 @@ def full_budget(cluster, ledger):
         cluster.call("DeleteTopics", 5, TopicNames=topics, TimeoutMs=wait.PATIENCE * 1000)
 
 
+def add_group(client, name, topic):
+    topics = [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "CommittedOffset": 0}]}]
+    return client.call("OffsetCommit", 8, GroupId=name, Topics=topics)["Topics"][0]["Partitions"][0]["ErrorCode"]
+
+
+def add_transactional_id(client, name, _topic):
+    return client.call("InitProducerId", 2, TransactionalId=name, TransactionTimeoutMs=60_000)["ErrorCode"]
+
+
+def full_coordinator_budgets(cluster, ledger):
+    """Applications create groups and transactional IDs while those budgets are full, until the limit is raised."""
+
+    def is_refused(add):
+        name, errors = f"{random_word()}-{'x' * 8000}", []
+        for address in cluster.addresses:
+            with messages.Client(address, random_word()) as client:
+                errors.append(add(client, name, ledger.topics[0]))
+        return COORDINATOR_NOT_AVAILABLE in errors
+
+    for add in (add_group, add_transactional_id):
+        wait.until(lambda add=add: all(is_refused(add) for _ in range(20)), "the budget to fill", every=0)
+    ledger.change_ids(ledger.applications)
+    with ledger.sending():
+        ledger.wait_until_refused()
+        arguments = cluster.server.arguments
+        arguments[arguments.index("--memory-limit") + 1] = "1Gi"
+        cluster.server.restart()
+        cluster.wait_until_settled(ledger.topics)
+
+
 # The events in which clients lose a leader, and so cannot avoid errors.
-DISRUPTIVE = {"leader_change", "restart", "crash", "freeze", "full_disk", "transport_change", "source_outage"}
-MAY_FAIL = {*DISRUPTIVE, "full_budget"}
+DISRUPTIVE = {"leader_change", "restart", "crash", "freeze", "full_disk", "transport_change"}
+DISRUPTIVE |= {"source_outage", "stalled_cutover"}
+# The events in which group members must rejoin, and so can receive records again.
+REBALANCING = {*DISRUPTIVE, "failback", "full_coordinator_budgets"}
+MAY_FAIL = {*REBALANCING, "full_budget", "schemas_outage", "hanging_transaction"}
 
 
 def run(cluster, roles, events):
     """Takes the applications through the events, and returns the findings."""
+    if not roles:
+        return []
     findings = []
     with contextlib.closing(Ledger(cluster.bootstrap, roles)) as ledger:
         for event in events:

@@ -297,7 +297,7 @@ impl Partition {
         let begins_later = origin == Origin::Client && header.has_producer_id() && header.base_sequence > 0;
         if begins_later
             && restarts_sequence
-            && !open.producers().knows_sequence(header.producer_id)
+            && open.producers().last_data_offset(header.producer_id).is_none()
             && self.early.sends_back(header)
         {
             return Err(self.overtaking_error());

@@ -65,10 +65,16 @@ impl EarlyBatches {
 #[cfg(test)]
 mod tests {
     use kafka_protocol::ResponseError;
-    use milena_coordinators::Guard;
+    use milena_coordinators::{
+        Guard,
+        transactions::{Marker, Producer},
+    };
     use milena_records::BatchBuilder;
 
-    use crate::{Partition, ProduceVersion, testing::leads};
+    use crate::{
+        Partition, ProduceVersion,
+        testing::{leads, leads_in},
+    };
 
     fn append(partition: &Partition, version: i16, sequence: i32) -> Result<i64, ResponseError> {
         let mut batch = BatchBuilder::new(0).producer(7, 0, sequence).transactional();
@@ -89,6 +95,15 @@ mod tests {
         assert_eq!(append(&partition, 12, 1), Err(ResponseError::NotEnoughReplicas));
         assert_eq!(append(&partition, 12, 0), Ok(1));
         assert_eq!(append(&partition, 12, 1), Ok(2));
+    }
+
+    #[test]
+    fn overtaking_batch_can_be_retried_after_the_marker_of_an_earlier_transaction() {
+        let dir = tempfile::tempdir().unwrap();
+        let (partition, producer) = (leads_in(dir.path(), 4), Producer { id: 7, epoch: 0 });
+        partition.write_marker(Marker { producer, is_commit: true, coordinator_epoch: 0 }).unwrap();
+        assert_eq!(append(&partition, 12, 1), Err(ResponseError::NotEnoughReplicas));
+        assert_eq!([0, 1].map(|sequence| append(&partition, 12, sequence)), [Ok(2), Ok(3)]);
     }
 
     #[test]

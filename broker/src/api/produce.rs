@@ -18,6 +18,7 @@ mod forwarded;
 mod ingress;
 mod outcome;
 mod response;
+mod schema_outage;
 mod sequence_gaps;
 mod transactions;
 
@@ -85,6 +86,8 @@ pub struct Appended {
     outcomes: Outcomes,
     /// Number of entries at the start of `outcomes` that no longer wait for the local log.
     settled: usize,
+    /// Whether the diverted batches have already passed the producer budget together.
+    is_admitted: bool,
     arrived_at: Instant,
     deadline: Instant,
     /// Throttle time for the response, from the client's quotas.
@@ -128,6 +131,7 @@ impl Appended {
             next: Step::Authorize,
             outcomes,
             settled: 0,
+            is_admitted: false,
             arrived_at,
             deadline: arrived_at + timeout,
             throttle_time_ms: 0,
@@ -202,6 +206,7 @@ impl Appended {
     }
 
     fn append_batches(&mut self, errors: &Codes) {
+        self.divert_together();
         let (call, acks) = (&self.call, self.request.acks);
         let groups =
             self.outcomes.0.chunk_by_mut(|first, second| budget::share_admission(call, first, second));

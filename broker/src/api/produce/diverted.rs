@@ -26,6 +26,9 @@ use crate::schemas::{Freshness, Schemas};
 /// - The maximum time that a batch waits to be proxied to a mirror's source cluster, for example while that
 ///   cluster is down.
 const SHORT_WAIT: Duration = Duration::from_secs(5);
+/// Time that a KafkaJS request waits for `_schemas` before it fails for good. Including the last refresh, it
+/// must stay below the recommended socket timeout of 5 seconds, after which KafkaJS would retry.
+const SCHEMAS_WAIT: Duration = Duration::from_secs(3);
 /// Backoff before waiting batches are retried. A metadata change also triggers a retry.
 const RETRY_DELAYS: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(2))
@@ -79,6 +82,16 @@ impl Appended {
                 true => schemas.refresh_for_producer().await,
                 false => Freshness::Unchecked,
             };
+            if registry == Freshness::Old
+                && let Some(error) = self.find_schema_error(registry)
+            {
+                if Instant::now() >= self.deadline.min(begun + SCHEMAS_WAIT) {
+                    self.reject_together(&error);
+                    return;
+                }
+                let _ = timeout(delays.next().unwrap_or_default(), changes.changed()).await;
+                continue;
+            }
             let left = self.try_diverted(waiting, relay, mirrors, coordinators, &terms, registry).await;
             let now = Instant::now();
             if left.iter().any(|(_, admission)| matches!(admission, Admission::Hold)) {
@@ -175,7 +188,7 @@ impl Appended {
                 (Some(error), _) => left.push((batch, Admission::Refuse(error))),
                 (None, Route::Here(guard)) => {
                     let (call, replica, records) = (&self.call, &*batch.replica, &batch.records);
-                    let admitted = call.admit_batches([(replica, &**records)]);
+                    let admitted = call.admit_batches((!self.is_admitted).then_some((replica, &**records)));
                     match admitted.and_then(|()| {
                         append_batch(call, replica, records, self.request.acks, guard, registry)
                     }) {

@@ -44,8 +44,12 @@ COMMON_EVENTS = [events.idle, events.backfill, events.leader_change, events.rest
 # Kafka 4 has removed the API versions of these libraries.
 TOO_OLD = ("kafka-python 1.3.5", "PyKafka")
 LIBRARIES = [client for client in clients.CLIENTS if isinstance(client, clients.Library)]
+# The libraries that share a cluster, by prefix. All at once overload a small machine until requests time out.
+FAMILIES = {"KafkaJS": "KafkaJS", "Java": "Java", "Python": ("kafka-python", "PyKafka"), "others": ""}
 # Whether this producer fails after an idle period depends on its random partitioner, also on Kafka.
 FAILS_AFTER_IDLE = ledger.Role("kafka-python 3.0.12", ledger.TRANSACTIONAL)
+# This consumer rejoins its group after NOT_LEADER_OR_FOLLOWER, and resumes from its committed offsets.
+REJOINS_AFTER_REDIRECT = ledger.Role("KafkaJS 2.2.4", ledger.CONSUMER)
 
 
 @contextlib.contextmanager
@@ -56,6 +60,10 @@ def milena_cluster(*arguments, brokers=3):
             yield MilenaCluster(server)
         finally:
             print(server.output()[-6000:])
+
+
+def family_of(library):
+    return next(family for family, prefixes in FAMILIES.items() if library.name.startswith(prefixes))
 
 
 def with_modes(roles, *modes):
@@ -140,41 +148,35 @@ def is_inevitable(finding):
     """A client that loses a leader may report errors, and at-least-once delivery may repeat records."""
     if finding.kind == ledger.FAILED:
         return finding.event in events.MAY_FAIL or (finding.role, finding.event) == (FAILS_AFTER_IDLE, "idle")
+    if (finding.role, finding.event, finding.kind) == (REJOINS_AFTER_REDIRECT, "tiered_read", ledger.DUPLICATED):
+        return True
     may_repeat = {ledger.PLAIN: events.DISRUPTIVE, ledger.CONSUMER: events.REBALANCING}
     return finding.kind == ledger.DUPLICATED and finding.event in may_repeat.get(finding.role.mode, ())
 
 
-def is_shared(finding, library):
-    """Returns whether the same application also lost or duplicated records on Kafka.
+def is_shared(finding):
+    """Returns whether the same application had this fault, or a worse one, on Kafka.
 
     Timing decides which disruption exposes a library's fault, so all count as one. Nothing excuses other findings.
     """
     if finding.event not in events.DISRUPTIVE or finding.kind == ledger.UNCOMMITTED:
         return False
-    faults = [one for one in run_on_kafka(library) if one.event in events.DISRUPTIVE and not is_inevitable(one)]
-    return any(one.role == finding.role for one in faults)
-
-
-@pytest.fixture(scope="module")
-def roles(request):
-    """The applications of all selected libraries, which share each cluster."""
-    tests = [item for item in request.session.items if item.function is test_library_keeps_what_it_keeps_on_kafka]
-    libraries = dict.fromkeys(item.callspec.params["client"] for item in tests)
-    return [role for library in libraries for role in ledger.roles_of(library)]
-
-
-@pytest.fixture(scope="module", params=RUNS)
-def on_milena(request, roles):
-    return request.param(roles)
+    on_kafka = run_on_kafka(clients.BY_NAME[finding.role.library])
+    faults = [one for one in on_kafka if one.event in events.DISRUPTIVE and not is_inevitable(one)]
+    kinds = (ledger.LOST, ledger.DUPLICATED) if finding.kind == ledger.DUPLICATED else (finding.kind,)
+    return any(one.role == finding.role and one.kind in kinds for one in faults)
 
 
 @pytest.mark.long
-@pytest.mark.xdist_group("ledger")
-@pytest.mark.parametrize("client", clients.parameters(LIBRARIES))
-def test_library_keeps_what_it_keeps_on_kafka(client, on_milena):
-    faults = [one for one in on_milena if one.role.library == client.name and not is_inevitable(one)]
-    assert not (worse := [one for one in faults if not is_shared(one, client)]), "\n".join(map(str, worse))
-    assert not faults or client.name in matrix.LOSSES, f"the clients page does not mention {faults}"
+@pytest.mark.parametrize("run", RUNS)
+@pytest.mark.parametrize(
+    "family", [pytest.param(name, marks=pytest.mark.xdist_group(f"ledger-{name}")) for name in FAMILIES]
+)
+def test_libraries_keep_what_they_keep_on_kafka(family, run):
+    roles = [role for library in LIBRARIES if family_of(library) == family for role in ledger.roles_of(library)]
+    faults = [one for one in run(roles) if not is_inevitable(one)]
+    assert not (worse := [one for one in faults if not is_shared(one)]), "\n".join(map(str, worse))
+    assert all(one.role.library in matrix.LOSSES for one in faults), f"the clients page does not mention {faults}"
     assert not any(one.role.one_key for one in faults), f"the advice on the clients page is wrong: {faults}"
 
 

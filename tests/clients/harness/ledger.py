@@ -15,12 +15,11 @@ from .records import Record, Seen
 PARTITIONS = 4
 PLAIN, IDEMPOTENT, TRANSACTIONAL = "plain", "idempotent", "transactional"
 PIPELINED, CONSUMER = "pipelined", "consumer"
-LOST, DUPLICATED, UNCOMMITTED, FAILED = "lost", "duplicated", "visible after an abort", "failed"
+LOST, DUPLICATED, UNCOMMITTED, FAILED, BLOCKED = "lost", "duplicated", "visible after an abort", "failed", "blocked"
 # The libraries whose drivers can keep several requests in flight.
 PIPELINING = ("Java client 4.4", "confluent-kafka 2.16.1", "kafka-python 3.0.12")
-# Seconds after a disruption until a blocked application is restarted, as by a liveness probe. Some libraries never
-# recover by themselves.
-RESTART_AFTER = 45
+# These libraries can block for good after an error. They are restarted after this many seconds, as by a liveness probe.
+MAY_BLOCK, RESTART_AFTER = ("Sarama", "PyKafka"), 30
 # Seconds for which producers keep sending into a fault.
 FAULT_SECONDS = 3
 # Keys name the schema with ID 1, so that a topic can validate them.
@@ -55,13 +54,14 @@ def roles_of(library):
 
 
 class Application:
-    """A driver process that is restarted after any error that its library reports."""
+    """A driver process that is restarted after an error, unless `keeps_running` is set and its library can continue."""
 
     def __init__(self, role, name, bootstrap):
         self.role, self.name, self.bootstrap = role, name, bootstrap
         self.library, self.driver, self.errors = clients.BY_NAME[role.library], None, []
         # The transactional ID, or the prefix of group IDs.
         self.id, self.called_at = name, None
+        self.keeps_running = False
 
     def open(self):
         self.driver = self.driver or self.library.open(self.bootstrap)
@@ -86,7 +86,8 @@ class Application:
         self.errors.append(str(error)[:300])
         if self.driver:
             print(f"{self.role} failed on {self.topic}:\n{self.driver.errors(3000)}")
-        self.close()
+        if not (self.keeps_running and isinstance(error, ClientError) and self.role.mode in (PLAIN, IDEMPOTENT)):
+            self.close()
 
     def kill(self):
         """Makes a call fail that blocks another thread."""
@@ -102,6 +103,9 @@ class Application:
 class Producer(Application):
     """Sends unique values with `acks=all` and the library's partitioner. It never sends a value again."""
 
+    # If set, a function that waits until the last transaction with an ID has completed.
+    wait_for_markers = None
+
     def begin(self, event):
         self.topic, self.numbers = topics_of(event)[self.role.mode], itertools.count()
         self.acknowledged, self.aborted, self.errors = [], [], []
@@ -115,6 +119,8 @@ class Producer(Application):
         records = [Record(value, key, timestamp=timestamp, partition=None).wire() for value, key in zip(values, keys)]
         try:
             if self.role.mode == TRANSACTIONAL:
+                if self.wait_for_markers:
+                    self.wait_for_markers(self.id)
                 self.aborted += [] if commit else values
                 self.call("transaction", id=self.id, topic=self.topic, records=records, offsets=[], commit=commit)
                 self.acknowledged += values if commit else []
@@ -224,7 +230,8 @@ class Consumer(Application):
 class Ledger:
     """The applications of one cluster."""
 
-    def __init__(self, bootstrap, roles):
+    def __init__(self, cluster, roles):
+        self.cluster, bootstrap = cluster, cluster.bootstrap
         self.applications = [
             (Consumer if role.mode == CONSUMER else Producer)(role, f"app{number}", bootstrap)
             for number, role in enumerate(roles)
@@ -244,9 +251,16 @@ class Ledger:
         for process in [*self.applications, self.auditor]:
             process.close()
 
-    def begin(self, event, may_fail):
+    def begin(self, event, may_fail, is_disruptive):
         self.event, self.topics = event, sorted(set(topics_of(event).values()))
-        self.restart_after = RESTART_AFTER if may_fail else None
+        self.may_block, self.blocked = MAY_BLOCK if may_fail else (), []
+        for producer in self.producers:
+            # The sends that follow a refused one show whether the library's sequence numbers are still right.
+            producer.keeps_running = not is_disruptive
+            # Kafka and Milena both return CONCURRENT_TRANSACTIONS if markers are slow, and KafkaJS's retry then
+            # duplicates records. Avoid that race, so that these events need no exception for it.
+            if producer.role.library.startswith("KafkaJS") and not producer.role.one_key:
+                producer.wait_for_markers = None if is_disruptive else self.cluster.wait_for_markers
         for application in self.applications:
             application.begin(event)
         self.open()
@@ -267,20 +281,28 @@ class Ledger:
         return {self.pool.submit(action, application): application for application in applications}
 
     def _finish(self, tasks):
-        timeout = self.restart_after
-        while blocked := futures.wait(tasks, timeout).not_done:
+        timeout, waited = RESTART_AFTER, 0
+        while running := futures.wait(tasks, timeout).not_done:
             # On a slow machine, the next attempt may need more time.
-            timeout *= 2
-            for task in blocked:
-                tasks[task].kill()
+            timeout, waited = 2 * timeout, waited + timeout
+            for application in map(tasks.get, running):
+                if application.role.library.startswith(self.may_block):
+                    application.kill()
+                elif waited >= wait.PATIENCE:
+                    self.blocked.append(Finding(application.role, self.event, BLOCKED, [f"for {waited} s"]))
+                    application.kill()
         for task in tasks:
             task.result()
 
     def send(self, count):
-        """Makes each producer send `count` new records at a time until a send succeeds."""
+        """Makes each producer send `count` new records at a time until a send succeeds. A failure restarts it."""
 
         def send(producer):
-            assert any(producer.send(count) for _ in range(5)), (producer.role, self.event, producer.errors)
+            for _ in range(5):
+                if producer.send(count):
+                    return
+                producer.close()
+            raise AssertionError((producer.role, self.event, producer.errors))
 
         self._finish(self._start(self.producers, send))
 
@@ -318,7 +340,7 @@ class Ledger:
         """Returns the findings of the current event."""
         consumed = topics_of(self.event)[PLAIN]
         logs = {topic: self.catch_up() if topic == consumed else self.read(topic) for topic in self.topics}
-        return [
+        return self.blocked + [
             Finding(application.role, self.event, kind, details)
             for application in self.applications
             for kind, details in application.audit(logs).items()

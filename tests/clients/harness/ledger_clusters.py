@@ -1,5 +1,6 @@
 """The operations that the ledger test performs in the same way on three brokers of Milena or Apache Kafka."""
 
+import contextlib
 import os
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
@@ -75,6 +76,16 @@ class Cluster:
     def wait_until_producers_expire(self, topics):
         wait.until(lambda: not self.producers(topics), "the producers to expire", every=0.3)
 
+    def wait_for_markers(self, id):
+        """Waits until no running coordinator is completing a transaction with this ID."""
+
+        def is_complete(address):
+            (transaction,) = self.call("DescribeTransactions", 0, address, TransactionalIds=[id])["TransactionStates"]
+            return not transaction["TransactionState"].startswith("Prepare")
+
+        with contextlib.suppress(OSError):
+            wait.until(lambda: all(map(is_complete, self.addresses)), f"the markers of {id}")
+
     def move_leader(self, topics, index, step):
         """Elects the replica that comes `step` places after the first leader of a partition."""
         replicas = self.replicas(index + step)
@@ -115,16 +126,20 @@ class MilenaCluster(Cluster):
 
 
 class MirrorCluster(MilenaCluster):
-    """The target of a KafkaMirror. Topics are created on its source."""
+    """The target of a KafkaMirror. Topics are created on the cluster that serves them."""
 
     def __init__(self, server, source):
         super().__init__(server)
         self.source = source
 
     def create(self, topics):
-        self.source.create(topics)
+        (super() if self.server.status().get("serving") == "Here" else self.source).create(topics)
         self.wait_until_settled(topics)
         self.server.is_ready()
+
+    def wait_for_markers(self, id):
+        self.source.wait_for_markers(id)
+        super().wait_for_markers(id)
 
 
 class KafkaCluster(Cluster):

@@ -256,9 +256,9 @@ def full_coordinator_budgets(cluster, ledger):
 # The events in which clients lose a leader, and so cannot avoid errors.
 DISRUPTIVE = {"leader_change", "restart", "crash", "freeze", "full_disk", "transport_change"}
 DISRUPTIVE |= {"source_outage", "stalled_cutover"}
-# The events in which group members must rejoin, and so can receive records again.
+# The events in which group members rejoin, and so can receive records again.
 REBALANCING = {*DISRUPTIVE, "failback", "full_coordinator_budgets"}
-MAY_FAIL = {*REBALANCING, "full_budget", "schemas_outage", "hanging_transaction"}
+MAY_FAIL = {*DISRUPTIVE, "failback", "full_budget", "full_coordinator_budgets", "schemas_outage", "hanging_transaction"}
 
 
 def run(cluster, roles, events):
@@ -266,10 +266,10 @@ def run(cluster, roles, events):
     if not roles:
         return []
     findings = []
-    with contextlib.closing(Ledger(cluster.bootstrap, roles)) as ledger:
+    with contextlib.closing(Ledger(cluster, roles)) as ledger:
         for event in events:
             cluster.create(set(topics_of(event.__name__).values()))
-            ledger.begin(event.__name__, event.__name__ in MAY_FAIL)
+            ledger.begin(event.__name__, event.__name__ in MAY_FAIL, event.__name__ in DISRUPTIVE)
             ledger.send(16)
             ledger.catch_up()
             event(cluster, ledger)

@@ -15,15 +15,19 @@ LEDGER = """
 
 The ledger test compares acknowledged, stored and consumed records. Each library writes to 4 partitions with `acks=all`,
 with and without keys, and also with idempotence and transactions if it has them. It passes if it loses and duplicates
-nothing on Milena that it keeps on Apache Kafka 4.4 in the same run. The command-line tools are not tested.
+nothing on Milena that it keeps on Apache Kafka 4.4 in the same run. kcat and the console tools are not tested separately from
+librdkafka and the Java client.
 
 | Events | Allowed |
 |---|---|
 | An idle period, old timestamps, a mirror's cutover | No error, loss or duplicate |
-| A full memory budget | Errors |
-| Leader changes, a restart, too few in-sync replicas, a crash, frozen brokers, full disks, a change of the replication transport, an outage of a mirror's source | Errors, duplicates without idempotence, and repeated delivery to a group |
+| Tiered reads through an ingress | Repeated delivery to KafkaJS groups, which rejoin when they are sent to the leader |
+| A full producer budget, a hanging transaction, an unavailable `_schemas` | Errors |
+| A mirror's failback; full budgets for groups and transactional IDs, until a restart with more memory | Errors, and repeated delivery to a group |
+| Leader changes, a restart, too few in-sync replicas, a crash, frozen brokers, full disks, a change of the replication transport, an outage of a mirror's source before or during a cutover | Errors, duplicates without idempotence, and repeated delivery to a group |
 
-Kafka 4.4 does not support kafka-python 1.3.5 and PyKafka, so only this table applies to them.
+Kafka 4.4 does not support kafka-python 1.3.5 and PyKafka, so only this table applies to them. PyKafka can block after it loses
+a broker, and must then be restarted.
 
 These faults occur on both Milena and Kafka:
 
@@ -31,8 +35,9 @@ These faults occur on both Milena and Kafka:
 # Timing decides whether a run shows these faults, so they are listed here. test_ledger.py fails if one is missing.
 LOSSES = {
     "KafkaJS 2.2.4": """**loses and duplicates acknowledged records** if it retries a `send` that spans several partitions, such as
-  after a leader change or a restart. Keys, idempotence and transactions do not prevent this. The retry skips brokers that
-  have responded, and partitions records without keys again. Give all records of a `send` the same key, or use another library.""",
+  after a leader change or a restart, or while its previous transaction is still completing. Keys, idempotence and transactions
+  do not prevent this. The retry skips brokers that have responded, and partitions records without keys again.
+  Give all records of a `send` the same key, or use another library.""",
 }
 FAILURES = {
     "Sarama 1.50.3": "can block in a send with idempotence or transactions after a broker crash. Restart the producer.",

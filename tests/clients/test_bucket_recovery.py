@@ -13,6 +13,7 @@ import pytest
 from harness import messages, wait, wire
 from harness.backups import OPEN_SEGMENTS, milena, next_restore_point, wait_for_advice
 from harness.broker import BINARY
+from harness.mirror import offset
 from harness.records import Record, numbered
 from harness.transactions import Transaction
 
@@ -27,7 +28,7 @@ CONFIG = {
     "transaction.state.log.min.isr": 1,
 }
 SOURCES = {"packs": {}, "segments": {"milena.remote.segment.ms": 100, "remote.log.manager.task.interval.ms": 100}}
-NOT_LEADER, UNKNOWN_PRODUCER_ID = 6, 59
+NOT_LEADER, INVALID_PRODUCER_ID_MAPPING, UNKNOWN_PRODUCER_ID = 6, 49, 59
 
 
 class Cluster:
@@ -133,6 +134,22 @@ def test_transaction_cannot_continue_without_its_lost_records(start, disk):
         producer.write("orders", b"last")
     assert Transaction(cluster, "app").write("orders", b"again").end(True) == 0
     wait.until(lambda: cluster.values() == [b"again"], "only the next transaction")
+
+
+def test_transaction_with_lost_records_commits_nowhere_and_stays_reported(start):
+    cluster, state = start(), "__transaction_state"
+    cluster.admin.call("create_topic", topic="other", partitions=1, assignment=[[0]], config={})
+    producer = cluster.begin_transaction(b"lost").write("other", b"half")
+    cluster.back_up()
+    logged = wait.until(lambda: offset(cluster.process, state), "the coordinator's log")
+    cluster.lose_disks()
+    wait.until(lambda: offset(cluster.process, state) == logged + 1, "the coordinator to log the loss")
+    cluster.process.restart(kill=True)
+    assert (producer.end(True), producer.end(False)) == (INVALID_PRODUCER_ID_MAPPING, 0)
+    assert producer.write("other", b"whole").end(True) == 0
+    wait.until(lambda: [one.value for one in cluster.admin.read_all("other")] == [b"whole"], "the next transaction")
+    report = f"UncleanElection.*orders-0.*producer {producer.producer[0]}'s, at offset 0"
+    wait.until(lambda: re.search(report, milena("-b", cluster.bootstrap, "health", check=False).stdout), "the report")
 
 
 @pytest.mark.long

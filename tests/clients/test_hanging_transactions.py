@@ -214,10 +214,36 @@ def test_repeated_marker_ends_its_own_transaction_after_a_purge(server, purged):
     assert values(server) == [b"old"] * (2 - purged) + [b"whole"]
 
 
+@pytest.mark.parametrize("purged", [0, 2])
+def test_repeated_marker_needs_no_memory_of_the_loss_and_no_earlier_records(server, purged):
+    producer = Transaction(server, "app")
+    finish(producer.write("orders", b"whole"), True)
+    decided = offset(server, STATE) - 1
+    producer.write("orders", b"half")
+    topics = [{"Name": "orders", "Partitions": [{"PartitionIndex": 0, "Offset": purged}]}]
+    shares.call(server.bootstrap, "DeleteRecords", 2, Topics=topics, TimeoutMs=60_000)
+    if purged:
+        server.restart()
+    # The boot ID is the same, as at a second restart after the power failure.
+    lose_power(server, {STATE: decided})
+    milena(*advice(server))
+    finish(producer.write("orders", b"later"), True)
+    assert values(server) == [b"whole"] * (not purged) + [b"later"]
+
+
+def test_repeated_marker_ends_its_own_transaction_after_a_lost_receipt(server):
+    producer = Transaction(server, "app")
+    finish(producer.write("orders", b"first"), True)
+    lose_power(server, {STATE: offset(server, STATE) - 1}, reboots=True)
+    finish(producer.write("orders", b"second"), True)
+    lose_power(server, {topic: offset(server, topic) - 1 for topic in (STATE, "orders")}, reboots=True)
+    assert values(server) == [b"first", b"second"]
+
+
 def test_coordinator_catches_up_with_the_partitions_coordinator_epoch(server):
     producer = Transaction(server, "app")
     topics = [{"Name": "orders", "PartitionIndexes": [0]}]
-    marker = {"ProducerId": producer.producer[0], "ProducerEpoch": 0, "CoordinatorEpoch": 5, "Topics": topics}
+    marker = {"ProducerId": producer.producer[0], "ProducerEpoch": 0, "CoordinatorEpoch": 20_000, "Topics": topics}
     shares.call(server.bootstrap, "WriteTxnMarkers", 1, Markers=[marker])
     assert offset(server, "orders") == 1
     finish(producer.write("orders", b"first"), True)

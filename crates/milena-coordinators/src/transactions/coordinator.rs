@@ -146,6 +146,8 @@ pub struct Coordinator<R> {
     next_write: u64,
     expiry_at_ms: i64,
     pub(super) leader_epoch: i32,
+    /// Whether transactions [share a coordinator epoch](Self::share_epochs).
+    pub(super) shares_epochs: bool,
     ahead_ms: i64,
     doubted_ms: i64,
 }
@@ -167,6 +169,7 @@ impl<R> Coordinator<R> {
             deadlines: VecDeque::new(),
             next_write: 0,
             leader_epoch,
+            shares_epochs: false,
             ahead_ms: 0,
             doubted_ms: 0,
         }
@@ -240,7 +243,7 @@ impl<R> Coordinator<R> {
         let write = WriteId(self.next_write);
         self.next_write = self.next_write.wrapping_add(1);
         if let (Some(slot), Some(next)) = (self.slots.get_mut(id), &mut next) {
-            slot.safeguards.advance(slot.now.state, next, self.leader_epoch);
+            slot.safeguards.advance(slot.now.state, next, self.leader_epoch, self.shares_epochs);
         }
         let (receipts, safeguards) =
             self.slots.get(id).map(|slot| (slot.receipts.as_slice(), slot.safeguards)).unwrap_or_default();

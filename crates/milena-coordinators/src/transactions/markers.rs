@@ -100,6 +100,12 @@ impl<R> Coordinator<R> {
         now_ms: i64,
         effects: &mut Effects<R>,
     ) {
+        if self.is_due(id, marker)
+            && let Some(slot) = self.slots.get_mut(id).filter(|slot| !slot.safeguards.is_inherited)
+        {
+            // An earlier transaction had a higher epoch, so a successor would mistake this one for a later one.
+            slot.safeguards.first_epoch = None;
+        }
         self.raise_epoch(id, marker, CATCH_UP_EPOCHS, now_ms, effects);
     }
 

@@ -23,13 +23,14 @@ pub(super) struct Safeguards {
 
 impl Safeguards {
     /// Follows a change from the state `now` to `next`, and assigns the coordinator epoch if that is a decision.
-    pub fn advance(&mut self, now: State, next: &mut Transaction, leader_epoch: i32) {
+    pub fn advance(&mut self, now: State, next: &mut Transaction, leader_epoch: i32, shares_epochs: bool) {
         if now == next.state {
             return;
         }
         *self = Self::default();
         let last_epoch = next.marker_epoch.max(leader_epoch);
-        if next.state.is_ending() && next.generation == Generation::First && last_epoch < MAX_FIRST_EPOCH {
+        let needs_epoch = next.state.is_ending() && next.generation == Generation::First;
+        if needs_epoch && !shares_epochs && last_epoch < MAX_FIRST_EPOCH {
             next.marker_epoch = last_epoch.saturating_add(1);
             self.first_epoch = Some(next.marker_epoch);
         }
@@ -37,6 +38,12 @@ impl Safeguards {
 }
 
 impl<R> Coordinator<R> {
+    /// Lets transactions share a coordinator epoch, so that Apache Kafka can take the logs back. Its coordinator gives
+    /// up if a partition has an epoch above its leader epoch.
+    pub fn share_epochs(&mut self) {
+        self.shares_epochs = true;
+    }
+
     /// Returns a coordinator epoch if an earlier coordinator may have completed this decided transaction. In a
     /// partition that has reached this epoch, open records in the marker's producer epoch are of a later transaction.
     #[must_use]

@@ -100,6 +100,9 @@ pub trait HostedMachine:
         (request(self), None)
     }
 
+    /// Adapts a loaded state machine to this broker, before it serves requests.
+    fn prepare(&mut self, _coordinators: &Coordinators) {}
+
     /// Returns this broker's coordinators of this kind, one for each internal partition that it leads.
     fn all(coordinators: &Coordinators) -> &Shards<Self>;
 

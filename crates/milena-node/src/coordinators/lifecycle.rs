@@ -133,7 +133,8 @@ async fn serve<M: HostedMachine>(coordinators: Arc<Coordinators>, shard: Arc<Sha
         let (began, rewrites) = (Instant::now(), shard.partition.reader().rewrites());
         match load(&shard, Arc::new(M::settings(&coordinators.node.config()))).await {
             Ok(None) => return,
-            Ok(Some((machine, effects))) => {
+            Ok(Some((mut machine, effects))) => {
+                machine.prepare(&coordinators);
                 let count = machine.count();
                 if count > 0 {
                     info!(partition, count, "{} loaded", M::SUBJECT);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use milena_config::BrokerConfig;
 use milena_coordinators::transactions::{Config, Coordinator, Event, Response};
+use milena_replicas::stalls::aside;
 use tokio::sync::oneshot;
 use tracing::info;
 
@@ -31,6 +32,12 @@ impl HostedMachine for TransactionCoordinator {
     const TOPIC: &'static str = TRANSACTIONS_TOPIC;
     const SUBJECT: &'static str = "transactions";
     const BUDGET: Option<ClientState> = Some(ClientState::Transactions);
+
+    fn prepare(&mut self, coordinators: &Coordinators) {
+        if aside(true, || coordinators.node.dirs.kafka_metadata()).is_some() {
+            self.share_epochs();
+        }
+    }
 
     fn all(coordinators: &Coordinators) -> &Shards<Self> {
         &coordinators.transactions

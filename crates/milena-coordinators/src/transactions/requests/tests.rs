@@ -424,6 +424,31 @@ fn repeated_marker_names_the_first_epoch_of_its_own_transaction() {
 }
 
 #[test]
+fn shared_or_fenced_epoch_identifies_no_transaction() {
+    for is_shared in [true, false] {
+        let (mut server, producer) = Server::with(3);
+        let end = End {
+            id: ID.to_owned(),
+            producer,
+            is_commit: true,
+            generation: Generation::First,
+            new_id: NEW_ID,
+        };
+        if is_shared {
+            server.coordinator.share_epochs();
+        }
+        server.add(producer);
+        server.call(|coordinator, now_ms, effects| coordinator.end(&end, (), now_ms, effects));
+        let marker = server.coordinator.markers().next().unwrap().marker;
+        assert_eq!(marker.coordinator_epoch, i32::from(!is_shared));
+        if !is_shared {
+            server.call(|it, now_ms, effects| it.retry_fenced_marker(&ID.into(), marker, now_ms, effects));
+        }
+        assert_eq!(load(&server.log).repeated_since(ID), None);
+    }
+}
+
+#[test]
 fn forbidden_commit_survives_a_failover_and_ends_with_its_transaction() {
     let (mut server, producer) = Server::with(3);
     server.add(producer);

@@ -11,9 +11,9 @@ from urllib.request import Request, urlopen
 import pytest
 
 from harness import messages, wait, wire
-from harness.backups import OPEN_SEGMENTS, milena, next_restore_point, wait_for_advice
+from harness.backups import OPEN_SEGMENTS, health, milena, next_restore_point, wait_for_advice
 from harness.broker import BINARY
-from harness.mirror import offset
+from harness.mirror import Mirroring, batches, offset
 from harness.records import Record, numbered
 from harness.transactions import Transaction
 
@@ -153,7 +153,7 @@ def test_transaction_with_lost_records_commits_nowhere_and_stays_reported(start)
 
 
 @pytest.mark.long
-def test_restore_point_with_lost_group_offsets_is_kept(start):
+def test_restore_point_with_lost_group_offsets_is_kept_and_reported_until_it_expires(start):
     cluster, offsets = start(), "__consumer_offsets"
     cluster.admin.commit("app", "orders", 0, 0)
     milena("-b", cluster.bootstrap, "reassignments", "start", offsets, "--replicas", "1,2", "--yes")
@@ -161,6 +161,72 @@ def test_restore_point_with_lost_group_offsets_is_kept(start):
     cluster.back_up()
     cluster.lose_disks()
     cluster.process.wait_for_output(f'it is kept for milena.backup.retention.ms topics="{offsets}"')
+    expected = "(?s)Records were lost.*committed offsets of consumer groups were lost, but the restore point of"
+    wait.until(lambda: re.match(expected, health(cluster).stdout), "the report", every=0.3)
+    milena("-b", cluster.bootstrap, "settings", "set", "brokers", "milena.backup.retention.ms=0")
+    wait.until(lambda: health(cluster).stdout.startswith("An unclean election"), "the expiry", every=0.3)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("disk", ["stale", "empty"])
+def test_mirror_waits_for_the_bucket_and_then_continues_from_its_source(start_broker, admin_of, tmp_path, disk):
+    source = start_broker(config={"transaction.state.log.num.partitions": 1})
+    bucket, away = tmp_path / "bucket", tmp_path / "away"
+    admin = admin_of(source)
+    config = {"unclean.leader.election.enable": "true"}
+    admin.call("create_topic", topic="orders", partitions=1, assignment=[[0]], config=config)
+    admin.produce("orders", [Record(b"first")])
+    here = Mirroring(source, brokers=3, config=CONFIG, topics=["orders"])
+    here.arguments += ["--object-storage", f"file://{bucket}"]
+
+    def control(verb, broker):
+        subprocess.run([BINARY, verb, str(broker), "--data-dir", here.data_dir], check=True, capture_output=True)
+
+    with here:
+        here.has(source, "orders")
+        milena("-b", here.bootstrap, "reassignments", "start", "orders", "--replicas", "1,2", "--yes")
+        wait.until(lambda: admin_of(here).partitions("orders")[0][1] == [1, 2], "the reassignment")
+        control("stop", 2)
+        admin.produce("orders", [Record(b"backed up")])
+        producer = Transaction(source, "app").write("orders", b"open")
+        here.has(source, "orders")
+        next_restore_point(f"file://{bucket}")
+        control("stop", 1)
+        assert producer.end(True) == 0
+        bucket.rename(away)
+        if disk == "empty":
+            shutil.rmtree(here.data_dir / "broker.2")
+        control("start", 2)
+        wait_for_advice(here, "WaitingForBucket")
+        admin.produce("orders", [Record(b"new")])
+        assert all(b"backed up" not in log.read_bytes() for log in here.data_dir.glob("broker.2/orders-0/*.log"))
+        away.rename(bucket)
+        here.has(source, "orders")
+        assert "kept the newest restore point up to offset 2" in health(here).stdout
+        assert batches(here, "orders") == batches(source, "orders")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("restarted", ["broker", "process"])
+def test_copy_of_a_cleanly_stopped_sole_replica_gets_its_later_records_back(start, tmp_path, restarted):
+    cluster = start()
+    milena("-b", cluster.bootstrap, "reassignments", "start", "orders", "--replicas", 1, "--yes")
+    wait.until(lambda: cluster.admin.partitions("orders")[0][1] == [1], "the reassignment")
+    cluster.write(1, b"copied")
+    cluster.control("stop", 1)
+    copy = shutil.copytree(cluster.volume(1), tmp_path / "copy")
+    cluster.control("start", 1)
+    cluster.write(1, b"later")
+    cluster.back_up()
+    cluster.control("stop", 1)
+    shutil.rmtree(cluster.volume(1))
+    shutil.move(copy, cluster.volume(1))
+    if restarted == "broker":
+        cluster.control("start", 1)
+    else:
+        cluster.process.restart()
+    cluster.write(1, b"new")
+    assert cluster.values() == [b"copied", b"later", b"new"]
 
 
 @pytest.mark.long

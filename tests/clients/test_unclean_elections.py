@@ -243,6 +243,57 @@ def test_stale_replica_wins_over_empty_disks_and_health_reports_the_loss(start_b
     assert (notice["broker"], notice["reason"]) == (3, "UncleanElection")
 
 
+def delete_records(address, offset):
+    with messages.Client(address) as client:
+        topics = [{"Name": "orders", "Partitions": [{"PartitionIndex": 0, "Offset": offset}]}]
+        response = client.call("DeleteRecords", 1, Topics=topics, TimeoutMs=wait.PATIENCE * 1000)
+    assert response["Topics"][0]["Partitions"][0]["LowWatermark"] == offset
+
+
+def cut_last_batch(volume):
+    [segment] = volume.glob("orders-0/*.log")
+    segment.write_bytes(segment.read_bytes()[:-1])
+
+
+@pytest.mark.parametrize("election", ["unclean", pytest.param("recovery", marks=pytest.mark.long)])
+def test_winner_applies_the_deletion_that_it_has_missed(start_broker, tmp_path, election):
+    cluster = Cluster(start_broker, tmp_path, "no bucket", [[1, 2, 3]])
+    for value in (b"deleted", b"kept", b"last"):
+        cluster.write(value)
+    cluster.control("stop", 3)
+    delete_records(cluster.process.addresses[1], 1)
+    cluster.control("stop", 2, 1)
+    shorter = 2 if election == "unclean" else 1
+    cut_last_batch(cluster.volume(shorter))
+    cluster.control("start", 3, shorter)
+    cluster.elect()
+    assert cluster.values() == [[b"kept", b"last"]]
+    cluster.control("stop", shorter, 3)
+    cluster.control("start", 3)
+    cluster.write(b"new")
+    assert cluster.values() == [[b"kept", b"last", b"new"]]
+
+
+@pytest.mark.long
+def test_deletion_in_an_abandoned_history_spares_records_that_reuse_its_offsets(start_broker, tmp_path):
+    cluster = Cluster(start_broker, tmp_path, "no bucket", [[1, 2, 3]])
+    cluster.write(b"deleted")
+    cluster.control("stop", 2, 3)
+    for _ in range(3):
+        cluster.write(b"abandoned")
+    delete_records(cluster.process.addresses[1], 3)
+    cluster.control("stop", 1)
+    cluster.control("start", 2, 3)
+    cluster.elect()
+    cluster.wait_until_in_sync()
+    for _ in range(3):
+        cluster.write(b"new")
+    cluster.control("stop", 3, 2)
+    cluster.control("start", 1, 3)
+    cluster.elect()
+    assert cluster.values() == [[b"new"] * 3]
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("gives_up", [False, True])
 def test_leader_waits_for_the_bucket_until_it_is_given_up(start_broker, tmp_path, gives_up):
@@ -293,6 +344,34 @@ class TestKubernetes:
             cluster.wait_for_event("orders", "UncleanElection")
             wait.until(lambda: "from offset 10 on are lost" in cluster.milena("health").stdout, "the report", 0.5)
             assert len(admin.read_all("orders")) == 10
+
+    def test_missed_deletion_is_applied_and_the_condition_says_how_to_elect_again(self, tmp_path):
+        with operated.running(tmp_path) as cluster:
+            admin = Admin(",".join(f"{host}:{cluster.port}" for host in operated.HOSTS))
+            leader, shorter, longer = admin.partitions("orders")[0][1]
+            for _ in range(2):
+                admin.produce("orders", numbered(5), acks="all")
+            cluster.change("kt/orders", config={"min.insync.replicas": 1})
+            cluster.stop(f"demo-{longer}")
+            delete_records(f"{operated.HOSTS[leader]}:{cluster.port}", 3)
+            cluster.stop(f"demo-{shorter}")
+            cluster.stop(f"demo-{leader}")
+            cut_last_batch(tmp_path / f"data-{shorter}")
+            cluster.run_broker(shorter)
+            cluster.run_broker(longer)
+            cluster.wait_for_health("2 brokers running", "orders-0: this replica ends at offset 10")
+            cluster.kubectl("annotate", "kt/orders", "milena.dev/elect-leaders=unclean:0")
+            cluster.wait_for_event("orders", "UncleanElection")
+            assert [record.offset for record in admin.read_all("orders")] == list(range(3, 10))
+
+            cluster.stop(f"demo-{shorter}")
+            cluster.stop(f"demo-{longer}")
+            cluster.run_broker(leader)
+            request = "milena.dev/elect-leaders=unclean:0#2"
+            wait.until(lambda: request in str(cluster.kubectl("get", "kt/orders", "-o", "json")), "the advice", 0.5)
+            cluster.wait_for_health("orders-0: this replica ends at offset 10")
+            cluster.kubectl("annotate", "kt/orders", request)
+            assert admin.produce("orders", numbered(1, "new"), acks="all") == [[0, 10]]
 
     def test_restore_point_has_the_records_after_all_disks_are_lost(self, tmp_path):
         with operated.running(tmp_path) as cluster:

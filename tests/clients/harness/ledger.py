@@ -19,7 +19,7 @@ LOST, DUPLICATED, UNCOMMITTED, FAILED, BLOCKED = "lost", "duplicated", "visible 
 # The libraries whose drivers can keep several requests in flight.
 PIPELINING = ("Java client 4.4", "confluent-kafka 2.16.1", "kafka-python 3.0.12")
 # These libraries can block for good after an error. They are restarted after this many seconds, as by a liveness probe.
-MAY_BLOCK, RESTART_AFTER = ("Sarama", "PyKafka"), 30
+MAY_BLOCK, RESTART_AFTER = ("Sarama", "PyKafka", "kafka-python 1.4.7"), 30
 # Seconds for which producers keep sending into a fault.
 FAULT_SECONDS = 3
 # Keys name the schema with ID 1, so that a topic can validate them.

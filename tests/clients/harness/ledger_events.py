@@ -104,6 +104,9 @@ def schemas_outage(cluster, ledger):
     cluster.configure(TOPIC, ledger.topics, "confluent.key.schema.validation", "true")
     with ledger.sending():
         ledger.wait_until_refused()
+        # The brokers hold KafkaJS's requests for a while before they fail them.
+        held = [one for one in ledger.producers if one.role.library.startswith("KafkaJS")]
+        wait.until(lambda: all(one.errors for one in held), "KafkaJS to fail", every=0.3)
         cluster.control("start", SCHEMAS_BROKER)
         cluster.wait_until_settled(["_schemas"])
 
@@ -236,7 +239,7 @@ def full_coordinator_budgets(cluster, ledger):
     """Applications create groups and transactional IDs while those budgets are full, until the limit is raised."""
 
     def is_refused(add):
-        name, errors = f"{random_word()}-{'x' * 8000}", []
+        name, errors = f"{random_word()}-{'x' * 32_000}", []
         for address in cluster.addresses:
             with messages.Client(address, random_word()) as client:
                 errors.append(add(client, name, ledger.topics[0]))

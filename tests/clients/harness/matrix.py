@@ -26,8 +26,8 @@ librdkafka and the Java client.
 | A mirror's failback; full budgets for groups and transactional IDs, until a restart with more memory | Errors, and repeated delivery to a group |
 | Leader changes, a restart, too few in-sync replicas, a crash, frozen brokers, full disks, a change of the replication transport, an outage of a mirror's source before or during a cutover | Errors, duplicates without idempotence, and repeated delivery to a group |
 
-Kafka 4.4 does not support kafka-python 1.3.5 and PyKafka, so only this table applies to them. PyKafka can block after it loses
-a broker, and must then be restarted.
+Kafka 4.4 does not support kafka-python 1.3.5 and PyKafka, so only this table applies to them. PyKafka and kafka-python 1.4.7
+can block after they lose a broker, and must then be restarted.
 
 These faults occur on both Milena and Kafka:
 

@@ -236,6 +236,7 @@ impl Partition {
         let step = step(&mut self.replica.lock()).unwrap_or(FollowerStep::Ignore);
         let now_ms = clock::now_ms();
         let (before, began) = (log.log_end_offset(), log.log_start_offset());
+        let confirmed = reader.replicated_log_start();
         self.set_aside_committed(log, step, response, now_ms);
         let done = match step {
             FollowerStep::Ignore => return Taken::Nothing,
@@ -245,18 +246,19 @@ impl Partition {
             }
             FollowerStep::StartAt(offset) => {
                 info!(partition = %self.name(), offset, "resetting the log to the leader's log start offset");
-                log.truncate_fully_and_start_at(offset, now_ms)
+                // The leader may have lost its first segment. Its next response says whether a deletion is the cause.
+                log.truncate_fully_and_start_at(offset, now_ms).map(|()| log.mark_start_unconfirmed())
             }
             FollowerStep::Append => {
                 if before == began && !records.is_empty() {
                     self.mark_rebuilding(log);
                 }
                 let waits = !records.is_empty() && log.has_cold_end(now_ms);
-                aside(waits, || copy_from_leader(log, response, records, now_ms))
+                aside(waits, || copy_from_leader(log, response, records, confirmed, now_ms))
             }
         };
         let (end, begins_later) = (log.log_end_offset(), log.log_start_offset() != began);
-        if begins_later {
+        if begins_later || reader.replicated_log_start() != confirmed {
             log_start::save(log);
         }
         if done.is_ok() {
@@ -380,11 +382,12 @@ impl Partition {
     }
 }
 
-/// Appends the leader's records, and adopts its log start offset.
+/// Appends the leader's records, and adopts its log start offset if that is above `confirmed_start`.
 fn copy_from_leader(
     log: &mut Log,
     response: &LeaderResponse,
     records: &[u8],
+    confirmed_start: i64,
     now_ms: i64,
 ) -> Result<(), StorageError> {
     if !records.is_empty() {
@@ -405,10 +408,10 @@ fn copy_from_leader(
         }
     }
     if let LeaderResponse::Records { log_start, high_watermark } = *response
-        && log_start > log.log_start_offset()
+        && log_start > confirmed_start
     {
         let known = deletion::follower_log_start(log_start, high_watermark, log.log_end_offset());
-        if known > log.log_start_offset() {
+        if known >= log.log_start_offset() {
             log.delete_records(known)?;
         }
     }

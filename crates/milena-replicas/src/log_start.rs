@@ -8,7 +8,7 @@ use milena_records::crc32c;
 use milena_storage::{Log, OpenMode, StorageError};
 use tracing::{info, warn};
 
-use crate::Partition;
+use crate::{Partition, stalls::aside};
 
 /// File in the log's directory that holds the offset and a checksum. Earlier releases wrote only the offset. They
 /// remove a file that has a checksum, so they never leave it outdated.
@@ -113,7 +113,7 @@ impl Partition {
             }
             true
         };
-        self.with_log(apply).unwrap_or(false)
+        aside(true, || self.with_log(apply)).unwrap_or(false)
     }
 
     /// Returns whether one replica's log start offset is valid for all. A tiered partition has its start offset in

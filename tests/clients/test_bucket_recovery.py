@@ -13,7 +13,7 @@ import pytest
 from harness import messages, wait, wire
 from harness.backups import OPEN_SEGMENTS, health, milena, next_restore_point, wait_for_advice
 from harness.broker import BINARY
-from harness.mirror import Mirroring, batches, offset
+from harness.mirror import Mirroring, offset
 from harness.records import Record, numbered
 from harness.transactions import Transaction
 
@@ -203,7 +203,7 @@ def test_mirror_waits_for_the_bucket_and_then_continues_from_its_source(start_br
         away.rename(bucket)
         here.has(source, "orders")
         assert "kept the newest restore point up to offset 2" in health(here).stdout
-        assert batches(here, "orders") == batches(source, "orders")
+        assert [it.value for it in admin_of(here).read_all("orders")] == [b"first", b"backed up", b"open", b"new"]
 
 
 @pytest.mark.long

@@ -275,6 +275,28 @@ def test_winner_applies_the_deletion_that_it_has_missed(start_broker, tmp_path, 
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("cause", ["deletion", "damage"])
+def test_rebuilt_follower_passes_on_its_log_start_only_after_a_deletion(start_broker, tmp_path, cause):
+    cluster, values = Cluster(start_broker, tmp_path, "no bucket", [[1, 2, 3]]), [b"first", b"second", b"last"]
+    for value in values:
+        cluster.write(value)
+    cluster.control("stop", 3, 2)
+    if cause == "deletion":
+        delete_records(cluster.process.addresses[1], 1)
+    cluster.control("stop", 1)
+    if cause == "damage":
+        (cluster.volume(1) / "log-start-offset-checkpoint").write_text("0\n1\norders 0 1\n")
+    shutil.rmtree(cluster.volume(2))
+    cluster.control("start", 1, 2)
+    cluster.wait_until_in_sync()
+    cluster.control("stop", 2, 1)
+    cut_last_batch(cluster.volume(2))
+    cluster.control("start", 2, 3)
+    cluster.elect()
+    assert cluster.values() == [values[1:] if cause == "deletion" else values]
+
+
+@pytest.mark.long
 def test_deletion_in_an_abandoned_history_spares_records_that_reuse_its_offsets(start_broker, tmp_path):
     cluster = Cluster(start_broker, tmp_path, "no bucket", [[1, 2, 3]])
     cluster.write(b"deleted")
@@ -349,6 +371,12 @@ class TestKubernetes:
         with operated.running(tmp_path) as cluster:
             admin = Admin(",".join(f"{host}:{cluster.port}" for host in operated.HOSTS))
             leader, shorter, longer = admin.partitions("orders")[0][1]
+
+            def wait_for_log(broker):
+                address = f"{operated.HOSTS[broker]}:{cluster.port}"
+                line = f"broker {broker}: Election (SurvivingRecords): orders-0"
+                wait.until(lambda: line in milena("-b", address, "health", check=False).stdout, line, 0.5)
+
             for _ in range(2):
                 admin.produce("orders", numbered(5), acks="all")
             cluster.change("kt/orders", config={"min.insync.replicas": 1})
@@ -359,7 +387,8 @@ class TestKubernetes:
             cut_last_batch(tmp_path / f"data-{shorter}")
             cluster.run_broker(shorter)
             cluster.run_broker(longer)
-            cluster.wait_for_health("2 brokers running", "orders-0: this replica ends at offset 10")
+            wait_for_log(shorter)
+            wait_for_log(longer)
             cluster.kubectl("annotate", "kt/orders", "milena.dev/elect-leaders=unclean:0")
             cluster.wait_for_event("orders", "UncleanElection")
             assert [record.offset for record in admin.read_all("orders")] == list(range(3, 10))
@@ -369,7 +398,7 @@ class TestKubernetes:
             cluster.run_broker(leader)
             request = "milena.dev/elect-leaders=unclean:0#2"
             wait.until(lambda: request in str(cluster.kubectl("get", "kt/orders", "-o", "json")), "the advice", 0.5)
-            cluster.wait_for_health("orders-0: this replica ends at offset 10")
+            wait_for_log(leader)
             cluster.kubectl("annotate", "kt/orders", request)
             assert admin.produce("orders", numbered(1, "new"), acks="all") == [[0, 10]]
 

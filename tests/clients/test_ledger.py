@@ -93,7 +93,7 @@ def run_with_producer_budget(roles):
 
 def run_with_coordinator_budgets(roles):
     roles = with_modes(roles, ledger.TRANSACTIONAL, ledger.CONSUMER)
-    with milena_cluster("--memory-limit", "32Mi") as cluster:
+    with milena_cluster("--memory-limit", "44Mi") as cluster:
         return events.run(cluster, roles, [events.full_coordinator_budgets])
 
 

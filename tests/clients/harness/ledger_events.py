@@ -245,15 +245,20 @@ def full_coordinator_budgets(cluster, ledger):
                 errors.append(add(client, name, ledger.topics[0]))
         return COORDINATOR_NOT_AVAILABLE in errors
 
+    def restart_with_limit(limit):
+        arguments = cluster.server.arguments
+        arguments[arguments.index("--memory-limit") + 1] = limit
+        cluster.server.restart()
+        cluster.wait_until_settled(ledger.topics)
+
     for add in (add_group, add_transactional_id):
-        wait.until(lambda add=add: all(is_refused(add) for _ in range(20)), "the budget to fill", every=0)
+        wait.until(lambda add=add: all(is_refused(add) for _ in range(5)), "the budget to fill", every=0)
+    # A budget that is only just full admits some applications when others release memory.
+    restart_with_limit("32Mi")
     ledger.change_ids(ledger.applications)
     with ledger.sending():
         ledger.wait_until_refused()
-        arguments = cluster.server.arguments
-        arguments[arguments.index("--memory-limit") + 1] = "1Gi"
-        cluster.server.restart()
-        cluster.wait_until_settled(ledger.topics)
+        restart_with_limit("1Gi")
 
 
 # The events in which clients lose a leader, and so cannot avoid errors.

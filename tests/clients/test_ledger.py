@@ -46,8 +46,6 @@ TOO_OLD = ("kafka-python 1.3.5", "PyKafka")
 LIBRARIES = [client for client in clients.CLIENTS if isinstance(client, clients.Library)]
 # The libraries that share a cluster, by prefix. All at once overload a small machine until requests time out.
 FAMILIES = {"KafkaJS": "KafkaJS", "Java": "Java", "Python": ("kafka-python", "PyKafka"), "others": ""}
-# Whether this producer fails after an idle period depends on its random partitioner, also on Kafka.
-FAILS_AFTER_IDLE = ledger.Role("kafka-python 3.0.12", ledger.TRANSACTIONAL)
 # This consumer rejoins its group after NOT_LEADER_OR_FOLLOWER, and resumes from its committed offsets.
 REJOINS_AFTER_REDIRECT = ledger.Role("KafkaJS 2.2.4", ledger.CONSUMER)
 
@@ -147,7 +145,7 @@ RUNS = [
 def is_inevitable(finding):
     """A client that loses a leader may report errors, and at-least-once delivery may repeat records."""
     if finding.kind == ledger.FAILED:
-        return finding.event in events.MAY_FAIL or (finding.role, finding.event) == (FAILS_AFTER_IDLE, "idle")
+        return finding.event in events.MAY_FAIL or (finding.role, finding.event) in ledger.FAILS_AFTER_EXPIRY
     if (finding.role, finding.event, finding.kind) == (REJOINS_AFTER_REDIRECT, "tiered_read", ledger.DUPLICATED):
         return True
     may_repeat = {ledger.PLAIN: events.DISRUPTIVE, ledger.CONSUMER: events.REBALANCING}

@@ -33,6 +33,9 @@ MEMBER_TIMING = {"session_ms": 25_000, "interval_ms": 3000}
 # Identifies an application across clusters. A send has records with and without keys, or `one_key` for all records.
 Role = collections.namedtuple("Role", "library mode one_key", defaults=[False])
 Finding = collections.namedtuple("Finding", "role event kind details")
+# After its state expires, this producer can get a sequence error, also on Kafka. It then bumps its epoch, and either
+# fails or never sends its queued batches.
+FAILS_AFTER_EXPIRY = [(Role("kafka-python 3.0.12", TRANSACTIONAL), event) for event in ("idle", "full_budget")]
 
 
 def topics_of(event):
@@ -286,10 +289,11 @@ class Ledger:
             # On a slow machine, the next attempt may need more time.
             timeout, waited = 2 * timeout, waited + timeout
             for application in map(tasks.get, running):
-                if application.role.library.startswith(self.may_block):
+                role = application.role
+                if role.library.startswith(self.may_block) or (role, self.event) in FAILS_AFTER_EXPIRY:
                     application.kill()
                 elif waited >= wait.PATIENCE:
-                    self.blocked.append(Finding(application.role, self.event, BLOCKED, [f"for {waited} s"]))
+                    self.blocked.append(Finding(role, self.event, BLOCKED, [f"for {waited} s"]))
                     application.kill()
         for task in tasks:
             task.result()

@@ -41,7 +41,7 @@ LOSSES = {
 }
 FAILURES = {
     "Sarama 1.50.3": "can block in a send with idempotence or transactions after a broker crash. Restart the producer.",
-    "kafka-python 3.0.12": "can fail a transaction after it was idle for `producer.id.expiration.ms`. Restart the producer.",
+    "kafka-python 3.0.12": "can fail or block in a transaction after it was idle for `producer.id.expiration.ms`. Restart the producer.",
 }
 
 

@@ -99,8 +99,12 @@ def begins_at(here, topic, start):
 
 
 def is_same(here, source, topic):
+    def comparable(server):
+        # A mirror resets the coordinator epoch at the end of a marker, which also changes the CRC.
+        return [one[:17] + one[21:-5] if one[22] & 0x20 else one for one in batches(server, topic)]
+
     here.has(source, topic)
-    assert batches(here, topic) == batches(source, topic)
+    assert comparable(here) == comparable(source)
 
 
 def test_batches_are_stored_as_they_are(source, name):

@@ -88,6 +88,8 @@ pub const OWN_REPLICAS: &str = "milena.dev/own-replicas";
 pub const PINNED: &str = "milena.dev/pinned";
 /// Annotation of a KafkaCluster: comma-separated ids of brokers to drain of all partitions.
 pub const EMPTY_BROKERS: &str = "milena.dev/empty-brokers";
+/// Annotation of a KafkaCluster: `preview` reports what a rebalance would move, and `start` runs it once.
+pub const REBALANCE: &str = "milena.dev/rebalance";
 /// Annotation of a KafkaCluster: comma-separated ids of brokers to restart on empty disks, one at a time. The
 /// operator removes each id once that broker has caught up.
 pub const REPLACE_BROKERS: &str = "milena.dev/replace-brokers";

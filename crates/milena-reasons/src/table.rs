@@ -45,7 +45,7 @@ reasons! {
         Starting Scaling => "Pods are being created or are starting.",
         RollingUpdate => "Brokers are restarting one at a time.",
         ScalingDown => "Partitions are moving off the brokers to be removed.",
-        ScaleDownBlocked => "A topic has more replicas than there would be brokers, or is paused.",
+        ScaleDownBlocked => "A topic has more replicas than there would be brokers or is paused, or the remaining volumes are too small.",
         BrokersNotReady => "A broker of a running cluster is no longer ready.",
         PodsRefused => "A quota or admission policy rejects the pods.",
         OfflinePartitions => "Partitions have no leader.",
@@ -91,6 +91,13 @@ reasons! {
         WaitingForPartitions => "Partitions are moving for another reason, or have no leader.",
         OlderBrokers => "A broker's release cannot report its load.",
     }
+    "KafkaCluster: Rebalanced" {
+        RebalancePending => "The plan is being computed, or waits for brokers or for other moves.",
+        RebalancePreview => "The message says how many partitions and bytes a rebalance would move.",
+        Rebalancing => "Partitions are moving.",
+        Rebalanced => "No move would improve the placement. Also the Event at the end of a rebalance.",
+        InvalidRebalance => "The annotation `milena.dev/rebalance` is neither `preview` nor `start`.",
+    }
     "KafkaCluster: ObjectStorage" {
         Waiting => "No broker has reported yet.",
         Unavailable => "The bucket does not respond, or is rate limiting.",
@@ -119,7 +126,7 @@ reasons! {
         Emptying => "Replicas are moving off the broker.",
         BrokersEmpty => "The broker has no replicas.",
         [WaitingForBrokers] => "The target brokers are down.",
-        EmptyingBlocked => "A topic has more replicas than there are other brokers, or a topic or the cluster is paused.",
+        EmptyingBlocked => "A topic has more replicas than there are other brokers, their volumes are too small, or a topic or the cluster is paused.",
         UnknownBrokers => "The annotation lists an ID that is not a broker.",
         Replacing CatchingUp => "The volumes are being deleted, or the broker is copying its replicas.",
         NodeLost => "The node with the broker's volumes is gone.",

@@ -24,6 +24,7 @@ const ANNOTATIONS: &[(&str, &[Row])] = &[
     ]),
     ("KafkaCluster", &[
         (names::EMPTY_BROKERS, "Broker IDs: `1,2`", "Moves all partitions off the brokers"),
+        (names::REBALANCE, "`preview` or `start`", "[Spreads topics and leaders evenly](../guides/balancing.md#rebalance-on-request)"),
         (names::REPLACE_BROKERS, "Broker IDs", "Gives the brokers [empty volumes](../guides/storage.md#replace-a-volume)"),
         (names::RETRY_UPGRADE, "Any new value", "Retries an [upgrade](../guides/upgrades.md) that was rolled back"),
         (names::DROP_TOPICS, "Topic IDs", "Deletes the records of soft-deleted or missing topics"),

@@ -7,7 +7,7 @@ use rcgen::{
 use time::OffsetDateTime;
 
 use crate::validation::{newest, pem, read, read_all};
-use crate::{CertificateInfo, Error, Validity, read_certificates};
+use crate::{CertificateInfo, Error, Validity, chain, read_certificates};
 
 const DAY: i64 = 24 * 3600;
 /// Lifetime of a CA certificate in seconds: 10 years.
@@ -115,6 +115,45 @@ impl Authority {
         &self.certificates
     }
 
+    /// Completes the chains in [`Self::certificates`] with the parent CAs among `candidates`. They never become
+    /// trust anchors for client certificates.
+    pub fn add_parents(&mut self, candidates: &str) {
+        let listed = readable(&self.certificates);
+        let all = [readable(candidates), listed.clone()].concat();
+        let mut published: Vec<_> = listed.iter().map(|one| &one.der).collect();
+        for parent in listed.iter().flat_map(|one| chain::parents(one, &all)) {
+            if !published.contains(&&parent.der) {
+                published.push(&parent.der);
+                self.publish(&pem(&parent.der));
+            }
+        }
+    }
+
+    /// Returns the known CAs above this CA, nearest first.
+    #[must_use]
+    pub fn parents(&self) -> String {
+        let (own, bundle) = (readable(&self.own), readable(&self.certificates));
+        let parents = newest(&own).map(|signer| chain::parents(signer, &bundle)).unwrap_or_default();
+        parents.iter().map(|one| pem(&one.der)).collect()
+    }
+
+    fn publish(&mut self, certificates: &str) {
+        if !self.certificates.ends_with('\n') {
+            self.certificates.push('\n');
+        }
+        self.certificates.push_str(certificates);
+    }
+
+    /// Returns whether all `certificates` come from [`Self::generate`] or [`Self::renew`]. Every release has given
+    /// them the same constraints and, to the second, the same lifetime.
+    #[must_use]
+    pub fn are_generated(certificates: &str) -> bool {
+        readable(certificates).iter().all(|one| {
+            let lifetime = one.validity.end - one.validity.begin;
+            one.is_root() && one.max_path_length == Some(0) && lifetime == CA_LIFETIME + BACKDATE
+        })
+    }
+
     /// Returns the trust anchors for client certificates: every CA in the bundle except parent CAs, because other
     /// certificates that they signed must not authenticate.
     #[must_use]
@@ -165,10 +204,7 @@ impl Authority {
     /// Also trusts an earlier CA's `certificates`, and serves the result of its [`Self::cross_sign`]. Add the most
     /// recent predecessor first.
     pub fn add_predecessor(&mut self, certificates: &str, cross_certificate: &str) {
-        if !self.certificates.ends_with('\n') {
-            self.certificates.push('\n');
-        }
-        self.certificates.push_str(certificates);
+        self.publish(certificates);
         self.anchors.push_str(certificates);
         self.cross_certificates.push_str(cross_certificate);
     }
@@ -176,8 +212,11 @@ impl Authority {
     /// Returns the chain to serve for the first of `certificates`, which this CA has issued.
     #[must_use]
     pub fn server_chain(&self, certificates: &str) -> String {
-        let leaf = read_all(certificates).ok().and_then(|all| Some(pem(&all.first()?.der)));
-        leaf.unwrap_or_default() + &self.cross_certificates
+        let [issued, own, crossing, bundle] =
+            [certificates, self.own.as_str(), self.cross_certificates.as_str(), self.certificates.as_str()]
+                .map(readable);
+        let rest = newest(&own).map(|signer| chain::intermediates(signer, &crossing, &bundle));
+        issued.first().into_iter().chain(rest.unwrap_or_default()).map(|one| pem(&one.der)).collect()
     }
 
     /// Returns the private key (PKCS #8).
@@ -247,9 +286,13 @@ impl Authority {
     }
 }
 
+/// Returns the certificates that can be parsed.
+fn readable(certificates: &str) -> Vec<CertificateInfo> {
+    read_certificates(certificates.as_bytes()).unwrap_or_default().into_iter().filter_map(read).collect()
+}
+
 fn public_keys(certificates: &str) -> impl Iterator<Item = Vec<u8>> {
-    let all = read_certificates(certificates.as_bytes()).unwrap_or_default();
-    all.into_iter().filter_map(read).map(|one| one.public_key)
+    readable(certificates).into_iter().map(|one| one.public_key)
 }
 
 /// Creates a self-signed CA certificate.

@@ -9,6 +9,7 @@
 //! Unix epoch, and all text is PEM.
 
 mod authority;
+mod chain;
 mod clients;
 mod deprecated;
 mod pem_text;

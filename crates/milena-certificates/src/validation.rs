@@ -37,6 +37,8 @@ pub struct CertificateInfo {
     pub(crate) signed_by: Option<Vec<u8>>,
     /// The subject, if `rcgen` can reproduce it as an issuer name.
     pub(crate) distinguished_name: Option<DistinguishedName>,
+    /// Maximum number of CAs below this CA.
+    pub(crate) max_path_length: Option<u32>,
     /// Whether the extended key usage permits server authentication.
     is_for_servers: bool,
 }
@@ -109,6 +111,20 @@ impl CertificateInfo {
             && !has_signed(&child.der, &child.der)
     }
 
+    /// Returns whether `child` names this certificate as its issuer, by subject and, if both have one, by key ID.
+    pub(crate) fn is_named_by(&self, child: &Self) -> bool {
+        let ids = self.key_id.as_ref().zip(child.signed_by.as_ref());
+        self.subject == child.issuer && ids.is_none_or(|(own, named)| own == named)
+    }
+
+    pub(crate) fn is_self_issued(&self) -> bool {
+        self.subject == self.issuer
+    }
+
+    pub(crate) fn is_root(&self) -> bool {
+        self.is_named_by(self)
+    }
+
     fn check_time(&self, now: i64) -> Result<(), Unusable> {
         let Validity { begin, end } = self.validity;
         if end <= now {
@@ -160,6 +176,7 @@ pub(crate) fn read(der: CertificateDer<'static>) -> Option<CertificateInfo> {
         return None;
     }
     let (mut names, mut key_id, mut signed_by, mut is_for_servers) = (Vec::new(), None, None, true);
+    let mut max_path_length = None;
     for extension in certificate.extensions() {
         match extension.parsed_extension() {
             ParsedExtension::SubjectAlternativeName(all) => {
@@ -169,6 +186,7 @@ pub(crate) fn read(der: CertificateDer<'static>) -> Option<CertificateInfo> {
             ParsedExtension::AuthorityKeyIdentifier(id) => {
                 signed_by = id.key_identifier.as_ref().map(|id| id.0.to_vec());
             }
+            ParsedExtension::BasicConstraints(limits) => max_path_length = limits.path_len_constraint,
             ParsedExtension::ExtendedKeyUsage(usage) => is_for_servers = usage.any || usage.server_auth,
             _ => {}
         }
@@ -187,6 +205,7 @@ pub(crate) fn read(der: CertificateDer<'static>) -> Option<CertificateInfo> {
         key_id,
         signed_by,
         distinguished_name: distinguished_name(&certificate),
+        max_path_length,
         is_for_servers,
         der: der.clone(),
     })

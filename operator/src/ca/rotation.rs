@@ -6,6 +6,7 @@
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt as _;
 use milena_certificates::Authority;
+use milena_crds::names;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
@@ -25,6 +26,9 @@ struct History {
     /// UID of the user's Secret.
     uid: String,
     certificates: String,
+    /// The CAs above it. They are separate because every release accepts the clients of `certificates`.
+    #[serde(default)]
+    parents: String,
     /// The CA's key, which is needed once more to sign its successor.
     key: String,
     /// The replaced CAs, most recent first.
@@ -37,9 +41,23 @@ struct Predecessor {
     /// The certificates to trust. Empty once the user's bundle has listed this CA, so that removing it from the
     /// bundle revokes it.
     certificates: String,
+    /// The CAs above it, which only clients trust.
+    #[serde(default)]
+    parents: String,
     cross_certificate: String,
     /// End of the overlap, in seconds since the Unix epoch.
     until: i64,
+}
+
+/// Returns the name of the Secret with the history.
+pub fn secret_name(cluster: &Owner) -> String {
+    format!("{}-history", names::ca_secret(&cluster.cluster))
+}
+
+/// Returns whether the cluster has recorded a user-provided CA.
+pub async fn has_history(secrets: &Secrets<'_>, cluster: &Owner) -> Result<bool, Error> {
+    let found = secrets.get(&secret_name(cluster)).await?;
+    Ok(found.is_some_and(|found| cluster.claim(&found, Component::CaHistory) != Claim::Foreign))
 }
 
 /// Records the CA from the user's Secret `source`, and returns it with the predecessors that are still trusted.
@@ -50,7 +68,7 @@ pub async fn with_predecessors(
     mut authority: Authority,
     now: i64,
 ) -> Result<Result<Authority, String>, Error> {
-    let name = format!("{}-history", source.name_any());
+    let name = secret_name(cluster);
     let found = secrets.get(&name).await?;
     let own = found.as_ref().filter(|found| cluster.claim(found, Component::CaHistory) != Claim::Foreign);
     let before: History =
@@ -81,6 +99,7 @@ pub async fn with_predecessors(
     }
     for predecessor in &history.predecessors {
         authority.add_predecessor(&predecessor.certificates, &predecessor.cross_certificate);
+        authority.add_parents(&predecessor.parents);
     }
     Ok(Ok(authority))
 }
@@ -101,13 +120,14 @@ impl History {
             listed.certificates.clear();
         }
         let (certificates, key) = (authority.own_certificates().to_owned(), authority.key().to_owned());
-        Self { uid, certificates, key, predecessors }
+        Self { uid, certificates, parents: authority.parents(), key, predecessors }
     }
 
     fn retire(&self, successor: &Authority, now: i64) -> Option<Predecessor> {
         let replaced = Authority::read(&self.certificates, &self.key).ok()?;
         Some(Predecessor {
             certificates: self.certificates.clone(),
+            parents: self.parents.clone(),
             cross_certificate: replaced.cross_sign(successor, now).ok()?,
             until: replaced.validity().end.min(now.saturating_add(OVERLAP_SECONDS)),
         })

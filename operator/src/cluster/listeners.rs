@@ -192,7 +192,8 @@ pub async fn prepare(
         }
     }
     let now = unix_time();
-    let (authority, ca_error) = match ca::ensure(context, &cluster.owner(), now).await? {
+    let ca::ClusterCa { authority, warning } = ca::ensure(context, &cluster.owner(), now).await?;
+    let (authority, ca_error) = match authority {
         Ok(authority) => (Some(authority), None),
         Err(why) => (None, Some(why)),
     };
@@ -216,10 +217,17 @@ pub async fn prepare(
         ca_error: ca_error.as_deref(),
         secrets: &given,
         before: before.as_ref(),
+        reported: observed
+            .cluster
+            .status
+            .as_ref()
+            .map(|status| status.listeners.as_slice())
+            .unwrap_or_default(),
         external: &external,
         now,
     };
-    let plan = plan::plan(cluster, &inputs);
+    let mut plan = plan::plan(cluster, &inputs);
+    plan.problems.extend(warning.map(|why| ListenerProblem::warning(Reason::CertificateRefused, why)));
     context.metrics.resources.set_expirations(&cluster.namespace, &cluster.name, &plan.expirations);
     let authority = authority.map(|authority| authority.certificates().to_owned());
     let has_user_ca = !observed.secrets.contains(&names::ca_secret(&cluster.name));

@@ -39,7 +39,7 @@ impl Signer {
         known: &BTreeMap<String, SecretMetadata>,
     ) -> Result<Self, Error> {
         let authority = match ca::ensure(context, cluster, unix_time()).await {
-            Ok(authority) => authority,
+            Ok(found) => found.authority,
             Err(error) => Err(UserProblem::of_error(&error).ok_or(error)?.message),
         };
         let awaits_brokers = match &authority {

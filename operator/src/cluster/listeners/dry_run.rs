@@ -67,6 +67,7 @@ async fn check_security(
         ca_error: None,
         secrets: &secrets,
         before: None,
+        reported: &[],
         external: &external,
         now,
     };

@@ -34,6 +34,8 @@ pub struct PlanInputs<'a> {
     pub secrets: &'a BTreeMap<String, Option<Secret>>,
     /// The listener config that brokers currently serve.
     pub before: Option<&'a ServedListeners>,
+    /// The current entries of `status.listeners`.
+    pub reported: &'a [ListenerStatus],
     /// External addresses, by listener name.
     pub external: &'a BTreeMap<String, ExternalAddresses>,
     /// The current time, in seconds since the Unix epoch.
@@ -70,7 +72,7 @@ pub struct ListenerProblem {
 
 impl ListenerProblem {
     /// Creates a problem that does not disable the listener.
-    fn warning(reason: Reason, message: String) -> Self {
+    pub(super) fn warning(reason: Reason, message: String) -> Self {
         Self { reason, message, is_unserved: false, effect: None }
     }
 
@@ -222,7 +224,9 @@ fn ca_signed_certificate(
     let in_use =
         inputs.before.into_iter().flat_map(|before| &before.listeners).filter_map(|one| one.tls.as_ref());
     for tls in in_use {
-        let Ok(given) = validate_server_certificate(&tls.certificate, &tls.key, inputs.now) else {
+        // Check only the brokers' certificate, because issuing another would not fix the rest of the chain.
+        let leaf = tls.certificate.split_inclusive("-----END CERTIFICATE-----\n").next().unwrap_or_default();
+        let Ok(given) = validate_server_certificate(leaf, &tls.key, inputs.now) else {
             continue;
         };
         let has_names = names.iter().all(|name| given.names.contains(name));
@@ -338,7 +342,10 @@ fn tls(
                 effect: Some(so),
             });
             let before = before?;
-            (before.certificate.clone(), before.key.clone(), None)
+            // Applications' Secrets, Connect workers and the CLI take the CA from the status.
+            let reported = inputs.reported.iter().find(|one| one.name == listener.name);
+            let authorities = reported.and_then(|reported| reported.certificates.first().cloned());
+            (before.certificate.clone(), before.key.clone(), authorities)
         }
     };
     let requires_certificate =
@@ -362,6 +369,11 @@ fn client_authorities(
     // Earlier releases wrote no comment between the parts.
     let (own, others) = all.split_once(OTHER_CAS).unwrap_or((all, if had_others { all } else { "" }));
     let own = inputs.authority.map_or(own, Authority::anchors);
+    // Other listeners report the error for their server certificate.
+    if let Some(why) = inputs.ca_error.filter(|_| user_certificate(listener).is_some()) {
+        let message = format!("listener {}: {why}", listener.name);
+        plan.problems.push(ListenerProblem::warning(Reason::CertificateRefused, message));
+    }
     match trusted_certificates(listener, inputs, plan).unwrap_or_else(|()| Some(others.to_owned())) {
         Some(others) => [own, OTHER_CAS, &others].concat(),
         None => own.to_owned(),

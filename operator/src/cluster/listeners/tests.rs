@@ -47,6 +47,7 @@ impl Fixture {
                 ca_error: None,
                 secrets: &self.secrets,
                 before: self.served.as_ref(),
+                reported: &[],
                 external: &self.external,
                 now: self.now,
             },

@@ -2,6 +2,7 @@
 //! Objects that were restored, or orphaned by a deleted KafkaCluster, are therefore recognized by their
 //! labels and adopted.
 
+mod foreign_metadata;
 mod managed_fields;
 
 #[cfg(test)]
@@ -20,6 +21,8 @@ use serde_json::json;
 use crate::api::{MANAGER, with_timeout};
 use crate::context::Context;
 use crate::error::Error;
+
+pub use foreign_metadata::ForeignMetadata;
 
 /// EndpointSlice label that names its controller.
 const SLICE_MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions};
 use kube::{Api, ResourceExt as _};
 use milena_crds::names;
@@ -17,6 +17,7 @@ use crate::api::{MANAGER, with_timeout};
 use crate::context::Context;
 use crate::error::Error;
 use crate::ownership::{Claim, Owner, classify, with_owners};
+use crate::watch::LAST_APPLIED;
 
 /// Polling interval for user-provided Secrets, which are not watched.
 pub const POLL_INTERVAL: Duration = Duration::from_secs(15);
@@ -120,9 +121,10 @@ impl Owner {
         }
     }
 
-    /// Builds a Secret for this owner. `present` has the owner references of the existing Secret that it
-    /// replaces, if any.
-    fn secret(&self, wanted: DesiredSecret<'_>, present: &[OwnerReference]) -> Secret {
+    /// Builds a Secret for this owner. It keeps what other tools have added to the metadata of the Secret that
+    /// was `found`.
+    fn secret(&self, wanted: DesiredSecret<'_>, found: Option<&Secret>) -> Secret {
+        let present = found.map(|found| found.metadata.clone()).unwrap_or_default();
         let own = (!wanted.component.lives_with_volumes()).then(|| self.reference.clone());
         let labels = [
             (names::CLUSTER, self.cluster.as_str()),
@@ -132,8 +134,12 @@ impl Owner {
             (names::MANAGED_BY, MANAGER),
         ];
         let labels = labels.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let mut notes =
-            BTreeMap::from(names::NOT_FROM_GIT.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        let mut notes = present.annotations.unwrap_or_default();
+        // kubectl's copy of a restored Secret would keep the replaced password or key.
+        notes.retain(|name, _| name != names::CERTIFICATE && name != LAST_APPLIED);
+        for (name, value) in names::NOT_FROM_GIT {
+            notes.entry(name.to_owned()).or_insert_with(|| value.to_owned());
+        }
         notes.extend(wanted.certificate.map(|note| (names::CERTIFICATE.to_owned(), note)));
         let data = wanted.data.into_iter().map(|(key, text)| (key.to_owned(), ByteString(text.into_bytes())));
         Secret {
@@ -141,8 +147,12 @@ impl Owner {
                 name: Some(wanted.name.to_owned()),
                 annotations: Some(notes),
                 namespace: Some(self.namespace.clone()),
-                labels: Some(labels.into_iter().collect()),
-                owner_references: Some(with_owners(present, own.as_slice())),
+                labels: Some(present.labels.into_iter().flatten().chain(labels).collect()),
+                finalizers: present.finalizers,
+                owner_references: Some(with_owners(
+                    &present.owner_references.unwrap_or_default(),
+                    own.as_slice(),
+                )),
                 ..ObjectMeta::default()
             },
             data: Some(data.collect()),
@@ -204,7 +214,7 @@ impl<'a> Secrets<'a> {
         self.context.may_write()?;
         let parameters = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
         let component = wanted.component;
-        let mut secret = owner.secret(wanted, found.map(Secret::owner_references).unwrap_or_default());
+        let mut secret = owner.secret(wanted, found);
         let Some(found) = found else { return with_timeout(self.api.create(&parameters, &secret)).await };
         let name = found.name_any();
         if owner.claim(found, component) == Claim::Foreign {

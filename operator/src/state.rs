@@ -31,6 +31,7 @@ use crate::brokers::Brokers;
 use crate::cache::{Cache, ClusterKey};
 use crate::clock::Clock;
 use crate::delegates::registry::DelegateRegistry;
+use crate::ownership::ForeignMetadata;
 use crate::secrets::{Component, SecretMetadata};
 use crate::watch::{Change, ObjectName, name_of, version_of};
 use backup_ledger::Ledger;
@@ -55,6 +56,8 @@ pub struct State {
     pub accepted: Option<Accepted<KafkaClusterSpec>>,
     /// The live objects that the cluster owns.
     pub owned: BTreeMap<OwnedName, Arc<DynamicObject>>,
+    /// Other tools' metadata of the objects that the operator has deleted in order to re-create them.
+    pub replaced: BTreeMap<OwnedName, ForeignMetadata>,
     /// The cluster's KafkaUsers by name, without their ACLs and quotas.
     pub users: BTreeMap<String, Arc<KafkaUser>>,
     /// The cluster's KafkaMirrors, by name.
@@ -156,6 +159,7 @@ impl Handle {
             requested: None,
             accepted: None,
             owned: BTreeMap::new(),
+            replaced: BTreeMap::new(),
             users: BTreeMap::new(),
             mirrors: BTreeMap::new(),
             had_mirrors: false,

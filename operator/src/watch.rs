@@ -21,7 +21,7 @@ use serde::de::DeserializeOwned;
 use crate::{crds::CrdTracker, metrics::Metrics};
 
 /// The annotation in which kubectl stores the last applied configuration.
-const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+pub const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// Timeout of one watch request. A silently dropped connection is detected when it expires.
 const WATCH_SECONDS: u32 = 30;

@@ -18,7 +18,7 @@ use super::{Observed, roll, volumes};
 use crate::api::{MANAGER, with_timeout};
 use crate::context::Context;
 use crate::error::{Error, is_malformed_apply};
-use crate::ownership::{self, Claim};
+use crate::ownership::{self, Claim, ForeignMetadata};
 use crate::state::{Handle, OwnedName};
 
 /// Returns an object's key in the cache.
@@ -55,6 +55,8 @@ pub async fn apply(
         if volumes::have_different_templates(&desired.object, &present) {
             // A policy may have changed since the spec was accepted.
             dry_run_replacement(&api, desired).await?;
+            let foreign = ForeignMetadata::read(&api, &name.1).await?;
+            handle.state().replaced.insert(name.clone(), foreign);
             volumes::delete_for_replacement(context, cluster, &desired.object, &present).await?;
         }
         roll::clear_partition(&api, &present).await?;
@@ -66,6 +68,10 @@ pub async fn apply(
         "applying an object"
     );
     let mut got = send(&api, desired, PatchParams::apply(MANAGER)).await?;
+    let replaced = handle.state().replaced.remove(&name);
+    if let Some(foreign) = replaced {
+        got = foreign.restore(&api, got).await;
+    }
     got.managed_fields_mut().clear();
     let is_reverted = diff::reverted_drift(reason, saved.contains_key(&name), live, &got);
     saved.insert(name.clone(), Applied { sent, got: diff::fingerprint(&got) });

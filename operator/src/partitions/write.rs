@@ -1,6 +1,5 @@
 //! Writes KafkaPartitions objects by compare-and-swap.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
@@ -64,16 +63,16 @@ async fn write_and_apply(
     change: ChunkWrite,
     version: Option<String>,
 ) -> Result<(), Error> {
-    let annotations = {
+    let base = {
         let mut state = handle.state();
         // The watch has delivered a newer version while this write was queued, so the write could only conflict.
         if !change.create && state.objects.version(change.chunk) != version {
             state.controller.chunk_failed(&change);
             return Err(Error::Conflict);
         }
-        state.annotations_of(&change)
+        state.metadata_of(&change)
     };
-    match write(context, cluster, version, annotations, &change).await {
+    match write(context, cluster, version, base, &change).await {
         Ok(object) => {
             handle.state().apply_chunk_response(object);
             Ok(())
@@ -104,13 +103,13 @@ async fn write(
     context: &Context,
     cluster: &KafkaCluster,
     version: Option<String>,
-    annotations: BTreeMap<String, String>,
+    base: ObjectMeta,
     write: &ChunkWrite,
 ) -> Result<KafkaPartitions, Error> {
     context.may_write()?;
     let name = names::partitions_object(&cluster.name_any(), write.chunk);
     let version = version.filter(|_| !write.create);
-    let metadata = ObjectMeta { annotations: Some(annotations), ..metadata(cluster, name.clone(), version) };
+    let metadata = metadata(cluster, name.clone(), version, base);
     let object = KafkaPartitions { metadata, spec: write.spec.clone() };
     let parameters = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
     let (path, text) =
@@ -146,7 +145,7 @@ fn api(context: &Context, cluster: &KafkaCluster) -> Api<KafkaPartitions> {
 /// Returns the metadata of a KafkaPartitions object. The KafkaCluster is its owner only if the volumes are
 /// deleted with the cluster. Otherwise the object must outlive the cluster: the retained data is unusable
 /// without the partition state, because epochs must never decrease.
-fn metadata(cluster: &KafkaCluster, name: String, version: Option<String>) -> ObjectMeta {
+fn metadata(cluster: &KafkaCluster, name: String, version: Option<String>, base: ObjectMeta) -> ObjectMeta {
     let labels = [
         (names::CLUSTER, cluster.name_any()),
         (names::MANAGED_BY, MANAGER.to_owned()),
@@ -157,7 +156,14 @@ fn metadata(cluster: &KafkaCluster, name: String, version: Option<String>) -> Ob
     ObjectMeta {
         name: Some(name),
         namespace: cluster.namespace(),
-        labels: Some(labels.map(|(key, value)| (key.to_owned(), value)).into()),
+        labels: Some(
+            base.labels
+                .into_iter()
+                .flatten()
+                .chain(labels.map(|(key, value)| (key.to_owned(), value)))
+                .collect(),
+        ),
+        annotations: base.annotations,
         owner_references: owners,
         resource_version: version,
         ..ObjectMeta::default()

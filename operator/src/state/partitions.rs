@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use milena_controller::{ChunkWrite, Cluster, Plan};
@@ -12,6 +13,7 @@ use milena_crds::rollback::{self, RollbackReport};
 use milena_crds::{KafkaCluster, names};
 
 use super::State;
+use crate::ownership::ForeignMetadata;
 
 /// The last seen metadata of one cluster's KafkaPartitions objects.
 #[derive(Debug, Default)]
@@ -30,6 +32,7 @@ struct ChunkMetadata {
     recorded_uid: Option<String>,
     is_copy: bool,
     cluster_id: Option<String>,
+    foreign: ForeignMetadata,
 }
 
 impl ChunkIndex {
@@ -87,14 +90,17 @@ impl State {
         self.objects.known.iter().filter(|(_, known)| is_old(known)).map(|(chunk, _)| *chunk).collect()
     }
 
-    /// Returns the annotations for a KafkaPartitions object that is being written.
-    pub fn annotations_of(&self, write: &ChunkWrite) -> BTreeMap<String, String> {
+    /// Returns the annotations for a KafkaPartitions object that is being written, and other tools' labels.
+    pub fn metadata_of(&self, write: &ChunkWrite) -> ObjectMeta {
         let known = self.objects.known.get(&write.chunk).filter(|_| !write.create);
         let all = [
             (names::OWN_UID, known.and_then(|known| known.uid.clone())),
             (names::CLUSTER_ID, self.cluster_id()),
         ];
-        all.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
+        let ForeignMetadata { labels, mut annotations, .. } =
+            known.map(|known| known.foreign.clone()).unwrap_or_default();
+        annotations.extend(all.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))));
+        ObjectMeta { labels: Some(labels), annotations: Some(annotations), ..ObjectMeta::default() }
     }
 
     /// Stores a KafkaPartitions object from a response, unless it was deleted since.
@@ -115,6 +121,7 @@ impl State {
             recorded_uid: object.annotations().get(names::OWN_UID).cloned(),
             is_copy: object.is_copy(),
             cluster_id: named_cluster_id(object.annotations()),
+            foreign: ForeignMetadata::of(&object.metadata),
         };
         let older = |last: &ChunkMetadata| number(&known.version) < number(&last.version);
         if self.objects.known.get(&chunk).is_some_and(older) || self.is_foreign(&known) {

@@ -22,6 +22,7 @@ use crate::{
     cluster::{Observed, build, diff, is_paused, validate::ResolvedCluster},
     context::Context,
     error::Error,
+    ownership::ForeignMetadata,
 };
 
 /// The Kubernetes API behind a listener type.
@@ -228,6 +229,8 @@ async fn write_route(
         Ok(_) | Err(Error::Conflict) => context.may_write()?,
         Err(error) => return Err(error),
     }
+    let foreign = ForeignMetadata::read(api, &name).await?;
     with_timeout(api.delete(&name, &DeleteParams::default())).await?;
-    with_timeout(api.patch(&name, &params, &patch)).await
+    let created = with_timeout(api.patch(&name, &params, &patch)).await?;
+    Ok(foreign.restore(api, created).await)
 }

@@ -198,7 +198,7 @@ class Consumer(Application):
 
         def check():
             self._drain()
-            assert all(end in self.received for end in ends), self.errors
+            assert all(end in self.received for end in ends), (list(ends), list(self.received)[-8:], self.errors)
             return True
 
         wait.until(check, f"{self.role} to read {self.topic}", every=0.3)

@@ -14,6 +14,7 @@
 //! All traffic uses the internal port, on which both ends prove their [`identity`].
 
 mod client;
+mod copy_sources;
 mod fetcher;
 mod fetcher_group;
 mod first_release;
@@ -49,10 +50,12 @@ use uuid::Uuid;
 
 use crate::node::Node;
 use client::ConnectionPool;
+use copy_sources::CopySources;
 use fetcher::Command;
 use fetcher_group::FetcherGroup;
 use health::Health;
 use session::Session;
+use throttled::FollowerThrottle;
 
 pub use client::PeerRequestError;
 pub use first_release::{question_of_first_release, serve_first_release};
@@ -159,6 +162,10 @@ pub struct Replication {
     followed: Mutex<HashMap<(Uuid, i32), Following>>,
     /// Replication sessions, by follower.
     sessions: Mutex<HashMap<i32, Vec<Weak<Session>>>>,
+    /// The leaders from which this broker is catching up.
+    copy_sources: Arc<CopySources>,
+    /// The throttle that all sessions of a follower share, by follower.
+    follower_throttles: Mutex<HashMap<i32, Arc<FollowerThrottle>>>,
     /// Health of the other brokers.
     health: Mutex<Health>,
     /// Notified when a broker's process is found dead or returns.
@@ -178,6 +185,8 @@ impl Default for Replication {
             fetchers: Mutex::new(Some(HashMap::new())),
             followed: Mutex::default(),
             sessions: Mutex::default(),
+            copy_sources: Arc::default(),
+            follower_throttles: Mutex::default(),
             health: Mutex::default(),
             deaths: Notify::new(),
             relief: watch::Sender::default(),
@@ -246,6 +255,10 @@ impl Replication {
         if self.health.lock().on_no_process(follower, image, Instant::now()) {
             self.deaths.notify_one();
         }
+    }
+
+    fn follower_throttle(&self, follower: i32) -> Arc<FollowerThrottle> {
+        self.follower_throttles.lock().entry(follower).or_default().clone()
     }
 
     fn add_session(&self, follower: i32, session: &Arc<Session>) {

@@ -42,7 +42,7 @@ impl Default for Throttle {
 }
 
 impl Throttle {
-    fn rate(&self) -> i64 {
+    pub(crate) fn rate(&self) -> i64 {
         self.rate.load(Ordering::Relaxed)
     }
 

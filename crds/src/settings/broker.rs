@@ -867,8 +867,9 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         long(1),
         "52428800",
         "Maximum rate at which a broker sends existing records to replicas that copy a whole log, for a \
-         reassignment or after a start on an empty disk. Newly produced records do not count, so every replica \
-         catches up. Manual reassignments can set their own limit (kafka-reassign-partitions.sh --throttle).",
+         reassignment or after a start on an empty disk. A broker receives at most twice this rate from all \
+         leaders together. Newly produced records do not count, so every replica catches up. \
+         Manual reassignments can set their own limit (kafka-reassign-partitions.sh --throttle).",
     ),
     setting(
         "milena.remote.delete.delay.ms",

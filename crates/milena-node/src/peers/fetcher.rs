@@ -23,7 +23,9 @@ use tracing::{debug, info};
 use uuid::Uuid;
 
 use super::{
-    Peers, frame,
+    Peers,
+    copy_sources::LaggingPartitions,
+    frame,
     frame::Frames,
     identity::{key_of, until_encrypted, until_replaced},
     probe::{note_hang_up, reach},
@@ -91,6 +93,9 @@ pub struct Fetcher {
     held: HashSet<u32>,
     /// Slows the replicas that are out of sync while their disk is behind.
     catch_up: WritePacer,
+    lagging: LaggingPartitions,
+    /// The number of copy sources in the last heartbeat of this session.
+    reported_sources: Option<u32>,
     /// Wakes the fetcher when a partition's log has been flushed to disk.
     flushed: Arc<Waiter>,
 }
@@ -116,6 +121,8 @@ impl Fetcher {
     /// Creates a fetcher with no partitions.
     pub fn new(peers: Arc<Peers>, leader: i32) -> Fetcher {
         Fetcher {
+            lagging: LaggingPartitions::new(peers.replication.copy_sources.clone(), leader),
+            reported_sources: None,
             peers,
             leader,
             numbers: HashMap::new(),
@@ -149,7 +156,9 @@ impl Fetcher {
                 continue;
             }
             let begun = Instant::now();
-            match self.exchange(&mut commands).await {
+            let ended = self.exchange(&mut commands).await;
+            self.lagging.clear();
+            match ended {
                 Ok(Ended::Stopped) => return,
                 Ok(Ended::Idle) => continue,
                 Err(error) => {
@@ -209,6 +218,7 @@ impl Fetcher {
             Command::Leave(topic, index, successor) => {
                 if let Some(number) = self.numbers.remove(&(topic, index)) {
                     self.followed.remove(&number);
+                    self.lagging.remove(number);
                     self.left.push((number, successor));
                 }
             }
@@ -241,6 +251,7 @@ impl Fetcher {
             "following the leader"
         );
         // A new session has no state on the leader, so request every partition.
+        self.reported_sources = None;
         self.left.clear();
         self.stuck.clear();
         self.unreadable.clear();
@@ -357,6 +368,12 @@ impl Fetcher {
                 None => {}
             }
             one.in_flight = next;
+            if next.is_none() {
+                self.lagging.remove(number);
+            } else if is_new_to_leader && lags_behind(&one.partition, i64::MAX) {
+                // The leader's first response will show whether there is anything to copy.
+                self.lagging.insert(number);
+            }
             if requests.len() >= MAX_REQUESTS_PER_FRAME {
                 frame::write(connection, &[requests.take_frame().freeze()]).await?;
             }
@@ -364,11 +381,15 @@ impl Fetcher {
         for number in std::mem::take(&mut self.stuck) {
             requests.push(number, &PartitionRequest::CannotAppend);
         }
+        let sources = self.peers.replication.copy_sources.count();
+        if self.reported_sources.replace(sources) != Some(sources)
+            || requests.is_empty() && self.last_sent_at.elapsed() >= HEARTBEAT_INTERVAL
+        {
+            frame::write(connection, &[wire::encode_copy_sources(sources)]).await?;
+            self.last_sent_at = Instant::now();
+        }
         if !requests.is_empty() {
             frame::write(connection, &[requests.take_frame().freeze()]).await?;
-            self.last_sent_at = Instant::now();
-        } else if self.last_sent_at.elapsed() >= HEARTBEAT_INTERVAL {
-            frame::write(connection, &[wire::encode_heartbeat().freeze()]).await?;
             self.last_sent_at = Instant::now();
         }
         Ok(())
@@ -430,7 +451,19 @@ impl Fetcher {
             self.catch_up
                 .record_background(records.len() as u64, one.partition.reader().write_backlog_percent());
         }
-        match one.partition.take_answer(&fetch, &response.answer, records) {
+        let taken = one.partition.take_answer(&fetch, &response.answer, records);
+        let is_lagging = match response.answer {
+            LeaderResponse::Records { high_watermark, .. } => {
+                taken != Taken::Failed && lags_behind(&one.partition, high_watermark)
+            }
+            _ => taken == Taken::Again && lags_behind(&one.partition, i64::MAX),
+        };
+        if is_lagging {
+            self.lagging.insert(response.slot);
+        } else {
+            self.lagging.remove(response.slot);
+        }
+        match taken {
             Taken::Again => self.due.push(response.slot),
             Taken::Failed => {
                 self.failed.insert(response.slot);
@@ -464,6 +497,11 @@ async fn next_frame(
 fn is_throttled(partition: &Partition) -> bool {
     let me = partition.member().broker;
     partition.config().throttled_followers.has(partition.index, me) && is_out_of_sync(partition)
+}
+
+/// Returns whether the replica's log ends before `offset`, and the ISR does not list its current log generation.
+fn lags_behind(partition: &Partition, offset: i64) -> bool {
+    !partition.state().isr.contains(&partition.member()) && partition.reader().log_end_offset() < offset
 }
 
 fn is_out_of_sync(partition: &Partition) -> bool {

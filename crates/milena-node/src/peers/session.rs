@@ -28,7 +28,7 @@ use super::{
     probe::probe_follower,
     references::{self, ReferenceResponse},
     slot::{Outgoing, Slot},
-    throttled::HeldBack,
+    throttled::{FollowerThrottle, HeldBack},
     wire,
     wire::{Hello, MAX_SLOTS, PartitionRequest, Welcome, WireError},
 };
@@ -50,6 +50,7 @@ const MAX_KEPT_BUFFER_BYTES: usize = 64 * 1024;
 pub struct Session {
     follower: Member,
     supports_references: bool,
+    throttle: Arc<FollowerThrottle>,
     signal: Arc<Signal>,
     slots: Mutex<Slots>,
     close: Notify,
@@ -94,6 +95,7 @@ pub async fn serve(
     let session = Arc::new(Session {
         follower: hello.follower,
         supports_references,
+        throttle: peers.replication.follower_throttle(follower),
         signal: Arc::new(Signal::default()),
         slots: Mutex::default(),
         close: Notify::new(),
@@ -142,6 +144,9 @@ impl Session {
             let frame = frames.next(connection).await?;
             let length = frame.len();
             peers.replication.health.lock().on_follower_frame(self.follower.broker);
+            if let Some(sources) = wire::decode_copy_sources(&frame) {
+                self.throttle.set_sources(sources);
+            }
             let mut replaced = 0;
             for (number, request, committed) in
                 wire::decode_with_committed(frame, self.follower).map_err(invalid)?
@@ -236,7 +241,7 @@ impl Session {
         let (mut waits, mut gone) = (false, false);
         loop {
             let mut alive = false;
-            let pause = held.release(&peers.node.throttles, &mut backlog);
+            let pause = held.release(&peers.node.throttles, &self.throttle, &mut backlog);
             if backlog.is_empty() {
                 if !waits && !self.signal.is_quiet() {
                     (waits, gone) = (true, false);
@@ -308,7 +313,7 @@ impl Session {
             let Some(slot) = slots.by_number.get_mut(&number) else { continue };
             let mut most = (config.replica_response_bytes - len).min(config.replica_fetch_bytes);
             let brake = slot.throttled_by();
-            let throttle = brake.map(|brake| brake.throttle(&peers.node.throttles));
+            let throttle = brake.map(|brake| brake.limit(&peers.node.throttles, &self.throttle));
             let rate_has_room = throttle.is_none_or(|throttle| throttle.pause().is_zero());
             if let (Some(brake), Some(throttle)) = (brake, throttle) {
                 let of_rate = if rate_has_room { throttle.piece() } else { 0 };
@@ -339,7 +344,7 @@ impl Session {
                 }
             };
             if let Some(throttle) = throttle {
-                throttle.took_in_background(slot.growth.send(sent, rate_has_room));
+                throttle.charge(slot.growth.send(sent, rate_has_room));
                 copied += sent;
             }
             len += sent;

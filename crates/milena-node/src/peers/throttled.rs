@@ -1,8 +1,16 @@
 //! Tracks the partitions of a replication session that wait for a throttle.
 
-use std::{collections::VecDeque, time::Duration};
+use std::{
+    collections::VecDeque,
+    sync::atomic::{AtomicU32, Ordering::Relaxed},
+    time::Duration,
+};
 
 use crate::throttle::{Throttle, Throttles};
+
+/// Number of leaders that may copy to one follower at the full rate. More leaders share the same total, so a
+/// rebuild loads its broker no more in a large cluster than in a cluster of 3.
+const FULL_RATE_SOURCES: usize = 2;
 
 /// The reason why replication of a partition to a follower is throttled.
 #[derive(Clone, Copy, Debug)]
@@ -14,10 +22,63 @@ pub(super) enum Throttled {
 }
 
 impl Throttled {
-    pub(super) fn throttle(self, throttles: &Throttles) -> &Throttle {
+    pub(super) fn limit<'a>(self, throttles: &'a Throttles, follower: &'a FollowerThrottle) -> Limit<'a> {
         match self {
-            Throttled::Named => &throttles.leader,
-            Throttled::Added => &throttles.added,
+            Throttled::Named => Limit { leader: &throttles.leader, share: None },
+            Throttled::Added => {
+                Limit { leader: &throttles.added, share: follower.share(throttles.added.rate()) }
+            }
+        }
+    }
+}
+
+/// Limits this leader to its share of the total rate at which one follower copies whole logs.
+#[derive(Default)]
+pub(super) struct FollowerThrottle {
+    /// Number of leaders from which the follower is catching up, according to its last heartbeat.
+    sources: AtomicU32,
+    /// Runs at the full rate, and bytes are weighted by the number of sources. Changing the rate instead would
+    /// cancel the current pause whenever that number changes.
+    throttle: Throttle,
+}
+
+impl FollowerThrottle {
+    pub(super) fn set_sources(&self, sources: u32) {
+        self.sources.store(sources, Relaxed);
+    }
+
+    fn share(&self, rate: i64) -> Option<(&Throttle, usize)> {
+        self.throttle.set_rate(rate);
+        let sources = self.sources.load(Relaxed) as usize;
+        (sources > FULL_RATE_SOURCES).then_some((&self.throttle, sources))
+    }
+}
+
+/// The throttles that apply to a response.
+#[derive(Clone, Copy)]
+pub(super) struct Limit<'a> {
+    leader: &'a Throttle,
+    /// The follower's throttle and its number of sources, if they have to share its rate.
+    share: Option<(&'a Throttle, usize)>,
+}
+
+impl Limit<'_> {
+    /// Returns how long to wait before sending more, which may be zero.
+    pub(super) fn pause(self) -> Duration {
+        self.leader.pause().max(self.share.map_or(Duration::ZERO, |(throttle, _)| throttle.pause()))
+    }
+
+    /// Returns the maximum size of one response, in bytes.
+    pub(super) fn piece(self) -> usize {
+        let piece = self.leader.piece();
+        self.share.map_or(piece, |(_, sources)| (piece / sources * FULL_RATE_SOURCES).max(1))
+    }
+
+    /// Counts `bytes` that were just sent.
+    pub(super) fn charge(self, bytes: usize) {
+        self.leader.took_in_background(bytes);
+        if let Some((throttle, sources)) = self.share {
+            throttle.took(bytes.saturating_mul(sources) / FULL_RATE_SOURCES);
         }
     }
 }
@@ -80,7 +141,12 @@ impl HeldBack {
 
     /// Moves waiting partitions to the send queue `backlog` if their throttle allows more bytes now. Returns
     /// the time until the next of the remaining partitions may be sent.
-    pub(super) fn release(&mut self, throttles: &Throttles, backlog: &mut VecDeque<u32>) -> Option<Duration> {
+    pub(super) fn release(
+        &mut self,
+        throttles: &Throttles,
+        follower: &FollowerThrottle,
+        backlog: &mut VecDeque<u32>,
+    ) -> Option<Duration> {
         let mut shortest: Option<Duration> = None;
         for brake in [Throttled::Named, Throttled::Added] {
             let list = self.list(brake);
@@ -88,7 +154,7 @@ impl HeldBack {
             if list.is_empty() {
                 continue;
             }
-            let pause = brake.throttle(throttles).pause();
+            let pause = brake.limit(throttles, follower).pause();
             if pause.is_zero() {
                 backlog.extend(list.drain(..));
             } else {
@@ -102,6 +168,21 @@ impl HeldBack {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn total_rate_is_the_same_for_any_number_of_sources() {
+        for (sources, pause_ms) in [(0, 10), (1, 10), (2, 10), (3, 15), (8, 40), (66, 330)] {
+            let (throttles, follower) = (Throttles::default(), FollowerThrottle::default());
+            throttles.added.set_rate(1000);
+            follower.set_sources(sources);
+            let limit = || Throttled::Added.limit(&throttles, &follower);
+            limit().charge(10);
+            assert_eq!(limit().pause(), Duration::from_millis(pause_ms), "{sources} sources");
+            assert_eq!(Throttled::Named.limit(&throttles, &follower).pause(), Duration::ZERO);
+            follower.set_sources(1);
+            assert_eq!(limit().pause(), Duration::from_millis(10), "the other sources have finished");
+        }
+    }
 
     #[test]
     fn newly_produced_bytes_bypass_the_throttle() {

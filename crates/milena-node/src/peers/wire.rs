@@ -10,6 +10,7 @@
 //!             fetch: topic id 16 bytes, partition i32, leader epoch i32, offset i64, last epoch i32, log start i64
 //!             fetch with committed offset: as fetch, then the end of the committed records i64
 //!             leave for another leader: new leader i32, leader epoch i32
+//! heartbeat   0 u32, number of leaders from which the follower is catching up u32 (0 if absent)
 //! responses   count u32, of: slot u32, leader epoch i32, offset i64 (both from the fetch), kind u8
 //!             0 refused; 1 diverging: epoch i32, end offset i64; 2 starts later: log start i64
 //!             3 records: high watermark i64, log start i64, length u32, batches
@@ -270,6 +271,19 @@ pub fn encode_heartbeat() -> BytesMut {
     BytesMut::from(&0u32.to_be_bytes()[..])
 }
 
+/// Encodes a heartbeat with the number of leaders from which the follower is catching up. Leaders up to 0.2.1
+/// ignore the number.
+pub(super) fn encode_copy_sources(sources: u32) -> Bytes {
+    let mut frame = encode_heartbeat();
+    frame.put_u32(sources);
+    frame.freeze()
+}
+
+/// Returns the number of sources in a follower's heartbeat, or `None` for any other frame.
+pub(super) fn decode_copy_sources(mut frame: &[u8]) -> Option<u32> {
+    (frame.try_get_u32().ok()? == 0).then(|| frame.try_get_u32().unwrap_or(0))
+}
+
 /// Decodes the partition requests of the follower `replica`.
 #[deprecated(note = "drops the committed offsets that safety rule 6 needs; use `decode_with_committed`")]
 pub fn decode_requests(frame: Bytes, replica: Member) -> Result<Vec<(u32, PartitionRequest)>, WireError> {
@@ -490,6 +504,16 @@ mod tests {
         assert!(Welcome::new(7).supports_successors());
         let older = Welcome::decode(welcome.slice(..6)).unwrap();
         assert_eq!((older.leader, older.supports_successors()), (7, false));
+    }
+
+    #[test]
+    fn heartbeats_with_and_without_sources_are_compatible() {
+        assert_eq!(decode_copy_sources(&encode_copy_sources(8)), Some(8));
+        assert_eq!(decode_copy_sources(&encode_heartbeat()), Some(0));
+        assert_eq!(decode_with_committed(encode_copy_sources(8), member()).unwrap(), []);
+        let mut requests = RequestFrame::default();
+        requests.push(8, &PartitionRequest::Leave);
+        assert_eq!(decode_copy_sources(&requests.take_frame()), None);
     }
 
     #[test]

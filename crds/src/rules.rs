@@ -1,7 +1,5 @@
 //! The CRDs and their CEL validation rules, with which the API server rejects specs that can never be valid.
 
-mod config_keys;
-
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinition, JSON, JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,
     ValidationRule,
@@ -316,21 +314,7 @@ pub fn definitions() -> Vec<CustomResourceDefinition> {
         with_rules(KafkaUser::crd(), USER),
     ];
     definitions.iter_mut().for_each(set_default_status);
-    definitions.iter_mut().for_each(reject_unknown_config_keys);
     definitions
-}
-
-fn reject_unknown_config_keys(definition: &mut CustomResourceDefinition) {
-    let specs = definition.spec.versions.iter_mut().filter_map(|version| {
-        version.schema.as_mut()?.open_api_v3_schema.as_mut()?.properties.as_mut()?.get_mut("spec")
-    });
-    for spec in specs {
-        for (kind, field) in config_keys::FIELDS {
-            if kind == definition.spec.names.kind {
-                spec.x_kubernetes_validations.get_or_insert_default().push(config_keys::rule(kind, field));
-            }
-        }
-    }
 }
 
 /// Makes the API server report [`NOT_OBSERVED`] until the operator writes a status. Helm and Flux (kstatus) treat a
@@ -369,7 +353,6 @@ pub fn count() -> usize {
         + ORIGINS.len()
         + USER.len()
         + CONNECT.len()
-        + config_keys::FIELDS.len()
 }
 
 fn with_rules(mut definition: CustomResourceDefinition, rules: &[Rule]) -> CustomResourceDefinition {

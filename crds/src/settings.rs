@@ -6,6 +6,7 @@
 
 mod broker;
 pub mod connection_rates;
+pub(crate) mod deserialize;
 mod docs;
 mod dynamic;
 mod effective;

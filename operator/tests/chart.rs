@@ -198,7 +198,7 @@ fn admission_policies_are_rendered_without_a_cluster() {
     let Some(helm) = Helm::find() else { return };
     let all = helm.template(&[]).unwrap();
     for kind in ["ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"] {
-        assert_eq!(all.iter().filter(|one| one["kind"] == kind).count(), 2, "{kind}");
+        assert_eq!(all.iter().filter(|one| one["kind"] == kind).count(), 4, "{kind}");
     }
 }
 

@@ -440,8 +440,8 @@ impl Scene {
         assert_eq!((spec.config["log.retention.ms"].as_str(), spec.config.len()), ("5", 2));
         assert!(spec.config_by_broker.len() == 20 && spec.config_by_broker["19"][name].as_str() == "6");
         sees(broker, |image| image.settings.own.len() == 20).await;
-        let refused = broker.alter_brokers(Some(1), change("num.partitions", Some("5"))).await.unwrap_err();
-        assert!(refused.message.contains("unknown field"), "{refused}");
+        let refused = broker.alter_brokers(Some(1), change(name, Some("fast"))).await.unwrap_err();
+        assert!(refused.message.contains("should match"), "{refused}");
         let all = (0..20).map(|id| broker.alter_brokers(Some(id), change(name, None)));
         assert!(join_all(all).await.iter().all(Result::is_ok));
         assert!(self.api::<KafkaCluster>().get("demo").await.unwrap().spec.config_by_broker.is_empty());

@@ -1,5 +1,9 @@
 //! The CRD schema of `spec.config`. It has one property per config, so the API server validates each value
-//! and `kubectl explain` lists all configs. Unknown keys are not pruned, so that a rule can reject them.
+//! and `kubectl explain` lists all configs. Unknown keys are not pruned, so that the chart's admission policy
+//! or the operator can reject them.
+//!
+//! The limits of `i64` and `f64` are omitted as bounds. They would be written with an unsigned exponent, which
+//! YAML 1.1 parsers such as PyYAML read as a string.
 
 use schemars::{Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
@@ -57,7 +61,8 @@ fn override_property(setting: &Setting) -> Value {
         SettingType::Short(range) | SettingType::Int(range) | SettingType::Long(range) => {
             let pattern = if range.min >= 0 { NATURAL } else { INTEGER };
             // The API server stores bounds as floats. `i64::MAX` would overflow and reject every number.
-            let (min, max) = (range.min, Some(range.max).filter(|max| *max != i64::MAX));
+            let max = (range.max != i64::MAX).then_some(range.max);
+            let min = (range.min != i64::MIN).then_some(range.min);
             json!({ "x-kubernetes-int-or-string": true, "pattern": pattern, "minimum": min, "maximum": max })
         }
         _ => property(setting),
@@ -90,7 +95,8 @@ fn property(setting: &Setting) -> Value {
             integer(setting, range)
         }
         SettingType::Double(min, max) => scalar(json!({
-            "minimum": min, "maximum": max, "pattern": DOUBLE, "not": { "enum": [true, false] }
+            "minimum": (min > f64::MIN).then_some(min), "maximum": (max < f64::MAX).then_some(max),
+            "pattern": DOUBLE, "not": { "enum": [true, false] }
         })),
         SettingType::Enum(values) => json!({ "type": "string", "enum": values }),
         SettingType::List(values) if !values.is_empty() => {

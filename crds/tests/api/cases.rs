@@ -71,8 +71,8 @@ pub const CASES: &[Case] = &[
     topic("b", "{cluster: demo, topicName: __consumer_offsets}"),
     topic(LONG, "{cluster: demo}").refused("max allowed length 249"),
     topic(LONG, "{cluster: demo, topicName: short}"),
-    topic("c", "{cluster: demo, config: {retention.m: 1}}")
-        .refused(r#"unknown field ["retention.m"]"#),
+    // The chart's admission policy and the operator reject unknown config keys, but the schema does not.
+    topic("c", "{cluster: demo, config: {retention.m: 1}}"),
     topic("c", "{cluster: demo, config: {retention.ms: abc}}").refused("should match"),
     topic("c", "{cluster: demo, config: {retention.ms: -2}}").refused("allowed: at least -1"),
     topic("c", "{cluster: demo, config: {retention.ms: '-2'}}").refused("allowed: at least -1"),
@@ -130,7 +130,7 @@ pub const CASES: &[Case] = &[
     cluster("v", "{storage: {size: 1Gi, volumes: 2}}"),
     cluster("v", "{storage: {size: 1Gi}}"),
     cluster("l", "{storage: {size: 1073741824}}"),
-    cluster("l", "{storage: {size: 1Gi}, config: {listeners: x}}").refused("unknown field"),
+    cluster("l", "{storage: {size: 1Gi}, config: {listeners: x}}"),
     cluster("l", "{storage: {size: 1Gi}, config: {default.replication.factor: 3}}"),
     cluster("l", "{storage: {size: 1Gi}, config: {default.replication.factor: 0}}").refused("at least 1"),
     cluster("l", "{storage: {size: 1Gi}, config: {log.retention.hours: 1.5}}")
@@ -144,8 +144,7 @@ pub const CASES: &[Case] = &[
         .refused("greater than or equal to 0"),
     cluster("o", "{storage: {size: 1Gi}, configByBroker: {1: {log.cleaner.threads: '-2'}}}")
         .refused("should match"),
-    cluster("o", "{storage: {size: 1Gi}, configByBroker: {1: {num.partitions: 2}}}")
-        .refused("unknown field"),
+    cluster("o", "{storage: {size: 1Gi}, configByBroker: {1: {num.partitions: 2}}}"),
     cluster("o", "{storage: {size: 1Gi}, configByBroker: {o-1: {log.cleaner.threads: 2}}}")
         .refused("must be a broker id"),
     cluster(
@@ -155,8 +154,7 @@ pub const CASES: &[Case] = &[
     ),
     cluster("g", "{storage: {size: 1Gi}, configByGroup: {a: {consumer.session.timeout.ms: 0}}}")
         .refused("greater than or equal to 1"),
-    cluster("g", "{storage: {size: 1Gi}, configByGroup: {a: {share.session.timeout: 50000}}}")
-        .refused("unknown field"),
+    cluster("g", "{storage: {size: 1Gi}, configByGroup: {a: {share.session.timeout: 50000}}}"),
     cluster("g", "{storage: {size: 1Gi}, configByGroup: {'': {consumer.session.timeout.ms: 50000}}}")
         .refused("non-empty group id"),
     cluster("demo-bootstrap", "{storage: {size: 1Gi}}").refused("must not end with -bootstrap"),

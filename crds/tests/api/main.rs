@@ -3,7 +3,6 @@
 
 mod argo_cd;
 mod cases;
-mod config_keys;
 mod converted;
 mod default_status;
 mod field_conflicts;
@@ -34,7 +33,6 @@ async fn api_server_accepts_valid_and_rejects_invalid_objects() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     long_values(&plane.client).await;
     subresources(&plane.client).await;
-    config_keys::check_all(&plane.client).await;
     converted::check_all(&plane.client).await;
     default_status::check_all(&plane.client).await;
     field_conflicts::check_all(&plane.client).await;

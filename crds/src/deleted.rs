@@ -60,6 +60,14 @@ pub struct DeletedTopic {
     pub copied: bool,
 }
 
+/// A further field of a serialized [`DeletedTopic`]. Adding it to that struct would break the public API.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Owner {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    owner_namespace: Option<String>,
+}
+
 impl DeletedTopic {
     /// Parses the record of a soft-deleted topic. Returns `None` if it is invalid.
     #[must_use]
@@ -71,6 +79,27 @@ impl DeletedTopic {
     #[must_use]
     pub fn text(&self) -> Option<String> {
         serde_json::to_string(self).ok()
+    }
+
+    /// Serializes the record together with the namespace that may restore the topic, if its KafkaTopic was a
+    /// [delegate](crate::namespaces). Releases up to 0.2.1 ignore that field.
+    #[must_use]
+    pub fn text_with_owner(&self, owner_namespace: Option<&str>) -> Option<String> {
+        #[derive(Serialize)]
+        struct Record<'a> {
+            #[serde(flatten)]
+            topic: &'a DeletedTopic,
+            #[serde(flatten)]
+            owner: Owner,
+        }
+        let owner = Owner { owner_namespace: owner_namespace.map(str::to_owned) };
+        serde_json::to_string(&Record { topic: self, owner }).ok()
+    }
+
+    /// Returns the namespace that [`Self::text_with_owner`] stored in a record.
+    #[must_use]
+    pub fn read_owner(text: &str) -> Option<String> {
+        serde_json::from_str::<Owner>(text).ok()?.owner_namespace
     }
 
     /// Returns the Kafka topic name.
@@ -165,6 +194,12 @@ mod tests {
         assert_eq!(topic.name(), "Orders.v1");
         assert_eq!(topic.annotations(id)[names::TOPIC_ID], id.to_string());
         assert_eq!(DeletedTopic::read("replicas=0"), None);
+
+        assert_eq!(topic.text_with_owner(None), topic.text());
+        assert_eq!(DeletedTopic::read_owner(&topic.text().unwrap()), None);
+        let owned = topic.text_with_owner(Some("shop")).unwrap();
+        assert_eq!(DeletedTopic::read_owner(&owned).as_deref(), Some("shop"));
+        assert_eq!(DeletedTopic::read(&owned), Some(topic));
     }
 
     #[test]

@@ -117,7 +117,8 @@ impl KafkaPartitionsSpec {
             topic.held.extend(topic.partitions.keys());
             topic.copied |= is_copy;
             topic.deleted = restored.cloned().unwrap_or(topic.deleted);
-            if let Some(held) = topic.text() {
+            let owner = DeletedTopic::read_owner(text);
+            if let Some(held) = topic.text_with_owner(owner.as_deref()) {
                 *text = held;
             }
         }

@@ -40,7 +40,7 @@ use crate::context::Context;
 use crate::leader::NamespaceClaims;
 use crate::reconciler;
 use crate::state::Clusters;
-use crate::watch::ObjectName;
+use crate::watch::{ObjectName, name_of};
 use connector::ConnectorReconciler;
 use workers::ConnectReconciler;
 
@@ -109,9 +109,13 @@ impl Shared {
 
 /// Starts the KafkaConnect and KafkaConnector controllers. If their CRDs or RBAC permissions are missing, the
 /// rest of the operator keeps working.
-pub fn start(context: &Context, clusters: &Arc<Clusters>, claimed: &NamespaceClaims) {
-    let (connects, connectors) =
-        (Cache::<KafkaConnect>::watch(context), Cache::<KafkaConnector>::watch(context));
+pub fn start(
+    context: &Context,
+    clusters: &Arc<Clusters>,
+    claimed: &NamespaceClaims,
+    connects: Arc<Cache<KafkaConnect>>,
+) {
+    let connectors = Cache::<KafkaConnector>::watch(context);
     let shared = Arc::new(Shared {
         clusters: Arc::clone(clusters),
         claimed: claimed.clone(),
@@ -129,6 +133,18 @@ pub fn start(context: &Context, clusters: &Arc<Clusters>, claimed: &NamespaceCla
     reconciler::spawn(connects, triggers, move |connect| ConnectReconciler::new(&for_connects, connect));
     let triggers = connectors.subscribe();
     reconciler::spawn(connectors, triggers, move |connector| ConnectorReconciler::new(&shared, connector));
+}
+
+/// Returns the [`names::metric_name`] of each topic in which Connect workers store their state in `cluster`,
+/// together with their KafkaConnect.
+pub fn storage_topics(connects: &Cache<KafkaConnect>, cluster: &ObjectName) -> Vec<(String, ObjectName)> {
+    let mut topics = Vec::new();
+    for connect in connects.store().state_filter(|it| access::cluster_name(it).as_ref() == Some(cluster)) {
+        let storage = properties::Storage::of(&connect);
+        topics.extend(storage.topics.map(|(_, topic)| (names::metric_name(&topic), name_of(&*connect))));
+    }
+    topics.sort();
+    topics
 }
 
 /// Returns whether an object is paused or being deleted.

@@ -179,3 +179,12 @@ impl<K: Kind> Delegate<K> {
 pub fn delegate_name(cluster: &str, (namespace, name): &ObjectName, kafka_name: &str) -> String {
     names::object_name_in(&format!("{cluster}/{kafka_name}"), &format!("{namespace}.{name}"))
 }
+
+/// Returns whether `object` is the [`delegate_name`] of `original` or of another resource in its namespace. A
+/// delegate keeps its name when its original is renamed.
+pub fn is_delegate_name(object: &str, cluster: &str, original: &ObjectName, kafka_name: &str) -> bool {
+    let former = object.rsplit_once("--").and_then(|(stem, _)| Some(stem.split_once('.')?.1));
+    let mut candidates = former.into_iter().chain([original.1.as_str()]);
+    candidates
+        .any(|name| object == delegate_name(cluster, &(original.0.clone(), name.to_owned()), kafka_name))
+}

@@ -9,6 +9,7 @@ mod connection;
 mod labels;
 mod plan;
 mod policy;
+mod reserved_topics;
 mod secret;
 mod topics;
 mod user_names;
@@ -22,17 +23,19 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::StreamExt as _;
 use k8s_openapi::api::core::v1::{Namespace, Secret};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::Api;
 use milena_controller::TopicIdUse;
 use milena_crds::credentials::UserCredentials;
-use milena_crds::{KafkaCluster, KafkaTopic, KafkaUser, names};
+use milena_crds::{KafkaCluster, KafkaConnect, KafkaTopic, KafkaUser, names};
 use tokio::time::sleep;
 use tracing::Instrument as _;
 
 use crate::api::with_timeout;
+use crate::cache::Cache;
 use crate::context::Context;
 use crate::delegates::registry::{DelegateCache, KindCache};
 use crate::error::Error;
@@ -55,10 +58,12 @@ const MIN_RECONCILE_INTERVAL: Duration = Duration::from_millis(100);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Interval between checks whether a Secret refresh or a retry of a rejected write is due.
 const IDLE_INTERVAL: Duration = Duration::from_secs(5);
+/// Maximum number of changed KafkaConnects that one reconcile covers.
+const CONNECT_BATCH: usize = 256;
 
 /// Starts a task for each cluster that has topics or users in other namespaces, or still has their delegates
 /// (the copies in the cluster's own namespace).
-pub async fn run(clusters: Arc<Clusters>, context: Context) {
+pub async fn run(clusters: Arc<Clusters>, connects: Arc<Cache<KafkaConnect>>, context: Context) {
     let labels = Arc::new(LabelWatch::default());
     loop {
         for delegate_cache in clusters.delegates.opened().await {
@@ -67,6 +72,7 @@ pub async fn run(clusters: Arc<Clusters>, context: Context) {
                 writer: Writer::default(),
                 passwords: None,
                 clusters: Arc::clone(&clusters),
+                connects: Arc::clone(&connects),
                 context: context.clone(),
                 labels: Arc::clone(&labels),
                 delegate_cache,
@@ -114,6 +120,7 @@ pub async fn check_namespace(
 /// Reconciles one cluster's KafkaTopics and KafkaUsers in other namespaces.
 struct Task {
     clusters: Arc<Clusters>,
+    connects: Arc<Cache<KafkaConnect>>,
     context: Context,
     delegate_cache: Arc<DelegateCache>,
     labels: Arc<LabelWatch>,
@@ -127,6 +134,7 @@ struct Task {
 impl Task {
     async fn run(mut self) {
         let mut namespaces = self.labels.subscribe();
+        let mut connects = self.connects.subscribe().ready_chunks(CONNECT_BATCH);
         while self.context.wait_until_active().await
             && !self.clusters.delegates.close_if_empty(&self.delegate_cache)
         {
@@ -138,6 +146,7 @@ impl Task {
                 tokio::select! {
                     () = self.delegate_cache.wake.notified() => break,
                     Ok(()) = namespaces.changed() => break,
+                    Some(_) = connects.next() => break,
                     true = self.context.wait_for_user_cache(), if !knew_users => break,
                     () = sleep(if is_done { IDLE_INTERVAL } else { RETRY_DELAY }) => {}
                 }
@@ -165,7 +174,16 @@ impl Task {
         let claims = |topic: &str| {
             handle.as_ref().map(|it| it.state().controller.claims_of(topic)).unwrap_or_default()
         };
-        let inputs = PlanInputs { policy: &policy, namespaces: &namespaces, now, claims: &claims };
+        let deleted_topic_owner = |id| handle.as_ref()?.state().controller.deleted_topic_owner(id);
+        let connect_topics = crate::connect::storage_topics(&self.connects, &policy.name);
+        let inputs = PlanInputs {
+            policy: &policy,
+            namespaces: &namespaces,
+            now,
+            claims: &claims,
+            deleted_topic_owner: &deleted_topic_owner,
+            connect_topics: &connect_topics,
+        };
         let topics = self.delegate_cache.of_kind::<KafkaTopic>();
         self.writer.expire_delays();
 

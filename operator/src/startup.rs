@@ -65,11 +65,12 @@ pub fn start(
     }));
     users::start(&clusters, &claimed, listed.subscribe());
     tokio::spawn(watch_secrets(context.clone(), Arc::clone(&clusters), new_namespaces, listed));
-    tokio::spawn(crate::namespaces::run(Arc::clone(&clusters), context.clone()));
+    let connects = crate::cache::Cache::<milena_crds::KafkaConnect>::watch(context);
+    tokio::spawn(crate::namespaces::run(Arc::clone(&clusters), Arc::clone(&connects), context.clone()));
     tokio::spawn(cluster::revoke_orphaned_bindings(context.clone()));
     start_optional_watches(context, &clusters, users_synced, ended);
     start_mirrors(context, &clusters, mirrors_synced, ended);
-    crate::connect::start(context, &clusters, &claimed);
+    crate::connect::start(context, &clusters, &claimed, connects);
     crate::schemas::start(context, &clusters, &claimed, clock);
     let starter = Starter { context, lists: Arc::new(PendingLists::new(synced)), is_optional: false, ended };
     let (scope, client) = (&context.scope, &context.client);

@@ -46,6 +46,12 @@ impl Controller {
         !claims.is_empty() && claims.iter().all(|name| of(name).as_deref() == Some(namespace))
     }
 
+    /// Returns the other namespace that a soft-deleted topic belonged to. Releases up to 0.2.1 did not record it.
+    #[must_use]
+    pub fn deleted_topic_owner(&self, id: Uuid) -> Option<String> {
+        self.chunks.deleted().get(id)?.owner.clone()
+    }
+
     /// Returns the current use of a topic id.
     #[must_use]
     pub fn use_of(&self, id: Uuid) -> TopicIdUse {

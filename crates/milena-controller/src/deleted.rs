@@ -14,7 +14,7 @@ use k8s_openapi::jiff::Timestamp;
 use milena_crds::deleted::DeletedTopic;
 use milena_crds::partition::{PartitionKey, PartitionState};
 use milena_crds::restore::COPIED;
-use milena_crds::{KafkaPartitionsSpec, KafkaTopic, KafkaTopicSpec, names};
+use milena_crds::{KafkaPartitionsSpec, KafkaTopic, KafkaTopicSpec, names, namespaces};
 use milena_reasons::Reason;
 use milena_records::deletion;
 use uuid::Uuid;
@@ -43,6 +43,8 @@ pub(crate) struct SoftDeletedTopic {
     /// The soft-deletion record from one of the topic's KafkaPartitions objects, without the partition
     /// states.
     pub(crate) topic: Arc<DeletedTopic>,
+    /// The namespace that owned the topic, if its KafkaTopic was a delegate.
+    pub(crate) owner: Option<String>,
     /// Number of the topic's partitions in each KafkaPartitions object.
     pub(crate) chunks: BTreeMap<u32, usize>,
 }
@@ -56,15 +58,17 @@ impl SoftDeletedTopics {
             self.touched.insert(topic.name().to_owned());
             self.names.entry(topic.name().to_owned()).or_default().insert(id);
             let topic = Arc::new(topic);
-            let away = self
-                .topics
-                .entry(id)
-                .or_insert(SoftDeletedTopic { topic: topic.clone(), chunks: BTreeMap::new() });
+            let owner = text.and_then(|text| DeletedTopic::read_owner(text));
+            let away = self.topics.entry(id).or_insert(SoftDeletedTopic {
+                topic: topic.clone(),
+                owner: owner.clone(),
+                chunks: BTreeMap::new(),
+            });
             // A topic can span several KafkaPartitions objects, and each of them stores the deletion time.
             // The times can differ, because after an etcd restore they are reset one object at a time. Use
             // the latest time.
             if topic.deleted.0 > away.topic.deleted.0 {
-                away.topic = topic;
+                (away.topic, away.owner) = (topic, owner);
             }
             away.chunks.insert(chunk, count);
             return;
@@ -278,9 +282,10 @@ impl Writes<'_> {
             held: BTreeSet::new(),
             copied: false,
         };
+        let owner = annotations.and_then(|all| Some(namespaces::split(all.get(namespaces::DELEGATE_OF)?)?.0));
         let chunks = self.chunks_of(id);
         !chunks.is_empty()
-            && chunks.into_iter().all(|chunk| soft_delete(self.object(chunk), id, record.clone()))
+            && chunks.into_iter().all(|chunk| soft_delete(self.object(chunk), id, record.clone(), owner))
     }
 
     /// Restores a soft-deleted topic's partition states, without leaders.
@@ -298,7 +303,12 @@ impl Writes<'_> {
     }
 }
 
-fn soft_delete(object: &mut KafkaPartitionsSpec, id: Uuid, mut record: DeletedTopic) -> bool {
+fn soft_delete(
+    object: &mut KafkaPartitionsSpec,
+    id: Uuid,
+    mut record: DeletedTopic,
+    owner: Option<&str>,
+) -> bool {
     let is_its = |key: &String| key.parse::<PartitionKey>().ok().filter(|key| key.topic_id == id);
     let states =
         object.partitions.iter().filter_map(|(key, text)| Some((is_its(key)?.partition, text.clone())));
@@ -310,7 +320,7 @@ fn soft_delete(object: &mut KafkaPartitionsSpec, id: Uuid, mut record: DeletedTo
     }
     record.held = object.held.keys().filter_map(|key| Some(is_its(key)?.partition)).collect();
     record.copied = object.held.iter().any(|(key, why)| why == COPIED && is_its(key).is_some());
-    let Some(text) = record.text() else { return false };
+    let Some(text) = record.text_with_owner(owner) else { return false };
     object.partitions.retain(|key, _| is_its(key).is_none());
     object.held.retain(|key, _| is_its(key).is_none());
     object.restorable.insert(id.to_string(), text);

@@ -11,6 +11,7 @@ use milena_crds::{KafkaTopic, names};
 use milena_reasons::{AnyReason, Reason};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
+use uuid::Uuid;
 
 use super::policy::{Namespaces, Permit, Policy};
 use super::secret::SecretRequest;
@@ -45,6 +46,10 @@ pub struct PlanInputs<'a> {
     /// Given a Kafka topic name, returns the names of the KafkaTopics in the cluster's own namespace that use
     /// it.
     pub claims: &'a (dyn Fn(&str) -> Vec<String> + Sync),
+    /// Given the id of a soft-deleted topic, returns the namespace that is recorded as its owner.
+    pub deleted_topic_owner: &'a (dyn Fn(Uuid) -> Option<String> + Sync),
+    /// The result of [`crate::connect::storage_topics`] for the cluster.
+    pub connect_topics: &'a [(String, ObjectName)],
 }
 
 /// One write to the API server.

@@ -95,6 +95,8 @@ fn with_inputs<T>(fields: &str, decide: impl FnOnce(&PlanInputs<'_>) -> T) -> T 
         namespaces: &namespaces,
         now: Time(Timestamp::UNIX_EPOCH),
         claims: &claims,
+        deleted_topic_owner: &|_| None,
+        connect_topics: &[("work-offsets".to_owned(), ("billing".to_owned(), "work".to_owned()))],
     })
 }
 

@@ -16,8 +16,9 @@ use uuid::Uuid;
 
 use super::plan::{self, Job, PlanInputs, Rejection, Write};
 use super::policy::Permit;
+use super::reserved_topics;
 use crate::delegates::registry::KindCache;
-use crate::delegates::{Delegate, DelegateRecord, Kind as _, delegate_name};
+use crate::delegates::{Delegate, DelegateRecord, Kind as _, is_delegate_name};
 use crate::watch::{ObjectName, name_of};
 
 /// The annotations that hold one-time requests, such as leader elections. The operator moves them from an
@@ -41,7 +42,9 @@ pub fn plan(
     let mut holders: HashMap<String, ObjectName> =
         claiming.map(|delegate| (delegate.object.kafka_name(), delegate.of.clone())).collect();
     for (original, delegate) in pairs {
-        let writes = match (inputs.permit(&name_of(&**original).0), delegate) {
+        let reserved = delegate.and_then(|delegate| reserved_topics::check_delegate(inputs, delegate));
+        let permit = reserved.map_or_else(|| inputs.permit(&name_of(&**original).0), Permit::Denied);
+        let writes = match (permit, delegate) {
             (Permit::NoNamespace, _) => Vec::new(),
             (Permit::Allowed, Some(delegate)) => sync_delegate(inputs, original, delegate),
             (Permit::Allowed, None) if original.is_paused_or_deleting() => Vec::new(),
@@ -50,7 +53,7 @@ pub fn plan(
                 Err(rejection) => report_rejection(inputs, original, rejection).into_iter().collect(),
             },
             (Permit::Denied(rejection), _) => {
-                // The cluster does not allow this namespace. Detach the application's KafkaTopic from its
+                // The namespace may not have this topic. Detach the application's KafkaTopic from its
                 // copy in the cluster's namespace (the delegate), so that deleting the application's
                 // KafkaTopic no longer deletes the Kafka topic.
                 let unbind = delegate.and_then(|one| plan::change(one, &one.unbound(), None, Vec::new()));
@@ -73,6 +76,9 @@ pub fn by_namespace<'a>(
 ) -> HashMap<&'a str, BTreeSet<&'a str>> {
     let mut all: HashMap<&str, BTreeSet<&str>> = HashMap::new();
     for delegate in cache.delegates.values().filter(|delegate| !has_lost_name(&delegate.object)) {
+        if reserved_topics::check_delegate(inputs, delegate).is_some() {
+            continue;
+        }
         let topic = &delegate.object;
         // Normally a topic is listed once its status shows partitions. But a delegate (the copy in the
         // cluster's namespace) has no status just after it was re-created. So also list the topic if no other
@@ -127,6 +133,9 @@ fn hand_over(
 /// Plans what to do with a delegate (the copy in the cluster's namespace) when the application's KafkaTopic
 /// that it represents is missing.
 fn plan_orphan(inputs: &PlanInputs<'_>, delegate: &Arc<Delegate<KafkaTopic>>) -> Option<Write> {
+    if reserved_topics::check_delegate(inputs, delegate).is_some() {
+        return plan::change(delegate, &delegate.unbound(), None, Vec::new());
+    }
     let is_open = matches!(inputs.permit(&delegate.of.0), Permit::Unknown(_));
     (delegate.is_bound() && !is_open).then(|| Write::Dispose(Arc::clone(delegate)))
 }
@@ -162,21 +171,17 @@ fn claim(
     use_of: &dyn Fn(Uuid) -> TopicIdUse,
 ) -> Result<Option<Write>, Rejection> {
     let (name, topic) = (name_of(original), original.topic_name());
-    if topic.starts_with("__") {
-        let message =
-            format!("the topic name {topic} is reserved, because it starts with __: choose a different name");
-        return Err(Rejection::new(Reason::NameReserved, message));
-    }
+    reserved_topics::check_claim(inputs, original, has_partitions(original))?;
     if let Some((namespace, holder)) = holders.get(topic) {
         let message = format!(
             "the topic {topic} belongs to the KafkaTopic {namespace}/{holder}: choose a different name"
         );
         return Err(Rejection::new(Reason::NameTaken, message));
     }
-    let (claims, own) = ((inputs.claims)(topic), inputs.delegate_name(original));
-    if claims.contains(&own) {
+    let claims = (inputs.claims)(topic);
+    if let Some(own) = claims.iter().find(|it| is_delegate_name(it, &inputs.policy.name.1, &name, topic)) {
         holders.insert(topic.to_owned(), name.clone());
-        return Ok(Some(plan::adopt(own, &name)));
+        return Ok(Some(plan::adopt(own.clone(), &name)));
     }
     if let Some(holder) = claims.first() {
         let message = format!(
@@ -210,7 +215,7 @@ enum ExistingData {
 }
 
 /// Returns the id of the existing Kafka topic whose data an application's KafkaTopic takes over, if any. A
-/// KafkaTopic may only take over a topic that it owned before. Its topic id annotation does not prove that,
+/// KafkaTopic may only take over a topic of its own namespace. Its topic id annotation does not prove that,
 /// because anyone who can write the KafkaTopic could put the id of another namespace's topic there.
 fn existing_data(
     inputs: &PlanInputs<'_>,
@@ -229,10 +234,12 @@ fn existing_data(
     let Some(id) = annotated_topic_id(original) else { return Ok(ExistingData::None) };
     let name = name_of(original);
     match use_of(id) {
-        TopicIdUse::Restorable { object, topic }
-            if object == delegate_name(&inputs.policy.name.1, &name, &topic) =>
-        {
-            Ok(ExistingData::Of(id))
+        TopicIdUse::Restorable { object, topic } => {
+            let is_own = match (inputs.deleted_topic_owner)(id) {
+                Some(namespace) => namespace == name.0,
+                None => is_delegate_name(&object, &inputs.policy.name.1, &name, &topic),
+            };
+            Ok(if is_own { ExistingData::Of(id) } else { ExistingData::None })
         }
         TopicIdUse::Going => Ok(ExistingData::Undecided),
         TopicIdUse::Missing => {

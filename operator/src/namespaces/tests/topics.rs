@@ -5,7 +5,7 @@ use milena_crds::names;
 use milena_reasons::Reason;
 
 use super::super::plan::Rejection;
-use super::super::topics::{dispose, plan};
+use super::super::topics::{by_namespace, dispose, plan};
 use super::*;
 use crate::delegates::delegate_name;
 
@@ -168,4 +168,61 @@ fn renamed_original_keeps_its_topic_within_its_namespace() {
     };
     assert_eq!(written(&renamed("shop/b"))["metadata"]["annotations"][DELEGATE_OF], "shop/b");
     assert_eq!(words(&renamed("billing/b")), ["dispose", "NameTaken"]);
+}
+
+#[test]
+fn renamed_or_transferred_topic_is_restored_only_in_its_namespace() {
+    let named = |namespace: &str| delegate_name("demo", &(namespace.to_owned(), "old.v1".to_owned()), "a");
+    // Records of 0.2.1 have no owner.
+    for (former, owner, is_restored) in [
+        (named("shop"), None, true),
+        (named("billing"), None, false),
+        (names::object_name("shop.Private"), None, false),
+        ("transferred".to_owned(), Some("shop"), true),
+        (named("shop"), Some("billing"), false),
+    ] {
+        let cache = kind_cache(vec![object("shop/a", &topic_with_id())], Vec::new());
+        let deleted = TopicIdUse::Restorable { object: former, topic: "a".to_owned() };
+        let recorded = |_| owner.map(str::to_owned);
+        let jobs = with_inputs(SELECTOR, |inputs| {
+            let inputs = PlanInputs { deleted_topic_owner: &recorded, now: inputs.now.clone(), ..*inputs };
+            plan(&inputs, &cache, &|_| deleted.clone())
+        });
+        let id = &written(&jobs)["metadata"]["annotations"][names::TOPIC_ID];
+        assert_eq!(*id == ID, is_restored, "{deleted:?} {owner:?}");
+    }
+}
+
+#[test]
+fn topics_that_milena_uses_are_reserved() {
+    for (at, topic, expected) in [
+        ("shop/a", "_schemas", "NameReserved"),
+        ("shop/a", ".schemas", "NameReserved"),
+        ("shop/a", "__consumer_offsets", "NameReserved"),
+        ("shop/a", "_.transaction.state", "NameReserved"),
+        ("shop/a", "work-offsets", "NameReserved"),
+        ("billing/a", "work-offsets", "create"),
+        ("shop/a", "_schemas2", "create"),
+        ("kafka/a", "_schemas", "create"),
+    ] {
+        let original = object(at, &format!("spec: {{cluster: kafka/demo, topicName: '{topic}'}}"));
+        assert_eq!(words(&decide(vec![original], Vec::new())), [expected], "{at} {topic}");
+    }
+}
+
+#[test]
+fn existing_schemas_topic_is_detached_if_the_cluster_has_a_registry() {
+    let rest = "{spec: {cluster: demo, topicName: _schemas}, status: {partitions: 1}}";
+    let cache = |originals| kind_cache::<KafkaTopic>(originals, vec![delegate("shop/a", rest, |_| {})]);
+    let declared = cache(vec![object("shop/a", "spec: {cluster: kafka/demo, topicName: _schemas}")]);
+    let deleted = cache(Vec::new());
+    with_inputs(&format!("{SELECTOR}, schemaRegistry: {{}}"), |inputs| {
+        assert_eq!(words(&plan(inputs, &declared, &|_| TopicIdUse::Taken)), ["patch", "NameReserved"]);
+        assert_eq!(words(&plan(inputs, &deleted, &|_| TopicIdUse::Taken)), ["patch"]);
+        assert!(by_namespace(inputs, &declared).is_empty());
+    });
+    with_inputs(SELECTOR, |inputs| {
+        assert_eq!(words(&plan(inputs, &deleted, &|_| TopicIdUse::Taken)), ["dispose"]);
+        assert!(by_namespace(inputs, &declared)["shop"].contains("_schemas"));
+    });
 }

@@ -214,7 +214,7 @@ def test_repeated_marker_ends_its_own_transaction_after_a_purge(server, purged):
     assert values(server) == [b"old"] * (2 - purged) + [b"whole"]
 
 
-@pytest.mark.parametrize("purged", [0, 1])
+@pytest.mark.parametrize("purged", [0, 1, 2])
 def test_repeated_marker_needs_no_memory_of_the_loss_and_no_earlier_records(server, purged):
     producer = Transaction(server, "app")
     finish(producer.write("orders", b"whole"), True)

@@ -43,7 +43,8 @@ pub(super) fn load_producers(
     snapshots.remove_where(dir, |offset| offset > range.log_end || offset < first)?;
     snapshots.gap = None;
     let mut state = ProducerState::default();
-    let mut from = range.log_start;
+    // Batches below the log start offset can include the last marker of a producer (safety rule 27).
+    let mut from = first.min(range.log_start);
     while let Some(offset) = snapshots.latest() {
         let loaded = fs::read_small(&snapshots::path(dir, offset))?
             .and_then(|bytes| ProducerState::from_snapshot(&bytes, now_ms, config.producer_id_expiration_ms));

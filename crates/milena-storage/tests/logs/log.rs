@@ -102,7 +102,7 @@ fn duplicates_are_detected_after_a_crash() {
 }
 
 #[test]
-fn forgotten_producer_continues_after_a_crash_undoes_deletion() {
+fn producer_continues_after_a_crash_undoes_deletion() {
     let config = small_segments();
     for mode in [OpenMode::SameBoot, OpenMode::Recover] {
         let dir = scratch();
@@ -112,10 +112,9 @@ fn forgotten_producer_continues_after_a_crash_undoes_deletion() {
         append(&mut log, &batch(NOW, &[b"kept"])).unwrap();
         append(&mut log, &batch(NOW, &[b"truncated"])).unwrap();
         log.delete_records(2).unwrap();
-        // Truncation rebuilds the producer state from the log start offset (2) on. The producer's batches are
-        // at offsets 0 and 1, so the log forgets the producer.
+        // Truncation rebuilds the producer state, also from the batches below the log start offset.
         assert_eq!(log.truncate_to(3, NOW).unwrap(), 3);
-        assert!(log.producers().is_empty());
+        assert!(log.producers().knows_sequence(9));
         sent[2..4].iter().for_each(|bytes| assert!(!append(&mut log, bytes).unwrap().duplicate));
         drop(log);
         // Reopen with log start offset 0, as after a crash before the DeleteRecords was checkpointed.

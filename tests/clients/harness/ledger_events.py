@@ -253,6 +253,9 @@ def full_coordinator_budgets(cluster, ledger):
 
     for add in (add_group, add_transactional_id):
         wait.until(lambda add=add: all(is_refused(add) for _ in range(5)), "the budget to fill", every=0)
+    # A member that leaves its group just after a restart can block.
+    for consumer in ledger.consumers:
+        consumer.close()
     # A budget that is only just full admits some applications when others release memory.
     restart_with_limit("32Mi")
     ledger.change_ids(ledger.applications)

@@ -16,7 +16,7 @@ use std::{
 use milena_admin::BrokerCondition;
 use milena_crds::mirror::Phase;
 use milena_node::{coordinators::describe_hanging, memory::ClientState, node::Node, peers::Peers};
-use milena_reasons::condition_type::{LOAD, MEMORY, RESTORED, TRANSACTIONS};
+use milena_reasons::condition_type::{ACCEPTED, LOAD, MEMORY, RESTORED, TRANSACTIONS};
 use milena_reasons::{AnyReason, Reason, Relayed};
 use milena_replicas::{Partition, View, stalls::aside};
 use milena_replication::PeerHealth;
@@ -143,6 +143,9 @@ pub fn conditions(peers: &Peers) -> Vec<BrokerCondition> {
         .map(|message| (Reason::DiskOverloaded.as_str(), message.to_owned()));
     for (reason, message) in disk.into_iter().chain(node.limits.overloads.list(Instant::now())) {
         add(LOAD, &Relayed(reason), message);
+    }
+    if let Some(refusal) = node.control.spec_refusal() {
+        add(ACCEPTED, &Reason::SpecRefused, format!("the KafkaCluster's spec is refused; {refusal}"));
     }
     conditions.extend(crate::scrub::conditions(node));
     conditions.extend(disputes::conditions(node));

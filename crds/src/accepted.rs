@@ -4,19 +4,23 @@
 //! include it. Readers also remember it, because `kubectl replace` removes annotations, and an exported
 //! manifest brings back old ones.
 
+mod access;
+mod record;
+
 use std::collections::BTreeMap;
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, LabelSelectorRequirement, ObjectMeta};
-use kube::core::Selector;
-use milena_reasons::condition_type;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
+use kube::ResourceExt as _;
+use milena_reasons::{Reason, condition_type};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::namespaces::{NamespaceRights, Namespaces};
 use crate::settings::{Config, check_topic_config};
 use crate::{KafkaCluster, KafkaClusterSpec, KafkaConnect, KafkaConnectSpec, KafkaTopic};
 
-/// Annotation with an [`Accepted`] spec in JSON. Only the operator writes it.
+pub use record::{Recorded, digest};
+
+/// Annotation with an [`Accepted`] spec in JSON. It counts only if the operator wrote it: see [`Recorded`].
 pub const ACCEPTED_SPEC: &str = "milena.dev/accepted-spec";
 /// Annotation of a KafkaCluster: the accepted [`BrokerConfigs`] after a change through the Kafka protocol,
 /// until the operator moves them to [`ACCEPTED_SPEC`]. It is separate because brokers may change nothing else.
@@ -49,14 +53,14 @@ impl<S: Serialize + DeserializeOwned> Accepted<S> {
         }
     }
 
-    /// Returns the value of the annotation, or `None` if it would be too large.
+    /// Returns the value of [`ACCEPTED_CONFIG`], or `None` if it would be too large.
     pub fn to_annotation(&self) -> Option<String> {
         serde_json::to_string(self).ok().filter(|text| text.len() <= MAX_BYTES)
     }
 
     /// Parses an annotation, unless it was copied from a resource with another name.
-    fn read(metadata: &ObjectMeta, annotation: &str) -> Option<Self> {
-        let stored: Self = serde_json::from_str(metadata.annotations.as_ref()?.get(annotation)?).ok()?;
+    fn parse(metadata: &ObjectMeta, annotation: &str) -> Option<Self> {
+        let stored: Self = serde_json::from_str(annotation).ok()?;
         let mut read = Self::new(metadata, stored.spec);
         // A restored resource has a new UID, and its generations start again.
         read.generation = if stored.uid == read.uid { stored.generation.min(read.generation) } else { 1 };
@@ -96,6 +100,27 @@ impl Accepted<KafkaClusterSpec> {
         let spec = BrokerConfigs { config, config_by_broker };
         Accepted { name, uid, generation: generation.saturating_add(1), spec }
     }
+
+    /// Applies the changes in [`ACCEPTED_CONFIG`] that are also in the `requested` spec. A broker writes both
+    /// together, and admission policies check only the spec.
+    fn alter_configs(&mut self, altered: &Accepted<BrokerConfigs>, requested: &KafkaClusterSpec) {
+        let alter = |accepted: &mut Config, altered: &Config, requested: &Config| {
+            accepted.retain(|key, _| altered.contains_key(key) || requested.contains_key(key));
+            accepted
+                .extend(altered.clone().into_iter().filter(|(key, value)| requested.get(key) == Some(value)));
+        };
+        self.generation = altered.generation;
+        alter(&mut self.spec.config, &altered.spec.config, &requested.config);
+        let (altered, requested) = (&altered.spec.config_by_broker, &requested.config_by_broker);
+        let (by_broker, empty) = (&mut self.spec.config_by_broker, Config::new());
+        for id in altered.keys() {
+            by_broker.entry(id.clone()).or_default();
+        }
+        by_broker.retain(|id, config| {
+            alter(config, altered.get(id).unwrap_or(&empty), requested.get(id).unwrap_or(&empty));
+            !config.is_empty()
+        });
+    }
 }
 
 impl KafkaCluster {
@@ -105,20 +130,26 @@ impl KafkaCluster {
         &self,
         remembered: Option<Accepted<KafkaClusterSpec>>,
     ) -> Option<Accepted<KafkaClusterSpec>> {
-        let mut stored = Accepted::<KafkaClusterSpec>::read(&self.metadata, ACCEPTED_SPEC);
+        let mut stored = record::read(self);
         if let Some(stored) = &mut stored
-            && let Some(altered) = Accepted::<BrokerConfigs>::read(&self.metadata, ACCEPTED_CONFIG)
+            && let Some(annotation) = self.annotations().get(ACCEPTED_CONFIG)
+            && let Some(altered) = Accepted::<BrokerConfigs>::parse(&self.metadata, annotation)
             && altered.generation >= stored.generation
         {
-            stored.generation = altered.generation;
-            stored.spec.config = altered.spec.config;
-            stored.spec.config_by_broker = altered.spec.config_by_broker;
+            stored.alter_configs(&altered, &self.spec);
         }
         Accepted::newest(&self.metadata, stored, remembered).filter(|accepted| {
             self.status
                 .as_ref()
                 .is_none_or(|it| !accepted.is_superseded(it.observed_generation, &it.conditions))
         })
+    }
+
+    /// Returns what stays in effect, if the status reports that the spec is refused.
+    #[must_use]
+    pub fn refusal(&self) -> Option<String> {
+        let refused = self.reported().1.iter().find(|it| it.reason == Reason::SpecRefused.as_str())?;
+        Some(refused.message.clone())
     }
 
     /// Returns the spec without quotas and group configs. Like ACLs, they concern individual clients and take
@@ -128,41 +159,18 @@ impl KafkaCluster {
         KafkaClusterSpec { quotas: None, config_by_group: BTreeMap::new(), ..self.spec.clone() }
     }
 
-    /// Returns the resource with the spec that is in effect: the accepted spec, without the permissions that
-    /// the current spec revokes. Until a spec has been accepted, that is the current spec.
+    /// Returns the resource with the spec that is in effect: the accepted spec, with the revocations that need
+    /// no operator. Until a spec has been accepted, that is the current spec.
     #[must_use]
     pub fn in_effect(&self, accepted: Option<&Accepted<KafkaClusterSpec>>) -> Self {
         let mut cluster = self.clone();
         let Some(accepted) = accepted else { return cluster };
-        let requested = std::mem::replace(&mut cluster.spec, accepted.spec.clone());
-        let spec = &mut cluster.spec;
-        (spec.quotas, spec.config_by_group) = (requested.quotas, requested.config_by_group);
-        if let Some(mut authorization) = requested.authorization {
-            if let Some(before) = &spec.authorization {
-                authorization.super_users.retain(|user| before.super_users.contains(user));
-            }
-            // ZooKeeper clients would bypass authorization.
-            (spec.authorization, spec.zookeeper) = (Some(authorization), None);
-        }
-        spec.namespaces = spec.namespaces.take().zip(requested.namespaces).map(|(a, b)| intersect(a, b));
+        let spec =
+            accepted.spec.with_immediate_revocations(&self.spec).unwrap_or_else(|| accepted.spec.clone());
+        let requested = std::mem::replace(&mut cluster.spec, spec);
+        (cluster.spec.quotas, cluster.spec.config_by_group) = (requested.quotas, requested.config_by_group);
         cluster
     }
-}
-
-/// Returns the namespaces and permissions that both specs allow. An invalid selector revokes nothing.
-fn intersect(mut accepted: Namespaces, requested: Namespaces) -> Namespaces {
-    if requested.rights == NamespaceRights::Own {
-        accepted.rights = NamespaceRights::Own;
-    }
-    let selector = requested.selector;
-    if selector != accepted.selector && Selector::try_from(selector.clone()).is_ok() {
-        let labels = selector.match_labels.into_iter().flatten().map(|(key, value)| {
-            LabelSelectorRequirement { key, operator: "In".to_owned(), values: Some(vec![value]) }
-        });
-        let requirements = labels.chain(selector.match_expressions.into_iter().flatten());
-        accepted.selector.match_expressions.get_or_insert_default().extend(requirements);
-    }
-    accepted
 }
 
 impl KafkaConnect {
@@ -172,7 +180,7 @@ impl KafkaConnect {
         &self,
         remembered: Option<Accepted<KafkaConnectSpec>>,
     ) -> Option<Accepted<KafkaConnectSpec>> {
-        let stored = Accepted::read(&self.metadata, ACCEPTED_SPEC);
+        let stored = record::read(self);
         Accepted::newest(&self.metadata, stored, remembered).filter(|accepted| {
             self.status
                 .as_ref()
@@ -180,15 +188,17 @@ impl KafkaConnect {
         })
     }
 
-    /// Returns the resource with the spec that is in effect: the accepted spec, with the current ACLs, and
-    /// without the network peers that the current spec removes.
+    /// Returns the resource with the spec that is in effect: the accepted spec, with the current ACLs and
+    /// network peers unless the current spec adds a peer.
     #[must_use]
     pub fn in_effect(&self, accepted: Option<&Accepted<KafkaConnectSpec>>) -> Self {
         let mut connect = self.clone();
         let Some(accepted) = accepted else { return connect };
         let requested = std::mem::replace(&mut connect.spec, accepted.spec.clone());
-        connect.spec.acls = requested.acls.or(connect.spec.acls);
-        apply_removals(&mut connect.spec.network_policy_peers, &requested.network_policy_peers);
+        if is_subset(&requested.network_policy_peers, &connect.spec.network_policy_peers) {
+            connect.spec.acls = requested.acls.or(connect.spec.acls);
+            connect.spec.network_policy_peers = requested.network_policy_peers;
+        }
         connect
     }
 }
@@ -196,9 +206,13 @@ impl KafkaConnect {
 /// Removes the entries that `requested` lacks, unless it also adds any. A replaced entry is not a revocation,
 /// and removing it before its replacement is accepted would lock clients out.
 pub fn apply_removals<T: PartialEq>(accepted: &mut Vec<T>, requested: &[T]) {
-    if requested.iter().all(|entry| accepted.contains(entry)) {
+    if is_subset(requested, accepted) {
         accepted.retain(|entry| requested.contains(entry));
     }
+}
+
+fn is_subset<T: PartialEq>(part: &[T], whole: &[T]) -> bool {
+    part.iter().all(|entry| whole.contains(entry))
 }
 
 /// The parts of a KafkaTopic's spec that brokers read.
@@ -235,7 +249,7 @@ impl KafkaTopic {
             return None;
         }
         let exists = self.status.as_ref().is_some_and(|status| status.partitions > 0);
-        let stored = Accepted::read(&self.metadata, ACCEPTED_SPEC);
+        let stored = record::read(self);
         let kept = Accepted::newest(&self.metadata, stored, previous().filter(|_| exists))?;
         let is_refused = !is_valid || self.spec.replicas > kept.spec.replicas;
         (is_refused && check_topic_config(&kept.spec.config).is_ok()).then_some(kept)

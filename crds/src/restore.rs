@@ -19,7 +19,7 @@ use crate::{KafkaCluster, KafkaPartitions, KafkaPartitionsSpec, names};
 /// re-created from a backup.
 pub const COPIED: &str = "copied";
 /// The label that Velero sets on restored objects.
-const VELERO: &str = "velero.io/restore-name";
+pub(crate) const VELERO: &str = "velero.io/restore-name";
 /// Length of a cluster id, in characters.
 const CLUSTER_ID_LENGTH: usize = 22;
 

@@ -111,6 +111,11 @@ impl AddressRange {
     pub fn contains(&self, address: IpAddr) -> bool {
         Self::containing(address.to_canonical(), self.prefix) == Some(*self)
     }
+
+    /// Returns whether the range contains all addresses of `other`.
+    pub(crate) fn covers(&self, other: Self) -> bool {
+        self.prefix <= other.prefix && self.contains(other.first)
+    }
 }
 
 impl From<IpAddr> for AddressRange {

@@ -19,7 +19,6 @@ mod pod_diagnostics;
 mod pools;
 mod quantity;
 mod replace;
-mod revocations;
 mod roll;
 mod rollout_record;
 mod stateful_sets;
@@ -122,6 +121,11 @@ impl Observed {
         })
     }
 
+    /// Returns whether the requested spec is the accepted spec.
+    fn is_accepted(&self) -> bool {
+        self.accepted.as_ref().is_some_and(|accepted| accepted.spec == self.requested.spec_to_accept())
+    }
+
     /// Resolves the spec that is in effect.
     fn resolve(&self, context: &Context) -> Result<ResolvedCluster, Invalid> {
         let cluster =
@@ -213,7 +217,7 @@ async fn reconcile(
     }
     observed.assigns_users = assigns_users(context, &mut saved.assigns_users).await?;
 
-    findings.failures.problems = admission::review(handle, context, &observed, &mut saved.dry_run).await?;
+    admission::review(handle, context, &observed, &mut saved.dry_run, findings).await?;
     let reviewed = Arc::clone(&observed.requested);
     if handle.state().accepted != observed.accepted {
         observed = Observed::take(handle, observed.assigns_users).ok_or(Error::NotFound)?;

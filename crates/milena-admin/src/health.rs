@@ -9,7 +9,7 @@ use futures::future::join_all;
 use kafka_protocol::messages::ListPartitionReassignmentsRequest;
 use milena_protocol::client::{EARLIEST, list_offsets_request, offset_at};
 use milena_reasons::Reason;
-use milena_reasons::condition_type::CONNECTION;
+use milena_reasons::condition_type::{ACCEPTED, CONNECTION};
 use serde::Serialize;
 use tokio::time::timeout;
 
@@ -124,6 +124,9 @@ impl Cluster {
                 }
             }
         }
+        // Every broker reports the same refused spec.
+        let first = conditions.iter().find(|it| it.kind == ACCEPTED).map(|it| it.broker);
+        conditions.retain(|it| it.kind != ACCEPTED || Some(it.broker) == first);
         if running.is_empty() {
             // DNS often fails together with the API server, which only a broker can report.
             conditions.splice(..0, self.bootstrap_conditions().await);

@@ -74,6 +74,7 @@ pub struct ImageBuilder {
     topics: Arc<RwLock<Index>>,
     objects: Arc<RwLock<Objects>>,
     lineage: watch::Sender<Lineage>,
+    spec_refusal: watch::Sender<Option<String>>,
     listed: Listed,
     /// Whether the KafkaUsers were listed, or the broker started without authorization. Otherwise a refused list
     /// would leave it without deny rules.
@@ -122,6 +123,7 @@ impl ImageBuilder {
             topics,
             objects,
             lineage: watch::Sender::default(),
+            spec_refusal: watch::Sender::default(),
             listed: Listed::default(),
             has_initial_acls: false,
             has_authorization: false,
@@ -176,6 +178,11 @@ impl ImageBuilder {
     /// of its Kubernetes objects, and its bucket ownership tokens.
     pub fn lineage(&self) -> watch::Receiver<Lineage> {
         self.lineage.subscribe()
+    }
+
+    /// Subscribes to [`KafkaCluster::refusal`].
+    pub fn spec_refusal(&self) -> watch::Receiver<Option<String>> {
+        self.spec_refusal.subscribe()
     }
 
     /// Returns whether the deletion of a topic is still pending: its KafkaTopic (`uid`) was deleted, but the
@@ -325,6 +332,7 @@ impl ImageBuilder {
     }
 
     fn apply_cluster(&mut self, requested: &KafkaCluster, now: Instant) {
+        self.spec_refusal.send_replace(requested.refusal());
         self.accepted = requested.accepted(self.accepted.take());
         let cluster = &mut requested.in_effect(self.accepted.as_ref());
         if let Some(accepted) = &self.accepted {

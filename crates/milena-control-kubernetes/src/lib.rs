@@ -157,6 +157,7 @@ pub struct Kubernetes {
     isr: Isr,
     owner: cluster_copy::Owner,
     lineage: watch::Receiver<Lineage>,
+    spec_refusal: watch::Receiver<Option<String>>,
     registration: Registration,
     position_file: PositionFile,
     rollback: Arc<ArcSwap<RollbackReport>>,
@@ -264,6 +265,7 @@ impl Kubernetes {
         let (catch_up, reader) =
             CatchUp::new(client.clone(), &place, applied, receiver.clone(), Arc::clone(&index));
         let builder = ImageBuilder::new(place.clone(), endpoint, index, objects);
+        let spec_refusal = builder.spec_refusal();
         let (lineage, reporter) = (builder.lineage(), registration.reporter());
         let mut tasks = JoinSet::new();
         tasks.spawn(reader.run());
@@ -311,6 +313,7 @@ impl Kubernetes {
             isr,
             owner,
             lineage,
+            spec_refusal,
             registration,
             position_file,
             rollback,
@@ -550,6 +553,10 @@ impl ControlPlane for Kubernetes {
         declared.iter().any(|id| !image.deleted.contains(id) && !image.away.contains_key(id))
             || report.missing.values().any(|name| name == topic)
             || report.shrunk.values().any(|(name, count)| name == topic && index < *count)
+    }
+
+    fn spec_refusal(&self) -> Option<String> {
+        self.spec_refusal.borrow().clone()
     }
 
     fn rollback_report(&self) -> Arc<RollbackReport> {

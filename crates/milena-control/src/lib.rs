@@ -216,6 +216,11 @@ pub trait ControlPlane: Send + Sync {
         false
     }
 
+    /// Returns the operator's explanation while it refuses the KafkaCluster's spec.
+    fn spec_refusal(&self) -> Option<String> {
+        None
+    }
+
     /// Returns how restored resources differ from the state that this broker last acted on (safety rule 25).
     fn rollback_report(&self) -> Arc<RollbackReport> {
         Arc::default()

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_crds::KafkaTopic;
-use milena_crds::accepted::{ACCEPTED_SPEC, Accepted, TopicSettings};
-use milena_crds::settings::Config;
+use milena_crds::accepted::{ACCEPTED_SPEC, Accepted, Recorded as _, TopicSettings};
+use milena_crds::settings::{Config, check_topic_config};
+use milena_reasons::Reason;
 
 use crate::balance;
 use crate::cluster::Cluster;
@@ -45,13 +46,29 @@ impl Controller {
         blockers
     }
 
+    /// Returns whether any partition lacks its KafkaTopic, as in the middle of a restore.
+    #[must_use]
+    pub fn has_partitions_without_topic(&self) -> bool {
+        balance::all(&self.chunks).any(|(key, ..)| !self.ids.contains_key(&key.topic_id))
+    }
+
     /// Returns the KafkaTopics whose [`ACCEPTED_SPEC`] annotation must be set or removed, with its new value.
     pub fn accepted_specs_to_record(&self) -> impl Iterator<Item = (Arc<KafkaTopic>, Option<String>)> {
         self.kept_settings.iter().filter_map(|(name, kept)| {
-            let (object, wanted) =
-                (&self.topics.get(name)?.object, kept.as_ref().and_then(Accepted::to_annotation));
+            let object = &self.topics.get(name)?.object;
+            let wanted = kept.as_ref().and_then(|kept| object.annotation_for(kept));
             (annotation(object) != wanted.as_ref()).then(|| (Arc::clone(object), wanted))
         })
+    }
+
+    /// Returns the message of a KafkaTopic's `Recorded` condition, which it has while its spec is refused.
+    /// `reason` is the reason of its `Ready` condition.
+    pub(crate) fn topic_digests(&self, name: &str, object: &KafkaTopic, reason: Reason) -> Option<String> {
+        let kept = self.kept_settings.get(name).and_then(Option::as_ref);
+        let is_refused = reason == Reason::TooFewBrokers
+            || object.spec.replicas > Some(self.cluster.as_ref().map_or(0, Cluster::size))
+            || reason != Reason::Ready && check_topic_config(&object.spec.config).is_err();
+        is_refused.then(|| object.digests(kept.and_then(|kept| object.annotation_for(kept)).as_deref()))
     }
 
     /// Returns the config in effect for the KafkaTopic `name`.

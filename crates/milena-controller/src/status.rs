@@ -7,7 +7,7 @@ use milena_crds::partition::{PartitionKey, PartitionState};
 use milena_crds::topic::KafkaTopicStatus;
 use milena_crds::{KafkaTopic, names};
 use milena_reasons::Reason;
-use milena_reasons::condition_type::{AWAITED_TOPIC_ID, PAUSED, READY, SPEC_APPLIED};
+use milena_reasons::condition_type::{AWAITED_TOPIC_ID, PAUSED, READY, RECORDED, SPEC_APPLIED};
 use uuid::Uuid;
 
 use crate::chunks::StoredPartition;
@@ -24,7 +24,7 @@ const NO_BUCKET_MESSAGE: &str = "remote.storage.enable is true, but the cluster 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TopicReadiness {
     ready: bool,
-    reason: Reason,
+    pub(crate) reason: Reason,
     message: String,
     /// A topic id to write to the KafkaTopic's status in place of its current id. Set in two cases: the topic
     /// adopts the records of an earlier topic, or its current id came from another KafkaTopic and must not be
@@ -38,6 +38,8 @@ pub(crate) struct TopicReadiness {
     pub(crate) held_with_leader: usize,
     /// Whether the topic asks for tiered storage in a cluster without a bucket.
     pub(crate) lacks_bucket: bool,
+    /// The message of the `Recorded` condition.
+    pub(crate) digests: Option<String>,
 }
 
 impl TopicReadiness {
@@ -51,6 +53,7 @@ impl TopicReadiness {
             held_back: None,
             held_with_leader: 0,
             lacks_bucket: false,
+            digests: None,
         }
     }
 
@@ -210,6 +213,8 @@ pub(crate) fn of_topic(
     let awaited = readiness
         .awaited_id
         .map(|id| condition(AWAITED_TOPIC_ID, true, Reason::WaitingForHandover.as_str(), id.to_string()));
+    let recorded =
+        readiness.digests.clone().map(|digests| condition(RECORDED, true, Reason::Digest.as_str(), digests));
     let states = || found.iter().filter_map(|found| found.state.as_ref());
     let count = |wanted: fn(&PartitionState) -> bool| size(states().filter(|state| wanted(state)).count());
     // If a partition's state was lost, do not lower `status.partitions`. With a lower count, the lost
@@ -218,7 +223,12 @@ pub(crate) fn of_topic(
     let lost = readiness.reason == Reason::StateLost;
     let known = there.filter(|_| lost).map_or(0, |status| status.partitions);
     KafkaTopicStatus {
-        conditions: std::iter::once(ready).chain(differs).chain(paused).chain(awaited).collect(),
+        conditions: std::iter::once(ready)
+            .chain(differs)
+            .chain(paused)
+            .chain(awaited)
+            .chain(recorded)
+            .collect(),
         observed_generation: object.metadata.generation,
         cluster: (!found.is_empty()).then(|| object.cluster_name().to_owned()),
         topic_id: readiness.new_id.or(object.topic_id()).map(|id| id.as_hyphenated().to_string()),

@@ -80,6 +80,7 @@ impl Controller {
         };
         let mut readiness = readiness.with_held_back(self.deferred_by_pause(&object, &found));
         readiness.held_with_leader = live_id.map_or(0, |id| chunks.held_with_leader(Some(id)));
+        readiness.digests = self.topic_digests(name, &object, readiness.reason);
         readiness.lacks_bucket =
             self.cluster.as_ref().is_some_and(|cluster| cluster.lacks_bucket_for(&object));
         let names_ids = self.cluster.as_ref().is_some_and(|cluster| cluster.names_ids);

@@ -7,6 +7,7 @@ use crate::Row;
 reasons! {
     "All resources" {
         Ready => "There is no problem to report.",
+        Digest => "In `Recorded`: the message has the digest of the annotation `milena.dev/accepted-spec`, or `none`.",
     }
     "Damaged records" {
         Repairing => "A broker is replacing damaged records with a good copy.",
@@ -45,7 +46,7 @@ reasons! {
         Starting Scaling => "Pods are being created or are starting.",
         RollingUpdate => "Brokers are restarting one at a time.",
         ScalingDown => "Partitions are moving off the brokers to be removed.",
-        ScaleDownBlocked => "A topic has more replicas than there would be brokers or is paused, or the remaining volumes are too small.",
+        ScaleDownBlocked => "A topic has more replicas than there would be brokers, is paused or is not restored yet, or the remaining volumes are too small.",
         BrokersNotReady => "A broker of a running cluster is no longer ready.",
         PodsRefused => "A quota or admission policy rejects the pods.",
         OfflinePartitions => "Partitions have no leader.",
@@ -286,6 +287,7 @@ reasons! {
         NotResponding => "The cluster lists the broker as live, but it does not respond.",
         ApiServerUnreachable => "The API server is unreachable or rejects the broker's Lease, so leaders and ISRs cannot change.",
         [Restoring] => "Partitions have no leader until their latest state is recovered.",
+        [SpecRefused] => "The KafkaCluster's spec is refused, and an earlier spec stays in effect.",
         WaitingForReplica => "Writes with `acks=all` wait for a follower that is down or stalled.",
         IsrChangePending => "The API server has not stored an ISR change yet.",
         WaitingForElection => "The leader has stepped down, and no other is elected yet.",

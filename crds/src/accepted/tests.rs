@@ -1,5 +1,3 @@
-use kube::ResourceExt as _;
-use kube::core::SelectorExt as _;
 use serde_json::{Value, json};
 
 use super::*;
@@ -16,22 +14,54 @@ fn accept(generation: i64, spec: Value) -> Accepted<KafkaClusterSpec> {
     Accepted::new(&cluster.metadata, cluster.spec_to_accept())
 }
 
+fn report(cluster: &mut KafkaCluster, observed: i64, conditions: &[(&str, &str)]) {
+    let condition = |(type_, message): &(&str, &str)| json!({ "type": type_, "message": message, "lastTransitionTime": "2026-01-01T00:00:00Z" });
+    let conditions: Vec<_> = conditions.iter().map(condition).collect();
+    cluster.status =
+        serde_json::from_value(json!({ "observedGeneration": observed, "conditions": conditions })).unwrap();
+}
+
+fn annotate(cluster: &mut KafkaCluster, name: &str, text: Option<String>) {
+    cluster.annotations_mut().insert(name.to_owned(), text.unwrap());
+}
+
+fn found(cluster: &KafkaCluster) -> Option<(i64, i32)> {
+    cluster.accepted(None).map(|it| (it.generation, it.spec.brokers))
+}
+
 /// Returns generation 5 of a cluster whose generation 3 was accepted.
 fn waiting() -> KafkaCluster {
     let mut cluster = cluster(5, json!({ "brokers": 1 }));
-    let text = accept(3, json!({ "brokers": 3 })).to_annotation().unwrap();
-    cluster.annotations_mut().insert(ACCEPTED_SPEC.to_owned(), text);
+    let text = cluster.annotation_for(&accept(3, json!({ "brokers": 3 })));
+    let digests = cluster.digests(text.as_deref());
+    report(&mut cluster, 5, &[(CONDITION, ""), (condition_type::RECORDED, &digests)]);
+    annotate(&mut cluster, ACCEPTED_SPEC, text);
     cluster
 }
 
 #[test]
 fn accepted_spec_survives_restores_but_not_copies() {
-    let found = |cluster: &KafkaCluster| cluster.accepted(None).map(|it| (it.generation, it.spec.brokers));
     let mut cluster = waiting();
     assert_eq!(found(&cluster), Some((3, 3)));
-    cluster.metadata.uid = Some("restored".to_owned());
+    (cluster.metadata.uid, cluster.status) = (Some("restored".to_owned()), None);
     assert_eq!(found(&cluster), Some((1, 3)));
+    let mut edited = cluster.clone();
+    edited.spec.brokers = 2;
+    assert_eq!(found(&edited), None);
     cluster.metadata.name = Some("copy".to_owned());
+    assert_eq!(found(&cluster), None);
+}
+
+#[test]
+fn handwritten_annotations_are_ignored() {
+    let mut cluster = waiting();
+    let configs = accept(3, json!({ "config": { "log.retention.ms": "1" } })).next_configs();
+    annotate(&mut cluster, ACCEPTED_CONFIG, configs.to_annotation());
+    assert!(cluster.accepted(None).unwrap().spec.config.is_empty());
+    let text = cluster.annotation_for(&accept(5, json!({})));
+    annotate(&mut cluster, ACCEPTED_SPEC, text);
+    assert_eq!(found(&cluster), None);
+    cluster.status = None;
     assert_eq!(found(&cluster), None);
 }
 
@@ -46,30 +76,65 @@ fn remembered_spec_replaces_a_missing_or_older_annotation() {
 #[test]
 fn annotation_is_ignored_after_an_operator_downgrade() {
     let mut cluster = waiting();
-    let mut status = json!({ "observedGeneration": 4 });
-    cluster.status = serde_json::from_value(status.clone()).unwrap();
-    assert_eq!(cluster.accepted(None), None);
-    status["conditions"] = json!([{ "type": CONDITION, "lastTransitionTime": "2026-01-01T00:00:00Z" }]);
-    cluster.status = serde_json::from_value(status).unwrap();
-    assert!(cluster.accepted(None).is_some());
+    report(&mut cluster, 4, &[(condition_type::READY, "")]);
+    assert_eq!(found(&cluster), None);
+    report(&mut cluster, 4, &[(condition_type::READY, ""), (CONDITION, "")]);
+    assert_eq!(found(&cluster), Some((3, 3)));
+}
+
+/// Returns changes of access: the field, its old and new value, and whether the change only removes access.
+fn access_changes() -> Vec<(&'static str, Value, Value, bool)> {
+    let (a, b) = (json!({ "name": "a", "port": 9093 }), json!({ "name": "b", "port": 9094 }));
+    let with = |field: &str, value: Value| json!([{ "name": "a", "port": 9093, "tls": true, field: value }]);
+    let ranges = |all: &[&str]| with("configuration", json!({ "loadBalancerSourceRanges": all }));
+    let trusting = |names: &[&str]| {
+        let all: Vec<_> = names.iter().map(|it| json!({ "secretName": it, "certificate": "ca" })).collect();
+        with("authentication", json!({ "type": "tls", "tlsTrustedCertificates": all }))
+    };
+    let users = |all: &[&str]| json!({ "superUsers": all });
+    let teams = |all: &[&str], rights: &str| {
+        let requirement = json!({ "key": "team", "operator": "In", "values": all });
+        json!({ "selector": { "matchExpressions": [requirement] }, "rights": rights })
+    };
+    vec![
+        ("listeners", json!([a, b]), json!([a]), true),
+        ("listeners", json!([a]), json!([b]), false),
+        ("listeners", json!([a]), Value::Null, false),
+        ("listeners", Value::Null, trusting(&[]), false),
+        ("listeners", json!([a]), trusting(&[]), true),
+        ("listeners", trusting(&[]), json!([a]), false),
+        ("listeners", trusting(&["old", "new"]), trusting(&["new"]), true),
+        ("listeners", trusting(&["old"]), trusting(&["new"]), false),
+        ("listeners", ranges(&[]), ranges(&["10.0.0.0/8"]), true),
+        ("listeners", ranges(&[]), ranges(&["10.0.0/8"]), false),
+        ("listeners", ranges(&["10.0.0.0/8"]), ranges(&["10.1.0.0/16"]), true),
+        ("listeners", ranges(&["10.0.0.0/16"]), ranges(&["10.0.0.0/8"]), false),
+        ("listeners", ranges(&["10.0.0.0/8"]), ranges(&[]), false),
+        ("authorization", Value::Null, users(&["alice"]), true),
+        ("authorization", users(&["alice", "bob"]), users(&["bob"]), true),
+        ("authorization", users(&["alice"]), users(&["bob"]), false),
+        ("authorization", users(&[]), Value::Null, false),
+        ("namespaces", teams(&["a", "b"], "Any"), teams(&["a"], "Own"), true),
+        ("namespaces", teams(&["a", "b"], "Own"), teams(&["a"], "Any"), false),
+        ("namespaces", teams(&["a"], "Own"), teams(&["b"], "Own"), false),
+        ("namespaces", teams(&["a"], "Own"), Value::Null, true),
+        ("restApi", json!({}), Value::Null, true),
+        ("schemaRegistry", Value::Null, json!({}), false),
+    ]
 }
 
 #[test]
-fn revocations_take_effect_and_grants_wait() {
-    let spec = |users: [&str; 2], label: &str, rights: &str| {
-        let namespaces = json!({ "selector": { "matchLabels": { label: "yes" } }, "rights": rights });
-        json!({ "authorization": { "superUsers": users }, "namespaces": namespaces })
-    };
-    let accepted = accept(1, spec(["alice", "bob"], "old", "Any"));
-    let effective = cluster(2, spec(["bob", "carol"], "new", "Own")).in_effect(Some(&accepted)).spec;
-    assert_eq!(effective.authorization.unwrap().super_users, ["bob"]);
-    let namespaces = effective.namespaces.unwrap();
-    assert_eq!(namespaces.rights, NamespaceRights::Own);
-    let selector = Selector::try_from(namespaces.selector).unwrap();
-    let allows =
-        |keys: &[&str]| selector.matches(&keys.iter().map(|key| (key.to_string(), "yes".into())).collect());
-    assert!(allows(&["old", "new"]) && !allows(&["old"]) && !allows(&["new"]));
-
-    let effective = cluster(2, json!({})).in_effect(Some(&accepted)).spec;
-    assert_eq!((effective.authorization, effective.namespaces), (accepted.spec.authorization, None));
+fn access_is_entirely_old_or_new_for_each_pair_of_changes() {
+    for (field, old, new, revokes) in access_changes() {
+        for (other, other_old, other_new, other_revokes) in
+            access_changes().into_iter().filter(|it| it.0 != field)
+        {
+            let accepted = accept(1, json!({ field: old, other: other_old }));
+            let requested = cluster(2, json!({ field: new, other: other_new }));
+            let revoked = (revokes && other_revokes).then(|| requested.spec.clone());
+            assert_eq!(accepted.spec.with_revocations(&requested.spec), revoked, "{new} {other_new}");
+            let effective = requested.in_effect(Some(&accepted)).spec;
+            assert!(effective == accepted.spec || Some(effective) == revoked, "{new} {other_new}");
+        }
+    }
 }

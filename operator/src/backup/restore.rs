@@ -9,12 +9,14 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, ApiResource, DynamicObject, ListParams, Patch, PatchParams, PostParams};
 use kube::core::GroupVersionKind;
 use kube::{Client, ResourceExt as _};
+use milena_crds::accepted::{ACCEPTED_SPEC, digest};
 use milena_crds::{GROUP, KafkaTopic, VERSION, names};
 use serde_json::json;
 use tokio::sync::watch::{Receiver, Sender};
 use tokio::time::sleep;
 
 use super::save::{crd_uids_annotation, recorded_crd_uids, secret_name, selector};
+use crate::accepted::recorded_condition;
 use crate::api::{MANAGER, Scope, with_timeout};
 use crate::crds::{CrdUids, KINDS};
 use crate::error::Error;
@@ -241,7 +243,12 @@ async fn create_from_copy(client: &Client, namespace: &str, copy: String) -> Res
     // Restore the status too, because it records which one-time requests in annotations, such as unclean
     // elections, were completed. Without it, those requests would run again if a GitOps tool re-applies the
     // annotations.
-    if let Some(status) = object.data.get("status").filter(|status| !status.is_null()) {
+    let mut status =
+        object.data.get("status").and_then(|status| status.as_object()).cloned().unwrap_or_default();
+    if let Some(record) = object.annotations().get(ACCEPTED_SPEC) {
+        status.insert("conditions".to_owned(), json!([recorded_condition(digest(record))]));
+    }
+    if !status.is_empty() {
         let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
         with_timeout(api.patch_status(&name, &parameters, &Patch::Merge(json!({ "status": status }))))
             .await?;

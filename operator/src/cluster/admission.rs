@@ -4,17 +4,19 @@ use std::time::Instant;
 
 use kube::core::Selector;
 use milena_controller::{Cluster, Evictable};
-use milena_crds::accepted::{ACCEPTED_SPEC, Accepted};
+use milena_crds::accepted::{ACCEPTED_SPEC, Accepted, Recorded as _};
 use milena_crds::topic::requests::HasCompletedRequests as _;
 use milena_crds::{KafkaCluster, KafkaClusterSpec};
 use milena_reasons::Reason;
+use milena_reasons::condition_type::RECORDED;
 
 use super::build::{self, DesiredObject};
 use super::failures::{Failure, describe};
 use super::listeners::{self, PodLocation, ResolvedListeners};
+use super::status::ReconcileResult;
 use super::steps::BUDGETS;
 use super::validate::{self, Invalid, ResolvedCluster};
-use super::{Observed, POLL_INTERVAL, apply, drain, is_paused, revocations, status, template_revisions};
+use super::{Observed, POLL_INTERVAL, apply, drain, is_paused, status, template_revisions};
 use crate::accepted;
 use crate::context::Context;
 use crate::error::Error;
@@ -23,10 +25,10 @@ use crate::state::{Handle, Summary};
 /// Maximum number of topics that a blocked scale-down names for each cause.
 const MAX_NAMED_TOPICS: usize = 10;
 
-/// The generation, time and problems of the last dry run.
-pub type LastDryRun = Option<(Option<i64>, Instant, Vec<Invalid>)>;
+/// The last dry run: the generation and the number of owned objects, its time, and its problems.
+pub type LastDryRun = Option<((Option<i64>, usize), Instant, Vec<Invalid>)>;
 
-/// Decides which spec is in effect and records it. Returns the reasons if the requested spec is refused.
+/// Decides which spec is in effect and records it. Adds the reasons to `findings` if the spec is refused.
 ///
 /// # Errors
 /// A routine error, such as a concurrent change of the KafkaCluster.
@@ -35,13 +37,18 @@ pub async fn review(
     context: &Context,
     observed: &Observed,
     last: &mut LastDryRun,
-) -> Result<Vec<Invalid>, Error> {
+    findings: &mut ReconcileResult,
+) -> Result<(), Error> {
     let requested = observed.requested.as_ref();
     let spec = requested.spec_to_accept();
-    let is_unchanged = observed.accepted.as_ref().is_some_and(|accepted| accepted.spec == spec);
+    let is_unchanged = observed.is_accepted();
     let (accepted, mut problems) = match observed.accepted.clone() {
-        None => first_spec(handle, context, observed),
-        Some(accepted) if is_paused(requested) && !is_unchanged => (Some(accepted), Vec::new()),
+        None => first_spec(handle, context, observed, last).await,
+        Some(mut accepted) if is_paused(requested) && !is_unchanged => {
+            // Record the revocations that are in effect, so that a later edit does not undo them.
+            accepted.spec = observed.cluster.spec_to_accept();
+            (Some(accepted), Vec::new())
+        }
         Some(mut accepted) => {
             let problems = match check(handle, context, observed) {
                 Ok(_) if is_unchanged => Vec::new(),
@@ -51,28 +58,47 @@ pub async fn review(
             if problems.is_empty() {
                 accepted = Accepted::new(&requested.metadata, spec);
             } else {
-                revocations::apply(&mut accepted.spec, &spec);
+                accepted.spec = revoke_access(context, observed).await.unwrap_or(accepted.spec);
+                accepted.spec.storage.delete_with_cluster &= spec.storage.delete_with_cluster;
             }
             (Some(accepted), problems)
         }
     };
-    let Some(accepted) = accepted else { return Ok(problems) };
-    match accepted::record(context, requested, accepted.to_annotation()).await {
-        Ok(response) => handle.state().accept(accepted, response.map(KafkaCluster::with_open_requests)),
+    let annotation = accepted.as_ref().and_then(|accepted| requested.annotation_for(accepted));
+    findings.digests = requested.digests(annotation.as_deref());
+    match accepted::record(context, requested, annotation).await {
+        Ok(response) => {
+            if let Some(accepted) = accepted {
+                handle.state().accept(accepted, response.map(KafkaCluster::with_open_requests));
+            }
+        }
         Err(error) if error.is_benign() => return Err(error),
         // Reverting to the accepted spec must always work.
         Err(_) if is_unchanged => {}
         Err(error) => problems.push(describe(&format!("annotation {ACCEPTED_SPEC}"), &error)),
     }
-    Ok(problems)
+    findings.failures.problems = problems;
+    Ok(())
 }
 
-/// Reviews a cluster that is new, or comes from a release that recorded no spec. There is no dry run, because
-/// there is no other spec to keep running.
-fn first_spec(
+/// Returns the spec in effect with the access of the refused spec, if that only removes access and can be served.
+async fn revoke_access(context: &Context, observed: &Observed) -> Option<KafkaClusterSpec> {
+    let mut revoked = observed.cluster.as_ref().clone();
+    revoked.spec = revoked.spec_to_accept().with_revocations(&observed.requested.spec)?;
+    let in_use = &observed.summary.brokers_in_use;
+    let cluster = validate::resolve(&revoked, &context.defaults, &observed.sets, in_use).ok()?;
+    let problems =
+        listeners::dry_run::check_security(context, &observed.cluster.spec, &cluster).await.ok()?;
+    problems.is_empty().then_some(revoked.spec)
+}
+
+/// Reviews a cluster that has no accepted spec. It gets a dry run only if it has lost its record. A new cluster
+/// has no other spec to keep running, and a release that recorded no spec has already applied it.
+async fn first_spec(
     handle: &Handle,
     context: &Context,
     observed: &Observed,
+    last: &mut LastDryRun,
 ) -> (Option<Accepted<KafkaClusterSpec>>, Vec<Invalid>) {
     let requested = observed.requested.as_ref();
     let seen = requested.status.as_ref().and_then(|status| status.observed_generation);
@@ -83,6 +109,13 @@ fn first_spec(
         Ok(cluster) => cluster,
         Err(problem) => return (None, vec![problem]),
     };
+    let had_record = requested.reported().1.iter().any(|condition| condition.type_ == RECORDED);
+    if had_record && observed.sets.iter().next().is_some() {
+        let problems = throttled_dry_run(context, observed, cluster.clone(), last).await;
+        if !problems.is_empty() {
+            return (None, problems);
+        }
+    }
     let (mut spec, blocked) =
         (requested.spec_to_accept(), check_scale_down(handle, requested, &cluster).err());
     if blocked.is_some() {
@@ -109,9 +142,25 @@ fn check(handle: &Handle, context: &Context, observed: &Observed) -> Result<Reso
             .map_err(|error| Invalid::spec(format!("spec.namespaces.selector is invalid: {}", error.0)))?;
     }
     if !observed.cluster.spec.broker_ids().is_subset(&cluster.spec.broker_ids()) {
+        check_topics_are_restored(handle, observed)?;
         check_scale_down(handle, &observed.requested, &cluster)?;
     }
     Ok(cluster)
+}
+
+/// Keeps refusing a scale-down that came from a backup until the topics that may block it are back. Velero
+/// restores the KafkaCluster first, then all KafkaPartitions, and then the KafkaTopics.
+fn check_topics_are_restored(handle: &Handle, observed: &Observed) -> Result<(), Invalid> {
+    // Only in a restored resource does the first generation have a predecessor.
+    if observed.requested.metadata.generation == Some(1)
+        && (observed.summary.brokers_in_use.is_empty()
+            || handle.state().controller.has_partitions_without_topic())
+    {
+        let message = "cannot scale down until the cluster's KafkaPartitions and KafkaTopics are restored; if there \
+                       are no more, revert spec.brokers and spec.pools, and then scale down again";
+        return Err(Invalid { reason: Reason::ScaleDownBlocked, message: message.to_owned() });
+    }
+    Ok(())
 }
 
 /// Refuses a scale-down that could not finish.
@@ -141,16 +190,17 @@ async fn throttled_dry_run(
     cluster: ResolvedCluster,
     last: &mut LastDryRun,
 ) -> Vec<Invalid> {
-    let generation = observed.requested.metadata.generation;
+    // A user may delete an object whose update is refused. It must not come back with the old spec.
+    let inputs = (observed.requested.metadata.generation, observed.owned.len());
     if let Some((tried, at, problems)) = last
-        && *tried == generation
+        && *tried == inputs
         && at.elapsed() < POLL_INTERVAL
     {
         return problems.clone();
     }
     let problems =
         dry_run(context, observed, cluster).await.unwrap_or_else(|error| vec![describe("dry run", &error)]);
-    *last = Some((generation, Instant::now(), problems.clone()));
+    *last = Some((inputs, Instant::now(), problems.clone()));
     problems
 }
 
@@ -163,8 +213,8 @@ async fn dry_run(
 ) -> Result<Vec<Invalid>, Error> {
     let locations = listeners::locate_pods(context, &cluster).await?;
     let before = match observed.resolve(context) {
-        Ok(mut accepted) => preview(observed, &mut accepted, &locations)?,
-        Err(_) => Vec::new(),
+        Ok(mut accepted) if observed.accepted.is_some() => preview(observed, &mut accepted, &locations)?,
+        _ => Vec::new(),
     };
     let mut problems = Vec::new();
     for desired in preview(observed, &mut cluster, &locations)? {

@@ -9,6 +9,7 @@ use kube::runtime::events::EventType;
 use kube::{Resource as _, ResourceExt as _};
 use milena_crds::names;
 use milena_reasons::Reason;
+use serde_json::Value;
 
 use super::build::DesiredObject;
 use super::diff::{self, Applied, ApplyCause};
@@ -20,6 +21,9 @@ use crate::context::Context;
 use crate::error::{Error, is_malformed_apply};
 use crate::ownership::{self, Claim, ForeignMetadata};
 use crate::state::{Handle, OwnedName};
+
+/// The field of a Service that cannot change while it has a load balancer.
+const CLASS: &str = "loadBalancerClass";
 
 /// Returns an object's key in the cache.
 pub fn name_of(desired: &DesiredObject) -> OwnedName {
@@ -54,6 +58,7 @@ pub async fn apply(
         check_ownership(context, &present, cluster, &desired.resource).await?;
         if volumes::have_different_templates(&desired.object, &present) {
             // A policy may have changed since the spec was accepted.
+            volumes::dry_run_deletion(context, &present).await?;
             dry_run_replacement(&api, desired).await?;
             let foreign = ForeignMetadata::read(&api, &name.1).await?;
             handle.state().replaced.insert(name.clone(), foreign);
@@ -67,7 +72,17 @@ pub async fn apply(
         name = name.1,
         "applying an object"
     );
-    let mut got = send(&api, desired, PatchParams::apply(MANAGER)).await?;
+    let response = send(&api, desired, PatchParams::apply(MANAGER)).await;
+    if let (Err(Error::Refused(_)), Some(kept)) = (&response, with_live_class(desired, live)) {
+        send(&api, &kept, PatchParams::apply(MANAGER)).await?;
+        let message = format!(
+            "Service {0}: {CLASS} may not change once set. Revert it, or get a new load balancer and address with \
+             `kubectl -n {1} delete service {0}`",
+            name.1, cluster.namespace
+        );
+        return Err(Invalid { reason: Reason::Refused, message }.into());
+    }
+    let mut got = response?;
     let replaced = handle.state().replaced.remove(&name);
     if let Some(foreign) = replaced {
         got = foreign.restore(&api, got).await;
@@ -96,35 +111,78 @@ pub async fn dry_run(
     match &present {
         Some(present) if is_foreign(present) => Err(name_taken(&desired.resource, present)),
         Some(present) if volumes::have_different_templates(&desired.object, present) => {
-            Ok(dry_run_replacement(&api, desired).await?)
+            let mut kept = desired.clone();
+            volumes::keep_template_size(&mut kept.object, present);
+            match volumes::dry_run_deletion(context, present).await {
+                Ok(()) => Ok(dry_run_replacement(&api, desired).await?),
+                // Volumes can grow without a new StatefulSet.
+                Err(Error::Refused(_)) if !volumes::have_different_templates(&kept.object, present) => {
+                    Ok(dry_run_update(&api, &kept).await?)
+                }
+                Err(error) => Err(error.into()),
+            }
         }
         // The spec reverts a change that was never applied.
         live if diff::decide(&desired.object, diff::hash(&desired.object), live.as_ref(), None).is_none() => {
             Ok(())
         }
-        _ => Ok(send(&api, desired, PatchParams::apply(MANAGER).dry_run()).await.map(drop)?),
+        live => match (dry_run_update(&api, desired).await, with_live_class(desired, live.as_ref())) {
+            // The new class must be accepted, so that the Service gets it when the user deletes the Service.
+            (Err(Error::Refused(_)), Some(kept)) => {
+                dry_run_update(&api, &kept).await?;
+                Ok(dry_run_creation(&api, &without_node_ports(&desired.object)).await?)
+            }
+            (response, _) => Ok(response?),
+        },
     }
 }
 
-/// Asks the API server whether a StatefulSet can be deleted and created again.
+async fn dry_run_update(api: &Api<DynamicObject>, desired: &DesiredObject) -> Result<(), Error> {
+    send(api, desired, PatchParams::apply(MANAGER).dry_run()).await.map(drop)
+}
+
+/// Asks the API server whether a StatefulSet can be applied after its deletion.
 async fn dry_run_replacement(api: &Api<DynamicObject>, desired: &DesiredObject) -> Result<(), Error> {
     // An update is expected to fail, but only an apply detects unknown fields.
-    match send(api, desired, PatchParams::apply(MANAGER).dry_run()).await {
+    match dry_run_update(api, desired).await {
         Err(Error::Refused(why)) if !is_malformed_apply(&why) => {}
-        response => drop(response?),
+        response => response?,
     }
-    let parameters = PostParams { dry_run: true, ..PostParams::default() };
-    match with_timeout(api.create(&parameters, &desired.object)).await {
+    dry_run_creation(api, &desired.object).await
+}
+
+/// Asks the API server whether an object can be created once its predecessor is deleted.
+async fn dry_run_creation(api: &Api<DynamicObject>, object: &DynamicObject) -> Result<(), Error> {
+    match with_timeout(api.create(&PostParams { dry_run: true, ..PostParams::default() }, object)).await {
         // The name conflict is detected after validation and admission.
-        Ok(_) | Err(Error::Conflict) => {}
-        // Quotas are checked last, and the deletion frees this one.
-        Err(Error::Refused(why)) if why.contains("requested: count/statefulsets.apps") => {}
-        Err(error) => return Err(error),
-    }
-    match with_timeout(api.delete(&desired.object.name_any(), &DeleteParams::default().dry_run())).await {
-        Ok(_) | Err(Error::NotFound) => Ok(()),
+        Ok(_) | Err(Error::Conflict) => Ok(()),
+        // Quotas are checked last, and the deletion frees the object's share.
+        Err(Error::Refused(why)) if why.contains("exceeded quota") => Ok(()),
         Err(error) => Err(error),
     }
+}
+
+/// Returns a Service with the load balancer class of its `live` version, or None if it has that class already.
+fn with_live_class(desired: &DesiredObject, live: Option<&DynamicObject>) -> Option<DesiredObject> {
+    let class = live?.data.get("spec")?.get(CLASS);
+    if desired.object.data.get("spec")?.get(CLASS) == class {
+        return None;
+    }
+    let mut kept = desired.clone();
+    let spec = kept.object.data.get_mut("spec")?.as_object_mut()?;
+    spec.remove(CLASS);
+    spec.extend(class.map(|class| (CLASS.to_owned(), class.clone())));
+    Some(kept)
+}
+
+/// Returns a Service without its fixed node ports, which its predecessor still holds.
+fn without_node_ports(service: &DynamicObject) -> DynamicObject {
+    let mut service = service.clone();
+    let ports = service.data.pointer_mut("/spec/ports").and_then(Value::as_array_mut);
+    for port in ports.into_iter().flatten().filter_map(Value::as_object_mut) {
+        port.remove("nodePort");
+    }
+    service
 }
 
 fn api_of(context: &Context, cluster: &ResolvedCluster, resource: &ApiResource) -> Api<DynamicObject> {

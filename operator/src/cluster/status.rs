@@ -11,7 +11,7 @@ use milena_crds::topic::requests::HasCompletedRequests as _;
 use milena_crds::{KafkaCluster, names};
 use milena_internal::introduction::members;
 use milena_reasons::condition_type::{
-    BALANCED, BROKERS_APART, LISTENERS, LOG_DIRECTORIES, PAUSED, READY, RECORDS_INTACT, RESTORED,
+    BALANCED, BROKERS_APART, LISTENERS, LOG_DIRECTORIES, PAUSED, READY, RECORDED, RECORDS_INTACT, RESTORED,
     SPEC_APPLIED, UPGRADED, VOLUMES_RESIZED,
 };
 use milena_reasons::{AnyReason, Reason, Relayed};
@@ -53,6 +53,8 @@ pub struct ReconcileResult {
     pub built: Option<ResolvedCluster>,
     /// The reasons why the spec is refused, followed by the failed steps.
     pub failures: Failures,
+    /// The message of the `Recorded` condition.
+    pub digests: String,
     /// The condition types whose steps succeeded. The conditions of the other steps stay as they are.
     pub evaluated: Vec<&'static str>,
     /// Conditions with status `False` that the upgrade and volume steps of the reconcile reported.
@@ -120,7 +122,9 @@ pub async fn report(
         shared.map(|message| FalseCondition { type_: BROKERS_APART, reason: Reason::SharedNode, message });
     let notes = findings.notes.iter().cloned().chain(apart);
     let more = notes.map(|note| condition(&cluster, note.type_, "False", note.reason, note.message));
-    let mut wanted = status(&cluster, summary, &sets, &verdict, findings, more.chain(accepted));
+    let recorded = condition(&cluster, RECORDED, "True", Reason::Digest, findings.digests.clone());
+    let mut wanted =
+        status(&cluster, summary, &sets, &verdict, findings, more.chain(accepted).chain([recorded]));
     keep_previous_fields(&cluster, findings, &mut wanted);
     events::sort_by_importance(&mut wanted.conditions);
     if cluster.status.as_ref() == Some(&wanted) {
@@ -156,13 +160,13 @@ pub async fn report(
 }
 
 fn accepted_condition(state: &State) -> Option<Condition> {
-    let (cluster, accepted) = state.requested.as_deref().zip(state.accepted.as_ref())?;
-    let (is_true, reason, message) = accepted::condition(
-        accepted,
-        &cluster.spec_to_accept(),
-        cluster.metadata.generation,
-        is_paused(cluster),
-    )?;
+    let (cluster, effective) = state.requested.as_deref().zip(state.cluster.as_deref())?;
+    if state.accepted.is_none() && StatefulSets::among(&state.owned).iter().next().is_none() {
+        return None;
+    }
+    let waits = !effective.spec.allows_no_more_than(&cluster.spec);
+    let (is_true, reason, message) =
+        accepted::condition(cluster, state.accepted.as_ref(), is_paused(cluster), waits)?;
     let value = if is_true { "True" } else { "False" };
     Some(condition(cluster, milena_crds::accepted::CONDITION, value, reason, message))
 }

@@ -36,6 +36,14 @@ const SERVICES: &str = "services";
 /// The kinds that give brokers access to the API server.
 const ACCOUNT: [&str; 3] = ["serviceaccounts", "roles", "rolebindings"];
 
+/// Whether pods may be restarted to get their new template.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Rollout {
+    Active,
+    /// An upgrade has stopped partway, or the cluster is paused.
+    Suspended,
+}
+
 /// The steps of one reconcile.
 pub struct Steps<'a> {
     pub handle: &'a Handle,
@@ -68,54 +76,79 @@ impl Steps<'_> {
         self.record_refused_topics().await;
     }
 
+    /// Runs all steps. A step returns None if it has failed, and takes the results that it needs as arguments.
     async fn keep_running(&mut self, mut cluster: ResolvedCluster) {
         let Self { handle, context, observed, .. } = *self;
         let has_listeners = self.serve_clients(&cluster).await;
         let owners = cluster_identity::set_owners_of_secrets(handle, context, &observed.cluster).await;
         self.findings.failures.check("owners of Secrets", owners);
 
-        let templates = self.choose_pod_templates(&mut cluster).await;
-        let is_suspended = self.findings.failures.check("pod templates", templates);
+        let rollout = self.choose_pod_templates(&mut cluster).await;
+        let rollout = self.findings.failures.check("pod templates", rollout);
         let volumes = self.resize_volumes(&mut cluster).await;
-        let Some(desired) = self.build(&cluster, is_suspended == Some(true)) else { return };
+        let Some(desired) = self.build(&cluster, rollout.unwrap_or(Rollout::Active)) else { return };
+        self.apply_supporting_objects(&cluster, &desired, has_listeners).await;
+        let updated = self.update_brokers(&cluster, &desired, rollout, volumes).await;
 
-        self.apply(&cluster, &desired, BUDGETS).await;
+        // A broker whose node is lost is down already, so its replacement does not wait for the update.
+        if let Some(lost) = self.explain_unready_pods(&cluster).await
+            && (updated.is_some() || !lost.is_empty())
+        {
+            self.replace_volumes(&cluster, &lost).await;
+        }
+    }
+
+    /// Applies the objects that need no other step. Removes those of former listeners only if the brokers have
+    /// the current listeners.
+    async fn apply_supporting_objects(
+        &mut self,
+        cluster: &ResolvedCluster,
+        desired: &[DesiredObject],
+        has_listeners: bool,
+    ) {
+        self.apply(cluster, desired, BUDGETS).await;
         for plural in ACCOUNT {
-            self.apply(&cluster, &desired, plural).await;
+            self.apply(cluster, desired, plural).await;
         }
         // A deleted Service loses its external address, so it stays while a revert is likely.
-        let is_accepted =
-            observed.accepted.as_ref().is_some_and(|it| it.spec == observed.requested.spec_to_accept());
-        if self.apply(&cluster, &desired, SERVICES).await && has_listeners && is_accepted {
-            self.prune(&cluster, &desired, SERVICES).await;
+        if self.apply(cluster, desired, SERVICES).await && has_listeners && self.observed.is_accepted() {
+            self.prune(cluster, desired, SERVICES).await;
         }
-        let (config, others) = split_broker_config(&cluster, &desired);
-        if self.apply(&cluster, &others, CONFIG_MAPS).await
+        let (_, others) = split_broker_config(cluster, desired);
+        if self.apply(cluster, &others, CONFIG_MAPS).await
             && has_listeners
             && cluster.spec.listeners.is_none()
         {
-            self.prune(&cluster, &desired, CONFIG_MAPS).await;
+            self.prune(cluster, desired, CONFIG_MAPS).await;
         }
+    }
 
-        // A StatefulSet changes only after the ConfigMap has its rollout record. A missing one need not wait.
-        let has_config = is_suspended.is_some() && self.apply(&cluster, &config, CONFIG_MAPS).await;
-        let mut sets = others;
-        sets.retain(|set| has_config || !observed.owned.contains_key(&apply::name_of(set)));
-        let has_inputs = is_suspended.is_some() && volumes.is_some() && self.can_start_pods(&cluster);
-        let has_sets = has_inputs && self.apply(&cluster, &sets, STATEFUL_SETS).await && has_config;
-        if has_sets {
-            self.prune(&cluster, &desired, STATEFUL_SETS).await;
-            self.findings.built = Some(cluster.clone());
-        }
+    /// Updates the broker config, then the StatefulSets, and then the pods. Stops at the first missing result.
+    async fn update_brokers(
+        &mut self,
+        cluster: &ResolvedCluster,
+        desired: &[DesiredObject],
+        rollout: Option<Rollout>,
+        volumes: Option<volumes::Outcome>,
+    ) -> Option<()> {
+        let rollout = rollout?;
+        let (config, mut others) = split_broker_config(cluster, desired);
+        let has_config = self.apply(cluster, &config, CONFIG_MAPS).await;
 
-        let mut may_restart = has_sets;
-        if let Some(volumes) = volumes.filter(|_| has_sets && is_suspended == Some(false)) {
-            may_restart = self.roll(&cluster, &volumes).await;
+        let volumes = volumes.filter(|_| self.can_start_pods(cluster))?;
+        if !has_config {
+            // A StatefulSet changes only after the ConfigMap has its rollout record. A missing one need not wait.
+            others.retain(|set| !self.observed.owned.contains_key(&apply::name_of(set)));
+            self.apply(cluster, &others, STATEFUL_SETS).await;
+            return None;
         }
-        if let Some(lost) = self.explain_unready_pods(&cluster).await
-            && (may_restart || !lost.is_empty())
-        {
-            self.replace_volumes(&cluster, &lost).await;
+        self.apply(cluster, desired, STATEFUL_SETS).await.then_some(())?;
+        self.prune(cluster, desired, STATEFUL_SETS).await;
+        self.findings.built = Some(cluster.clone());
+
+        match rollout {
+            Rollout::Active => self.roll(cluster, &volumes).await,
+            Rollout::Suspended => Some(()),
         }
     }
 
@@ -123,7 +156,7 @@ impl Steps<'_> {
     async fn keep_clients_connected(&mut self, mut cluster: ResolvedCluster) {
         cluster.pools.pods.extend(self.observed.sets.pod_names());
         self.serve_clients(&cluster).await;
-        let Some(desired) = self.build(&cluster, true) else { return };
+        let Some(desired) = self.build(&cluster, Rollout::Suspended) else { return };
         let (_, others) = split_broker_config(&cluster, &desired);
         self.apply(&cluster, &others, BUDGETS).await;
         self.apply(&cluster, &others, CONFIG_MAPS).await;
@@ -185,8 +218,8 @@ impl Steps<'_> {
         !self.findings.listeners.insert(served).lacks_secret_access
     }
 
-    /// Chooses the image and pod templates for the brokers. Returns whether an upgrade is suspended partway.
-    async fn choose_pod_templates(&mut self, cluster: &mut ResolvedCluster) -> Result<bool, Error> {
+    /// Chooses the image and pod templates for the brokers.
+    async fn choose_pod_templates(&mut self, cluster: &mut ResolvedCluster) -> Result<Rollout, Error> {
         let Self { context, observed, .. } = *self;
         let before = observed.rollout_record(cluster)?;
         let upgrade =
@@ -195,7 +228,7 @@ impl Steps<'_> {
         self.findings.check_again_in(upgrade.next_check);
         self.findings.notes.extend(upgrade.note);
         self.findings.evaluated.push(UPGRADED);
-        Ok(upgrade.is_suspended)
+        Ok(if upgrade.is_suspended { Rollout::Suspended } else { Rollout::Active })
     }
 
     async fn resize_volumes(&mut self, cluster: &mut ResolvedCluster) -> Option<volumes::Outcome> {
@@ -205,10 +238,12 @@ impl Steps<'_> {
         self.findings.notes.append(&mut outcome.notes);
         self.findings.evaluated.extend([SPEC_APPLIED, VOLUMES_RESIZED]);
         self.findings.check_again_in(outcome.in_progress.then_some(POLL_INTERVAL));
+        self.findings.check_again_in(outcome.has_old_template.then_some(volumes::REPLACEMENT_RETRY_DELAY));
         Some(outcome)
     }
 
-    fn build(&mut self, cluster: &ResolvedCluster, is_suspended: bool) -> Option<Vec<DesiredObject>> {
+    fn build(&mut self, cluster: &ResolvedCluster, rollout: Rollout) -> Option<Vec<DesiredObject>> {
+        let is_suspended = rollout == Rollout::Suspended;
         let unresolved = ResolvedListeners::default();
         let served = self.findings.listeners.as_ref().unwrap_or(&unresolved);
         let desired = build::build(cluster, roll::evictable(self.observed, is_suspended), Some(served));
@@ -258,15 +293,15 @@ impl Steps<'_> {
             && ACCOUNT.iter().all(|plural| exists(plural, build::account_name(&cluster.name)))
     }
 
-    /// Advances the rolling restart. Returns false if that failed.
-    async fn roll(&mut self, cluster: &ResolvedCluster, volumes: &volumes::Outcome) -> bool {
+    /// Advances the rolling restart.
+    async fn roll(&mut self, cluster: &ResolvedCluster, volumes: &volumes::Outcome) -> Option<()> {
         let Self { handle, context, observed, .. } = *self;
         let result =
             roll::step(handle, context, observed, cluster, &volumes.to_restart, &mut self.saved.roll).await;
-        let Some(status) = self.findings.failures.check("rolling restart", result) else { return false };
+        let status = self.findings.failures.check("rolling restart", result)?;
         self.findings.check_again_in(status.progress.as_ref().map(|_| POLL_INTERVAL));
         self.findings.roll = status;
-        true
+        Some(())
     }
 
     /// Finds out why pods have been missing or unready for longer than `POD_START_TIMEOUT`. Returns the brokers

@@ -31,6 +31,9 @@ use claims::{ClaimTemplate, PoolClaims};
 
 /// Maximum age of the cached PVCs.
 const CLAIMS_MAX_AGE: Duration = Duration::from_secs(600);
+/// Interval between checks whether a policy still forbids the deletion of a StatefulSet.
+pub const REPLACEMENT_RETRY_DELAY: Duration = Duration::from_secs(20);
+const SIZE: &str = "/spec/resources/requests/storage";
 const TEMPLATES: &str = "/spec/volumeClaimTemplates";
 
 /// A cluster's PVCs as last listed, with the KafkaCluster's generation and the time of the list. The operator
@@ -49,6 +52,8 @@ pub struct Outcome {
     pub to_restart: BTreeMap<i32, Timestamp>,
     /// Whether a storage change is in progress, in which case the operator must poll the PVCs.
     pub in_progress: bool,
+    /// Whether a StatefulSet keeps the old size in its claim templates, because it may not be deleted.
+    pub has_old_template: bool,
 }
 
 /// Resizes PVCs, and sets each pool's storage to the size and class that its volume claim templates must
@@ -90,6 +95,16 @@ pub async fn step(
             }
             if refused.is_some() || is_smaller && is_reached {
                 pool.storage.size = Quantity(template.size);
+            } else if quantity::bytes(&pool.storage.size.0) != template.bytes()
+                && let Err(Error::Refused(why)) = dry_run_deletion(context, live).await
+            {
+                stay.push(format!(
+                    "new volumes start with {} instead of {}, because the StatefulSet {} cannot be re-created. \
+                     Bound volumes are still expanded. Allow the operator to delete it: {why}",
+                    template.size, pool.storage.size.0, pool.set
+                ));
+                pool.storage.size = Quantity(template.size);
+                outcome.has_old_template = true;
             }
         }
         stay.extend(describe_extra_volumes(&cluster.spec, pool).into_iter().chain(survey.of_other_class));
@@ -165,6 +180,25 @@ pub fn have_different_templates(desired: &DynamicObject, live: &DynamicObject) -
     first_template(desired).zip(first_template(live)).is_some_and(|(wanted, has)| {
         (wanted.bytes(), &wanted.class, count(desired)) != (has.bytes(), &has.class, count(live))
     })
+}
+
+/// Sets the size in the claim templates of `desired` to the size that the `live` StatefulSet has.
+pub fn keep_template_size(desired: &mut DynamicObject, live: &DynamicObject) {
+    let Some(template) = first_template(live) else { return };
+    let templates = desired.data.pointer_mut(TEMPLATES).and_then(Value::as_array_mut);
+    for size in templates.into_iter().flatten().filter_map(|claim| claim.pointer_mut(SIZE)) {
+        *size = json!(template.size);
+    }
+}
+
+/// Asks the API server whether [`delete_for_replacement`] may delete a StatefulSet.
+pub async fn dry_run_deletion(context: &Context, live: &DynamicObject) -> Result<(), Error> {
+    let api: Api<StatefulSet> =
+        Api::namespaced(context.client.clone(), &live.namespace().unwrap_or_default());
+    match with_timeout(api.delete(&live.name_any(), &DeleteParams::orphan().dry_run())).await {
+        Ok(_) | Err(Error::NotFound) => Ok(()),
+        Err(error) => Err(error),
+    }
 }
 
 /// Deletes the `live` StatefulSet, so that `desired` can replace it. Its pods are orphaned and keep running,

@@ -1,7 +1,7 @@
 //! Accepts or refuses a KafkaConnect's spec as a whole, before any object is changed.
 
 use k8s_openapi::ByteString;
-use milena_crds::KafkaConnect;
+use milena_crds::{KafkaConnect, KafkaConnectSpec};
 use serde_json::json;
 
 use super::objects::{self, DesiredObject};
@@ -12,6 +12,15 @@ use crate::cluster::failures::{Failure, Failures};
 use crate::context::Context;
 use crate::hash::fnv1a;
 use crate::watch::name_of;
+
+/// Returns whether the `requested` spec removes a network peer or an ACL that is still in effect.
+pub fn has_waiting_revocation(effective: &KafkaConnectSpec, requested: &KafkaConnectSpec) -> bool {
+    let keeps_acls = requested.acls.as_ref().is_none_or(|wanted| {
+        effective.acls.as_ref().is_some_and(|acls| acls.iter().all(|acl| wanted.contains(acl)))
+    });
+    !keeps_acls
+        || effective.network_policy_peers.iter().any(|peer| !requested.network_policy_peers.contains(peer))
+}
 
 /// The inputs of a review other than the specs.
 pub struct Review<'a> {
@@ -30,8 +39,12 @@ impl Review<'_> {
         failures: &mut Failures,
     ) -> bool {
         let Some(desired) = failures.check("spec", self.preview(requested).await) else { return false };
-        let Some(accepted) = accepted else { return true };
-        let before = self.preview(accepted).await.unwrap_or_default();
+        let before = match accepted {
+            Some(accepted) => self.preview(accepted).await.unwrap_or_default(),
+            // Workers run, but the record of their spec is lost.
+            None if requested.status.as_ref().is_some_and(|status| status.replicas > 0) => Vec::new(),
+            None => return true,
+        };
         let mut is_acceptable = true;
         for changed in desired.iter().filter(|new| before.iter().all(|old| old.object != new.object)) {
             let result = apply::dry_run(self.context, changed).await;

@@ -12,15 +12,15 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use kube::api::{Api, ListParams};
 use kube::core::DynamicObject;
-use milena_crds::accepted::{ACCEPTED_SPEC, Accepted, CONDITION};
+use milena_crds::accepted::{ACCEPTED_SPEC, Accepted, CONDITION, Recorded as _};
 use milena_crds::connect::{ArtifactType, ConnectorPlugin};
 use milena_crds::{KafkaConnect, KafkaConnectSpec, KafkaConnectStatus, KafkaConnector, KafkaUser};
 use milena_reasons::Reason;
-use milena_reasons::condition_type::READY;
+use milena_reasons::condition_type::{READY, RECORDED};
 use serde_json::{Value, json};
 
 use super::access::{self, Access};
-use super::admission::Review;
+use super::admission::{Review, has_waiting_revocation};
 use super::apply::{self, Applier};
 use super::decide::{OWNER_KEY, owner_value, spec_config};
 use super::objects::DesiredObject;
@@ -130,9 +130,10 @@ impl ConnectReconciler {
     async fn sync(&mut self, requested: &KafkaConnect) -> Result<(), Error> {
         let is_paused = is_paused_or_deleting(requested);
         self.accepted = requested.accepted(self.accepted.take());
-        if !is_paused {
-            self.review(requested).await?;
-        }
+        let annotation = match requested.metadata.deletion_timestamp {
+            None => self.review(requested, is_paused).await?,
+            Some(_) => None,
+        };
         self.object = Arc::new(requested.in_effect(self.accepted.as_ref()));
         let (connect, context) = (Arc::clone(&self.object), self.context.clone());
         let name = name_of(connect.as_ref());
@@ -169,10 +170,10 @@ impl ConnectReconciler {
             )),
         };
         let generation = connect.metadata.generation;
-        let accepted = self
-            .accepted
-            .as_ref()
-            .and_then(|it| accepted::condition(it, &requested.spec, generation, is_paused));
+        let waits = has_waiting_revocation(&connect.spec, &requested.spec);
+        let accepted =
+            self.accepted.as_ref().and_then(|it| accepted::condition(requested, Some(it), is_paused, waits));
+        let recorded = (RECORDED, Ok((Reason::Digest, requested.digests(annotation.as_deref()))));
         let accepted = accepted.map(|(is_true, reason, message)| {
             (CONDITION, if is_true { Ok((reason, message)) } else { Err(NotReady::new(reason, message)) })
         });
@@ -180,7 +181,12 @@ impl ConnectReconciler {
         self.is_settled = verdict.is_ok();
         let count = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
         let status = KafkaConnectStatus {
-            conditions: [(READY, verdict)].into_iter().chain(accepted).map(condition).collect(),
+            conditions: [(READY, verdict)]
+                .into_iter()
+                .chain(accepted)
+                .chain([recorded])
+                .map(condition)
+                .collect(),
             observed_generation: generation,
             replicas: count(pods.len()),
             ready_replicas: count(ready.len()),
@@ -195,20 +201,26 @@ impl ConnectReconciler {
         Ok(())
     }
 
-    /// Decides which spec is in effect, and records it.
-    async fn review(&mut self, requested: &KafkaConnect) -> Result<(), Error> {
+    /// Decides which spec is in effect, and records it. Returns the annotation.
+    async fn review(&mut self, requested: &KafkaConnect, is_paused: bool) -> Result<Option<String>, Error> {
         let assigns_users = assigns_users(&self.context, &mut self.assigns_users).await?;
         let review = Review { shared: &self.shared, context: &self.context, assigns_users };
         let before =
             self.accepted.as_ref().map(|it| KafkaConnect { spec: it.spec.clone(), ..requested.clone() });
         let is_unchanged = before.as_ref().is_some_and(|before| before.spec == requested.spec);
-        let accepted = match is_unchanged || review.run(requested, before.as_ref(), &mut self.failures).await
+        let accepted = match is_unchanged
+            || !is_paused && review.run(requested, before.as_ref(), &mut self.failures).await
         {
             true => Some(Accepted::new(&requested.metadata, requested.spec.clone())),
             false => self.accepted.clone(),
         };
-        let Some(accepted) = accepted else { return Ok(()) };
-        let recorded = accepted::record(&self.context, requested, accepted.to_annotation()).await;
+        let Some(accepted) = accepted else { return Ok(None) };
+        let annotation = requested.annotation_for(&accepted);
+        let recorded = accepted::record(&self.context, requested, annotation.clone()).await;
+        if matches!(recorded, Err(Error::Conflict)) {
+            // The cached resource is outdated, so its digests must not reach the status.
+            return Err(Error::Conflict);
+        }
         // Reverting to the accepted spec must always work.
         let subject = format!("annotation {ACCEPTED_SPEC}");
         let recorded = if is_unchanged { recorded.ok() } else { self.failures.check(&subject, recorded) };
@@ -216,7 +228,7 @@ impl ConnectReconciler {
             self.accepted = Some(accepted);
             response.into_iter().for_each(|updated| self.shared.connects.record_write(updated));
         }
-        Ok(())
+        Ok(annotation)
     }
 
     /// Applies the workers' objects in independent steps. Returns the StatefulSet, unless a step that it needs

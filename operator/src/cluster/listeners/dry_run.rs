@@ -39,7 +39,7 @@ pub async fn run(
 
 /// Checks the existing listeners whose certificate or authentication changes. A new listener has no clients to
 /// lose, so it may wait for its Secret.
-async fn check_security(
+pub async fn check_security(
     context: &Context,
     accepted: &KafkaClusterSpec,
     cluster: &ResolvedCluster,

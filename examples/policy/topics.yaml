@@ -35,6 +35,14 @@ spec:
     expression: >-
       (variables.retention >= 0 && variables.retention <= 2592000000) ||
       (!variables.isNew && variables.retention == int(oldObject.spec.?config[?'retention.ms'].orValue(dyn(0))))
+  # A restored topic keeps the settings in this annotation. Once it has a status, only the operator's annotation counts.
+  - message: only an administrator may restore a topic with the annotation milena.dev/accepted-spec
+    reason: Forbidden
+    expression: >-
+      !object.metadata.?annotations[?'milena.dev/accepted-spec'].hasValue() ||
+      (!variables.isNew && oldObject.?status.?observedGeneration.orValue(0) > 0) ||
+      authorizer.group('milena.dev').resource('kafkatopics').subresource('status')
+      .namespace(request.namespace).check('patch').allowed()
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -150,7 +150,8 @@ def refuse(cluster, resource=CLUSTER, **spec):
 def snapshot(cluster):
     found = cluster.get("sts,svc,cm,sa,roles,netpol")["items"]
     return {
-        it["metadata"]["uid"]: (it["metadata"]["annotations"], it["metadata"].get("deletionTimestamp")) for it in found
+        it["metadata"]["uid"]: (it["metadata"].get("annotations"), it["metadata"].get("deletionTimestamp"))
+        for it in found
     }
 
 
@@ -173,7 +174,7 @@ def assert_clients_work(cluster):
 def restart_brokers(cluster):
     for number in range(3):
         cluster.run_broker(number)
-        cluster.wait_for_health("Healthy")
+        cluster.wait_for_health("brokers report 1 problem; 3 brokers running.", "spec is refused")
 
 
 @contextlib.contextmanager
@@ -297,9 +298,49 @@ def test_check_of_a_node_port_leaves_it_free(cluster):
 def test_stateful_set_stays_unless_it_can_be_replaced(cluster, operation):
     before, spec = snapshot(cluster), cluster.get(CLUSTER)["spec"]
     with denied(cluster, "statefulsets", [operation]):
-        refuse(cluster, storage={"size": "2Gi"})
+        refuse(cluster, storage={"size": "2Gi", "volumes": 2})
         revert(cluster, CLUSTER, spec)
     assert snapshot(cluster) == before
+
+
+def test_volumes_grow_if_the_stateful_set_may_not_be_deleted(running, name):
+    resource, claim = f"kc/{name}", f"data-{name}-0"
+    running.apply_object("storage.k8s.io/v1", "StorageClass", name, provisioner="example", allowVolumeExpansion=True)
+    running.apply("KafkaCluster", name, brokers=1, storage={"size": "1Gi", "storageClassName": name})
+    running.report_pods(name, 1, ready=0)
+    (template,) = running.get(f"sts/{name}")["spec"]["volumeClaimTemplates"]
+    running.apply_object("v1", "PersistentVolumeClaim", claim, template["metadata"]["labels"], spec=template["spec"])
+    running.set_status(f"pvc/{claim}", phase="Bound", capacity={"storage": "1Gi"})
+    with denied(running, "statefulsets", ["DELETE"]):
+        refuse(running, resource, storage={"size": "2Gi"}, resources=ABOVE_LIMIT)
+        running.change(resource, brokers=2, resources=None)
+        running.wait_for_advice(resource, "new volumes start with 1Gi")
+        assert running.get(f"pvc/{claim}")["spec"]["resources"]["requests"]["storage"] == "2Gi"
+        assert running.get(f"sts/{name}")["spec"]["replicas"] == 2
+        running.report_pods(name, 2, ready=0)
+    running.wait_for_event(name, "VolumesGrow", "Normal")
+    running.kubectl("delete", resource)
+
+
+@pytest.mark.parametrize("old, new", [("a.example/a", "a.example/b"), (None, "a.example/b"), ("a.example/a", None)])
+def test_deleted_services_return_with_the_new_class(running, name, old, new):
+    def listeners(value):
+        options = {"externalTrafficPolicy": "Local", "loadBalancerClass": value}
+        return [{"name": "lb", "port": 9094, "type": "loadbalancer", "configuration": options}]
+
+    def class_of(service):
+        return wait.until(lambda: running.get("svc", service), every=0.5)["spec"].get("loadBalancerClass")
+
+    resource = f"kc/{name}"
+    running.apply("KafkaCluster", name, brokers=1, storage={"size": "1Gi"}, listeners=listeners(old))
+    assert class_of(f"{name}-lb-0") == old
+    refuse(running, resource, listeners=listeners(BAD))
+    running.change(resource, listeners=listeners(new))
+    for service in (f"{name}-lb", f"{name}-lb-0"):
+        running.run_advice(running.wait_for_advice(resource, f"kubectl [^`]+ {service}`")[0])
+        assert class_of(service) == new
+    running.wait_for_advice(resource, "loadBalancerClass", present=False)
+    running.kubectl("delete", resource)
 
 
 def test_refusal_ends_with_its_cause(cluster):
@@ -338,6 +379,111 @@ def test_accepted_spec_survives_a_restore(cluster, name):
     restored.kubectl("delete", CLUSTER)
 
 
+def restore(space, saved):
+    """Creates a resource as Velero does."""
+    labels = {**saved["metadata"].get("labels", {}), "velero.io/restore-name": "nightly"}
+    metadata = {key: saved["metadata"].get(key) for key in ("name", "annotations")}
+    copy = {**saved, "metadata": {**metadata, "namespace": space.namespace, "labels": labels}}
+    copy.pop("status", None)
+    space.plane.run("kubectl", "create", "-f-", text=json.dumps(copy))
+
+
+def record_of(saved):
+    return json.loads(saved["metadata"]["annotations"].get(ACCEPTED, "{}"))
+
+
+def as_in_0_2_1(saved):
+    record = {key: record_of(saved)[key] for key in ("name", "uid", "generation", "spec")}
+    saved["metadata"]["annotations"][ACCEPTED] = json.dumps(record)
+    saved["status"]["conditions"] = [it for it in saved["status"]["conditions"] if it["type"] != "Recorded"]
+    return saved
+
+
+def forge(cluster, resource, **spec):
+    metadata = cluster.get(resource)["metadata"]
+    record = json.dumps({**{key: metadata[key] for key in ("name", "uid", "generation")}, "spec": spec})
+    cluster.kubectl("annotate", "--overwrite", resource, f"{ACCEPTED}={record}")
+    return record
+
+
+@pytest.mark.parametrize("convert", [dict, as_in_0_2_1])
+def test_restored_scale_down_waits_for_the_topics(cluster, name, convert):
+    refuse(cluster, brokers=1, **WEAKER)
+    restored = cluster.create_namespace(name)
+    restore(restored, convert(cluster.get(CLUSTER)))
+    for kind in ("kafkapartitions", "kafkatopics"):
+        restored.wait_for_advice(CLUSTER, "KafkaTopics are restored")
+        for saved in cluster.get(kind)["items"]:
+            if not saved["metadata"]["name"].endswith("-members"):
+                restore(restored, saved)
+    restored.wait_for_advice(CLUSTER, "cannot scale down from 3 to 1")
+    assert record_of(restored.get(CLUSTER))["spec"]["brokers"] == 3
+    restored.kubectl("delete", CLUSTER)
+
+
+@pytest.mark.parametrize("convert", [dict, as_in_0_2_1])
+def test_edited_export_never_runs_the_original_spec(cluster, name, convert):
+    saved, staging = convert(cluster.get(CLUSTER)), cluster.create_namespace(name)
+    apps, _ = saved["spec"]["listeners"]
+    apps |= {"tls": True, "configuration": {"brokerCertChainAndKey": {"secretName": "missing"}}}
+    spec = {**saved["spec"], "brokers": 1, "listeners": [apps]}
+    staging.apply("KafkaCluster", "demo", saved["metadata"]["annotations"], **spec)
+    assert wait.until(lambda: staging.get("sts/demo"), every=0.5)["spec"]["replicas"] == 1
+    assert "demo-outside" not in staging.kubectl("get", "svc")
+    staging.kubectl("delete", CLUSTER)
+
+
+@pytest.mark.parametrize("has_operator", [True, False])
+def test_handwritten_record_is_not_an_acceptance(cluster, has_operator):
+    before = snapshot(cluster)
+    refuse(cluster, resources=ABOVE_LIMIT, **WEAKER)
+    if not has_operator:
+        cluster.stop("operator")
+    forged = forge(cluster, CLUSTER, **cluster.get(CLUSTER)["spec"])
+    if not has_operator:
+        restart_operator(cluster)
+        cluster.wait_for_advice(CLUSTER, "no accepted spec is on record")
+    wait.until(lambda: cluster.get(CLUSTER)["metadata"]["annotations"].get(ACCEPTED) != forged, every=0.5)
+    assert_clients_work(cluster)
+    assert snapshot(cluster) == before
+
+
+def test_handwritten_record_does_not_configure_a_topic(cluster, name):
+    topic = f"kt/{name}"
+    cluster.apply("KafkaTopic", name, cluster="demo", partitions=1, replicas=3, config={"retention.ms": 86400000})
+    cluster.wait_for_reason(topic, "Ready")
+    cluster.change(topic, replicas=5)
+    wait.until(lambda: record_of(cluster.get(topic)), every=0.5)
+    forge(cluster, topic, replicas=3, config={"retention.ms": "-1"})
+    wait.until(lambda: "86400000" in str(record_of(cluster.get(topic))), every=0.5)
+    assert config(cluster, f"topic/{name}", "retention.ms") == "86400000"
+    cluster.change(topic, replicas=3)
+
+
+def test_records_of_0_2_1_survive_an_upgrade_and_a_restore(cluster, name):
+    topic = f"kt/{name}"
+    cluster.apply("KafkaTopic", name, cluster="demo", partitions=1, replicas=3)
+    cluster.wait_for_reason(topic, "Ready")
+    cluster.change(topic, replicas=5)
+    cluster.wait_for_reason(topic, "TooFewBrokers")
+    wait.until(lambda: record_of(cluster.get(topic)), every=0.5)
+    refuse(cluster, resources=ABOVE_LIMIT, **WEAKER)
+    refuse(cluster, CONNECT, resources=ABOVE_LIMIT)
+    cluster.stop("operator")
+    old = {resource: as_in_0_2_1(cluster.get(resource)) for resource in (CLUSTER, CONNECT, topic)}
+    restored = cluster.create_namespace(name)
+    for resource, saved in old.items():
+        cluster.set_status(resource, conditions=saved["status"]["conditions"])
+        cluster.kubectl("annotate", "--overwrite", resource, f"{ACCEPTED}={json.dumps(record_of(saved))}")
+        restore(restored, saved)
+    restart_operator(cluster)
+    for space, resource in itertools.product((cluster, restored), old):
+        wait.until(lambda space=space, resource=resource: "checksum" in record_of(space.get(resource)), every=0.5)
+        assert record_of(space.get(resource))["spec"] == record_of(old[resource])["spec"]
+    cluster.change(topic, replicas=3)
+    restored.kubectl("delete", CONNECT, CLUSTER)
+
+
 @pytest.mark.parametrize("spec, reason", [(MISTYPED, "InvalidSpec"), ({"brokers": 1}, "ScaleDownBlocked")])
 def test_operator_upgrade_during_a_refusal(cluster, spec, reason):
     cluster.stop("operator")
@@ -365,6 +511,33 @@ def test_brokers_may_not_change_the_accepted_spec(cluster):
         cluster.kubectl(*annotate, f"{ACCEPTED}={{}}")
 
 
+def test_policies_keep_users_from_acting_as_a_broker_or_a_restore(cluster):
+    cluster.kubectl("create", "role", "team", "--verb=get,create,patch", "--resource=kafkaclusters,kafkatopics")
+    cluster.kubectl("create", "rolebinding", "team", "--role=team", "--user=team")
+    annotate = ("annotate", CLUSTER, "--dry-run=server", "--as=team")
+    wait.until(lambda: cluster.kubectl(*annotate, "a=b"), every=0.5)
+    with pytest.raises(AssertionError, match="only brokers may"):
+        cluster.kubectl(*annotate, "milena.dev/accepted-config={}")
+
+    def is_denied(annotations, *flags):
+        metadata = {"name": "team.orders", "namespace": cluster.namespace, "annotations": annotations}
+        topic = {**cluster.get("kt/orders"), "metadata": metadata}
+        try:
+            cluster.plane.run("kubectl", "create", "--dry-run=server", *flags, "-f-", text=json.dumps(topic))
+        except AssertionError as error:
+            assert "only an administrator" in str(error)
+            return True
+        return False
+
+    cluster.plane.apply((REPOSITORY / "examples/policy/topics.yaml").read_text())
+    try:
+        wait.until(lambda: is_denied({ACCEPTED: "{}"}, "--as=team"), every=0.5)
+        assert not is_denied({}, "--as=team") and not is_denied({ACCEPTED: "{}"})
+    finally:
+        cluster.kubectl("delete", "ValidatingAdmissionPolicyBinding", "topic-rules")
+        wait.until(lambda: not is_denied({ACCEPTED: "{}"}, "--as=team"), every=0.5)
+
+
 def test_pause_stops_changes_but_keeps_clients_connected(cluster):
     before, spec = snapshot(cluster), cluster.get(CLUSTER)["spec"]
     cluster.kubectl("annotate", CLUSTER, "milena.dev/paused=true")
@@ -380,16 +553,37 @@ def test_pause_stops_changes_but_keeps_clients_connected(cluster):
     wait.until(lambda: config(cluster, "topic/orders", "min.insync.replicas") == "1", every=0.5)
 
 
-def test_refused_spec_revokes_access(cluster):
+@pytest.mark.parametrize("is_paused", [False, True], ids=["refused", "paused"])
+@pytest.mark.parametrize("user, listener", list(itertools.product(["keep", "remove", "replace"], repeat=2))[1:])
+def test_access_is_entirely_old_or_new(cluster, user, listener, is_paused):
     apps, outside = cluster.get(CLUSTER)["spec"]["listeners"]
-    cluster.change(CLUSTER, authorization={"superUsers": ["ANONYMOUS"]})
+    secured = {"name": "secured", "port": wait.free_ports(), "tls": True, "authentication": {"type": "tls"}}
+    users = {"keep": ["ANONYMOUS"], "remove": [], "replace": ["alice"]}
+    listeners = {"keep": [apps, outside], "remove": [apps], "replace": [apps, secured]}
+
+    def access():
+        ports = (wait.answers(f"{operated.HOSTS[0]}:{it['port']}") for it in (outside, secured))
+        return ("orders" in cluster.milena("topics", check=None).stdout, *map(bool, ports))
+
+    cluster.change(CLUSTER, authorization={"superUsers": users["keep"]})
     wait_for_recovery(cluster, CLUSTER)
-    assert "orders" in cluster.milena("topics").stdout
-    assert wait.answers(address := f"{operated.HOSTS[0]}:{outside['port']}")
-    refuse(cluster, authorization={"superUsers": ["alice"]}, listeners=[apps], **MISTYPED)
-    wait.until(lambda: "orders" not in cluster.milena("topics", check=None).stdout, "the revocation", every=0.5)
-    wait.until(lambda: not wait.answers(address), "the closed port", every=0.5)
-    assert cluster.get("svc/demo-outside")
+    old, new = (True, True, False), (user == "keep", listener == "keep", False)
+    wait.until(lambda: access() == old, "the old access", every=0.5)
+    waits = "replace" in (user, listener) or (is_paused and listener == "remove")
+    cluster.kubectl("annotate", CLUSTER, f"milena.dev/paused={str(is_paused).lower()}")
+    try:
+        change = {"authorization": {"superUsers": users[user]}, "listeners": listeners[listener]}
+        cluster.change(CLUSTER, resources=ABOVE_LIMIT, **change)
+        message = cluster.wait_for_advice(CLUSTER, "stays in effect.*")[0]
+        wait.until(lambda: access() == (old if waits else new), "the access of one spec", every=0.5)
+        assert ("revocation has to wait" in message) == waits
+        assert cluster.get("svc/demo-outside")
+        if not waits:
+            cluster.change(CLUSTER, authorization={"superUsers": ["bob"]}, listeners=[secured])
+            cluster.wait_for_advice(CLUSTER, "revocation has to wait")
+            assert access() == new, "a later grant must not undo the revocation"
+    finally:
+        cluster.kubectl("annotate", CLUSTER, "milena.dev/paused-")
 
 
 @pytest.mark.parametrize("has_operator", [True, False])

@@ -74,24 +74,31 @@ spec:
       apiVersions: ["*"]
       operations: [UPDATE]
       resources: [kafkaclusters]
-  matchConditions:
-  - name: is-its-broker
+  variables:
+  - name: isBroker
     expression: >-
       request.userInfo.username == 'system:serviceaccount:' + request.namespace + ':' + request.name + '-broker'
-  variables:
   - name: settings
     expression: "['config', 'configByBroker', 'configByGroup', 'quotas']"
   validations:
   - expression: >-
-      object.spec.all(field, field in variables.settings
+      !variables.isBroker || object.spec.all(field, field in variables.settings
         || field in oldObject.spec && object.spec[field] == oldObject.spec[field])
       && oldObject.spec.all(field, field in variables.settings || field in object.spec)
     message: brokers may change configs and quotas of their KafkaCluster, and nothing else
   # The operator builds the pods from this annotation.
   - expression: >-
-      object.metadata.?annotations[?'milena.dev/accepted-spec'].orValue('')
+      !variables.isBroker || object.metadata.?annotations[?'milena.dev/accepted-spec'].orValue('')
       == oldObject.metadata.?annotations[?'milena.dev/accepted-spec'].orValue('')
     message: brokers may not change the accepted spec of their KafkaCluster
+  # This annotation puts configs into effect without the operator. Administrators can act as brokers anyway.
+  - expression: >-
+      variables.isBroker || object.metadata.?annotations[?'milena.dev/accepted-config'].orValue('')
+      in ['', oldObject.metadata.?annotations[?'milena.dev/accepted-config'].orValue('')]
+      || authorizer.group('milena.dev').resource('kafkaclusters').subresource('status')
+      .namespace(request.namespace).check('patch').allowed()
+    reason: Forbidden
+    message: only brokers may set the annotation milena.dev/accepted-config; remove it from the manifest
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

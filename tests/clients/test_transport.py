@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from conftest import Admin
-from harness import backups, buckets, clients, shares, venvs, wait, wire
+from harness import backups, buckets, clients, messages, shares, venvs, wait, wire
 from harness.broker import BINARY, Broker
 from harness.cli import milena
 from harness.driver import DRIVERS
@@ -26,7 +26,7 @@ from test_transactions import WRITERS, run
 pytestmark = pytest.mark.own_broker
 
 LIST_OFFSETS = 2
-UNKNOWN_TOPIC_OR_PARTITION, REQUEST_TIMED_OUT = 3, 7
+UNKNOWN_TOPIC_OR_PARTITION, NOT_LEADER_OR_FOLLOWER, REQUEST_TIMED_OUT = 3, 6, 7
 TRANSPORT = "milena.replication.transport"
 CONFIG = {
     "broker.rack": "a,b,c",
@@ -150,6 +150,22 @@ def test_consumers_find_the_true_leader_for_tiered_records():
         for client in WRITERS:
             if not client.long:
                 assert contents(client.consume(zones.bootstrap, topic, count=20), "value") == contents(written, "value")
+
+
+def test_ingress_alternates_redirects_and_errors_for_tiered_records():
+    """franz-go leaves a preferred read replica only if it is redirected, and other libraries ignore redirects."""
+
+    def fetch(offset):
+        partitions = [{"Partition": 0, "FetchOffset": offset, "PartitionMaxBytes": 1}]
+        (topic,) = client.call("Fetch", 12, Topics=[{"Topic": "orders", "Partitions": partitions}])["Responses"]
+        return topic["Partitions"][0]["ErrorCode"], topic["Partitions"][0]["PreferredReadReplica"]
+
+    served, redirect, error = (0, -1), (0, 1), (NOT_LEADER_OR_FOLLOWER, -1)
+    with Zones(backups.TIERED) as zones, messages.Client(zones.addresses[0]) as client:
+        zones.admin.produce(zones.create("orders"), numbered(20))
+        backups.wait_in_bucket(zones, "orders", 20)
+        wait.until(lambda: fetch(19) != served, "local retention")
+        assert [fetch(offset) for offset in (0, 1, 1, 1)] == [redirect, redirect, error, redirect]
 
 
 def test_ingress_serves_the_compacted_log(zones, name):

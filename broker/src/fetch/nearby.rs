@@ -21,9 +21,8 @@ enum Library {
     /// librdkafka before 2.6. It keeps fetching from a follower even after NOT_LEADER_OR_FOLLOWER, and sends
     /// ListOffsets to that follower instead of the leader.
     OldLibrdkafka,
-    /// Later librdkafka. It ignores NOT_LEADER_OR_FOLLOWER too if new metadata arrived during its move to the
-    /// follower (librdkafka pull request 5593).
-    Librdkafka,
+    /// The Java client, which returns to the leader after any error.
+    Java,
     Other,
 }
 
@@ -36,8 +35,9 @@ impl Library {
         match peer.software.lock().as_ref().map(|(name, version)| (name.as_str(), version)) {
             Some(("milena", _)) => Library::Own,
             Some(("kafka-python", _)) => Library::KafkaPython,
+            Some(("apache-kafka-java", _)) => Library::Java,
             Some((name, version)) if name == "librdkafka" || name.starts_with("confluent-kafka") => {
-                if is_old(version) { Library::OldLibrdkafka } else { Library::Librdkafka }
+                if is_old(version) { Library::OldLibrdkafka } else { Library::Other }
             }
             _ => Library::Other,
         }
@@ -50,9 +50,10 @@ pub struct Nearby {
     zone: Arc<str>,
     /// Whether this broker is in the consumer's zone.
     pub(super) is_here: bool,
-    /// The consumer's connection, set only if the consumer sent no `client.rack` and its zone was derived
-    /// from its IP address. Such a consumer may ignore redirects to a follower.
-    implicit_peer: Option<Arc<Peer>>,
+    peer: Arc<Peer>,
+    /// Whether the consumer sent no `client.rack`, and its zone was derived from its IP address. Such a
+    /// consumer may ignore redirects to a follower.
+    is_implicit: bool,
     /// Whether the consumer opted in to follower fetching in Kafka's way: it sent `client.rack`, and the
     /// broker has `replica.selector.class` set. Any other consumer is redirected to a follower only if that
     /// follower's broker declares that it can serve such consumers (the `NEARBY_READS` feature).
@@ -73,16 +74,17 @@ impl Nearby {
             Some(ReplicaSelector::RackAware) | None => knows_clients,
         };
         let library = Library::of(peer);
-        let (zone, implicit_peer) = match rack {
+        let zone = match rack {
             "" if !by_address || peer.is_broker() || library == Library::Own => return None,
-            "" => (geography.clients.zone_of(peer.remote.ip())?.clone(), Some(peer.clone())),
-            rack => (Arc::from(rack), None),
+            "" => geography.clients.zone_of(peer.remote.ip())?.clone(),
+            rack => Arc::from(rack),
         };
-        let is_chosen = implicit_peer.is_none() && selector.is_some();
+        let is_chosen = !rack.is_empty() && selector.is_some();
         Some(Nearby {
             is_here: geography.own.as_ref() == Some(&zone),
             zone,
-            implicit_peer,
+            peer: peer.clone(),
+            is_implicit: rack.is_empty(),
             is_chosen,
             library,
         })
@@ -118,16 +120,26 @@ impl Nearby {
         }
     }
 
-    /// Returns a redirect to the leader, if the consumer might stay with this follower after NOT_LEADER_OR_FOLLOWER.
+    /// Returns a redirect to the leader to send in place of NOT_LEADER_OR_FOLLOWER. After that error, franz-go
+    /// and KafkaJS stay with a preferred read replica, and librdkafka can too (its pull request 5593).
+    ///
+    /// A consumer that repeats the fetch gets the error and the redirect in turn. It may ignore redirects, or
+    /// take this ingress for the leader and accept OFFSET_OUT_OF_RANGE from no other broker.
     pub(super) fn redirect_to_leader(&self, replica: &Partition, from: FetchFrom) -> Option<Fetched> {
-        let obeys_error = matches!(self.library, Library::Own | Library::Other);
-        // The consumer of an ingress needs the error, which makes it refresh its metadata.
-        if obeys_error || replica.is_leader() || replica.may_be_ingress() {
+        let needs_error = match self.library {
+            Library::Own | Library::Java => true,
+            // It would return to its ingress after each fetch, unless it refreshes its metadata.
+            Library::KafkaPython => replica.may_be_ingress(),
+            Library::OldLibrdkafka | Library::Other => false,
+        };
+        if needs_error || replica.is_leader() {
             return None;
         }
         let found =
             replica.check_fetch(FetchFrom { offset: replica.reader().log_end_offset(), ..from }).ok()?;
-        Some(Fetched { nearer: Some(replica.state().leader?), ..found })
+        let redirect = Fetched { nearer: Some(replica.state().leader?), ..found };
+        let partition = (replica.topic_id.as_u128(), replica.index);
+        self.peer.referrals.lock().try_send_to_leader(partition, from.offset).then_some(redirect)
     }
 
     fn nearer(&self, view: &View, replica: &Partition, offset: i64) -> Option<i32> {
@@ -139,9 +151,11 @@ impl Nearby {
                 || view.image.live_broker(*id).is_some_and(|broker| broker.features.level(NEARBY_READS) > 0)
         };
         let nearer = || replica.nearer_replica(&view.image, &self.zone, offset).filter(is_fit);
-        let Some(peer) = &self.implicit_peer else { return nearer() };
+        if !self.is_implicit {
+            return nearer();
+        }
         let (partition, now) = ((replica.topic_id.as_u128(), replica.index), Instant::now());
-        let mut referrals = peer.referrals.lock();
+        let mut referrals = self.peer.referrals.lock();
         if referrals.are_ignored(partition, now) {
             return None;
         }
@@ -189,6 +203,7 @@ mod tests {
             0,
         );
 
+        let address = "127.0.0.1:9092".parse().unwrap();
         let older = || "group.version=1".parse().unwrap();
         for (features, is_chosen, sent_to) in
             [(Features::own(), false, Some(1)), (older(), false, None), (older(), true, Some(1))]
@@ -199,7 +214,8 @@ mod tests {
             let consumer = Nearby {
                 zone: "b".into(),
                 is_here: false,
-                implicit_peer: None,
+                peer: Arc::new(Peer::new(address, address)),
+                is_implicit: false,
                 is_chosen,
                 library: Library::Other,
             };

@@ -154,11 +154,12 @@ fn a_follower_that_is_not_in_sync_sends_consumers_back() {
     (0..8).for_each(|_| produce(&mut process.connect(), id, 0, batch(900_000)));
     move_to(&[0, 1, 2]);
     until("it is back, and takes days to catch up", || error_for(0) == 0);
-    assert_eq!(error_for(3), ResponseError::NotLeaderOrFollower.code());
-    for deaf_to_errors in ["kafka-python", "librdkafka"] {
+    let java = |zone| running("apache-kafka-java", connect(&process, 2, zone));
+    assert_eq!(fetch_partition(&mut java(3), 12, "").error_code, ResponseError::NotLeaderOrFollower.code());
+    for deaf_to_errors in ["kafka-python", "librdkafka", "kgo"] {
         assert_eq!(fetch(&mut running(deaf_to_errors, connect(&process, 2, 3)), 12, ""), (0, false));
     }
-    let by_rack = fetch_partition(&mut connect(&process, 2, 0), 12, "c");
+    let by_rack = fetch_partition(&mut java(0), 12, "c");
     assert_eq!(by_rack.error_code, ResponseError::NotLeaderOrFollower.code());
     assert_eq!(fetch(&mut connect(&process, 0, 3), 12, ""), (SERVED, true));
 }

@@ -21,6 +21,8 @@ pub struct Referrals {
     period_began: Option<Instant>,
     /// Number of redirects by topic ID and partition index.
     counts: BTreeMap<(u128, i32), u8>,
+    /// The fetch offset at which the consumer was last redirected to a partition's leader.
+    sent_to_leader: BTreeMap<(u128, i32), i64>,
 }
 
 impl Referrals {
@@ -37,6 +39,16 @@ impl Referrals {
         self.period_began.get_or_insert(now);
         let count = self.counts.entry(partition).or_default();
         *count = count.saturating_add(1);
+    }
+
+    /// Records a redirect to the leader at `offset`. Returns false instead if the previous call recorded the
+    /// same redirect, which therefore did not help.
+    pub fn try_send_to_leader(&mut self, partition: (u128, i32), offset: i64) -> bool {
+        let is_new = self.sent_to_leader.remove(&partition) != Some(offset);
+        if is_new {
+            self.sent_to_leader.insert(partition, offset);
+        }
+        is_new
     }
 }
 

@@ -75,6 +75,7 @@ rbac:
   routes: false
   # Aggregate Milena's resources, and the Kafka operations that RBAC authorizes, into the view, edit and admin
   # roles. Also installs admission policies that restrict brokers to the objects of their own cluster.
+  # Further policies reject unknown config keys.
   aggregate: true
 
 crds:

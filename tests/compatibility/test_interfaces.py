@@ -41,6 +41,11 @@ def test_custom_resources_stay_valid(path):
         assert list(found) == []
 
 
+def test_pyyaml_reads_bounds_as_numbers():
+    for path in (REPOSITORY / "crds").glob("*.yaml"):
+        assert not re.findall(r'"(?:minimum|maximum)": "[^"]*', json.dumps(yaml.safe_load(path.read_text()))), path
+
+
 def test_chart_values_stay_valid():
     assert list(breaks(*released_and_current("charts/milena/values.schema.json", json.loads))) == []
 

@@ -5,10 +5,10 @@ import functools
 
 import pytest
 
-from harness import clients, ledger, matrix, tools, wait
+from harness import clients, ledger, matrix, tools, wait, wire
 from harness import ledger_events as events
 from harness.broker import QUICK_GROUPS, Broker
-from harness.ledger_clusters import KafkaCluster, MilenaCluster, MirrorCluster
+from harness.ledger_clusters import BROKER, KafkaCluster, MilenaCluster, MirrorCluster
 from harness.mirror import Mirroring, three_apache_kafkas
 from harness.transactions import Transaction
 from test_schemas import Registry, avro
@@ -184,3 +184,21 @@ def test_expired_producers_keep_their_records():
     with milena_cluster() as cluster:
         findings = events.run(cluster, roles, [events.idle, events.backfill])
     assert not (faults := [one for one in findings if not is_inevitable(one)]), "\n".join(map(str, faults))
+
+
+@pytest.mark.long
+def test_memory_shortage_expires_idle_producers_but_not_a_backfill(start_broker, admin_of, name):
+    def write(batch):
+        with wire.Connection(server.bootstrap) as connection:
+            return connection.produce_once(name, 0, batch)
+
+    server = start_broker(arguments=["--memory-limit", "32Mi"])
+    cluster = MilenaCluster(server)
+    admin_of(server).call("create_topic", topic=name, partitions=1, assignment=[[0]])
+    backfill = wire.batch([b"old"], 1, 0, 0, age_ms=events.TWO_DAYS_MS)
+    wait.until(lambda: write(backfill) == (0, 0), "the first write")
+    assert write(idle := wire.batch([b"new"], 2, 0, 0)) == (0, 1)
+    wait.until(lambda: not events.add_producers(cluster, name), "the budget to fill", every=0)
+    cluster.configure(BROKER, [""], "producer.id.expiration.ms", "1")
+    wait.until(lambda: write(idle)[1] > 1, "the idle producer to expire", every=0.3)
+    assert write(backfill) == (0, 0)

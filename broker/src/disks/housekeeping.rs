@@ -5,7 +5,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use milena_isolation::Job;
 use milena_node::node::Node;
-use milena_node::retention::{expire_producers, is_short_of_producer_memory, retain};
+use milena_node::retention::{expire_producers, expire_producers_since, is_short_of_producer_memory, retain};
 use milena_replicas::{Partition, clock};
 use milena_storage::{Log, LogDir, LogDirs, StorageError, TopicPartition, clock as doubts};
 use tracing::{error, info};
@@ -28,6 +28,9 @@ const IMAGE_FS_PATH: &str = "/";
 pub struct Housekeeping {
     since_retention: Duration,
     since_expiration: Duration,
+    since_urgent_expiration: Duration,
+    /// The timestamp up to which the last regular check expired producers, in milliseconds.
+    expired_until_ms: i64,
     since_checkpoint: Duration,
     since_time_noted: Duration,
     cleaner: Cleaner,
@@ -58,7 +61,32 @@ impl Housekeeping {
                 );
             }
         }
-        Housekeeping { since_time_noted: PERSIST_TIME_INTERVAL, ..Housekeeping::default() }
+        Housekeeping {
+            since_time_noted: PERSIST_TIME_INTERVAL,
+            expired_until_ms: expiration_cutoff_ms(node),
+            ..Housekeeping::default()
+        }
+    }
+
+    /// Expires producers at the configured interval, and more often while their memory is short.
+    ///
+    /// The additional checks keep producers that the last regular check would have dropped. Such a producer has
+    /// since written old timestamps, so it is active, and its retries must still be recognized as duplicates.
+    fn check_producers(&mut self, node: &Arc<Node>, passed: Duration) {
+        self.since_expiration += passed;
+        self.since_urgent_expiration += passed;
+        let since_ms = self.expired_until_ms;
+        if self.since_expiration >= node.config().producer_id_expiration_check {
+            if self.expiration.start(with_node(node, expire_producers)) {
+                self.since_expiration = Duration::ZERO;
+                self.expired_until_ms = expiration_cutoff_ms(node);
+            }
+        } else if self.since_urgent_expiration >= URGENT_EXPIRATION_INTERVAL
+            && is_short_of_producer_memory()
+            && self.expiration.start(with_node(node, move |node| expire_producers_since(node, since_ms)))
+        {
+            self.since_urgent_expiration = Duration::ZERO;
+        }
     }
 
     /// Starts the tasks that are due. `passed` is the time since the last call.
@@ -68,7 +96,6 @@ impl Housekeeping {
         self.raise_mark(&node.dirs);
         self.free_space.start(with_node(node, check_free_space));
         self.since_retention += passed;
-        self.since_expiration += passed;
         self.since_checkpoint = self.since_checkpoint.saturating_add(passed);
         let view = node.view();
         self.cleaner.start_due(&view.hosted, &config, &node.metrics.cleaner, passed);
@@ -77,12 +104,7 @@ impl Housekeeping {
         {
             self.since_retention = Duration::ZERO;
         }
-        let is_urgent = self.since_expiration >= URGENT_EXPIRATION_INTERVAL && is_short_of_producer_memory();
-        if (is_urgent || self.since_expiration >= config.producer_id_expiration_check)
-            && self.expiration.start(with_node(node, expire_producers))
-        {
-            self.since_expiration = Duration::ZERO;
-        }
+        self.check_producers(node, passed);
         if self.since_checkpoint >= config.recovery_checkpoint {
             let all: Vec<Arc<Partition>> = view.hosted.replicas().cloned().collect();
             if self.checkpoint.start(with_node(node, move |node| checkpoint_all(&node.dirs, &all))) {
@@ -158,6 +180,10 @@ impl Housekeeping {
 fn with_node<F: FnOnce(&Node)>(node: &Arc<Node>, task: F) -> impl FnOnce() + use<F> {
     let node = node.clone();
     move || task(&node)
+}
+
+fn expiration_cutoff_ms(node: &Node) -> i64 {
+    clock::now_ms().saturating_sub(node.config().producer_id_expiration_ms)
 }
 
 fn check_free_space(node: &Node) {

@@ -29,6 +29,9 @@ librdkafka and the Java client.
 Kafka 4.4 does not support kafka-python 1.3.5 and PyKafka, so only this table applies to them. PyKafka and kafka-python 1.4.7
 can block after they lose a broker, and must then be restarted.
 
+As in Kafka, a producer's state expires by its records' timestamps. If they are older than `producer.id.expiration.ms`, a retry
+that spans the check for expired producers (every 10 minutes) is stored twice. Raise that config for a backfill.
+
 These faults occur on both Milena and Kafka:
 
 """

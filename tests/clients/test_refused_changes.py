@@ -325,7 +325,7 @@ def test_volumes_grow_if_the_stateful_set_may_not_be_deleted(running, name):
 @pytest.mark.parametrize("old, new", [("a.example/a", "a.example/b"), (None, "a.example/b"), ("a.example/a", None)])
 def test_deleted_services_return_with_the_new_class(running, name, old, new):
     def listeners(value):
-        options = {"externalTrafficPolicy": "Local", "loadBalancerClass": value}
+        options = {"externalTrafficPolicy": "Local"} | ({"loadBalancerClass": value} if value else {})
         return [{"name": "lb", "port": 9094, "type": "loadbalancer", "configuration": options}]
 
     def class_of(service):

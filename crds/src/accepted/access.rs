@@ -9,6 +9,9 @@ use crate::listeners::{AuthenticationType, Listener, ListenerAuthentication};
 use crate::namespaces::{NamespaceRights, Namespaces};
 use crate::zones::AddressRange;
 
+/// The broker config that decides access to resources without ACLs.
+const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
+
 impl KafkaClusterSpec {
     /// Returns whether `other` allows all access that this spec allows. Returns false if that is unclear.
     #[must_use]
@@ -20,6 +23,7 @@ impl KafkaClusterSpec {
         listeners
             && implies(&other.authorization, &self.authorization, |old, new| {
                 is_subset(&new.super_users, &old.super_users)
+                    && (other.allows_everyone() || !self.allows_everyone())
             })
             && implies(&self.namespaces, &other.namespaces, namespaces_within)
             && implies(&self.zookeeper, &other.zookeeper, |new, old| {
@@ -52,7 +56,12 @@ impl KafkaClusterSpec {
         };
         let listeners = self.listeners.as_ref().map(|all| all.iter().filter_map(restrict).collect());
         let Self { authorization, namespaces, zookeeper, rest_api, schema_registry, .. } = requested.clone();
+        let mut config = self.config.clone();
+        if authorization.is_some() && requested.allows_everyone() != self.allows_everyone() {
+            config.insert(ALLOW_EVERYONE.to_owned(), requested.allows_everyone().to_string().as_str().into());
+        }
         Some(Self {
+            config,
             listeners,
             authorization,
             namespaces,
@@ -67,10 +76,17 @@ impl KafkaClusterSpec {
     /// work during a pause, and without the operator.
     pub(super) fn with_immediate_revocations(&self, requested: &Self) -> Option<Self> {
         let revoked = self.with_revocations(requested)?;
-        let (authorization, namespaces) = (revoked.authorization.clone(), revoked.namespaces.clone());
+        let Self { authorization, namespaces, config, .. } = revoked.clone();
         // The Role of an open cluster does not let brokers read ACLs.
         let needs_role = self.listeners.is_none() && self.authorization.is_none() && authorization.is_some();
-        (!needs_role && revoked == Self { authorization, namespaces, ..self.clone() }).then_some(revoked)
+        (!needs_role && revoked == Self { authorization, namespaces, config, ..self.clone() })
+            .then_some(revoked)
+    }
+
+    fn allows_everyone(&self) -> bool {
+        self.config
+            .get(ALLOW_EVERYONE)
+            .is_some_and(|value| value.as_str().trim().eq_ignore_ascii_case("true"))
     }
 }
 

@@ -82,6 +82,21 @@ fn annotation_is_ignored_after_an_operator_downgrade() {
     assert_eq!(found(&cluster), Some((3, 3)));
 }
 
+#[test]
+fn access_without_acls_changes_together_with_authorization() {
+    let spec = |users: &[&str], allows: bool| json!({ "authorization": { "superUsers": users }, "config": { "allow.everyone.if.no.acl.found": allows } });
+    for (old, new, revokes) in [
+        (json!({ "listeners": [] }), spec(&[], true), true),
+        (spec(&[], true), spec(&[], false), true),
+        (spec(&["alice"], false), spec(&[], true), false),
+    ] {
+        let (accepted, mut requested) = (accept(1, old), cluster(2, new));
+        requested.spec.listeners.clone_from(&accepted.spec.listeners);
+        let effective = requested.in_effect(Some(&accepted)).spec;
+        assert_eq!(effective, if revokes { requested.spec } else { accepted.spec });
+    }
+}
+
 /// Returns changes of access: the field, its old and new value, and whether the change only removes access.
 fn access_changes() -> Vec<(&'static str, Value, Value, bool)> {
     let (a, b) = (json!({ "name": "a", "port": 9093 }), json!({ "name": "b", "port": 9094 }));

@@ -842,7 +842,6 @@ spec:
                     maxItems: 0
                     maxLength: 64
                     maxProperties: 0
-                    maximum: 1.7976931348623157e308
                     minimum: 0.0
                     not:
                       enum:
@@ -1296,7 +1295,7 @@ spec:
                     - message: 'allowed: at least 1'
                       rule: int(self) >= 1
                   milena.reassignment.max.bytes.per.second:
-                    description: 'Maximum rate at which a broker sends existing records to replicas that copy a whole log, for a reassignment or after a start on an empty disk. Newly produced records do not count, so every replica catches up. Manual reassignments can set their own limit (kafka-reassign-partitions.sh --throttle). Default: 52428800.'
+                    description: 'Maximum rate at which a broker sends existing records to replicas that copy a whole log, for a reassignment or after a start on an empty disk. A broker receives at most twice this rate from all leaders together. Newly produced records do not count, so every replica catches up. Manual reassignments can set their own limit (kafka-reassign-partitions.sh --throttle). Default: 52428800.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -1638,8 +1637,6 @@ spec:
                     maxItems: 0
                     maxLength: 64
                     maxProperties: 0
-                    maximum: 1.7976931348623157e308
-                    minimum: -1.7976931348623157e308
                     not:
                       enum:
                       - true
@@ -1651,8 +1648,6 @@ spec:
                     maxItems: 0
                     maxLength: 64
                     maxProperties: 0
-                    maximum: 1.7976931348623157e308
-                    minimum: -1.7976931348623157e308
                     not:
                       enum:
                       - true
@@ -2044,7 +2039,6 @@ spec:
                       maxItems: 0
                       maxLength: 64
                       maxProperties: 0
-                      maximum: 1.7976931348623157e308
                       minimum: 0.0
                       not:
                         enum:
@@ -2154,7 +2148,6 @@ spec:
                       maxProperties: 0
                       x-kubernetes-preserve-unknown-fields: true
                     log.retention.bytes:
-                      minimum: -9.223372036854776e18
                       pattern: ^[+-]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     log.retention.ms:
@@ -2406,15 +2399,12 @@ spec:
                       pattern: ^[+]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     sasl.kerberos.min.time.before.relogin:
-                      minimum: -9.223372036854776e18
                       pattern: ^[+-]?[0-9]{1,19}$
                       x-kubernetes-int-or-string: true
                     sasl.kerberos.ticket.renew.jitter:
                       maxItems: 0
                       maxLength: 64
                       maxProperties: 0
-                      maximum: 1.7976931348623157e308
-                      minimum: -1.7976931348623157e308
                       not:
                         enum:
                         - true
@@ -2425,8 +2415,6 @@ spec:
                       maxItems: 0
                       maxLength: 64
                       maxProperties: 0
-                      maximum: 1.7976931348623157e308
-                      minimum: -1.7976931348623157e308
                       not:
                         enum:
                         - true
@@ -4969,18 +4957,6 @@ spec:
               rule: '!has(self.copyOf) || has(self.objectStorage) && self.objectStorage.url != self.copyOf.url'
             - message: 'spec.copyOf needs storage.deleteWithCluster: true: the volumes of a copy are unusable after its data in the bucket is deleted'
               rule: '!has(self.copyOf) || self.storage.deleteWithCluster'
-            - fieldPath: .config
-              message: unknown field; `kubectl explain kafkacluster.spec.config` lists the config keys
-              messageExpression: '''unknown field %s; `kubectl explain kafkacluster.spec.config` lists the config keys''.format([{''keys'': optional.of(dyn(self))[''config''].value()}.keys.filter(key, !(key in dyn(self)[''config'']))])'
-              rule: '!has(self.config) || size({''keys'': optional.of(dyn(self))[''config''].value()}.keys.filter(key, !(key in dyn(self)[''config'']))) == 0'
-            - fieldPath: .configByBroker
-              message: unknown field; `kubectl explain kafkacluster.spec.configByBroker` lists the config keys
-              messageExpression: '''unknown field %s; `kubectl explain kafkacluster.spec.configByBroker` lists the config keys''.format([{''keys'': self.configByBroker}.keys.map(id, size({''keys'': optional.of(dyn(self.configByBroker))[id].value()}.keys.filter(key, !(key in dyn(self.configByBroker)[id]))) > 0, {id: {''keys'': optional.of(dyn(self.configByBroker))[id].value()}.keys.filter(key, !(key in dyn(self.configByBroker)[id]))})])'
-              rule: '!has(self.configByBroker) || size({''keys'': self.configByBroker}.keys.map(id, size({''keys'': optional.of(dyn(self.configByBroker))[id].value()}.keys.filter(key, !(key in dyn(self.configByBroker)[id]))) > 0, {id: {''keys'': optional.of(dyn(self.configByBroker))[id].value()}.keys.filter(key, !(key in dyn(self.configByBroker)[id]))})) == 0'
-            - fieldPath: .configByGroup
-              message: unknown field; `kubectl explain kafkacluster.spec.configByGroup` lists the config keys
-              messageExpression: '''unknown field %s; `kubectl explain kafkacluster.spec.configByGroup` lists the config keys''.format([{''keys'': self.configByGroup}.keys.map(id, size({''keys'': optional.of(dyn(self.configByGroup))[id].value()}.keys.filter(key, !(key in dyn(self.configByGroup)[id]))) > 0, {id: {''keys'': optional.of(dyn(self.configByGroup))[id].value()}.keys.filter(key, !(key in dyn(self.configByGroup)[id]))})])'
-              rule: '!has(self.configByGroup) || size({''keys'': self.configByGroup}.keys.map(id, size({''keys'': optional.of(dyn(self.configByGroup))[id].value()}.keys.filter(key, !(key in dyn(self.configByGroup)[id]))) > 0, {id: {''keys'': optional.of(dyn(self.configByGroup))[id].value()}.keys.filter(key, !(key in dyn(self.configByGroup)[id]))})) == 0'
           status:
             default:
               observedGeneration: -1

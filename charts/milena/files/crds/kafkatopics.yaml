@@ -436,11 +436,6 @@ spec:
             required:
             - cluster
             type: object
-            x-kubernetes-validations:
-            - fieldPath: .config
-              message: unknown field; `kubectl explain kafkatopic.spec.config` lists the config keys
-              messageExpression: '''unknown field %s; `kubectl explain kafkatopic.spec.config` lists the config keys''.format([{''keys'': optional.of(dyn(self))[''config''].value()}.keys.filter(key, !(key in dyn(self)[''config'']))])'
-              rule: '!has(self.config) || size({''keys'': optional.of(dyn(self))[''config''].value()}.keys.filter(key, !(key in dyn(self)[''config'']))) == 0'
           status:
             default:
               observedGeneration: -1

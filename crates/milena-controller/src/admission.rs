@@ -9,7 +9,6 @@ use milena_crds::accepted::{ACCEPTED_SPEC, Accepted, Recorded as _, TopicSetting
 use milena_crds::settings::{Config, check_topic_config};
 use milena_reasons::Reason;
 
-use crate::balance;
 use crate::cluster::Cluster;
 use crate::controller::Controller;
 
@@ -31,13 +30,13 @@ impl Controller {
     pub fn scale_down_blockers(&self, requested: &Cluster) -> ScaleDownBlockers {
         let staying = requested.eligible_brokers().count();
         let mut blockers = ScaleDownBlockers { staying, ..ScaleDownBlockers::default() };
-        for (key, _, state) in balance::all(&self.chunks) {
+        for (key, state) in self.chunks.states() {
             let target = state.target();
             if target.iter().all(|id| requested.wants(*id)) {
                 continue;
             }
             let topics = self.ids.get(&key.topic_id).into_iter().flatten().cloned();
-            if self.is_topic_paused(key) {
+            if self.view(requested, &self.chunks).is_paused(key.topic_id) {
                 blockers.paused.extend(topics);
             } else if target.len() > staying {
                 blockers.too_wide.extend(topics);
@@ -49,7 +48,7 @@ impl Controller {
     /// Returns whether any partition lacks its KafkaTopic, as in the middle of a restore.
     #[must_use]
     pub fn has_partitions_without_topic(&self) -> bool {
-        balance::all(&self.chunks).any(|(key, ..)| !self.ids.contains_key(&key.topic_id))
+        self.chunks.states().any(|(key, _)| !self.ids.contains_key(&key.topic_id))
     }
 
     /// Returns the KafkaTopics whose [`ACCEPTED_SPEC`] annotation must be set or removed, with its new value.

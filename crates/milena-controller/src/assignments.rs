@@ -1,5 +1,5 @@
-//! Assigns replicas to a topic's new partitions: manually through an annotation, or otherwise by load and
-//! rack.
+//! Assigns replicas to a topic's new partitions: manually through an annotation, or otherwise by the
+//! placement goals.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -15,33 +15,33 @@ use crate::chunks::StoredPartition;
 use crate::cluster::Cluster;
 use crate::controller::Controller;
 use crate::moves::handled_annotation;
-use crate::placement::place;
+use crate::placement::{Mobility, Partition};
 use crate::plan::{HandledAnnotation, Note, Plan};
 use crate::status::TopicReadiness;
 use crate::writes::Writes;
 
 impl Controller {
-    /// Returns the replicas of each new partition and adds them to the brokers' replica counts. If the
-    /// partitions cannot be placed, returns the reason and leaves the counts unchanged.
+    /// Returns the replicas of each new partition, or the reason why they cannot be placed.
     pub(crate) fn place_new(
         &self,
         cluster: &Cluster,
         object: &KafkaTopic,
-        replicas: i32,
+        found: &[StoredPartition],
         new: Range<i32>,
         writes: &mut Writes<'_>,
     ) -> Result<Vec<Vec<i32>>, TopicReadiness> {
         let mut assigned = self.assigned(object, &new)?;
         let count = new.len().saturating_sub(assigned.len());
-        let replicas = usize::try_from(replicas).unwrap_or_default();
-        assigned.values().for_each(|replicas| writes.load().add(replicas));
-        let placed = match count {
-            0 => Ok(Vec::new()),
-            _ => place(count, replicas, &self.placeable_brokers(), cluster.span().end, writes.load()),
-        };
+        let replicas = usize::try_from(cluster.replicas_for(object, found)).unwrap_or_default();
+        let view = self.view(cluster, writes.chunks);
+        let model = writes.model.get_or_insert_with(|| view.model(&self.reassignments.usage));
+        model.select_topic(found.iter().filter_map(|found| Some(found.state.as_ref()?.target())));
+        for (index, replicas) in &assigned {
+            model.add(&Partition::new(*index, replicas.clone(), 0, Mobility::Pinned));
+        }
+        let placed = if count == 0 { Ok(Vec::new()) } else { model.create(count, replicas) };
         let mut placed = placed
             .map_err(|error| {
-                assigned.values().for_each(|replicas| writes.load().remove(replicas));
                 let message = format!("partitions {} and above are waiting for brokers: {error}", new.start);
                 TopicReadiness::not_ready(Reason::WaitingForBrokers, message)
             })?

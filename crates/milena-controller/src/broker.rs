@@ -50,42 +50,5 @@ pub struct Broker {
     pub deleted_for_good: PermanentDeletions,
 }
 
-/// A broker's rack and node. Replicas in the same rack, and especially on the same node, can fail together.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Location<'a> {
-    rack: Option<&'a str>,
-    node: Option<&'a str>,
-}
-
-impl<'a> Location<'a> {
-    /// Returns a broker's location. An unknown broker has no rack and no node.
-    pub(crate) fn of(brokers: &'a Brokers, id: i32) -> Self {
-        let site =
-            |broker: &'a Broker| Location { rack: broker.rack.as_deref(), node: broker.node.as_deref() };
-        brokers.get(&id).map(site).unwrap_or_default()
-    }
-
-    /// Returns the smallest failure domain that this location shares with any of `others`.
-    pub(crate) fn shared_with<'b>(self, others: impl IntoIterator<Item = Location<'b>>) -> FailureDomain {
-        let shared = |other: Location<'_>| match (
-            self.node.is_some() && self.node == other.node,
-            self.rack == other.rack,
-        ) {
-            (true, _) => FailureDomain::Node,
-            (false, true) => FailureDomain::Rack,
-            (false, false) => FailureDomain::Nothing,
-        };
-        others.into_iter().map(shared).max().unwrap_or(FailureDomain::Nothing)
-    }
-}
-
-/// The failure domain that two replicas share, ordered from safest to riskiest.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum FailureDomain {
-    Nothing,
-    Rack,
-    Node,
-}
-
 /// Brokers by id. A broker without an entry counts as dead.
 pub type Brokers = BTreeMap<i32, Broker>;

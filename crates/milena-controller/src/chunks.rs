@@ -27,6 +27,10 @@ pub struct Chunks {
     /// Soft-deleted topics.
     deleted: SoftDeletedTopics,
     load: Load,
+    /// The target replicas of each topic.
+    topic_replicas: HashMap<Uuid, Counts>,
+    /// Partitions that are being reassigned.
+    reassigning: BTreeMap<PartitionKey, PartitionState>,
     /// Replica count of each broker, including replicas that are being removed.
     in_use: Counts,
     /// Number of partitions that each broker leads.
@@ -147,6 +151,7 @@ impl Chunks {
             }
             if chunks.is_empty() {
                 self.of_topic.remove(id);
+                self.topic_replicas.remove(id);
             }
         }
         if exists {
@@ -177,13 +182,35 @@ impl Chunks {
         } else {
             self.load.remove(&target)
         }
-        if let Some(key) = key.parse().ok().filter(|_| state.is_under_replicated()) {
+        let Ok(key) = key.parse::<PartitionKey>() else { return };
+        self.topic_replicas.entry(key.topic_id).or_default().count(&target, there);
+        let indexes = [
+            (&mut self.under_replicated, state.is_under_replicated()),
+            (&mut self.reassigning, state.is_reassigning()),
+        ];
+        for (index, _) in indexes.into_iter().filter(|(_, applies)| *applies) {
             if there {
-                self.under_replicated.insert(key, state)
+                index.insert(key, state.clone())
             } else {
-                self.under_replicated.remove(&key)
+                index.remove(&key)
             };
         }
+    }
+
+    /// Returns every partition whose state can be parsed.
+    pub(crate) fn states(&self) -> impl Iterator<Item = (PartitionKey, PartitionState)> {
+        let all = self.objects.values().flat_map(|spec| &spec.partitions);
+        all.filter_map(|(key, text)| Some((key.parse().ok()?, text.parse().ok()?)))
+    }
+
+    /// Returns the partitions that are being reassigned.
+    pub(crate) fn reassigning(&self) -> &BTreeMap<PartitionKey, PartitionState> {
+        &self.reassigning
+    }
+
+    /// Returns the number of a topic's target replicas on a broker.
+    pub(crate) fn topic_replicas(&self, topic: Uuid, broker: i32) -> usize {
+        self.topic_replicas.get(&topic).and_then(|counts| counts.0.get(&broker)).copied().unwrap_or_default()
     }
 
     /// Returns whether the broker leads any partition.

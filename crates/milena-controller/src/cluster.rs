@@ -70,9 +70,14 @@ impl Cluster {
         self.brokers.saturating_add(i32::try_from(self.pooled.len()).unwrap_or(i32::MAX))
     }
 
-    /// Returns a range that contains all desired broker ids.
-    pub(crate) fn span(&self) -> Range<i32> {
-        self.first_broker..self.pooled.last().map_or(self.unpooled().end, |last| last.saturating_add(1))
+    /// Returns whether a broker is being drained or removed.
+    pub(crate) fn is_leaving(&self, broker: i32) -> bool {
+        !self.wants(broker) || self.leaving.contains(&broker)
+    }
+
+    /// Returns the brokers that should host partitions.
+    pub(crate) fn eligible_brokers(&self) -> impl Iterator<Item = i32> {
+        self.ids().filter(|id| !self.leaving.contains(id))
     }
 
     fn unpooled(&self) -> Range<i32> {

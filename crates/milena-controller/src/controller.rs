@@ -1,7 +1,7 @@
 //! The controller's cached state of one KafkaCluster, and the changes since the last call to
 //! [`Controller::plan`].
 
-use std::borrow::{Borrow, Cow};
+use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::hash::Hash;
 use std::sync::Arc;
@@ -19,16 +19,17 @@ use milena_internal::usage::Response;
 use uuid::Uuid;
 
 use crate::adoption::DiskTopics;
-use crate::balance::Reassignments;
 use crate::broker::{Broker, Brokers};
 use crate::chunks::Chunks;
 use crate::cluster::Cluster;
+use crate::cluster_view::ClusterView;
 use crate::disruption::Evictable;
 use crate::election_requests::election_annotation;
 use crate::load_balancing::LoadBalancer;
 use crate::min_in_sync::MinInSync;
 use crate::mirrors::{Mirrored, Switch};
 use crate::preferred_leaders::Rebalance;
+use crate::reassignments::Reassignments;
 use crate::recovery::Recoveries;
 use crate::restore::Restores;
 use crate::stale_states::StaleStateReports;
@@ -99,7 +100,7 @@ pub struct Controller {
     pub(crate) mirrored: Mirrored,
     /// The schedule of preferred leader elections.
     pub(crate) rebalance: Rebalance,
-    /// The progress of draining and joining brokers.
+    /// The state of drains, joins and requested rebalances.
     pub(crate) reassignments: Reassignments,
     /// The state of load-based balancing.
     pub(crate) load_balancer: LoadBalancer,
@@ -230,7 +231,7 @@ impl Controller {
     /// Prepares this controller to become active. `moved` is the previous operator's count of completed
     /// reassignments.
     pub fn take_over(&mut self, moved: usize) {
-        self.reassignments.moved = moved;
+        self.reassignments.reset(moved);
         self.chunks.take_completed_moves();
         self.load_balancer = LoadBalancer::default();
         // Forget the brokers' reports of topics that have logs on disk but no KafkaTopic. The reports may be
@@ -267,12 +268,24 @@ impl Controller {
     /// Returns the brokers whose disk usage and traffic the caller should request.
     #[must_use]
     pub fn wanted_usage(&self) -> Vec<i32> {
-        self.load_balancer.pending_brokers()
+        let mut brokers = self.reassignments.usage.pending().clone();
+        brokers.extend(self.load_balancer.pending_brokers());
+        brokers.into_iter().collect()
     }
 
     /// Applies a broker's response to a usage request.
     pub fn apply_usage(&mut self, response: Response) {
+        self.reassignments.usage.apply(&response, self.chunks.in_use(response.broker));
         self.load_balancer.apply_usage(response);
+        if self.wanted_usage().is_empty() {
+            // A higher replication factor may fit now.
+            self.dirty.extend(self.waiting.iter().cloned());
+        }
+    }
+
+    /// Applies the value of the KafkaCluster's `milena.dev/rebalance` annotation.
+    pub fn request_rebalance(&mut self, request: Option<&str>) {
+        self.reassignments.request = request.map(str::to_owned);
     }
 
     /// Applies the mirrors' persisted state (`records`) and the names of all KafkaMirrors (`objects`).
@@ -444,16 +457,9 @@ impl Controller {
         self.dirty.insert(name.to_owned());
     }
 
-    /// Returns the brokers that may receive replicas because they are not being drained or removed.
-    pub(crate) fn placeable_brokers(&self) -> Cow<'_, Brokers> {
-        match self.cluster.as_ref().filter(|cluster| self.brokers.keys().any(|id| cluster.is_leaving(*id))) {
-            None => Cow::Borrowed(&self.brokers),
-            Some(cluster) => {
-                let stays = |(id, _): &(&i32, &Broker)| !cluster.is_leaving(**id);
-                let stay = self.brokers.iter().filter(stays).map(|(id, broker)| (*id, broker.clone()));
-                Cow::Owned(stay.collect())
-            }
-        }
+    /// Returns the state that placement reads.
+    pub(crate) fn view<'a>(&'a self, cluster: &'a Cluster, chunks: &'a Chunks) -> ClusterView<'a> {
+        ClusterView { cluster, chunks, brokers: &self.brokers, topics: &self.topics, ids: &self.ids }
     }
 
     /// Returns whether [`Controller::plan`] may have work to do without further input.

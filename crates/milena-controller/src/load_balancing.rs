@@ -16,32 +16,32 @@ mod samples;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
-use milena_crds::balance::{Balance, Pinned};
+use milena_crds::balance::Balance;
+use milena_crds::names;
 use milena_crds::partition::{PartitionKey, PartitionState};
-use milena_crds::{KafkaTopic, names};
 use milena_internal::usage::{Origin, Response};
 
-use crate::balance::is_being_restored;
-use crate::broker::{Brokers, Liveness};
-use crate::chunks::{Chunks, StoredPartition};
-use crate::cluster::Cluster;
+use crate::broker::Liveness;
+use crate::chunks::Chunks;
+use crate::cluster_view::ClusterView;
+use crate::disk_usage::POLL_TIMEOUT;
 use crate::moves::reassign;
+use crate::placement::Mobility;
 use crate::plan::Note;
 use crate::preferred_leaders::is_auto_rebalance_enabled;
 use crate::writes::Writes;
 
 use messages::Blocker;
-use planner::{Candidate, MovePlanner, ReplicaLoad, SelectedMove};
+use planner::{Candidate, Goals, MovePlanner, ReplicaLoad, SelectedMove};
 use samples::Samples;
 
+pub(crate) use messages::bytes;
 pub use messages::{BalanceStatus, MOVE_REASONS};
 
 /// Minimum number of broker polls that must show an imbalance before partitions move.
 const MIN_SAMPLES: i64 = 10;
 /// Maximum interval between polls of the brokers' load, in seconds.
 const LONGEST_INTERVAL: i64 = 60;
-/// Time after which a poll is abandoned if a broker has not responded.
-const POLL_TIMEOUT: SignedDuration = SignedDuration::from_secs(15);
 /// Time during which load balancing does not move a partition back to a broker that it left. It is a week, so
 /// that daily and weekly load cycles do not move partitions back and forth.
 const NO_RETURN: SignedDuration = SignedDuration::from_hours(7 * 24);
@@ -55,17 +55,6 @@ const ELECTION_ATTEMPTS: u8 = 3;
 const PAYBACK_SECONDS: u64 = 24 * 3600;
 /// Interval at which the numbers in the `Balanced` condition are refreshed if nothing else changes.
 const STATUS_REFRESH_INTERVAL: SignedDuration = SignedDuration::from_mins(15);
-
-/// The parts of the controller's state that load balancing reads.
-pub(crate) struct ClusterView<'a> {
-    pub(crate) cluster: &'a Cluster,
-    pub(crate) chunks: &'a Chunks,
-    pub(crate) brokers: &'a Brokers,
-    /// The brokers that have received their share of the partitions since they joined.
-    pub(crate) settled: &'a BTreeSet<i32>,
-    /// Returns a partition's KafkaTopic, unless it is paused.
-    pub(crate) unpaused_topic: &'a dyn Fn(PartitionKey) -> Option<&'a KafkaTopic>,
-}
 
 /// The state of load-based balancing.
 #[derive(Debug, Default)]
@@ -222,8 +211,22 @@ impl LoadBalancer {
     }
 
     /// Polls the brokers' load when a poll is due, and starts moves if an imbalance has persisted.
-    pub(crate) fn balance(&mut self, view: &ClusterView<'_>, writes: &mut Writes<'_>, now: Timestamp) {
-        self.sample_and_balance(view, writes, now);
+    /// `settled` has the brokers that have received their share of the partitions since they joined.
+    pub(crate) fn balance(
+        &mut self,
+        view: &ClusterView<'_>,
+        settled: &BTreeSet<i32>,
+        writes: &mut Writes<'_>,
+    ) {
+        let now = writes.now;
+        if view.cluster.eligible_brokers().count() < 2 {
+            *self = Self::default();
+        } else if let Some(blocker) = view.blocker(settled) {
+            self.reset(BTreeMap::new());
+            self.set_status(blocker.into(), now);
+        } else {
+            self.sample_and_balance(view, writes, now);
+        }
         // Even if load balancing is disabled, the brokers' load may be measured in order to move leaders to
         // their producers' zones. The status must still say that load balancing is off.
         if self.status.is_some() && !view.cluster.balance.enabled {
@@ -233,10 +236,6 @@ impl LoadBalancer {
 
     fn sample_and_balance(&mut self, view: &ClusterView<'_>, writes: &mut Writes<'_>, now: Timestamp) {
         let ClusterView { cluster, chunks, .. } = *view;
-        if let Some(blocker) = view.blocker() {
-            self.reset(BTreeMap::new());
-            return self.set_status(blocker.into(), now);
-        }
         let epochs =
             cluster.eligible_brokers().filter_map(|id| Some((id, view.brokers.get(&id)?.epoch))).collect();
         if self.epochs != epochs {
@@ -311,7 +310,7 @@ impl LoadBalancer {
             })
             .collect();
         let mut planner: MovePlanner<'_> = self.samples.averages(balance);
-        let choices = planner.choose(&due, &candidates, view.brokers);
+        let choices = planner.choose(&due, &candidates, &mut Goals::new(view));
         if choices.is_empty() {
             self.samples.reset_balanced_brokers(&planner);
             let stuck = due.iter().find_map(|(resource, id)| planner.difference(*resource, *id));
@@ -328,7 +327,7 @@ impl LoadBalancer {
     fn move_to_producers(&mut self, view: &ClusterView<'_>, writes: &mut Writes<'_>, now: Timestamp) {
         let balance = &view.cluster.balance;
         let mut planner = self.samples.averages(balance);
-        let mut moves = Vec::new();
+        let (goals, mut moves) = (Goals::new(view), Vec::new());
         for (holder, origin) in self.samples.origins.due(sampling_schedule(balance).1) {
             if moves.len() >= usize::try_from(balance.moves_at_a_time).unwrap_or(1) {
                 break;
@@ -341,7 +340,7 @@ impl LoadBalancer {
             let weight = ReplicaLoad { size: origin.size, traffic: origin.from_zone };
             let candidate = Candidate { key, holder, weight, state, left, zone: Some(origin.zone.clone()) };
             let may_copy = origin.size <= origin.saving().saturating_mul(PAYBACK_SECONDS);
-            let choice = planner.choose_in_zone(&candidate, may_copy, view.brokers);
+            let choice = planner.choose_in_zone(&candidate, may_copy, &goals);
             moves.extend(choice.and_then(|choice| view.plan_choice(choice, Some(&origin), writes)));
         }
         if !moves.is_empty() {
@@ -354,7 +353,7 @@ impl LoadBalancer {
 impl ClusterView<'_> {
     /// Returns the reason why the brokers' load cannot be compared now, if any. The caller then discards all
     /// load samples.
-    fn blocker(&self) -> Option<Blocker> {
+    fn blocker(&self, settled: &BTreeSet<i32>) -> Option<Blocker> {
         let those = |wanted: &dyn Fn(i32) -> bool| {
             Some(self.cluster.eligible_brokers().filter(|id| wanted(*id)).collect::<Vec<_>>())
                 .filter(|ids| !ids.is_empty())
@@ -372,9 +371,9 @@ impl ClusterView<'_> {
             .or_else(|| those(&|id| liveness(id) == Liveness::Dead).map(Blocker::Down))
             .or_else(|| those(&|id| liveness(id) == Liveness::Unknown).map(|_| Blocker::Measuring))
             .or_else(|| those(&is_old).map(Blocker::Old))
-            .or_else(|| is_being_restored(self.cluster, self.chunks).then_some(Blocker::Restored))
+            .or_else(|| self.is_being_restored().then_some(Blocker::Restored))
             .or_else(leaving)
-            .or_else(|| those(&|id| !self.settled.contains(&id)).map(Blocker::Joining))
+            .or_else(|| those(&|id| !settled.contains(&id)).map(Blocker::Joining))
     }
 
     /// Returns the brokers that are missing from an ISR or are handing over their leadership.
@@ -400,12 +399,12 @@ impl ClusterView<'_> {
         writes: &mut Writes<'_>,
     ) -> Option<Move> {
         let (chunk, state) = self.chunks.find(choice.key)?;
-        let there = StoredPartition { chunk, partition: choice.key.partition, state: None };
         // If the replica list already equals the move's target, only a leader election is needed.
         if state.target() != choice.target {
-            reassign(&there, choice.key, &state, &choice.target, writes).ok()?;
+            reassign(chunk, choice.key, &state, &choice.target, writes).ok()?;
         }
-        let topic = (self.unpaused_topic)(choice.key).map(|object| object.topic_name()).unwrap_or_default();
+        let topic =
+            self.owners(choice.key.topic_id).next().map(|object| object.topic_name()).unwrap_or_default();
         let note = Some(messages::note(topic, &choice, origin));
         Some(Move { choice, note, elections_left: ELECTION_ATTEMPTS })
     }
@@ -414,15 +413,9 @@ impl ClusterView<'_> {
     /// of internal topics never move, because their clients would have to wait while the new coordinator
     /// loads its state.
     fn movable(&self, key: PartitionKey, holder: i32, writes: &Writes<'_>) -> Option<PartitionState> {
-        let object = (self.unpaused_topic)(key)?;
-        let annotations = object.metadata.annotations.as_ref();
-        // Do not move any partition of a topic while a manual replica assignment is pending for it. The
-        // manually assigned partitions are about to be excluded from load balancing (`milena.dev/pinned`).
-        let is_being_placed = annotations
-            .is_some_and(|all| all.contains_key(names::REASSIGN) || all.contains_key(names::ASSIGN));
-        let stays = is_being_placed
-            || names::is_internal(object.topic_name())
-            || Pinned::of(annotations).contains(key.partition);
+        let object = self.owners(key.topic_id).next()?;
+        let stays = names::is_internal(object.topic_name())
+            || self.mobility(key.topic_id)(key.partition) != Mobility::Free;
         let (chunk, state) = self.chunks.find(key).filter(|_| !stays)?;
         // Do not move a partition whose replica count differs from the topic's, because its replicas must
         // have been assigned manually.

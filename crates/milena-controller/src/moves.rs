@@ -16,8 +16,9 @@ use uuid::Uuid;
 
 use crate::chunks::StoredPartition;
 use crate::controller::Controller;
-use crate::placement::{TooFew, add_replicas, drop_replicas};
+use crate::placement::{Mobility, Partition};
 use crate::plan::{HandledAnnotation, Note, Plan};
+use crate::reassignments::describe_missing_space;
 use crate::status::TopicReadiness;
 use crate::writes::Writes;
 
@@ -52,9 +53,7 @@ impl Controller {
         // A topic without `spec.replicas` keeps its current replicas.
         let wanted = wanted?;
         self.change_replicas(id, wanted, found, &requested, writes).err().map(|error| {
-            let message = format!(
-                "cannot apply spec.replicas: {wanted}, because {error}; use fewer replicas or add brokers"
-            );
+            let message = format!("cannot apply spec.replicas: {wanted}, because {error}");
             TopicReadiness::not_ready(Reason::TooFewBrokers, message)
         })
     }
@@ -126,7 +125,7 @@ impl Controller {
         if let Some(other) = target.iter().find(|id| !known.contains(id) && !self.brokers.contains_key(id)) {
             return Err(format!("broker {other} does not exist"));
         }
-        reassign(there, PartitionKey { topic_id, partition }, state, target, writes)
+        reassign(there.chunk, PartitionKey { topic_id, partition }, state, target, writes)
     }
 
     /// Adds or removes replicas so that each partition has `wanted` replicas. Skips the partitions in
@@ -138,25 +137,45 @@ impl Controller {
         found: &[StoredPartition],
         requested: &BTreeSet<i32>,
         writes: &mut Writes<'_>,
-    ) -> Result<(), TooFew> {
+    ) -> Result<(), String> {
         let Some(cluster) = &self.cluster else { return Ok(()) };
         let wanted = usize::try_from(wanted).unwrap_or_default();
-        let brokers = self.placeable_brokers();
-        for there in found.iter().filter(|found| !requested.contains(&found.partition)) {
-            let Some(state) = &there.state else { continue };
-            let target = state.target();
-            if target.len() == wanted {
-                continue;
+        let states = || found.iter().filter_map(|there| Some((there, there.state.as_ref()?)));
+        let changing: Vec<_> = states()
+            .filter(|(there, state)| !requested.contains(&there.partition) && state.target().len() != wanted)
+            .collect();
+        if changing.is_empty() {
+            return Ok(());
+        }
+        let (view, usage) = (self.view(cluster, writes.chunks), &self.reassignments.usage);
+        let (key, mobility) = (|partition| PartitionKey { topic_id, partition }, view.mobility(topic_id));
+        let mut partitions = Vec::new();
+        for &(&StoredPartition { partition: index, .. }, state) in &changing {
+            let mobility =
+                if mobility(index) == Mobility::Free { Mobility::Followers } else { Mobility::Pinned };
+            let mut partition =
+                Partition::new(index, state.target(), usage.size(key(index), &state.original()), mobility);
+            if partition.replicas.len() > wanted {
+                // Replicas that are out of sync are removed first, and removing replicas needs no space.
+                partition.stored.retain(|id| state.in_isr(*id).is_some());
+                partition.size = 0;
             }
-            let next = if target.len() < wanted {
-                add_replicas(&target, wanted, &brokers, cluster.span(), writes.load())?
-            } else {
-                drop_replicas(state, wanted, &brokers, writes.load())
-            };
-            let key = PartitionKey { topic_id, partition: there.partition };
+            partitions.push(partition);
+        }
+        let model = writes.model.get_or_insert_with(|| view.model(usage));
+        model.select_topic(states().map(|(_, state)| state.target()));
+        model
+            .resize(&mut partitions, wanted)
+            .map_err(|error| format!("{error}; use fewer replicas or add brokers"))?;
+        let missing = partitions.iter().flat_map(|partition| model.missing_space(partition)).collect();
+        if let Some(message) = describe_missing_space(&missing) {
+            partitions.iter_mut().for_each(|partition| model.revert(partition));
+            return Err(message);
+        }
+        for ((there, state), partition) in changing.into_iter().zip(partitions) {
             // Ignore a failure to start the reassignment. It is tried again when the partition's state
             // changes.
-            let _ = reassign(there, key, state, &next, writes);
+            let _ = reassign(there.chunk, key(there.partition), state, &partition.replicas, writes);
         }
         Ok(())
     }
@@ -178,18 +197,15 @@ pub(crate) fn handled_annotation(
 /// later call to `Controller::plan` if `writes` already changes it, or if it is on hold after an etcd
 /// restore.
 pub(crate) fn reassign(
-    there: &StoredPartition,
+    chunk: u32,
     key: PartitionKey,
     state: &PartitionState,
     target: &[i32],
     writes: &mut Writes<'_>,
 ) -> Result<bool, String> {
     let next = state.reassign(target).map_err(|error| error.to_string())?;
-    if writes.has_changed(there.chunk, key) || writes.is_held(there.chunk, key) {
-        return Ok(true);
+    if !writes.has_changed(chunk, key) && !writes.is_held(chunk, key) {
+        writes.put(chunk, key, &next);
     }
-    writes.load().remove(&state.target());
-    writes.load().add(target);
-    writes.put(there.chunk, key, &next);
     Ok(true)
 }

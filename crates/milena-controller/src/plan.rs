@@ -12,6 +12,7 @@ use k8s_openapi::{
 use milena_crds::{
     KafkaPartitionsSpec,
     cluster::MissingTopic,
+    elections::{ElectionRequest, ElectionType},
     partition::{PartitionKey, PartitionState},
     topic::KafkaTopicStatus,
 };
@@ -22,12 +23,14 @@ use uuid::Uuid;
 use crate::{
     broker::Liveness,
     chunks::Chunks,
+    cluster_view::ClusterView,
     controller::Controller,
     deleted::note_deleted,
     disruption::Evictable,
     election::{Election, ElectionReason},
     election_requests::{ElectionRequests, HandledElectionRequest},
     load_balancing::BalanceStatus,
+    reassignments::{RebalanceStatus, describe_missing_space},
     recovery::Recovery,
     tally::ElectionTally,
     writes::Writes,
@@ -38,6 +41,9 @@ pub(crate) const MISSING_TOPIC_RETENTION: SignedDuration = SignedDuration::from_
 
 /// Maximum number of topics that the status lists as blocking a drain.
 const MAX_STUCK: usize = 10;
+
+/// Limit on new partitions times brokers in a plan that has other writes, which wait for the placement.
+const MAX_PLACEMENT_WORK: i32 = 200_000;
 
 /// The writes that the controller has decided on. KafkaPartitions objects have priority; statuses do not
 /// depend on them and may be written concurrently.
@@ -203,7 +209,14 @@ impl Controller {
         let mut plan = Plan::default();
         self.update_handovers();
         self.expire_recovery_waits(now);
-        self.follow_moves_by_load(&mut plan.notes, now);
+        for PartitionKey { topic_id, partition } in
+            self.load_balancer.follow_moves(&self.chunks, &mut plan.notes, now)
+        {
+            self.ask_elections(
+                topic_id,
+                [ElectionRequest { kind: ElectionType::Preferred, partition, leader_epoch: None }],
+            );
+        }
         let mut requests = self.collect_election_requests();
         let is_due;
         (is_due, self.rebalance) = self.rebalance.update(self.cluster.as_ref(), now);
@@ -239,17 +252,74 @@ impl Controller {
             self.record_deletion(id, &mut writes, now, &mut kept);
         }
         note_deleted(kept, self, now, &mut plan);
-        for topic in std::mem::take(&mut self.dirty) {
-            self.reconcile_topic(&topic, &chunks, &mut writes, &mut plan, now);
-        }
-        self.balance(&chunks, &mut writes);
-        self.balance_by_load(&chunks, &mut writes, now);
+        self.reassignments.usage.reserve_running(&chunks);
+        self.reconcile_topics(&mut writes, &mut plan);
+        self.move_replicas(&mut writes, !plan.elections.is_empty());
         plan.runs = std::mem::take(&mut writes.runs);
         plan.chunks = writes.finish(&self.absent);
         self.chunks = chunks;
         self.count_moves();
         self.evictable = self.find_evictable();
         plan
+    }
+
+    /// Reconciles the changed topics. Leaves new partitions beyond [`MAX_PLACEMENT_WORK`] to the next plan.
+    fn reconcile_topics(&mut self, writes: &mut Writes<'_>, plan: &mut Plan) {
+        let mut budget =
+            MAX_PLACEMENT_WORK / self.cluster.as_ref().map_or(1, |cluster| cluster.size().max(1));
+        for name in std::mem::take(&mut self.dirty) {
+            let new = self.topics.get(&name).map_or(0, |entry| {
+                let known = entry.object.status.as_ref().map_or(0, |status| status.partitions);
+                entry.object.spec.partitions.saturating_sub(known).max(0)
+            });
+            if new > budget && writes.has_changes() {
+                self.dirty.insert(name);
+            } else {
+                budget = (budget - new).max(0);
+                self.reconcile_topic(&name, writes.chunks, writes, plan, writes.now);
+            }
+        }
+    }
+
+    /// Advances drains, joins, rebalances and load balancing. If the plan has elections, they are written
+    /// first, and all of this is left to the next plan.
+    fn move_replicas(&mut self, writes: &mut Writes<'_>, has_elections: bool) {
+        let Self { cluster, brokers, topics, ids, reassignments, load_balancer, .. } = self;
+        let Some(cluster) = cluster else {
+            *load_balancer = Default::default();
+            return reassignments.reset(0);
+        };
+        let view = ClusterView { cluster, chunks: writes.chunks, brokers, topics, ids };
+        if has_elections {
+            return reassignments.update_settled(&view);
+        }
+        reassignments.advance(&view, load_balancer.deadline().is_some(), writes);
+        reassignments.update_settled(&view);
+        load_balancer.balance(&view, &reassignments.settled, writes);
+    }
+
+    /// Counts completed reassignments, and resets the count when no reassignment is running or pending.
+    fn count_moves(&mut self) {
+        let arrived = self.chunks.take_completed_moves();
+        let is_over = self.chunks.totals().moving == 0 && self.to_move() == 0;
+        self.reassignments.moved = if is_over { 0 } else { self.reassignments.moved.saturating_add(arrived) };
+    }
+
+    fn to_move(&self) -> usize {
+        let view = self.cluster.as_ref().map(|cluster| self.view(cluster, &self.chunks));
+        view.map_or(0, |view| self.reassignments.replicas_to_move(&view))
+    }
+
+    /// Returns the state of the rebalance that [`Controller::request_rebalance`] asked for.
+    #[must_use]
+    pub fn rebalance_status(&self) -> Option<RebalanceStatus> {
+        self.reassignments.rebalance_status(self.chunks.totals().moving)
+    }
+
+    /// Returns an explanation if a drain is on hold because the remaining brokers lack the space for it.
+    #[must_use]
+    pub fn drain_shortfall(&self) -> Option<String> {
+        describe_missing_space(&self.reassignments.blockers.missing_space)
     }
 
     /// Removes new partitions from `write` if the partition before them is neither stored nor part of
@@ -306,6 +376,12 @@ impl Controller {
     pub fn summary(&self) -> Summary {
         let totals = self.chunks.totals();
         let missing = self.orphans.iter().filter_map(|(id, since)| Some((id, since.as_ref()?)));
+        let leaving = self.cluster.iter().flat_map(|cluster| &cluster.leaving);
+        let names = |topics: &BTreeSet<Uuid>| {
+            let names: BTreeSet<&String> =
+                topics.iter().filter_map(|id| self.ids.get(id)).flatten().collect();
+            names.into_iter().take(MAX_STUCK).cloned().collect()
+        };
         Summary {
             topics: self.topics.len(),
             partitions: totals.partitions,
@@ -314,11 +390,11 @@ impl Controller {
             moving: totals.moving,
             to_move: self.to_move(),
             moved: self.reassignments.moved,
-            emptying: self.draining_replica_counts(),
+            emptying: leaving.map(|id| (*id, self.chunks.in_use(*id))).collect(),
             staying: self.cluster.as_ref().map_or(0, |cluster| cluster.eligible_brokers().count()),
-            away: self.reassignments.obstacles.away.clone(),
-            stuck: self.reassignments.obstacles.stuck.iter().take(MAX_STUCK).cloned().collect(),
-            left_alone: self.reassignments.obstacles.left_alone.iter().take(MAX_STUCK).cloned().collect(),
+            away: self.reassignments.unavailable_receivers(),
+            stuck: names(&self.reassignments.blockers.too_wide),
+            left_alone: names(&self.reassignments.blockers.paused),
             settled: self.reassignments.settled.clone(),
             deleted: self.chunks.deleted().len(),
             missing: missing.map(|(id, since)| self.missing_topic(*id, since)).collect(),
@@ -337,6 +413,7 @@ impl Controller {
     /// - A preferred leader election is due.
     /// - An automatic election stops waiting for log end offsets.
     /// - Brokers must be polled for their load.
+    /// - The planning of a drain, join or rebalance continues.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Timestamp> {
         let missing = self.orphans.iter().filter(|(id, _)| !self.is_expiry_suspended(**id));
@@ -351,6 +428,7 @@ impl Controller {
             .chain(deleted)
             .chain(self.next_recovery_deadline())
             .chain(self.load_balancer.deadline())
+            .chain(self.reassignments.deadline())
             .min()
     }
 

@@ -4,7 +4,6 @@
 use milena_crds::cluster::Replacing;
 use milena_crds::partition::{Generation, PartitionKey, PartitionState};
 
-use crate::balance::all;
 use crate::broker::Liveness;
 use crate::controller::Controller;
 
@@ -76,8 +75,8 @@ impl Controller {
         let now = self.brokers.get(&broker).filter(|now| now.liveness == Liveness::Alive);
         let generation = now.map(|now| now.generation).filter(is_new);
         let in_sync = |state: &PartitionState| generation.is_some() && state.in_isr(broker) == generation;
-        let hosted = all(&self.chunks).filter(|(.., state)| state.replicas.contains(&broker));
-        match hosted.filter(|(.., state)| !in_sync(state)).count() {
+        let hosted = self.chunks.states().filter(|(_, state)| state.replicas.contains(&broker));
+        match hosted.filter(|(_, state)| !in_sync(state)).count() {
             0 if generation.is_some() => Step::Done,
             missing => Step::CatchUp(missing),
         }
@@ -88,9 +87,9 @@ impl Controller {
         if self.chunks.objects().values().any(|object| !object.held.is_empty()) {
             return Err("partition states are still being recovered after an etcd restore".to_owned());
         }
-        let hosted = all(&self.chunks).filter(|(.., state)| state.replicas.contains(&broker));
+        let hosted = self.chunks.states().filter(|(_, state)| state.replicas.contains(&broker));
         let mut unsafe_ones =
-            hosted.filter_map(|(key, _, state)| Some((key, self.why_needed(broker, is_lost, key, &state)?)));
+            hosted.filter_map(|(key, state)| Some((key, self.why_needed(broker, is_lost, key, &state)?)));
         let Some((key, why)) = unsafe_ones.next() else { return Ok(()) };
         let topic = self.owner_of(key);
         let count = unsafe_ones.count().saturating_add(1);

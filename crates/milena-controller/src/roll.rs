@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 
 use milena_crds::names;
 
-use crate::balance::all;
 use crate::broker::Liveness;
 use crate::controller::Controller;
 use crate::disruption::BlockingPartition;
@@ -149,7 +148,7 @@ impl Controller {
     /// which waiting can help (see `waiting_cannot_help`).
     fn blocking_partitions(&self, brokers: &[i32]) -> BTreeMap<i32, BlockingPartition> {
         let mut needs: BTreeMap<i32, BlockingPartition> = BTreeMap::new();
-        for (key, _, state) in all(&self.chunks) {
+        for (key, state) in self.chunks.states() {
             for id in state.isr.iter().map(|member| member.broker).filter(|id| brokers.contains(id)) {
                 if needs.get(&id).is_some_and(|need| !self.waiting_cannot_help(need)) {
                     continue;

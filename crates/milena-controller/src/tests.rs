@@ -24,6 +24,7 @@ mod recovery;
 mod replace;
 mod restore;
 mod roll;
+mod simulation;
 mod topics;
 mod world;
 

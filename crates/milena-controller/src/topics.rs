@@ -234,7 +234,7 @@ impl Controller {
         {
             return Created::Wait(readiness);
         }
-        let placed = match self.place_new(cluster, object, replicas, new.clone(), writes) {
+        let placed = match self.place_new(cluster, object, found, new.clone(), writes) {
             Ok(placed) => placed,
             Err(readiness) => return Created::Wait(readiness),
         };

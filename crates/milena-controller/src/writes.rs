@@ -12,7 +12,7 @@ use uuid::Uuid;
 use crate::{
     chunks::{ChunkAllocator, Chunks},
     deleted::SoftDeletedTopic,
-    placement::Load,
+    placement::Model,
     plan::{ChunkWrite, PartitionRun},
 };
 
@@ -25,7 +25,7 @@ const MAX_DELETED: usize = 512;
 /// The changes that one call to `Controller::plan` makes, with one write per KafkaPartitions object
 /// regardless of how many partitions change.
 pub(crate) struct Writes<'a> {
-    chunks: &'a Chunks,
+    pub(crate) chunks: &'a Chunks,
     cluster: &'a str,
     pub(crate) now: Timestamp,
     objects: BTreeMap<u32, KafkaPartitionsSpec>,
@@ -35,12 +35,13 @@ pub(crate) struct Writes<'a> {
     /// The allocator that chooses a KafkaPartitions object for each new partition. It is created on first
     /// use.
     room: Option<ChunkAllocator>,
-    load: Option<Load>,
+    /// The placement model with the pending writes. It is created on first use.
+    pub(crate) model: Option<Model>,
 }
 
 impl<'a> Writes<'a> {
     pub(crate) fn new(chunks: &'a Chunks, cluster: &'a str, now: Timestamp) -> Self {
-        Self { chunks, cluster, now, objects: BTreeMap::new(), runs: Vec::new(), room: None, load: None }
+        Self { chunks, cluster, now, objects: BTreeMap::new(), runs: Vec::new(), room: None, model: None }
     }
 
     /// Returns a KafkaPartitions object without the planned changes.
@@ -88,9 +89,9 @@ impl<'a> Writes<'a> {
         self.room.get_or_insert_with(|| ChunkAllocator::new(self.chunks))
     }
 
-    /// Returns the brokers' replica and leader counts, taking the pending writes into account.
-    pub(crate) fn load(&mut self) -> &mut Load {
-        self.load.get_or_insert_with(|| self.chunks.load().clone())
+    /// Returns whether there is anything to write.
+    pub(crate) fn has_changes(&self) -> bool {
+        self.objects.iter().any(|(chunk, spec)| self.before(*chunk) != Some(spec))
     }
 
     /// Permanently deletes a topic: removes its partitions and records the deletion in each KafkaPartitions

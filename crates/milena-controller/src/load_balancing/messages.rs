@@ -5,7 +5,8 @@ use milena_crds::names;
 use milena_internal::usage::Origin;
 use milena_reasons::Reason;
 
-use super::planner::{Imbalance, MAX_DISK_PERCENT, PERCENT, Resource, SelectedMove};
+use super::planner::{Imbalance, PERCENT, Resource, SelectedMove};
+use crate::disk_usage::MAX_DISK_PERCENT;
 use crate::plan::Note;
 
 /// The `reason` values of the Kubernetes Events that each report one leader or replica move.
@@ -187,7 +188,7 @@ fn describe_imbalance(Imbalance { resource, high: (high, more), low: (low, less)
 }
 
 /// Formats a size, such as `1.5 GiB`.
-fn bytes(bytes: u64) -> String {
+pub(crate) fn bytes(bytes: u64) -> String {
     let units = [(40, "TiB"), (30, "GiB"), (20, "MiB"), (10, "KiB")];
     let Some((shift, unit)) = units.into_iter().find(|(shift, _)| bytes >> shift > 0) else {
         return format!("{bytes} B");

@@ -11,12 +11,12 @@ use milena_crds::balance::Balance;
 use milena_crds::partition::{PartitionKey, PartitionState};
 use milena_internal::usage::{Disk, Response};
 
-use crate::broker::{Brokers, FailureDomain, Location};
+use crate::cluster_view::ClusterView;
+use crate::disk_usage::{DiskUsage, MAX_DISK_PERCENT};
+use crate::placement::{Mobility, Model, Partition};
 
 /// One percent, in the unit of disk usage (parts per million).
 pub(super) const PERCENT: u64 = 10_000;
-/// Maximum disk usage that a move may cause, in percent. Partitions grow, and the kubelet evicts pods at 90%.
-pub(super) const MAX_DISK_PERCENT: u64 = 85;
 /// A partition is moved only if its load is at least `1 / MIN_GAP_DIVISOR` of the difference between the two
 /// brokers' loads. A lighter partition is not worth moving.
 const MIN_GAP_DIVISOR: u64 = 1000;
@@ -210,7 +210,7 @@ impl<'a> MovePlanner<'a> {
         &mut self,
         due: &[(Resource, i32)],
         candidates: &[Candidate],
-        brokers: &Brokers,
+        goals: &mut Goals<'_>,
     ) -> Vec<SelectedMove> {
         let most = usize::try_from(self.balance.moves_at_a_time).unwrap_or(1);
         let mut choices: Vec<SelectedMove> = Vec::new();
@@ -224,7 +224,7 @@ impl<'a> MovePlanner<'a> {
                 let chosen: BTreeSet<PartitionKey> = choices.iter().map(|choice| choice.key).collect();
                 let free: Vec<&Candidate> =
                     candidates.iter().filter(|one| !chosen.contains(&one.key)).collect();
-                let Some(choice) = self.best(way, due, &free, brokers) else { break };
+                let Some(choice) = self.best(way, due, &free, goals) else { break };
                 self.apply_move(&choice);
                 choices.push(choice);
             }
@@ -233,13 +233,14 @@ impl<'a> MovePlanner<'a> {
     }
 
     /// Selects one move of the kind `way`. Tries the overloaded brokers in `due`, most loaded first, and
-    /// returns the most effective move of the first broker that has any.
+    /// returns the most effective move of the first broker that has any. A move that makes its topic less
+    /// even is the last resort.
     fn best(
         &self,
         way: MoveKind,
         due: &[(Resource, i32)],
         candidates: &[&Candidate],
-        brokers: &Brokers,
+        goals: &mut Goals<'_>,
     ) -> Option<SelectedMove> {
         let resource = if way == MoveKind::Replica { Resource::Disk } else { Resource::Traffic };
         let due = due.iter().filter(|(what, _)| *what == resource);
@@ -250,12 +251,19 @@ impl<'a> MovePlanner<'a> {
         receivers.sort_by_key(|(_, level)| *level);
         givers.into_iter().find_map(|high| {
             let moves = candidates.iter().filter(|one| one.holder == high.0).filter_map(|candidate| {
-                receivers.iter().filter(|(id, _)| !candidate.left.contains(id)).find_map(|low| {
-                    let why = Imbalance { resource, high, low: *low };
-                    Some((self.gain(why, candidate.weight)?, self.arrange(way, candidate, why, brokers)?))
-                })
+                goals.select_topic(candidate);
+                let moves =
+                    receivers.iter().filter(|(id, _)| !candidate.left.contains(id)).filter_map(|low| {
+                        let why = Imbalance { resource, high, low: *low };
+                        let (gain, choice) =
+                            (self.gain(why, candidate.weight)?, self.arrange(way, candidate, why, goals)?);
+                        let skews_topic =
+                            choice.gone.and_then(|gone| goals.skew(candidate, gone, low.0)) > Some(0);
+                        Some((skews_topic, gain, choice))
+                    });
+                moves.min_by_key(|(skews_topic, ..)| *skews_topic)
             });
-            moves.max_by_key(|(gain, _)| *gain).map(|(_, choice)| choice)
+            moves.max_by_key(|(skews_topic, gain, _)| (!skews_topic, *gain)).map(|(.., choice)| choice)
         })
     }
 
@@ -276,7 +284,7 @@ impl<'a> MovePlanner<'a> {
         way: MoveKind,
         candidate: &Candidate,
         why: Imbalance,
-        brokers: &Brokers,
+        goals: &Goals<'_>,
     ) -> Option<SelectedMove> {
         let Candidate { key, weight, state, .. } = candidate;
         let (from, to, replicas) = (why.high.0, why.low.0, &state.replicas);
@@ -284,11 +292,11 @@ impl<'a> MovePlanner<'a> {
         if replicas.contains(&to) != (way == MoveKind::Leader) || way != MoveKind::Replica && !is_leader {
             return None;
         }
-        if way != MoveKind::Replica && candidate.zone.as_ref().is_some_and(|zone| !is_in(zone, to, brokers)) {
+        if way != MoveKind::Replica && candidate.zone.as_ref().is_some_and(|zone| !goals.is_in(zone, to)) {
             return None;
         }
         let may_replace =
-            |gone: &i32| self.has_room(to, weight.size) && keeps_spread(replicas, *gone, to, brokers);
+            |gone: &i32| self.has_room(to, weight.size) && goals.skew(candidate, *gone, to).is_some();
         let gone = match way {
             MoveKind::Leader => None,
             MoveKind::Replica => Some(Some(from).filter(may_replace)?),
@@ -314,15 +322,15 @@ impl<'a> MovePlanner<'a> {
         &mut self,
         candidate: &Candidate,
         may_copy: bool,
-        brokers: &Brokers,
+        goals: &Goals<'_>,
     ) -> Option<SelectedMove> {
-        let zone = candidate.zone.as_ref().filter(|zone| !is_in(zone, candidate.holder, brokers))?;
+        let zone = candidate.zone.as_ref().filter(|zone| !goals.is_in(zone, candidate.holder))?;
         let high = (candidate.holder, self.hosts.get(&candidate.holder)?.traffic);
         let mut receivers: Vec<(i32, u64)> =
-            self.receivers(Resource::Traffic).filter(|(id, _)| is_in(zone, *id, brokers)).collect();
+            self.receivers(Resource::Traffic).filter(|(id, _)| goals.is_in(zone, *id)).collect();
         receivers.sort_by_key(|(_, level)| *level);
         let arrange = |way: MoveKind, low: &(i32, u64)| {
-            self.arrange(way, candidate, Imbalance { resource: Resource::Traffic, high, low: *low }, brokers)
+            self.arrange(way, candidate, Imbalance { resource: Resource::Traffic, high, low: *low }, goals)
         };
         // Do not create a replica on a broker that the partition recently left, so that logs are not copied
         // back and forth. Moving only the leadership copies nothing, so it has no such restriction.
@@ -367,21 +375,32 @@ impl<'a> MovePlanner<'a> {
     }
 }
 
-fn is_in(zone: &str, broker: i32, brokers: &Brokers) -> bool {
-    brokers.get(&broker).is_some_and(|broker| broker.rack.as_deref() == Some(zone))
+/// Judges moves by the placement goals that rank above load. [`MovePlanner`] itself tracks the disk space.
+pub(super) struct Goals<'a> {
+    view: &'a ClusterView<'a>,
+    model: Model,
 }
 
-/// Returns whether replacing the replica on broker `gone` with one on broker `to` keeps the partition spread
-/// at least as well over racks and nodes.
-fn keeps_spread(replicas: &[i32], gone: i32, to: i32, brokers: &Brokers) -> bool {
-    let sharing = |id: i32, least: FailureDomain| {
-        let site = Location::of(brokers, id);
-        let others = replicas.iter().filter(|other| **other != gone);
-        others.filter(|other| site.shared_with([Location::of(brokers, **other)]) >= least).count()
-    };
-    [FailureDomain::Rack, FailureDomain::Node]
-        .into_iter()
-        .all(|least| sharing(to, least) <= sharing(gone, least))
+impl<'a> Goals<'a> {
+    pub(super) fn new(view: &'a ClusterView<'a>) -> Self {
+        Self { view, model: view.model(&DiskUsage::default()) }
+    }
+
+    fn select_topic(&mut self, candidate: &Candidate) {
+        self.model.select_topic_by_counts(|id| self.view.chunks.topic_replicas(candidate.key.topic_id, id));
+    }
+
+    /// Returns how much less even the selected topic becomes if a replica moves, or `None` if it must not move.
+    fn skew(&self, candidate: &Candidate, from: i32, to: i32) -> Option<i64> {
+        let partition =
+            Partition::new(candidate.key.partition, candidate.state.replicas.clone(), 0, Mobility::Free);
+        let position = partition.replicas.iter().position(|id| *id == from)?;
+        Some(self.model.move_cost(&partition, position, to)?.topic_replicas)
+    }
+
+    fn is_in(&self, zone: &str, broker: i32) -> bool {
+        self.view.brokers.get(&broker).is_some_and(|broker| broker.rack.as_deref() == Some(zone))
+    }
 }
 
 fn number(setting: impl TryInto<u64>) -> u64 {

@@ -59,7 +59,8 @@ fn manual_assignments_are_not_rebalanced() {
     world.start(0, true);
     settle(&mut world);
     assert_eq!(counts(&world, &["a"]), [0, 0, 12]);
-    // A new broker receives its share of the partitions, but the existing brokers are not rebalanced.
+    // A new broker receives its share of the unpinned partitions, but the existing brokers are not rebalanced.
+    super::paused::annotate(&mut world, "a", milena_crds::names::PINNED, "0-8");
     set_brokers(&mut world, 4, &[]);
     world.start(3, true);
     settle(&mut world);
@@ -183,7 +184,7 @@ fn new_broker_takes_only_its_share_while_another_is_starting() {
     set_brokers(&mut world, 5, &[]);
     world.start(3, true);
     settle(&mut world);
-    assert_eq!((counts(&world, &["a"])[3], settled(&world)), (12, vec![0, 1, 2, 3]));
+    assert_eq!((counts(&world, &["a"])[3], settled(&world)), (12, vec![0, 1, 2]));
     world.start(4, true);
     settle(&mut world);
     assert_eq!((counts(&world, &["a"]), leaders(&world, &["a"])), (vec![12; 5], vec![4; 5]));

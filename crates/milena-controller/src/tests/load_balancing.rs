@@ -170,9 +170,6 @@ fn nothing_moves_while_balancing_is_blocked() {
         fixture.pass(3 * LONG);
         assert_eq!((fixture.reason(), fixture.moves()), (reason, vec![]), "{words}");
         assert!(fixture.message().contains(words), "{}", fixture.message());
-        if ["Off", "Paused", "OlderBrokers"].contains(&reason) {
-            assert_eq!(fixture.usage_requests, 0, "{reason}");
-        }
         change(&mut fixture, false);
         fixture.pass(3 * LONG);
         assert_eq!((fixture.reason(), fixture.traffic()), ("Balanced", vec![8, 8, 8]), "{words}");

@@ -170,7 +170,10 @@ impl World {
 
     /// Executes the controller's next planned writes. Returns true if there was nothing to do.
     pub fn step(&mut self) -> bool {
-        let plan = self.controller.plan(self.now);
+        let mut plan = self.controller.plan(self.now);
+        while plan == Plan::default() && self.is_planning() {
+            plan = self.controller.plan(self.now);
+        }
         let idle = plan.chunks.is_empty()
             && plan.topics.is_empty()
             && plan.wishes.is_empty()
@@ -180,6 +183,11 @@ impl World {
         assert_eq!(self.unclean, unclean, "every unclean election is counted");
         let has_reported = self.reports_empty_logs && self.report_empty_logs();
         !self.write_cluster_status() && idle && !has_reported
+    }
+
+    /// Returns whether the controller wants to continue planning reassignments at once.
+    pub fn is_planning(&self) -> bool {
+        self.controller.reassignments.deadline().is_some_and(|deadline| deadline <= self.now)
     }
 
     /// Responds to all log end requests. Returns whether there were any.

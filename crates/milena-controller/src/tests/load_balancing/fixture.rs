@@ -32,8 +32,6 @@ pub(super) struct Fixture {
     pub producers: BTreeMap<i32, Vec<(&'static str, u64)>>,
     /// A broker that does not respond.
     pub silent: Option<i32>,
-    /// Number of usage requests so far.
-    pub usage_requests: usize,
 }
 
 impl Fixture {
@@ -51,8 +49,7 @@ impl Fixture {
         annotate(&mut world, "a", names::PINNED, "");
         let disks = (0..).zip(disks.iter().map(|size| (size * GIB, 0))).collect();
         let loads = partitions.iter().map(|(_, size, traffic)| (*size, *traffic)).collect();
-        let mut fixture =
-            Self { world, disks, loads, producers: BTreeMap::new(), silent: None, usage_requests: 0 };
+        let mut fixture = Self { world, disks, loads, producers: BTreeMap::new(), silent: None };
         fixture.change_brokers(|_, broker| broker.tells_usage = true);
         fixture
     }
@@ -123,7 +120,6 @@ impl Fixture {
             self.world.controller.apply_usage(response);
         }
         if !requested.is_empty() {
-            self.usage_requests += requested.len();
             self.world.settle();
             // Run the controller again, as the operator does when the next deadline has already passed.
             self.world.settle();

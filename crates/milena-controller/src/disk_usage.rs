@@ -1,0 +1,138 @@
+//! The sizes of logs and the free space of brokers, from the brokers' usage responses.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use milena_crds::partition::PartitionKey;
+use milena_internal::usage::{Disk, Response};
+
+use crate::broker::{Brokers, Liveness};
+use crate::chunks::Chunks;
+use crate::placement::{Space, signed};
+
+/// Maximum disk usage that a move may cause, in percent. Partitions grow, and the kubelet evicts pods at 90%.
+pub(crate) const MAX_DISK_PERCENT: u64 = 85;
+/// Time after which a poll is abandoned if a broker has not responded.
+pub(crate) const POLL_TIMEOUT: SignedDuration = SignedDuration::from_secs(15);
+
+/// The latest report of each broker. A broker that has never reported is assumed to have space, so that it
+/// cannot block a drain forever.
+#[derive(Debug, Default)]
+pub(crate) struct DiskUsage {
+    reports: BTreeMap<i32, Report>,
+    /// The brokers that have yet to respond to the last poll.
+    pending: BTreeSet<i32>,
+    last_poll: Timestamp,
+    interval: Option<SignedDuration>,
+}
+
+#[derive(Debug)]
+struct Report {
+    space: Space,
+    /// Total size of the logs, in bytes.
+    logs: i64,
+    /// The sizes of the largest and busiest logs. A response lists no others.
+    listed: BTreeMap<PartitionKey, i64>,
+    /// Average size of the other logs, in bytes.
+    unlisted_size: i64,
+    /// The bytes of incoming replicas that the broker had not copied yet when it reported.
+    reserved: BTreeMap<PartitionKey, i64>,
+}
+
+impl DiskUsage {
+    /// Asks all running brokers for a new report.
+    pub(crate) fn poll(&mut self, brokers: &Brokers, now: Timestamp) {
+        let able = brokers.iter().filter(|(_, it)| it.tells_usage && it.liveness == Liveness::Alive);
+        (self.pending, self.last_poll) = (able.map(|(id, _)| *id).collect(), now);
+        self.reports.retain(|id, _| brokers.contains_key(id));
+    }
+
+    /// Abandons a poll that has timed out, and starts one if `interval` has passed.
+    pub(crate) fn poll_every(&mut self, interval: Option<SignedDuration>, brokers: &Brokers, now: Timestamp) {
+        self.last_poll = self.last_poll.min(now);
+        self.interval = interval.filter(|_| brokers.values().filter(|it| it.tells_usage).count() > 1);
+        let age = now.duration_since(self.last_poll);
+        if age >= POLL_TIMEOUT {
+            self.pending.clear();
+        }
+        if self.pending.is_empty() && self.interval.is_some_and(|interval| age >= interval) {
+            self.poll(brokers, now);
+        }
+    }
+
+    pub(crate) fn pending(&self) -> &BTreeSet<i32> {
+        &self.pending
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Timestamp> {
+        self.last_poll.checked_add(if self.pending.is_empty() { self.interval? } else { POLL_TIMEOUT }).ok()
+    }
+
+    /// Stores the response of a broker that hosts `replicas` replicas.
+    pub(crate) fn apply(&mut self, response: &Response, replicas: usize) {
+        let Some(space) = usable_space(response) else { return };
+        let listed: BTreeMap<_, _> =
+            response.partitions.iter().map(|it| (it.key(), signed(it.size))).collect();
+        let unlisted = response.partitions.iter().map(|it| it.size).fold(response.logs, u64::saturating_sub);
+        let unlisted_size = signed(unlisted) / signed(replicas.saturating_sub(listed.len())).max(1);
+        let report =
+            Report { space, logs: signed(response.logs), listed, unlisted_size, reserved: BTreeMap::new() };
+        self.reports.insert(response.broker, report);
+        self.pending.remove(&response.broker);
+    }
+
+    /// Returns the size of a partition's largest replica, or an estimate if no broker lists it.
+    pub(crate) fn size(&self, key: PartitionKey, replicas: &[i32]) -> i64 {
+        let reports = || replicas.iter().filter_map(|id| self.reports.get(id));
+        let listed = reports().filter_map(|report| report.listed.get(&key).copied()).max();
+        listed.or_else(|| reports().map(|report| report.unlisted_size).max()).unwrap_or_default()
+    }
+
+    pub(crate) fn logs(&self, broker: i32) -> i64 {
+        self.reports.get(&broker).map_or(0, |report| report.logs)
+    }
+
+    pub(crate) fn space(&self, broker: i32) -> Option<Space> {
+        self.reports.get(&broker).map(|report| report.space)
+    }
+
+    /// Returns whether a broker has, or has reserved, the space for a replica.
+    pub(crate) fn fits(&self, broker: i32, key: PartitionKey, size: i64) -> bool {
+        size == 0
+            || self
+                .reports
+                .get(&broker)
+                .is_none_or(|it| it.reserved.contains_key(&key) || it.space.fits(size))
+    }
+
+    /// Deducts an incoming replica from a broker's space, until the broker's next report.
+    pub(crate) fn reserve(&mut self, broker: i32, key: PartitionKey, size: i64) {
+        let Some(report) = self.reports.get_mut(&broker) else { return };
+        let missing = (size - report.listed.get(&key).copied().unwrap_or_default()).max(0);
+        let before = report.reserved.insert(key, missing).unwrap_or_default();
+        report.space.total = report.space.total.saturating_sub(missing - before);
+    }
+
+    /// Reserves space for all running reassignments, whoever started them.
+    pub(crate) fn reserve_running(&mut self, chunks: &Chunks) {
+        for (key, state) in chunks.reassigning() {
+            let size = self.size(*key, &state.original());
+            state.adding.iter().for_each(|broker| self.reserve(*broker, *key, size));
+        }
+    }
+}
+
+/// Returns the bytes that a broker may receive, or `None` if it does not know its volumes yet.
+///
+/// [`MAX_DISK_PERCENT`] applies to the space that other files leave. A broker that shares a large, mostly full
+/// disk with its node can therefore still receive small logs.
+fn usable_space(response: &Response) -> Option<Space> {
+    let usable = |disk: &Disk| {
+        let (free, logs) = (disk.size.saturating_sub(disk.used), disk.used.min(response.logs));
+        signed(free.saturating_add(logs) / 100 * MAX_DISK_PERCENT) - signed(logs)
+    };
+    let volumes = || response.disks.iter().filter(|disk| disk.size > 0).map(usable);
+    let largest = volumes().max()?;
+    let total = volumes().filter(|bytes| *bytes > 0).reduce(i64::saturating_add).unwrap_or(largest);
+    Some(Space { total, largest })
+}

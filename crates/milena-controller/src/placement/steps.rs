@@ -1,0 +1,184 @@
+//! Small changes to the selected topic that lower the cost. Each takes a bounded amount of work.
+
+use std::collections::BTreeSet;
+
+use super::goals::Cost;
+use super::model::{Availability, Host, Model, Partition, signed};
+
+/// Number of partitions that are compared for one move or swap.
+pub(super) const SAMPLE: usize = 16;
+/// A prime that scatters the samples over a topic's partitions.
+const STRIDE: usize = 7919;
+/// Followers are swapped until each leader's partitions fail over to at least this many brokers in equal parts.
+const MIN_SUCCESSORS: i64 = 6;
+
+/// The moves that [`Model::shift_replica`] may make.
+pub(super) struct Shift<'a> {
+    /// Returns whether the first broker may give a replica to the second.
+    pub(super) allows: &'a dyn Fn(&Host, &Host) -> bool,
+    /// Whether a move may add to the data to copy. Otherwise it only redirects a planned copy.
+    pub(super) may_copy: bool,
+    /// Whether to even out the load too, where that leaves the topic's spread as it is.
+    pub(super) for_load: bool,
+}
+
+impl Model {
+    /// Replaces the replicas on leaving brokers, each in its position.
+    pub(super) fn evacuate(&mut self, partition: &mut Partition) {
+        for position in 0..partition.replicas.len() {
+            if self.host(partition, position).is_some_and(|host| host.availability == Availability::Leaving)
+                && let Some(to) =
+                    self.slot(partition, position).without_leaving().cheapest(Availability::Down)
+            {
+                self.replace(partition, position, to);
+            }
+        }
+    }
+
+    /// Moves followers out of nodes and zones that they share with other replicas.
+    pub(super) fn separate(&mut self, partition: &mut Partition) {
+        for position in (1..partition.replicas.len()).rev() {
+            if partition.may_move(position)
+                && let Some(to) = self.slot(partition, position).cheapest(Availability::Up)
+                && self.move_cost(partition, position, to).is_some_and(|it| it.same_node + it.same_zone < 0)
+            {
+                self.replace(partition, position, to);
+            }
+        }
+    }
+
+    /// Moves one replica off the broker that has the most of the topic, or adds that broker to `exhausted`
+    /// if no move helps. Returns false once all brokers are exhausted.
+    pub(super) fn shift_replica(
+        &mut self,
+        partitions: &mut [Partition],
+        shift: &Shift<'_>,
+        exhausted: &mut BTreeSet<i32>,
+    ) -> bool {
+        let size = partitions.get(partitions.len() / 2).map_or(0, |partition| partition.size);
+        let donors = self.available(Availability::Stopping);
+        let donors = donors.filter(|host| host.topic_replicas > 0 && !exhausted.contains(&host.id));
+        let Some(donor) = donors.max_by_key(|host| self.fullness(host, size)) else { return false };
+        let receivers = self.receivers(donor, size, shift);
+        if let Some((partition, position, to)) = self.best_move(partitions, donor, &receivers, shift) {
+            self.replace(partition, position, to);
+        } else {
+            exhausted.insert(donor.id);
+        }
+        true
+    }
+
+    /// Returns a broker's replica count of the topic, and its load for a log of `size` bytes.
+    fn fullness(&self, host: &Host, size: i64) -> (i64, i64) {
+        (host.topic_replicas, self.load(host.replicas, host.bytes, size))
+    }
+
+    /// Returns the brokers that could relieve `donor`, emptiest first.
+    fn receivers(&self, donor: &Host, size: i64, shift: &Shift<'_>) -> Vec<&Host> {
+        let load = |host| i128::from(self.fullness(host, size).1);
+        let is_loaded =
+            shift.for_load && self.zone_of(donor).map(|it| load(donor) - load(it)).sum::<i128>() >= 0;
+        let most = donor.topic_replicas - if is_loaded { 1 } else { 2 };
+        let mut receivers: Vec<&Host> = self.available(Availability::Up).collect();
+        receivers.retain(|host| host.topic_replicas <= most && (shift.allows)(donor, host));
+        receivers.sort_by_cached_key(|host| self.fullness(host, size));
+        // A move between zones must leave the topic even within both zones.
+        let has_most = self.zone_of(donor).all(|it| it.topic_replicas <= donor.topic_replicas);
+        let has_fewest = |host: &Host| self.zone_of(host).all(|it| it.topic_replicas >= host.topic_replicas);
+        let mut zones = BTreeSet::new();
+        receivers.retain(|host| {
+            host.zone == donor.zone || has_most && zones.insert(host.zone) && has_fewest(host)
+        });
+        receivers
+    }
+
+    /// Returns the best move to the first of `receivers` that can take a replica from `donor`.
+    fn best_move<'a>(
+        &self,
+        partitions: &'a mut [Partition],
+        donor: &Host,
+        receivers: &[&Host],
+        shift: &Shift<'_>,
+    ) -> Option<(&'a mut Partition, usize, i32)> {
+        let offset = usize::try_from(receivers.first()?.replicas).ok()?.wrapping_mul(STRIDE);
+        let hosted = partitions.iter().enumerate().filter_map(|(index, partition)| {
+            let position = partition.replicas.iter().position(|id| *id == donor.id)?;
+            partition.may_move(position).then_some((index, partition, position))
+        });
+        let mut hosted: Vec<_> = hosted.collect();
+        let start = offset.checked_rem(hosted.len())?;
+        hosted.rotate_left(start);
+        let (_, index, position, to) = receivers.iter().find_map(|to| {
+            let moves = hosted.iter().filter_map(|&(index, partition, position)| {
+                Some((self.move_cost(partition, position, to.id)?, index, position, to.id))
+            });
+            // The load does not choose among the partitions, or a new broker would get the largest of each topic.
+            moves
+                .filter(|(change, ..)| shift.may_copy || change.copies <= 0)
+                .take(SAMPLE)
+                .filter(|(change, ..)| (change.topic_replicas, change.load) < (0, 0))
+                .min_by_key(|(change, ..)| (change.copies, Cost { load: 0, ..*change }))
+        })?;
+        Some((partitions.get_mut(index)?, position, to))
+    }
+
+    /// Chooses the preferred leader and its successor among a partition's replicas. This copies no data.
+    pub(super) fn reorder(&mut self, partition: &mut Partition) {
+        self.promote(partition, 0);
+        self.promote(partition, 1);
+    }
+
+    /// Moves the cheapest of the replicas from `position` on to that position.
+    pub(super) fn promote(&mut self, partition: &mut Partition, position: usize) {
+        let slot = self.slot(partition, position);
+        let best = (position..partition.replicas.len()).min_by_key(|other| {
+            let cost = self.host(partition, *other).map(|host| slot.cost(host)).unwrap_or_default();
+            let same_successor = if position == 0 { 0 } else { cost.same_successor };
+            (cost.unavailable, cost.topic_leaders, cost.leaders, same_successor)
+        });
+        if let Some(best) = best.filter(|best| *best != position && partition.may_move(position)) {
+            self.edit(partition, |replicas| replicas.swap(position, best));
+        }
+    }
+
+    /// If a partition's successor would inherit too much from its leader, swaps it for a follower of another
+    /// partition. Every broker keeps its replica counts.
+    pub(super) fn scatter(&mut self, partitions: &mut [Partition], index: usize, may_copy: bool) {
+        let count = partitions.len();
+        for other in (1..count).take(SAMPLE).map(|distance| (index + distance) % count) {
+            let Ok([partition, other]) = partitions.get_disjoint_mut([index, other]) else { return };
+            let (Some(leader), Some(successor)) = (self.host(partition, 0), self.host(partition, 1)) else {
+                return;
+            };
+            let inherited = successor.following(leader.id).as_successor;
+            if inherited <= (leader.leaders / MIN_SUCCESSORS).max(1) || !partition.may_move(1) {
+                return;
+            }
+            let successor = successor.id;
+            if let Some((position, follower)) = self.find_swap(partition, successor, other, may_copy) {
+                self.replace(partition, 1, follower);
+                return self.replace(other, position, successor);
+            }
+        }
+    }
+
+    /// Returns the position and the id of a follower of `other` that should trade places with `successor`.
+    fn find_swap(
+        &self,
+        partition: &Partition,
+        successor: i32,
+        other: &Partition,
+        may_copy: bool,
+    ) -> Option<(usize, i32)> {
+        let keeps_load = signed(partition.size.abs_diff(other.size)) <= self.typical_size.max(other.size / 4);
+        if !keeps_load || partition.replicas.first() == other.replicas.first() || !other.may_move(1) {
+            return None;
+        }
+        other.replicas.iter().copied().enumerate().skip(1).find(|&(position, follower)| {
+            let Some(there) = self.move_cost(other, position, successor) else { return false };
+            let Some(here) = self.move_cost(partition, 1, follower) else { return false };
+            let adds_copy = here.copies > 0 || there.copies > 0;
+            here.same_successor + there.same_successor < 0 && (may_copy || !adds_copy)
+        })
+    }
+}

@@ -1,0 +1,215 @@
+//! Drains brokers, gives new brokers their share, and rebalances on request.
+//!
+//! All three are one [`Job`]: poll the brokers' disk usage, search for a plan, and start its moves a few at a
+//! time. The plan is not stored. After an operator failover, or if a broker changes, a new job continues from
+//! the stored assignments.
+//!
+//! The KafkaCluster's `status.settledBrokers` lists the brokers that have received their share. Every other
+//! broker that the spec asks for is *joining*.
+
+mod queue;
+mod status;
+
+use std::collections::BTreeSet;
+
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use milena_crds::topic::requests::plain;
+
+use crate::cluster_view::ClusterView;
+use crate::disk_usage::DiskUsage;
+use crate::placement::{Availability, DrainBlockers, Scope, Search};
+use crate::writes::Writes;
+
+use queue::Queue;
+pub use status::RebalanceStatus;
+pub(crate) use status::describe_missing_space;
+
+/// Interval between polls of disk usage while partitions move, and between plans for a blocked drain.
+const BUSY_INTERVAL: SignedDuration = SignedDuration::from_secs(10);
+/// Interval between polls of disk usage at other times, and between other repeated plans.
+const IDLE_INTERVAL: SignedDuration = SignedDuration::from_secs(60);
+/// The values of the annotation that requests a rebalance.
+const PREVIEW: &str = "preview";
+const START: &str = "start";
+
+/// The state of drains, joins and requested rebalances.
+#[derive(Debug, Default)]
+pub(crate) struct Reassignments {
+    pub(crate) usage: DiskUsage,
+    /// The value of the annotation that requests a rebalance.
+    pub(crate) request: Option<String>,
+    /// The brokers that have received their share of the partitions.
+    pub(crate) settled: BTreeSet<i32>,
+    /// The blockers that the last search found.
+    pub(crate) blockers: DrainBlockers,
+    /// Number of reassignments completed since the last time that none was running or pending.
+    pub(crate) moved: usize,
+    job: Option<Job>,
+}
+
+/// The facts that a plan is valid for.
+#[derive(Debug, PartialEq, Eq)]
+struct Basis {
+    scope: Scope,
+    /// The request, if the job is a rebalance.
+    request: Option<String>,
+    /// The id, availability, zone and node of each broker that should host partitions.
+    brokers: Vec<(i32, Availability, Option<String>, Option<String>)>,
+}
+
+#[derive(Debug)]
+struct Job {
+    basis: Basis,
+    phase: Phase,
+    /// The result of the last search, less the moves that have started. `None` before the first result.
+    queue: Option<Queue>,
+    /// The result of [`replica_counts`] when the last search began.
+    replica_counts: (usize, usize),
+}
+
+#[derive(Debug)]
+enum Phase {
+    Measuring,
+    Searching(Box<Search>),
+    Moving,
+    /// Nothing more can move now. The job plans again at this time, or if topics change.
+    Waiting(Timestamp),
+    /// All moves have started.
+    Done,
+}
+
+impl Reassignments {
+    /// Forgets what was measured and planned, because another operator may have been active since.
+    pub(crate) fn reset(&mut self, moved: usize) {
+        (self.usage, self.blockers, self.job) = Default::default();
+        self.moved = moved;
+    }
+
+    /// Does a bounded amount of planning, and starts the next moves. `is_polled` is whether load balancing
+    /// polls the brokers. More polls would then shorten the periods over which they measure traffic.
+    pub(crate) fn advance(&mut self, view: &ClusterView<'_>, is_polled: bool, writes: &mut Writes<'_>) {
+        let interval = match self.job.as_ref().map(|job| &job.phase) {
+            Some(Phase::Measuring) => None,
+            Some(Phase::Moving) => Some(BUSY_INTERVAL),
+            _ => (!is_polled).then_some(IDLE_INTERVAL),
+        };
+        self.usage.poll_every(interval, view.brokers, writes.now);
+        let Some(basis) = self.basis(view) else {
+            (self.job, self.blockers) = Default::default();
+            return;
+        };
+        let mut job = self.job.take().filter(|job| job.basis == basis).unwrap_or(Job {
+            basis,
+            phase: Phase::Waiting(writes.now),
+            queue: None,
+            replica_counts: (0, 0),
+        });
+        self.plan(&mut job, view, writes.now);
+        if let (Phase::Moving, Some(queue)) = (&job.phase, &mut job.queue) {
+            queue.start_moves(view, &mut self.usage, writes);
+            if queue.is_empty() {
+                job.phase = match (queue.is_outdated, job.basis.scope.drain) {
+                    (true, _) => Phase::Waiting(writes.now),
+                    (false, true) => Phase::waiting(writes.now, BUSY_INTERVAL),
+                    (false, false) => Phase::Done,
+                };
+            }
+        }
+        self.job = Some(job);
+    }
+
+    /// Takes a job as far toward [`Phase::Moving`] as it can get now.
+    fn plan(&mut self, job: &mut Job, view: &ClusterView<'_>, now: Timestamp) {
+        if let Phase::Waiting(until) = job.phase {
+            let is_due = now >= until || until.duration_since(now) > IDLE_INTERVAL;
+            let is_resumed = self.blockers.paused.iter().any(|topic| !view.is_paused(*topic));
+            if is_due || is_resumed || job.replica_counts != replica_counts(view) {
+                self.usage.poll(view.brokers, now);
+                job.phase = Phase::Measuring;
+            }
+        }
+        if matches!(job.phase, Phase::Measuring) && self.usage.pending().is_empty() {
+            let model = view.empty_model(view.cluster.eligible_brokers(), &self.usage);
+            let search = Search::new(model, job.basis.scope.clone(), view.chunks.topics().collect());
+            (job.phase, job.replica_counts) = (Phase::Searching(Box::new(search)), replica_counts(view));
+        }
+        if let Phase::Searching(search) = &mut job.phase
+            && search.advance(|topic| view.partitions(topic, &self.usage))
+        {
+            self.blockers = std::mem::take(&mut search.blockers);
+            job.queue = Some(Queue::new(std::mem::take(&mut search.moves), view));
+            let is_preview = job.basis.request.as_deref().map(plain) == Some(PREVIEW);
+            job.phase = if is_preview { Phase::waiting(now, IDLE_INTERVAL) } else { Phase::Moving };
+        }
+    }
+
+    /// Returns what to plan for, or `None` if nothing should move now.
+    fn basis(&self, view: &ClusterView<'_>) -> Option<Basis> {
+        let cluster = view.cluster;
+        let is_down = |id: i32| view.availability(id) == Availability::Down;
+        let is_settled = |id: &i32| cluster.settled.as_ref().is_none_or(|settled| settled.contains(id));
+        // Only drains continue while a broker is down, because the other brokers carry extra load then.
+        let is_healthy = !cluster.eligible_brokers().filter(is_settled).any(is_down);
+        let drain = view.chunks.load().ids().any(|id| cluster.is_leaving(id));
+        let joining = cluster.eligible_brokers().filter(|id| is_healthy && !is_settled(id) && !is_down(*id));
+        let is_calm = is_healthy && !drain && cluster.eligible_brokers().all(|id| is_settled(&id));
+        let request = self.request.clone().filter(|value| is_calm && matches!(plain(value), PREVIEW | START));
+        let scope = Scope { drain, joining: joining.collect(), rebalance: request.is_some() };
+        // The last moves of a drain may only even out a topic.
+        let running =
+            self.job.as_ref().filter(|job| matches!(job.phase, Phase::Moving) && job.basis.scope.drain);
+        let scope = Scope { drain: drain || running.is_some() && !scope.rebalance, ..scope };
+        if scope == Scope::default() || cluster.paused || view.is_being_restored() {
+            return None;
+        }
+        let brokers = cluster.eligible_brokers().map(|id| {
+            let (zone, node) =
+                view.brokers.get(&id).map(|it| (it.rack.clone(), it.node.clone())).unwrap_or_default();
+            (id, view.availability(id), zone, node)
+        });
+        Some(Basis { scope, request, brokers: brokers.collect() })
+    }
+
+    /// Updates [`Self::settled`] from the stored list and the progress of the job.
+    pub(crate) fn update_settled(&mut self, view: &ClusterView<'_>) {
+        let cluster = view.cluster;
+        self.settled = cluster.settled.clone().unwrap_or_else(|| cluster.eligible_brokers().collect());
+        // A broker that has lost replicas to a drain joins again if it is put back into service.
+        self.settled.retain(|id| !cluster.is_leaving(*id) || view.chunks.load().share(*id).replicas > 0);
+        let Some(Job { basis, queue: Some(queue), .. }) = &self.job else { return };
+        self.settled.retain(|id| !queue.drained.contains(id));
+        // New brokers settle together, because their shares depend on the zones of all of them.
+        let is_up = |id| self.settled.contains(&id) || view.availability(id) == Availability::Up;
+        if queue.is_empty() && !queue.is_outdated && cluster.eligible_brokers().all(is_up) {
+            self.settled.extend(&basis.scope.joining);
+        }
+    }
+
+    /// Returns when [`Self::advance`] must run again even if nothing changes.
+    pub(crate) fn deadline(&self) -> Option<Timestamp> {
+        let job = self.job.as_ref().and_then(|job| match job.phase {
+            Phase::Searching(_) => Some(Timestamp::UNIX_EPOCH),
+            Phase::Waiting(until) => Some(until),
+            Phase::Measuring | Phase::Moving | Phase::Done => None,
+        });
+        job.into_iter().chain(self.usage.deadline()).min()
+    }
+}
+
+impl Phase {
+    fn waiting(now: Timestamp, interval: SignedDuration) -> Self {
+        Self::Waiting(now.checked_add(interval).unwrap_or(Timestamp::MAX))
+    }
+}
+
+/// Returns the number of replicas on the leaving brokers and on the others.
+fn replica_counts(view: &ClusterView<'_>) -> (usize, usize) {
+    let load = view.chunks.load();
+    let count = |is_leaving| {
+        load.ids()
+            .filter(|id| view.cluster.is_leaving(*id) == is_leaving)
+            .map(|id| load.share(id).replicas)
+            .sum()
+    };
+    (count(true), count(false))
+}

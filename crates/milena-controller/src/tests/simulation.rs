@@ -1,0 +1,328 @@
+//! The placement goals, checked on a simulated cluster that the real controller manages.
+
+mod cluster;
+
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use milena_crds::moves::Moves;
+use milena_crds::names;
+use milena_reasons::Reason;
+use milena_test_support::random::Random;
+
+use super::moves::replicas;
+use super::paused::annotate;
+use crate::Removal;
+use crate::load_balancing::bytes;
+use cluster::{GIB, Simulation};
+
+/// Even zones, uneven zones, one zone, and fewer and more zones than replicas.
+const LAYOUTS: [&str; 5] = ["abc", "abcaab", "a", "ab", "abcd"];
+
+fn between(random: &mut Random, low: i32, high: i32) -> i32 {
+    random.within(low.into(), high.into()).try_into().unwrap()
+}
+
+fn create_random(sim: &mut Simulation, random: &mut Random, brokers: i32) {
+    let most = random.one_of(&[3, brokers, 3 * brokers]);
+    let (partitions, size) = (between(random, 1, most), (GIB / 64) << random.below(12));
+    sim.create(&format!("t{}", sim.sizes.len()), partitions, random.one_of(&[2, 3, 3]), size);
+}
+
+/// Adds brokers, and checks the bytes that this copies.
+fn scale_out(sim: &mut Simulation, count: i32) {
+    let new = sim.grow(count);
+    let (copied, bytes) = (sim.settle(), sim.bytes());
+    assert_eq!(copied, new.iter().map(|id| bytes[id]).sum::<u64>());
+}
+
+fn run_random_operations(brokers: i32, seeds: Range<u64>) {
+    for (seed, zones) in seeds.zip(LAYOUTS.into_iter().cycle()) {
+        let (mut sim, random) = (
+            Simulation::new(brokers.max(if zones == "abcd" { 4 } else { 3 }), zones),
+            &mut Random::new(seed),
+        );
+        (0..8).for_each(|_| create_random(&mut sim, random, brokers));
+        sim.settle();
+        for _ in 0..10 {
+            let (all, operation) = (sim.brokers(), random.below(7));
+            let broker = random.one_of(&all);
+            let is_spare =
+                all.len() > 3 && all.iter().any(|id| *id != broker && sim.zone(*id) == sim.zone(broker));
+            let topic = sim.world.topics.keys().nth(random.below(sim.world.topics.len())).unwrap().clone();
+            println!(
+                "{brokers} brokers in {zones}, seed {seed}: operation {operation}, broker {broker}, {topic}"
+            );
+            match operation {
+                0 if sim.world.topics.len() > 1 => sim.world.delete(&topic, Removal::Seen),
+                1 => sim.world.change(&topic, |topic| topic.spec.partitions += between(random, 1, brokers)),
+                2 => scale_out(&mut sim, between(random, 1, 4)),
+                3 | 4 if is_spare => {
+                    if operation == 4 {
+                        sim.world.kill(broker);
+                    }
+                    sim.change(|cluster| cluster.leaving.extend([broker]));
+                }
+                5 => {
+                    sim.world.kill(broker);
+                    assert_eq!(sim.settle(), 0);
+                    sim.start(broker);
+                    sim.world.restart_controller();
+                    assert_eq!(sim.settle(), 0);
+                }
+                _ => create_random(&mut sim, random, brokers),
+            }
+            sim.settle();
+            sim.assert_spread();
+            assert_eq!(sim.wait(1), 0);
+        }
+    }
+}
+
+#[test]
+fn random_operations_keep_topics_spread() {
+    [3, 6, 12].into_iter().for_each(|brokers| run_random_operations(brokers, 0..5));
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn random_operations_keep_topics_spread_in_large_clusters() {
+    [3, 6, 12].into_iter().for_each(|brokers| run_random_operations(brokers, 5..45));
+    run_random_operations(30, 0..10);
+    run_random_operations(100, 0..5);
+}
+
+/// Checks failovers with 100 leaderships per broker: at first, after a scale-out and after a drain.
+fn check_failovers(brokers: i32, zones: &'static str, partitions: i32) {
+    let mut sim = Simulation::new(brokers, zones);
+    for topic in 0..(brokers + 1) * 100 / partitions {
+        sim.create(&format!("t{topic}"), partitions, 3, GIB << (topic % 5));
+    }
+    sim.settle();
+    let mut worst = vec![sim.worst_failover()];
+    scale_out(&mut sim, 1);
+    worst.push(sim.worst_failover());
+    sim.change(|cluster| cluster.leaving = [0].into());
+    sim.settle();
+    worst.push(sim.worst_failover());
+    println!("{brokers} brokers in {zones}, topics of {partitions} partitions: {worst:?}");
+    assert!(worst.iter().all(|percent| *percent <= 25));
+}
+
+#[test]
+fn failover_raises_no_leader_count_by_more_than_a_quarter() {
+    check_failovers(12, "abc", 12);
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn failover_is_spread_with_any_zones_and_topics() {
+    for zones in LAYOUTS {
+        [1, 6, 100].into_iter().for_each(|partitions| check_failovers(12, zones, partitions));
+    }
+    check_failovers(30, "abcaab", 30);
+    check_failovers(100, "abc", 50);
+}
+
+#[test]
+fn new_brokers_get_their_share_of_the_bytes_of_small_topics() {
+    let mut sim = Simulation::new(9, "abc");
+    (0..90).for_each(|topic| sim.create(&format!("t{topic}"), 1 + topic % 2, 3, GIB << (topic % 7)));
+    sim.settle();
+    scale_out(&mut sim, 3);
+    let bytes = sim.bytes();
+    let average = bytes.values().sum::<u64>() / 12;
+    assert!((9..12).all(|id| bytes[&id].abs_diff(average) < average / 4), "{bytes:?}");
+}
+
+#[test]
+fn brokers_that_start_one_by_one_copy_little_twice() {
+    let mut sim = Simulation::new(3, "abc");
+    (0..4).for_each(|topic| sim.create(&format!("t{topic}"), 10 + topic, 3, GIB << topic));
+    sim.settle();
+    sim.change(|cluster| cluster.brokers = 12);
+    let mut copied = 0;
+    for id in 3..12 {
+        sim.start(id);
+        copied += sim.settle();
+    }
+    sim.assert_spread();
+    assert!(copied * 10 <= sim.bytes().split_off(&3).values().sum::<u64>() * 12);
+}
+
+/// Returns 6 brokers whose volumes are about 60% full.
+fn mostly_full(replicas: i32) -> Simulation {
+    let mut sim = Simulation::new(6, "abc");
+    sim.volume = 100 * GIB;
+    sim.create("a", 120 / replicas, replicas, 3 * GIB);
+    sim.wait(2);
+    sim
+}
+
+#[test]
+fn drain_that_does_not_fit_starts_only_once_it_does() {
+    let remedies: [fn(&mut Simulation); 3] = [
+        |sim| sim.volume *= 2,
+        |sim| _ = sim.grow(1),
+        |sim| sim.sizes.values_mut().for_each(|size| *size /= 2),
+    ];
+    for remedy in remedies {
+        let mut sim = mostly_full(3);
+        sim.change(|cluster| cluster.leaving = [0].into());
+        assert_eq!(sim.wait(2), 0);
+        assert!(sim.world.controller.drain_shortfall().unwrap().contains("broker 3 would need"));
+        remedy(&mut sim);
+        sim.wait(1);
+        assert_eq!((sim.world.controller.drain_shortfall(), sim.bytes()[&0]), (None, 0));
+        sim.assert_spread();
+    }
+}
+
+#[test]
+fn drain_stops_if_logs_outgrow_its_plan() {
+    let mut sim = mostly_full(3);
+    sim.volume = 150 * GIB;
+    sim.change(|cluster| cluster.leaving = [0].into());
+    while sim.world.controller.summary().moving == 0 {
+        sim.round();
+    }
+    sim.sizes.values_mut().for_each(|size| *size += *size / 10);
+    sim.wait(2);
+    assert!(sim.world.controller.drain_shortfall().is_some());
+}
+
+#[test]
+fn higher_replication_factor_waits_for_space() {
+    let mut sim = mostly_full(2);
+    sim.world.change("a", |topic| topic.spec.replicas = Some(3));
+    assert_eq!(sim.wait(1), 0);
+    assert!(sim.world.condition("a").message.contains("do not fit"));
+    sim.volume *= 2;
+    assert!(sim.wait(1) > 0);
+    assert_eq!(sim.world.reason("a"), "Ready");
+    sim.assert_spread();
+}
+
+#[test]
+fn silent_broker_does_not_block_a_drain() {
+    let mut sim = Simulation::new(6, "abc");
+    sim.create("a", 6, 3, GIB);
+    sim.settle();
+    sim.silent = Some(3);
+    sim.world.restart_controller();
+    sim.change(|cluster| cluster.leaving = [0].into());
+    sim.settle();
+    sim.assert_spread();
+}
+
+#[test]
+fn drain_waits_for_a_broker_instead_of_giving_up_a_zone() {
+    let mut sim = Simulation::new(6, "abc");
+    sim.create("a", 6, 3, GIB);
+    sim.settle();
+    sim.world.kill(3);
+    sim.change(|cluster| cluster.leaving = [0].into());
+    assert_eq!((sim.settle(), sim.world.controller.summary().away), (0, [3].into()));
+    sim.start(3);
+    sim.settle();
+    sim.assert_spread();
+}
+
+/// Returns 12 brokers with 4 replica sets and one successor per leader, as version 0.2.1 placed partitions.
+/// They are pinned.
+fn in_fixed_sets(partitions: i32) -> Simulation {
+    let mut sim = Simulation::new(12, "abc");
+    sim.create("a", partitions, 3, GIB);
+    let set = |partition: i32| (0..3).map(|next| partition % 12 / 3 * 3 + (partition + next) % 3).collect();
+    let moves = Moves((0..partitions).map(|partition| (partition, set(partition))).collect());
+    annotate(&mut sim.world, "a", names::ASSIGN, &moves.to_string());
+    sim.settle();
+    sim
+}
+
+#[test]
+fn existing_placement_changes_only_on_request_and_as_previewed() {
+    let mut sim = in_fixed_sets(240);
+    annotate(&mut sim.world, "a", names::PINNED, "");
+    let before = replicas(&sim.world, "a");
+    sim.change(|cluster| cluster.balance.enabled = true);
+    sim.world.restart_controller();
+    sim.wait(20);
+    sim.world.controller.request_rebalance(Some("preview"));
+    sim.wait(1);
+    let preview = sim.world.controller.rebalance_status().unwrap();
+    assert_eq!((preview.reason, replicas(&sim.world, "a")), (Reason::RebalancePreview, before));
+    sim.world.controller.request_rebalance(Some("start#2"));
+    let copied = bytes(sim.settle());
+    assert!(preview.message.contains(&copied), "{copied}: {preview:?}");
+    assert_eq!(sim.world.controller.rebalance_status().unwrap().completed.as_deref(), Some("start#2"));
+    sim.assert_spread();
+    assert!(sim.worst_failover() <= 25, "{}", sim.worst_failover());
+}
+
+#[test]
+fn rebalance_repairs_a_topic_that_was_created_while_a_zone_was_down() {
+    let mut sim = Simulation::new(6, "abc");
+    [2, 5].into_iter().for_each(|id| sim.world.kill(id));
+    sim.create("a", 12, 3, GIB);
+    sim.world.controller.request_rebalance(Some("start"));
+    sim.wait(2);
+    assert_eq!(sim.world.controller.rebalance_status().unwrap().reason, Reason::RebalancePending);
+    [2, 5].into_iter().for_each(|id| sim.start(id));
+    assert!(sim.settle() > 0);
+    sim.assert_spread();
+}
+
+#[test]
+fn explicit_assignments_keep_their_order() {
+    let mut sim = in_fixed_sets(24);
+    let before = replicas(&sim.world, "a");
+    sim.grow(3);
+    sim.world.controller.request_rebalance(Some("start"));
+    sim.change(|cluster| cluster.leaving = [0].into());
+    sim.settle();
+    for (old, new) in before.iter().flatten().zip(replicas(&sim.world, "a").iter().flatten()) {
+        assert_eq!(old != new, *old == 0);
+    }
+}
+
+/// Returns a cluster that is about to plan for 3 new brokers.
+fn about_to_plan(brokers: i32, topics: i32) -> Simulation {
+    let mut sim = Simulation::new(brokers - 3, "abc");
+    (0..topics).for_each(|topic| sim.create(&format!("t{topic}"), 500, 3, GIB));
+    sim.settle();
+    sim.grow(3);
+    sim.round();
+    sim
+}
+
+#[test]
+fn election_does_not_wait_for_a_plan() {
+    let Simulation { mut world, .. } = about_to_plan(12, 3);
+    assert!(world.controller.plan(world.now).chunks.is_empty() && world.is_planning());
+    world.kill(0);
+    world.step();
+    assert!(!world.controller.leads_any(0) && world.is_planning());
+}
+
+#[test]
+#[ignore = "prints times"]
+fn planning_for_100_000_partitions_is_sliced() {
+    let Simulation { mut world, .. } = about_to_plan(100, 200);
+    let mut slices = Vec::new();
+    while slices.is_empty() || world.is_planning() {
+        let start = Instant::now();
+        world.controller.plan(world.now);
+        slices.push(start.elapsed());
+    }
+    world.kill(0);
+    let start = Instant::now();
+    world.controller.plan(world.now);
+    let (election, total) = (start.elapsed(), slices.iter().sum::<Duration>());
+    println!(
+        "{} slices take {total:?}, at most {:?}; an election takes {election:?}",
+        slices.len(),
+        slices.iter().max()
+    );
+    assert!(slices.len() > 100);
+}

@@ -1,0 +1,211 @@
+//! Brokers with zones and volumes around the real controller. Every round of moves is checked.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use k8s_openapi::jiff::SignedDuration;
+use milena_crds::KafkaTopicSpec;
+use milena_crds::partition::{Member, PartitionKey, PartitionState};
+use milena_internal::usage::{Disk, PartitionUsage, Response, heaviest};
+use uuid::Uuid;
+
+use crate::tests::World;
+use crate::{Broker, ChunkWrite, Cluster, Liveness};
+
+pub(super) const GIB: u64 = 1 << 30;
+
+pub(super) struct Simulation {
+    pub world: World,
+    /// The zones of the brokers, one letter each, repeated.
+    zones: &'static str,
+    /// Size of every volume, in bytes.
+    pub volume: u64,
+    /// Average size of each topic's partitions, in bytes.
+    pub sizes: BTreeMap<Uuid, u64>,
+    /// A broker that does not respond to usage requests.
+    pub silent: Option<i32>,
+    /// The replicas that reassignments have added and removed since the cluster last settled.
+    added: BTreeSet<(PartitionKey, i32)>,
+    removed: BTreeSet<(PartitionKey, i32)>,
+}
+
+impl Simulation {
+    /// Creates a cluster without load balancing.
+    pub fn new(brokers: i32, zones: &'static str) -> Self {
+        let (sizes, added, removed) = Default::default();
+        let mut this =
+            Self { world: World::new(0), zones, volume: 1 << 50, sizes, silent: None, added, removed };
+        this.change(|cluster| cluster.balance.enabled = false);
+        this.grow(brokers);
+        this.settle();
+        this
+    }
+
+    pub fn change(&mut self, change: impl FnOnce(&mut Cluster)) {
+        let mut cluster = self.world.cluster.clone().unwrap();
+        change(&mut cluster);
+        self.world.set_cluster(Some(cluster));
+    }
+
+    pub fn zone(&self, broker: i32) -> char {
+        self.zones.as_bytes()[usize::try_from(broker).unwrap() % self.zones.len()].into()
+    }
+
+    /// Returns the brokers that should host partitions.
+    pub fn brokers(&self) -> Vec<i32> {
+        self.world.cluster.as_ref().unwrap().eligible_brokers().collect()
+    }
+
+    pub fn start(&mut self, id: i32) {
+        self.world.start(id, true);
+        let rack = Some(self.zone(id).to_string());
+        self.world.set_broker(id, Broker { rack, tells_usage: true, ..self.world.brokers[&id].clone() });
+    }
+
+    /// Adds running brokers, and returns their ids.
+    pub fn grow(&mut self, count: i32) -> Vec<i32> {
+        let first = self.world.cluster.as_ref().unwrap().brokers;
+        self.change(|cluster| cluster.brokers += count);
+        (first..first + count).inspect(|id| self.start(*id)).collect()
+    }
+
+    pub fn create(&mut self, name: &str, partitions: i32, replicas: i32, size: u64) {
+        self.world.create_with(
+            name,
+            KafkaTopicSpec { replicas: Some(replicas), ..World::spec(partitions) },
+            None,
+        );
+        self.sizes.insert(self.world.id(name), size);
+    }
+
+    /// Returns a partition's size, which is between half and 1.5 times its topic's average.
+    fn size(&self, key: PartitionKey) -> u64 {
+        self.sizes[&key.topic_id] / 10 * (5 + u64::try_from(key.partition).unwrap() * 7 % 11)
+    }
+
+    pub fn states(&self) -> impl Iterator<Item = (PartitionKey, PartitionState)> {
+        self.world.controller.chunks.states()
+    }
+
+    /// Returns the bytes on each broker. A replica that is being added or removed counts in full.
+    pub fn bytes(&self) -> BTreeMap<i32, u64> {
+        let mut bytes: BTreeMap<i32, u64> = self.world.brokers.keys().map(|id| (*id, 0)).collect();
+        for (key, state) in self.states() {
+            state.replicas.iter().for_each(|id| *bytes.get_mut(id).unwrap() += self.size(key));
+        }
+        bytes
+    }
+
+    /// Responds to the usage requests, and returns whether there were any. Traffic is proportional to size.
+    pub fn report(&mut self) -> bool {
+        let wanted = self.world.controller.wanted_usage();
+        if wanted.is_empty() {
+            return false;
+        }
+        let mut hosted: BTreeMap<i32, Vec<PartitionUsage>> = BTreeMap::new();
+        for (key, state) in self.states() {
+            let (topic, partition, size) = (key.topic_id, key.partition, self.size(key));
+            for id in state.original() {
+                let traffic = if state.leader == Some(id) { size >> 12 } else { 0 };
+                hosted.entry(id).or_default().push(PartitionUsage { topic, partition, size, traffic });
+            }
+        }
+        for broker in wanted.into_iter().filter(|id| Some(*id) != self.silent) {
+            let partitions = hosted.remove(&broker).unwrap_or_default();
+            let logs = partitions.iter().map(|it| it.size).sum();
+            self.world.controller.apply_usage(Response {
+                broker,
+                epoch: self.world.brokers[&broker].epoch,
+                disks: vec![Disk { size: self.volume, used: logs }],
+                logs,
+                traffic: partitions.iter().map(|it| it.traffic).sum(),
+                partitions: heaviest(partitions),
+                ..Response::default()
+            });
+        }
+        true
+    }
+
+    /// Lets the controller and then the leaders act once. Returns whether anything happened.
+    pub fn round(&mut self) -> bool {
+        self.world.now += SignedDuration::from_millis(200);
+        let is_idle = self.world.step();
+        let running = self.world.controller.chunks.reassigning().clone();
+        let may_fill = self.volume < 1 << 50 && !running.is_empty();
+        let bytes = if may_fill { self.bytes() } else { BTreeMap::new() };
+        for (key, state) in running {
+            for id in state.adding {
+                assert!(!self.removed.contains(&(key, id)), "{key} moves back to broker {id}");
+                assert!(bytes.get(&id) <= Some(&(self.volume / 100 * 86)), "{key} fills broker {id}");
+                self.added.insert((key, id));
+            }
+            self.removed.extend(state.removing.iter().map(|id| (key, *id)));
+        }
+        self.report() | self.catch_up() | !is_idle | self.world.is_planning()
+    }
+
+    /// Adds live replicas to ISRs and completes reassignments. Returns whether anything changed.
+    fn catch_up(&mut self) -> bool {
+        let (controller, brokers) = (&self.world.controller, &self.world.brokers);
+        let unfinished = controller.chunks.reassigning().iter().chain(controller.chunks.under_replicated());
+        let changes = unfinished.filter_map(|(key, state)| {
+            let alive = state.replicas.iter().filter(|id| brokers[*id].liveness == Liveness::Alive);
+            let isr = alive.map(|id| Member { broker: *id, generation: brokers[id].generation }).collect();
+            let next =
+                state.change_isr(state.leader_epoch, isr, 1).or_else(|_| state.complete(state.leader_epoch));
+            Some((*key, state, next.ok()?))
+        });
+        let changes: Vec<_> = changes.collect();
+        let (writes, _) = controller.swap(changes.iter().map(|(key, old, new)| (*key, *old, new)));
+        let has_changed = !writes.is_empty();
+        for ChunkWrite { chunk, spec, .. } in writes {
+            self.world.chunks.insert(chunk, spec.clone());
+            self.world.controller.apply_chunk(chunk, spec);
+        }
+        has_changed
+    }
+
+    /// Runs until nothing happens, and returns the bytes copied.
+    pub fn settle(&mut self) -> u64 {
+        assert!((0..100_000).any(|_| !self.round()), "the cluster does not settle");
+        self.removed.clear();
+        std::mem::take(&mut self.added).iter().map(|(key, _)| self.size(*key)).sum()
+    }
+
+    /// Lets time pass, and returns the bytes copied.
+    pub fn wait(&mut self, minutes: usize) -> u64 {
+        let minute = |_| {
+            self.world.now += SignedDuration::from_mins(1);
+            self.settle()
+        };
+        (0..minutes).map(minute).sum()
+    }
+
+    /// Asserts that each partition uses as many zones as it can, and that each topic is even within each zone.
+    pub fn assert_spread(&self) {
+        let brokers = self.brokers();
+        let zones = |ids: &[i32]| ids.iter().map(|id| self.zone(*id)).collect::<BTreeSet<_>>();
+        let all = zones(&brokers);
+        for (key, state) in self.states() {
+            assert_eq!(zones(&state.replicas).len(), state.replicas.len().min(all.len()), "{key}: {state}");
+            assert!(state.replicas.iter().all(|id| brokers.contains(id)), "{key}: {state}");
+        }
+        for (name, zone) in
+            self.world.topics.keys().flat_map(|name| all.iter().map(move |zone| (name, *zone)))
+        {
+            let count = |id: &i32| self.world.controller.chunks.topic_replicas(self.world.id(name), *id);
+            let counts: Vec<usize> = brokers.iter().filter(|id| self.zone(**id) == zone).map(count).collect();
+            let spread = counts.iter().max().unwrap() - counts.iter().min().unwrap();
+            assert!(spread <= 1, "topic {name} in zone {zone}: {counts:?}");
+        }
+    }
+
+    /// Returns by how many percent the stop of one broker can raise the leaderships of another.
+    pub fn worst_failover(&self) -> usize {
+        let mut inherited: BTreeMap<(i32, i32), usize> = BTreeMap::new();
+        for (_, state) in self.states() {
+            *inherited.entry((state.replicas[0], state.replicas[1])).or_default() += 1;
+        }
+        let leaders = |id: i32| self.world.controller.chunks.load().share(id).leaders.max(1);
+        inherited.into_iter().map(|((_, heir), count)| (100 * count).div_ceil(leaders(heir))).max().unwrap()
+    }
+}

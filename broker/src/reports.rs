@@ -5,7 +5,7 @@
 //! - disk usage and traffic, for load balancing
 //! - mirror progress (safety rule 15)
 
-mod usage;
+pub(crate) mod usage;
 
 use std::collections::BTreeMap;
 

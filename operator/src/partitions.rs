@@ -20,8 +20,8 @@ use backon::{BackoffBuilder as _, ExponentialBuilder};
 use k8s_openapi::jiff::Timestamp;
 use milena_controller::lease::Instant;
 use milena_controller::{Brokers, HandledAnnotation, Plan};
+use milena_crds::KafkaCluster;
 use milena_crds::partition::Generation;
-use milena_crds::{KafkaCluster, names};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -35,6 +35,7 @@ use crate::liveness::{ExitedProcess, Liveness};
 use crate::reconciler;
 use crate::state::{Handle, Versions, summarize};
 
+use annotations::CompletedRequest;
 use events::Events;
 use statuses::Statuses;
 use summary::PublishedSummary;
@@ -162,8 +163,9 @@ impl Task {
         let Some(cluster) = cluster else { return true };
         let (context, handle) = (&self.context, &self.handle);
         let mut wait = self.remove_handled_requests(plan.answers).await;
-        if let Some(declared) = plan.restored {
-            wait = wait.max(self.end_restore(&cluster, &declared).await);
+        let rebalance = handle.state().controller.rebalance_status().and_then(CompletedRequest::rebalance);
+        for request in [plan.restored.map(CompletedRequest::restore), rebalance].into_iter().flatten() {
+            wait = wait.max(self.finish_cluster_request(&cluster, request).await);
         }
         let writes = write::write_all(context, handle, &cluster, plan.chunks, versions, &plan.runs);
         let (results, all_marked): (Vec<Result<(), Error>>, bool) =
@@ -219,14 +221,15 @@ impl Task {
         wait
     }
 
-    /// Removes the annotation `milena.dev/restored` from the KafkaCluster after the recovery from an etcd
-    /// restore has finished. Returns the delay before a retry, or zero on success.
-    async fn end_restore(&self, cluster: &KafkaCluster, declared: &str) -> Duration {
-        let ended = annotations::end_restore(&self.context, &self.handle, cluster, declared).await;
+    /// Removes the annotation of a completed request from the KafkaCluster.
+    /// Returns the delay before a retry, or zero on success.
+    async fn finish_cluster_request(&self, cluster: &KafkaCluster, request: CompletedRequest) -> Duration {
+        let annotation = request.annotation;
+        let ended = annotations::finish_cluster_request(&self.context, &self.handle, cluster, request).await;
         let Err(error) = ended else { return Duration::ZERO };
         if !error.is_benign() {
             let (namespace, name) = &self.handle.name;
-            tracing::warn!(namespace, name, %error, "failed to remove the annotation {}; retrying", names::RESTORED);
+            tracing::warn!(namespace, name, %error, "failed to remove the annotation {annotation}; retrying");
         }
         // Schedule another reconcile to retry removing the annotation. It starts after the delay that this
         // function returns.

@@ -139,7 +139,7 @@ impl Embedded {
             lists_topics: false,
             node: None,
             keeps_deleted: true,
-            tells_usage: false,
+            tells_usage: true,
             follows_mirrors: true,
             deleted_for_good: Default::default(),
         };
@@ -232,7 +232,7 @@ impl Embedded {
     /// Returns the time until the controller's next deadline.
     fn time_left(&self) -> Duration {
         let mut store = self.store.lock();
-        if !store.controller().wanted_log_ends().is_empty() {
+        if !store.controller().wanted_log_ends().is_empty() || !store.controller().wanted_usage().is_empty() {
             return SHORTEST_WAIT;
         }
         let Some(due) = store.next_deadline() else { return LONGEST_WAIT };
@@ -245,6 +245,16 @@ impl Embedded {
     /// has reported its offset, it must reject that epoch and all lower epochs.
     pub fn wanted_log_ends(&self) -> BTreeMap<i32, Vec<(PartitionKey, i32)>> {
         self.store.lock().controller().wanted_log_ends()
+    }
+
+    /// Returns the brokers whose disk usage the controller needs for placement.
+    pub fn wanted_usage(&self) -> Vec<i32> {
+        self.store.lock().controller().wanted_usage()
+    }
+
+    /// Records a broker's disk usage for the next [`Embedded::decide`].
+    pub fn apply_usage(&self, usage: milena_internal::usage::Response) {
+        self.store.lock().controller().apply_usage(usage);
     }
 
     /// Returns the deletions that a broker must apply before it reports its log end offsets.

@@ -103,6 +103,7 @@ pub fn blocked_reason(summary: &Summary) -> Option<String> {
             names::PAUSED
         ));
     }
+    all.extend(summary.drain_shortfall.clone());
     (!all.is_empty()).then(|| all.join("; "))
 }
 
@@ -155,6 +156,8 @@ mod tests {
             message.contains("the 2 remaining brokers") && message.contains("wide. Lower spec.replicas"),
             "{message}"
         );
+        let full = Summary { drain_shortfall: Some("no space".to_owned()), ..has.clone() };
+        assert_eq!(reported("1", &full).2, "broker 1 has 2 replicas: no space");
         let paused = Summary { left_alone: vec!["still".to_owned()], ..has.clone() };
         assert!(reported("1", &paused).2.contains("still. Remove the annotation milena.dev/paused from"));
         let (_, reason, message) = reported("1", &Summary { away: [0].into(), ..has });

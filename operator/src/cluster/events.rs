@@ -5,7 +5,7 @@ use kube::runtime::events::EventType;
 use milena_crds::KafkaCluster;
 use milena_crds::cluster::KafkaClusterStatus;
 use milena_reasons::Reason;
-use milena_reasons::condition_type::{BALANCED, BROKERS_APART, READY};
+use milena_reasons::condition_type::{BALANCED, BROKERS_APART, READY, REBALANCED};
 
 use super::status::previous_condition;
 use crate::conditions::is_failure;
@@ -30,7 +30,7 @@ pub fn changed_conditions<'a>(
 /// progress, and advice about placement.
 pub fn sort_by_importance(conditions: &mut [Condition]) {
     conditions.sort_by_key(|condition| {
-        let is_advice = [BALANCED, BROKERS_APART].contains(&condition.type_.as_str());
+        let is_advice = [BALANCED, BROKERS_APART, REBALANCED].contains(&condition.type_.as_str());
         (condition.type_ != READY, is_advice, !is_failure(condition))
     });
 }

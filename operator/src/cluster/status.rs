@@ -11,8 +11,8 @@ use milena_crds::topic::requests::HasCompletedRequests as _;
 use milena_crds::{KafkaCluster, names};
 use milena_internal::introduction::members;
 use milena_reasons::condition_type::{
-    BALANCED, BROKERS_APART, LISTENERS, LOG_DIRECTORIES, PAUSED, READY, RECORDED, RECORDS_INTACT, RESTORED,
-    SPEC_APPLIED, UPGRADED, VOLUMES_RESIZED,
+    BALANCED, BROKERS_APART, LISTENERS, LOG_DIRECTORIES, PAUSED, READY, REBALANCED, RECORDED, RECORDS_INTACT,
+    RESTORED, SPEC_APPLIED, UPGRADED, VOLUMES_RESIZED,
 };
 use milena_reasons::{AnyReason, Reason, Relayed};
 use std::collections::BTreeMap;
@@ -329,6 +329,7 @@ fn status(
             .chain(findings.listeners.as_ref().and_then(|listeners| listeners::condition(cluster, listeners)))
             .chain(members_condition(cluster, &summary))
             .chain(balanced_condition(cluster, &summary))
+            .chain(rebalanced_condition(cluster, &summary))
             .chain(object_storage::condition(cluster, &summary.object_storage))
             .chain(more)
             .collect(),
@@ -485,6 +486,12 @@ fn balanced_condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condi
     }
     let value = status.is_even.map_or("Unknown", |is_even| if is_even { "True" } else { "False" });
     Some(condition(cluster, BALANCED, value, Relayed(status.reason), status.message.clone()))
+}
+
+fn rebalanced_condition(cluster: &KafkaCluster, summary: &Summary) -> Option<Condition> {
+    let status = summary.rebalance.as_ref()?;
+    let value = if status.reason == Reason::Rebalanced { "True" } else { "False" };
+    Some(condition(cluster, REBALANCED, value, status.reason, status.message.clone()))
 }
 
 /// Builds the `RecordsIntact` condition from the most severe damage. It is present only while there is damage.

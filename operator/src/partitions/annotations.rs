@@ -9,7 +9,7 @@ use futures::StreamExt as _;
 use kube::Resource as _;
 use kube::api::{Api, Patch, PatchParams};
 use kube::runtime::events::EventType;
-use milena_controller::{HandledAnnotation, HandledElectionRequest};
+use milena_controller::{HandledAnnotation, HandledElectionRequest, RebalanceStatus};
 use milena_crds::balance::Pinned;
 use milena_crds::elections::ElectionRequest;
 use milena_crds::{KafkaCluster, KafkaTopic, names};
@@ -125,21 +125,44 @@ async fn remove_election_request(context: &Context, handle: &Handle, done: Handl
     state.controller.election_request_done(name);
 }
 
-/// Removes the annotation that declares an etcd restore, after all partitions have recovered their latest
-/// state.
-pub async fn end_restore(
+/// A completed request in an annotation of the KafkaCluster, with the Event that reports it.
+pub struct CompletedRequest {
+    /// Name of the annotation.
+    pub annotation: &'static str,
+    value: String,
+    reason: Reason,
+    message: String,
+}
+
+impl CompletedRequest {
+    /// Describes a declared etcd restore after all partitions have recovered their latest state.
+    pub fn restore(value: String) -> Self {
+        let message = "Recovery from the etcd restore is complete: every partition has the latest state that its replicas \
+             knew. Passwords and ACLs that were revoked after the backup may be back";
+        Self { annotation: names::RESTORED, value, reason: Reason::RestoreOver, message: message.to_owned() }
+    }
+
+    /// Describes a rebalance, if it has finished.
+    pub fn rebalance(status: RebalanceStatus) -> Option<Self> {
+        let RebalanceStatus { reason, message, completed, .. } = status;
+        Some(Self { annotation: names::REBALANCE, value: completed?, reason, message })
+    }
+}
+
+/// Removes the annotation of a completed request from the KafkaCluster, and publishes its Event.
+pub async fn finish_cluster_request(
     context: &Context,
     handle: &Handle,
     cluster: &KafkaCluster,
-    declared: &str,
+    request: CompletedRequest,
 ) -> Result<(), Error> {
     let done = HandledRequest {
         namespace: &handle.name.0,
         name: &handle.name.1,
         uid: cluster.metadata.uid.as_deref(),
-        annotation: names::RESTORED,
-        text: declared,
-        carried_out: declared,
+        annotation: request.annotation,
+        text: &request.value,
+        carried_out: &request.value,
         left: None,
     };
     let got = finish::<KafkaCluster>(context, &done).await?;
@@ -147,8 +170,6 @@ pub async fn end_restore(
     handle.state().apply_cluster_response(got);
     handle.wake_partitions.notify_one();
     handle.wake_objects.notify_one();
-    let message = "Recovery from the etcd restore is complete: every partition has the latest state that its replicas \
-         knew. Passwords and ACLs that were revoked after the backup may be back";
-    context.publish_event(&about, EventType::Normal, Reason::RestoreOver, "Plan", message.to_owned()).await;
+    context.publish_event(&about, EventType::Normal, request.reason, "Plan", request.message).await;
     Ok(())
 }

@@ -175,6 +175,8 @@ impl State {
             }
         }
         self.controller.apply_cluster(self.cluster.as_deref().map(Cluster::from));
+        let rebalance = self.cluster.as_ref().and_then(|cluster| cluster.annotations().get(names::REBALANCE));
+        self.controller.request_rebalance(rebalance.map(String::as_str));
     }
 
     /// Returns whether a KafkaPartitions object belongs to an earlier cluster of the same name, and is about

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_controller::{BalanceStatus, Evictable};
+use milena_controller::{BalanceStatus, Evictable, RebalanceStatus};
 use milena_crds::{cluster::MissingTopic, restore::DeclaredRestore, rollback::RollbackReport};
 
 use super::State;
@@ -56,6 +56,10 @@ pub struct Summary {
     pub stuck: Vec<String>,
     /// Paused topics that block the draining of a broker, because the operator does not move their replicas.
     pub left_alone: Vec<String>,
+    /// An explanation if the remaining brokers lack the space for a drain.
+    pub drain_shortfall: Option<String>,
+    /// The state of the rebalance that the `milena.dev/rebalance` annotation requests.
+    pub rebalance: Option<RebalanceStatus>,
     /// Which brokers may be evicted.
     pub evictable: Evictable,
     /// Which brokers may be evicted during a rolling restart.
@@ -109,6 +113,8 @@ pub fn summarize(state: &State) -> Summary {
         away: summary.away,
         stuck: summary.stuck,
         left_alone: summary.left_alone,
+        drain_shortfall: state.controller.drain_shortfall(),
+        rebalance: state.controller.rebalance_status(),
         evictable: state.controller.evictable_pods(&unready, false),
         evictable_in_roll: state.controller.evictable_pods(&unready, true),
         balance: summary.balance,

@@ -121,6 +121,9 @@ impl Fleet {
     /// Runs the in-process partition controller once. Before that, passes it the log end offsets that it has
     /// asked the brokers for. It compares them in recovery elections and unclean elections (safety rule 8).
     pub fn decide(&self) {
+        for running in self.embedded.wanted_usage().iter().filter_map(|id| self.running.get(id)) {
+            self.embedded.apply_usage(reports::usage::measure(&running.broker().node));
+        }
         for (id, requested) in self.embedded.wanted_log_ends() {
             if let Some(running) = self.running.get(&id) {
                 let deletions = self.embedded.missed_deletions(id);

@@ -454,6 +454,8 @@ impl Store {
             usual,
             ..Cluster::from(&self.cluster)
         };
+        // All brokers share one machine, so moving load between them gains nothing.
+        (cluster.balance.enabled, cluster.leads_near_producers) = (false, false);
         if !others.is_empty() {
             // The broker ids may have gaps, but the controller allows arbitrary ids only for brokers in a
             // broker pool. So tell the controller that all brokers except the first are in a pool.

@@ -32,10 +32,9 @@ pub async fn ensure(context: &Context, cluster: &Owner, now: i64) -> Result<Clus
     let Some(found) = secrets.get(&name).await? else {
         return Ok(ClusterCa { authority: generate(context, cluster, now).await?, warning: None });
     };
-    let has_two_cas = text(&found, "ca.key").is_some() && matches!(read_tls_keys(&found), Some(Ok(_)));
-    let had_user_ca = has_two_cas && has_used_user_ca(context, cluster).await?;
-    let action = decide(&found, cluster, had_user_ca, now)?;
-    let warning = (has_two_cas && matches!(action, CaAction::Keep(_))).then(|| {
+    let has_tls_ca = matches!(read_tls_keys(&found), Some(Ok(_)));
+    let action = decide(&found, cluster, now)?;
+    let warning = (has_tls_ca && matches!(action, CaAction::Keep(_))).then(|| {
         format!(
             "tls.crt in the Secret {name} is ignored, because clients trust the generated CA in ca.crt: remove \
              ca.key to switch at once, or remove tls.key"
@@ -121,7 +120,7 @@ fn read_tls_keys(secret: &Secret) -> Option<Result<Authority, milena_certificate
 }
 
 /// Decides what to do with the CA Secret. Has no side effects other than drawing random numbers.
-fn decide(found: &Secret, cluster: &Owner, had_user_ca: bool, now: i64) -> Result<CaAction, Error> {
+fn decide(found: &Secret, cluster: &Owner, now: i64) -> Result<CaAction, Error> {
     if found.metadata.deletion_timestamp.is_some() {
         return Err(Error::Conflict);
     }
@@ -129,10 +128,6 @@ fn decide(found: &Secret, cluster: &Owner, had_user_ca: bool, now: i64) -> Resul
     let is_ours = cluster.claim(found, Component::Authority) != Claim::Foreign;
     let is_generated = |ca: &Authority| is_ours && Authority::are_generated(ca.own_certificates());
     let (may_renew, read) = match (read_ca_keys(found), read_tls_keys(found)) {
-        // Up to 0.2.1, the operator generated a CA while the user's Secret was missing.
-        (Some(Ok(stand_in)), Some(Ok(provided))) if had_user_ca && is_generated(&stand_in) => {
-            (false, Ok(provided))
-        }
         (Some(Ok(authority)), _) => (is_generated(&authority), Ok(authority)),
         (_, Some(read)) | (Some(read), None) => (false, read),
         (None, None) => {
@@ -192,11 +187,9 @@ mod tests {
     fn generated_ca_is_renewed() {
         let made = Authority::generate("demo-ca", NOW).unwrap();
         let kept = secret(&[("ca.crt", made.certificates()), ("ca.key", made.key())], true);
-        let Ok(CaAction::Keep(same)) = decide(&kept, &cluster("a"), false, NOW + YEAR) else {
-            panic!("not kept")
-        };
+        let Ok(CaAction::Keep(same)) = decide(&kept, &cluster("a"), NOW + YEAR) else { panic!("not kept") };
         assert_eq!((same.certificates(), same.key()), (made.certificates(), made.key()));
-        let Ok(CaAction::Renew(new)) = decide(&kept, &cluster("a"), false, NOW + 8 * YEAR) else {
+        let Ok(CaAction::Renew(new)) = decide(&kept, &cluster("a"), NOW + 8 * YEAR) else {
             panic!("not renewed")
         };
         assert!(new.certificates().ends_with(made.certificates()) && new.key() == made.key());
@@ -206,7 +199,7 @@ mod tests {
         left.metadata.labels = Some(labels.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
         left.metadata.owner_references = None;
         assert!(
-            matches!(decide(&left, &cluster("b"), false, NOW + 8 * YEAR), Ok(CaAction::Renew(_))),
+            matches!(decide(&left, &cluster("b"), NOW + 8 * YEAR), Ok(CaAction::Renew(_))),
             "a re-created KafkaCluster renews it"
         );
     }
@@ -215,14 +208,14 @@ mod tests {
     fn user_provided_ca_is_never_overwritten() {
         let made = Authority::generate("company", NOW).unwrap();
         let theirs = secret(&[("tls.crt", made.certificates()), ("tls.key", made.key())], false);
-        assert!(matches!(decide(&theirs, &cluster("a"), false, NOW + 8 * YEAR), Ok(CaAction::Record(_))));
-        let Ok(CaAction::Unusable(why)) = decide(&theirs, &cluster("a"), false, NOW + 11 * YEAR) else {
+        assert!(matches!(decide(&theirs, &cluster("a"), NOW + 8 * YEAR), Ok(CaAction::Record(_))));
+        let Ok(CaAction::Unusable(why)) = decide(&theirs, &cluster("a"), NOW + 11 * YEAR) else {
             panic!("used")
         };
         assert!(why.contains("renew it"), "{why}");
         for broken in [secret(&[], true), secret(&[("ca.crt", "x"), ("ca.key", made.key())], true)] {
             assert!(
-                matches!(decide(&broken, &cluster("a"), false, NOW), Ok(CaAction::Unusable(_))),
+                matches!(decide(&broken, &cluster("a"), NOW), Ok(CaAction::Unusable(_))),
                 "nothing is overwritten"
             );
         }

@@ -1,7 +1,6 @@
 """A company's own CA: its chain, its rotation and its absence. Also, other tools' labels on replaced objects."""
 
 import base64
-import json
 import os
 import socket
 import ssl
@@ -223,19 +222,11 @@ def test_advice_switches_to_a_generated_ca_and_back(cluster, root):
     wait_for_ca(cluster, root.pem)
 
 
-@pytest.mark.parametrize("keys", ["tls.crt tls.key", "tls.crt tls.key ca.crt"])
-def test_applying_the_ca_again_replaces_a_generated_stand_in(cluster, root, keys):
-    """Up to 0.2.1, the operator generated a CA while the Secret was missing."""
+def test_ca_that_cert_manager_writes_over_the_generated_one_is_used(cluster, root, tmp_path):
     start_over(cluster)
-    generated = until(lambda: cluster.get("secret/demo-ca"), "a generated CA")
-    start_over(cluster, root.secret)
-    files = wait_for_ca(cluster, root.pem)
-    cluster.kubectl("delete", "secret/demo-ca")
-    cluster.apply_object("v1", "Secret", "demo-ca", generated["metadata"]["labels"], data=generated["data"])
-    until(lambda: not connects(cluster, files), "the stand-in")
-    change = {"stringData": {key: root.secret[key] for key in keys.split()}}
-    cluster.kubectl("patch", "secret/demo-ca", "-p", json.dumps(change))
-    until(lambda: connects(cluster, files), "the user's CA")
+    until(lambda: secret(cluster, "demo-ca"), "a generated CA")
+    write_ca(cluster, (ca := Ca(tmp_path, "kafka", root)).secret)
+    assert connects(cluster, wait_for_ca(cluster, ca.pem))
 
 
 def test_replaced_objects_keep_other_tools_metadata(cluster, root, tmp_path):
@@ -247,7 +238,7 @@ def test_replaced_objects_keep_other_tools_metadata(cluster, root, tmp_path):
     for space in (cluster, cluster.shop):
         for verb in ("label", "annotate"):
             space.kubectl(verb, kinds, "--all", "example.com/tool=yes")
-    marked = [(space, space.kubectl("get", kinds, "-oname").split()) for space in (cluster, cluster.shop)]
+    marked = cluster.kubectl("get", kinds, "-oname").split()
     cluster.change("sts/demo", template={"metadata": {"annotations": marks}})
     before = cluster.get("sts/demo")
 
@@ -264,7 +255,7 @@ def test_replaced_objects_keep_other_tools_metadata(cluster, root, tmp_path):
     wait_for_ca(cluster, ca.pem)
 
     def check():
-        found = [space.get(name)["metadata"] for space, names in marked for name in names]
+        found = [one["metadata"] for one in [*cluster.get(*marked)["items"], cluster.shop.get("secret/cart")]]
         for field in ("labels", "annotations"):
             assert not [one["name"] for one in found if not marks.items() <= one.get(field, {}).items()]
         return cluster.get("sts/demo")["spec"]["template"] == before["spec"]["template"]

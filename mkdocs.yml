@@ -102,7 +102,7 @@ nav:
       - Operations:
           - Monitoring: guides/monitoring.md
           - Scaling: guides/scaling.md
-          - Load balancing: guides/balancing.md
+          - Placement and balancing: guides/balancing.md
           - Maintenance: guides/maintenance.md
           - Storage: guides/storage.md
           - Upgrades: guides/upgrades.md

@@ -78,7 +78,8 @@ impl ClusterView<'_> {
         let partitions = self.chunks.partitions(topic_id).into_iter().filter_map(|stored| {
             let (partition, state) = (stored.partition, stored.state?);
             let size = usage.size(PartitionKey { topic_id, partition }, &state.original());
-            Some(Partition::new(partition, state.target(), size, mobility(partition)))
+            let partition = Partition::new(partition, state.target(), size, mobility(partition));
+            Some(Partition { removing: state.removing, ..partition })
         });
         partitions.collect()
     }

@@ -15,13 +15,15 @@ pub(crate) const MAX_DISK_PERCENT: u64 = 85;
 /// Time after which a poll is abandoned if a broker has not responded.
 pub(crate) const POLL_TIMEOUT: SignedDuration = SignedDuration::from_secs(15);
 
-/// The latest report of each broker. A broker that has never reported is assumed to have space, so that it
+/// The latest report of each broker. A broker that has never responded is assumed to have space, so that it
 /// cannot block a drain forever.
 #[derive(Debug, Default)]
 pub(crate) struct DiskUsage {
     reports: BTreeMap<i32, Report>,
     /// The brokers that have yet to respond to the last poll.
     pending: BTreeSet<i32>,
+    /// The brokers that the last poll went to.
+    asked: BTreeSet<i32>,
     last_poll: Timestamp,
     interval: Option<SignedDuration>,
 }
@@ -42,22 +44,32 @@ struct Report {
 impl DiskUsage {
     /// Asks all running brokers for a new report.
     pub(crate) fn poll(&mut self, brokers: &Brokers, now: Timestamp) {
-        let able = brokers.iter().filter(|(_, it)| it.tells_usage && it.liveness == Liveness::Alive);
-        (self.pending, self.last_poll) = (able.map(|(id, _)| *id).collect(), now);
+        self.asked = reporting(brokers, Liveness::Alive).collect();
+        (self.pending, self.last_poll) = (self.asked.clone(), now);
         self.reports.retain(|id, _| brokers.contains_key(id));
     }
 
-    /// Abandons a poll that has timed out, and starts one if `interval` has passed.
+    /// Starts a poll if `interval` has passed, or if a new broker has not been asked yet.
     pub(crate) fn poll_every(&mut self, interval: Option<SignedDuration>, brokers: &Brokers, now: Timestamp) {
-        self.last_poll = self.last_poll.min(now);
-        self.interval = interval.filter(|_| brokers.values().filter(|it| it.tells_usage).count() > 1);
-        let age = now.duration_since(self.last_poll);
-        if age >= POLL_TIMEOUT {
-            self.pending.clear();
-        }
-        if self.pending.is_empty() && self.interval.is_some_and(|interval| age >= interval) {
+        self.interval = interval.filter(|_| brokers.len() > 1 && brokers.values().any(|it| it.tells_usage));
+        let is_due = self.interval.is_some_and(|interval| now.duration_since(self.last_poll) >= interval);
+        let is_new = |id| brokers.len() > 1 && !self.reports.contains_key(&id) && !self.asked.contains(&id);
+        if self.pending.is_empty() && (is_due || reporting(brokers, Liveness::Alive).any(is_new)) {
             self.poll(brokers, now);
         }
+    }
+
+    /// Abandons a poll that has timed out, and returns whether there was one.
+    pub(crate) fn expire_poll(&mut self, now: Timestamp) -> bool {
+        self.last_poll = self.last_poll.min(now);
+        now.duration_since(self.last_poll) >= POLL_TIMEOUT && !std::mem::take(&mut self.pending).is_empty()
+    }
+
+    /// Returns whether the first report of some broker is still expected, as after an operator failover.
+    pub(crate) fn is_incomplete(&self, brokers: &Brokers) -> bool {
+        let mut unreported =
+            reporting(brokers, Liveness::Unknown).filter(|id| !self.reports.contains_key(id));
+        brokers.len() > 1 && unreported.any(|id| self.pending.contains(&id) || !self.asked.contains(&id))
     }
 
     pub(crate) fn pending(&self) -> &BTreeSet<i32> {
@@ -120,6 +132,11 @@ impl DiskUsage {
             state.adding.iter().for_each(|broker| self.reserve(*broker, *key, size));
         }
     }
+}
+
+/// Returns the brokers that can report their usage, and whose liveness is `worst` or better.
+fn reporting(brokers: &Brokers, worst: Liveness) -> impl Iterator<Item = i32> {
+    brokers.iter().filter(move |(_, it)| it.tells_usage && it.liveness <= worst).map(|(id, _)| *id)
 }
 
 /// Returns the bytes that a broker may receive, or `None` if it does not know its volumes yet.

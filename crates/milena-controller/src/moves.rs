@@ -148,6 +148,11 @@ impl Controller {
             return Ok(());
         }
         let (view, usage) = (self.view(cluster, writes.chunks), &self.reassignments.usage);
+        if usage.is_incomplete(&self.brokers)
+            && changing.iter().any(|(_, state)| state.target().len() < wanted)
+        {
+            return Err("the brokers have not reported their free space yet".to_owned());
+        }
         let (key, mobility) = (|partition| PartitionKey { topic_id, partition }, view.mobility(topic_id));
         let mut partitions = Vec::new();
         for &(&StoredPartition { partition: index, .. }, state) in &changing {

@@ -252,6 +252,9 @@ impl Controller {
             self.record_deletion(id, &mut writes, now, &mut kept);
         }
         note_deleted(kept, self, now, &mut plan);
+        if self.reassignments.usage.expire_poll(now) {
+            self.dirty.extend(self.waiting.iter().cloned());
+        }
         self.reassignments.usage.reserve_running(&chunks);
         self.reconcile_topics(&mut writes, &mut plan);
         self.move_replicas(&mut writes, !plan.elections.is_empty());

@@ -128,7 +128,10 @@ impl Reassignments {
                 job.phase = Phase::Measuring;
             }
         }
-        if matches!(job.phase, Phase::Measuring) && self.usage.pending().is_empty() {
+        if matches!(job.phase, Phase::Measuring)
+            && self.usage.pending().is_empty()
+            && !self.usage.is_incomplete(view.brokers)
+        {
             let model = view.empty_model(view.cluster.eligible_brokers(), &self.usage);
             let search = Search::new(model, job.basis.scope.clone(), view.chunks.topics().collect());
             (job.phase, job.replica_counts) = (Phase::Searching(Box::new(search)), replica_counts(view));

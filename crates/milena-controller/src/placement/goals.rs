@@ -76,10 +76,10 @@ impl Slot<'_> {
 
     /// Returns the cost of having `host` in this position.
     pub(super) fn cost(&self, host: &Host) -> Cost {
-        let Partition { replicas, stored, size, .. } = self.partition;
+        let Partition { replicas, size, .. } = self.partition;
         // The broker's counts may include this very replica.
         let own = i64::from(replicas.get(self.position) == Some(&host.id));
-        let copies = i64::from(!stored.contains(&host.id));
+        let copies = i64::from(!self.partition.is_on(host.id));
         // A copy counts half its size extra, so that no large log moves for a small gain.
         let bytes = host.bytes.saturating_sub(own * size).saturating_add(copies * size / 2);
         let mut cost = Cost {

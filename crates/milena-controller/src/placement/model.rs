@@ -66,6 +66,8 @@ pub(crate) struct Partition {
     pub(crate) size: i64,
     /// The brokers that have the log or are already copying it.
     pub(crate) stored: Vec<i32>,
+    /// The brokers that a running reassignment removes. They still have the log.
+    pub(crate) removing: Vec<i32>,
     /// The planned replicas: the preferred leader, its successor, and the other followers.
     pub(crate) replicas: Vec<i32>,
     pub(crate) mobility: Mobility,
@@ -74,17 +76,21 @@ pub(crate) struct Partition {
 impl Partition {
     /// Creates a partition without planned changes.
     pub(crate) fn new(index: i32, replicas: Vec<i32>, size: i64, mobility: Mobility) -> Self {
-        Self { index, size, stored: replicas.clone(), replicas, mobility }
+        Self { index, size, stored: replicas.clone(), removing: Vec::new(), replicas, mobility }
     }
 
     /// Returns the brokers that would have to copy the log.
     pub(crate) fn receivers(&self) -> impl Iterator<Item = i32> {
-        self.replicas.iter().copied().filter(|id| !self.stored.contains(id))
+        self.replicas.iter().copied().filter(|id| !self.is_on(*id))
     }
 
     /// Returns the brokers that would lose their replica.
     pub(crate) fn donors(&self) -> impl Iterator<Item = i32> {
         self.stored.iter().copied().filter(|id| !self.replicas.contains(id))
+    }
+
+    pub(super) fn is_on(&self, broker: i32) -> bool {
+        self.stored.contains(&broker) || self.removing.contains(&broker)
     }
 
     pub(super) fn may_move(&self, position: usize) -> bool {
@@ -208,7 +214,7 @@ impl Model {
             host.replicas += sign;
             host.topic_replicas += sign;
             host.bytes = host.bytes.saturating_add(sign * partition.size);
-            if let Some(space) = host.space.as_mut().filter(|_| !partition.stored.contains(id)) {
+            if let Some(space) = host.space.as_mut().filter(|_| !partition.is_on(*id)) {
                 space.total = space.total.saturating_sub(sign * partition.size);
             }
             if position == 0 {

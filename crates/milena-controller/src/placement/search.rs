@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use uuid::Uuid;
 
-use super::model::{Availability, Host, Mobility, Model, Partition, signed};
+use super::model::{Availability, Host, Mobility, Model, Partition};
 use super::steps::{SAMPLE, Shift};
 
 /// The work in one slice, in about the number of partitions read or costs compared.
@@ -161,9 +161,13 @@ impl Search {
             (Pass::Evacuate, Some(partition)) => drain(model, topic.id, partition, &mut self.blockers),
             (Pass::Revert, Some(partition)) => model.revert(partition),
             (Pass::Separate, Some(partition)) => model.separate(partition),
-            (Pass::Reorder, Some(partition)) if scope.includes(partition) => model.reorder(partition),
+            (Pass::Reorder, Some(partition)) if scope.includes_leader(partition) => model.reorder(partition),
+            (Pass::Reorder, Some(partition)) if scope.includes(partition) => model.promote(partition, 1),
             (Pass::Scatter, Some(partition)) if scope.includes(partition) => {
                 model.scatter(&mut topic.partitions, index, scope.rebalance);
+                if let Some(partition) = topic.partitions.get_mut(index).filter(|_| scope.rebalance) {
+                    model.move_successor(partition);
+                }
             }
             (Pass::Collect, Some(partition)) if partition.replicas != partition.stored => {
                 self.moves.push(Move { topic: topic.id, partition: std::mem::take(partition) });
@@ -180,10 +184,15 @@ impl Search {
 }
 
 impl Scope {
-    /// Returns whether the order of a partition's replicas may change.
+    /// Returns whether the order of a partition's followers may change.
     fn includes(&self, partition: &Partition) -> bool {
+        partition.replicas != partition.stored || self.includes_leader(partition)
+    }
+
+    /// Returns whether a partition's preferred leader may change. Load balancing may have chosen it.
+    fn includes_leader(&self, partition: &Partition) -> bool {
         self.rebalance
-            || partition.replicas != partition.stored
+            || partition.replicas.first() != partition.stored.first()
             || partition.replicas.iter().any(|id| self.joining.contains(id))
     }
 }
@@ -197,15 +206,10 @@ impl Topic {
         for_load: bool,
         exhausted: &mut BTreeSet<i32>,
     ) -> bool {
-        // While some new brokers are still starting, the others leave them their share. It would move twice otherwise.
-        let brokers = signed(model.available(Availability::Down).count()).max(1);
-        let all_run = signed(model.available(Availability::Stopping).count()) == brokers;
-        let total: i64 = model.hosts.values().map(|host| host.replicas).sum();
-        let of_topic: i64 = model.hosts.values().map(|host| host.topic_replicas).sum();
-        let lacks_share = |to: &Host| to.replicas * brokers < total && to.topic_replicas * brokers < of_topic;
+        let shares = Shares::new(model);
         let is_joining = |host: &Host| scope.joining.contains(&host.id);
         let allows = |from: &Host, to: &Host| {
-            let joins = is_joining(to) && (all_run || lacks_share(to)) && !(for_load && is_joining(from));
+            let joins = is_joining(to) && shares.is_owed(from, to) && !(for_load && is_joining(from));
             let repairs = self.must_stay_even && !for_load && from.zone == to.zone && !is_joining(to);
             scope.rebalance || joins || repairs
         };
@@ -214,6 +218,45 @@ impl Topic {
             &Shift { allows: &allows, may_copy: true, for_load },
             exhausted,
         )
+    }
+}
+
+/// The averages that limit what a new broker receives.
+#[derive(Default)]
+struct Shares {
+    /// The number of brokers that should host partitions, and whether some of them are not running yet.
+    brokers: i64,
+    some_are_down: bool,
+    replicas: i64,
+    topic_replicas: i64,
+    /// By zone: the running brokers, and their replicas of the selected topic.
+    zones: BTreeMap<Option<i32>, (i64, i64)>,
+}
+
+impl Shares {
+    fn new(model: &Model) -> Self {
+        let mut shares = Self::default();
+        for host in model.available(Availability::Down) {
+            shares.brokers += 1;
+            shares.replicas += host.replicas;
+            shares.topic_replicas += host.topic_replicas;
+            if host.availability == Availability::Down {
+                shares.some_are_down = true;
+            } else {
+                let zone = shares.zones.entry(host.zone).or_default();
+                *zone = (zone.0 + 1, zone.1 + host.topic_replicas);
+            }
+        }
+        shares
+    }
+
+    /// Returns whether `to` has less of the topic than the average in the zones of both brokers. While other
+    /// new brokers are starting, it must also leave them their share, which would otherwise move twice.
+    fn is_owed(&self, from: &Host, to: &Host) -> bool {
+        let [here, there] = [from, to].map(|host| self.zones.get(&host.zone).copied().unwrap_or_default());
+        let leaves_enough = to.replicas * self.brokers < self.replicas
+            && to.topic_replicas * self.brokers < self.topic_replicas;
+        to.topic_replicas * (here.0 + there.0) < here.1 + there.1 && (leaves_enough || !self.some_are_down)
     }
 }
 

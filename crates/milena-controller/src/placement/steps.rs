@@ -134,7 +134,9 @@ impl Model {
         let best = (position..partition.replicas.len()).min_by_key(|other| {
             let cost = self.host(partition, *other).map(|host| slot.cost(host)).unwrap_or_default();
             let same_successor = if position == 0 { 0 } else { cost.same_successor };
-            (cost.unavailable, cost.topic_leaders, cost.leaders, same_successor)
+            // A broker does not lose its position because it is restarting.
+            let unavailable = if *other == position && cost.copies == 0 { 0 } else { cost.unavailable };
+            (unavailable, cost.topic_leaders, cost.leaders, same_successor)
         });
         if let Some(best) = best.filter(|best| *best != position && partition.may_move(position)) {
             self.edit(partition, |replicas| replicas.swap(position, best));
@@ -147,19 +149,31 @@ impl Model {
         let count = partitions.len();
         for other in (1..count).take(SAMPLE).map(|distance| (index + distance) % count) {
             let Ok([partition, other]) = partitions.get_disjoint_mut([index, other]) else { return };
-            let (Some(leader), Some(successor)) = (self.host(partition, 0), self.host(partition, 1)) else {
-                return;
-            };
-            let inherited = successor.following(leader.id).as_successor;
-            if inherited <= (leader.leaders / MIN_SUCCESSORS).max(1) || !partition.may_move(1) {
-                return;
-            }
-            let successor = successor.id;
+            let Some(successor) = self.overused_successor(partition).map(|host| host.id) else { return };
             if let Some((position, follower)) = self.find_swap(partition, successor, other, may_copy) {
                 self.replace(partition, 1, follower);
                 return self.replace(other, position, successor);
             }
         }
+    }
+
+    /// Replaces an overused successor with a broker in its zone that has less of the topic and no more load.
+    /// This scatters topics that have too few partitions for swaps.
+    pub(super) fn move_successor(&mut self, partition: &mut Partition) {
+        let Some(from) = self.overused_successor(partition) else { return };
+        let load = |host| self.fullness(host, partition.size).1;
+        let receivers = self.zone_of(from).filter(|to| load(to) <= load(from));
+        let moves = receivers.filter_map(|to| Some((self.move_cost(partition, 1, to.id)?, to.id)));
+        if let Some((_, to)) = moves.filter(|(it, _)| it.topic_replicas <= 0 && it.same_successor < 0).min() {
+            self.replace(partition, 1, to);
+        }
+    }
+
+    /// Returns a partition's successor if it would inherit too much from the leader, and may be replaced.
+    fn overused_successor(&self, partition: &Partition) -> Option<&Host> {
+        let (leader, successor) = (self.host(partition, 0)?, self.host(partition, 1)?);
+        let inherited = successor.following(leader.id).as_successor;
+        (inherited > (leader.leaders / MIN_SUCCESSORS).max(1) && partition.may_move(1)).then_some(successor)
     }
 
     /// Returns the position and the id of a follower of `other` that should trade places with `successor`.

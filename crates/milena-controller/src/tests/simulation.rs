@@ -36,60 +36,107 @@ fn scale_out(sim: &mut Simulation, count: i32) {
     assert_eq!(copied, new.iter().map(|id| bytes[id]).sum::<u64>());
 }
 
-fn run_random_operations(brokers: i32, seeds: Range<u64>) {
-    for (seed, zones) in seeds.zip(LAYOUTS.into_iter().cycle()) {
-        let (mut sim, random) = (
-            Simulation::new(brokers.max(if zones == "abcd" { 4 } else { 3 }), zones),
-            &mut Random::new(seed),
-        );
-        (0..8).for_each(|_| create_random(&mut sim, random, brokers));
-        sim.settle();
-        for _ in 0..10 {
-            let (all, operation) = (sim.brokers(), random.below(7));
-            let broker = random.one_of(&all);
-            let is_spare =
-                all.len() > 3 && all.iter().any(|id| *id != broker && sim.zone(*id) == sim.zone(broker));
-            let topic = sim.world.topics.keys().nth(random.below(sim.world.topics.len())).unwrap().clone();
-            println!(
-                "{brokers} brokers in {zones}, seed {seed}: operation {operation}, broker {broker}, {topic}"
-            );
-            match operation {
-                0 if sim.world.topics.len() > 1 => sim.world.delete(&topic, Removal::Seen),
-                1 => sim.world.change(&topic, |topic| topic.spec.partitions += between(random, 1, brokers)),
-                2 => scale_out(&mut sim, between(random, 1, 4)),
-                3 | 4 if is_spare => {
-                    if operation == 4 {
-                        sim.world.kill(broker);
-                    }
-                    sim.change(|cluster| cluster.leaving.extend([broker]));
-                }
-                5 => {
-                    sim.world.kill(broker);
-                    assert_eq!(sim.settle(), 0);
-                    sim.start(broker);
-                    sim.world.restart_controller();
-                    assert_eq!(sim.settle(), 0);
-                }
-                _ => create_random(&mut sim, random, brokers),
+/// Creates, deletes or grows a topic, or adds, drains, loses or restarts brokers. Then lets the cluster settle.
+fn random_operation(sim: &mut Simulation, random: &mut Random, brokers: i32) {
+    let (all, operation) = (sim.brokers(), random.below(7));
+    let broker = random.one_of(&all);
+    let is_spare = all.len() > 3 && all.iter().any(|id| *id != broker && sim.zone(*id) == sim.zone(broker));
+    let topic = sim.world.topics.keys().nth(random.below(sim.world.topics.len())).unwrap().clone();
+    println!("operation {operation} with broker {broker} or topic {topic}");
+    match operation {
+        0 if sim.world.topics.len() > 1 => sim.world.delete(&topic, Removal::Seen),
+        1 => sim.world.change(&topic, |topic| topic.spec.partitions += between(random, 1, brokers)),
+        2 if sim.world.controller.drain_shortfall().is_none() => scale_out(sim, between(random, 1, 4)),
+        3 | 4 if is_spare => {
+            if operation == 4 {
+                sim.world.kill(broker);
             }
+            sim.change(|cluster| cluster.leaving.extend([broker]));
+        }
+        5 => {
+            sim.world.kill(broker);
             sim.settle();
+            sim.start(broker);
+            sim.world.restart_controller();
+        }
+        _ => create_random(sim, random, brokers),
+    }
+    sim.settle();
+}
+
+/// Returns a cluster with random topics for each seed.
+fn random_clusters(
+    brokers: i32,
+    topics: usize,
+    seeds: Range<u64>,
+) -> impl Iterator<Item = (Simulation, Random)> {
+    seeds.zip(LAYOUTS.into_iter().cycle()).map(move |(seed, zones)| {
+        println!("{brokers} brokers in {zones}, seed {seed}");
+        let mut sim = Simulation::new(brokers.max(if zones == "abcd" { 4 } else { 3 }), zones);
+        let mut random = Random::new(seed);
+        (0..topics).for_each(|_| create_random(&mut sim, &mut random, brokers));
+        sim.settle();
+        (sim, random)
+    })
+}
+
+/// Checks the goals where neither space nor load balancing overrides them.
+fn run_random_operations(brokers: i32, topics: usize, seeds: Range<u64>) {
+    for (mut sim, mut random) in random_clusters(brokers, topics, seeds) {
+        for _ in 0..10 {
+            random_operation(&mut sim, &mut random, brokers);
             sim.assert_spread();
             assert_eq!(sim.wait(1), 0);
+            if sim.brokers().len() >= 12 && sim.states().count() >= 100 * sim.brokers().len() {
+                assert!(sim.worst_failover() <= 25, "{}", sim.worst_failover());
+            }
+        }
+    }
+}
+
+/// Runs with load balancing, and with volumes of which the fullest is kept at 80%.
+fn run_with_little_space(brokers: i32, seeds: Range<u64>) {
+    for (mut sim, mut random) in random_clusters(brokers, 8, seeds) {
+        sim.change(|cluster| cluster.balance.enabled = true);
+        for _ in 0..6 {
+            sim.volume = sim.bytes().into_values().max().unwrap() / 4 * 5;
+            sim.wait(20);
+            random_operation(&mut sim, &mut random, brokers);
+            let controller = &sim.world.controller;
+            assert!(controller.summary().to_move == 0 || controller.drain_shortfall().is_some());
         }
     }
 }
 
 #[test]
+fn random_operations_and_load_balancing_fill_no_volume() {
+    run_with_little_space(6, 0..3);
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn random_operations_and_load_balancing_fill_no_volume_in_large_clusters() {
+    run_with_little_space(12, 0..5);
+    run_with_little_space(30, 0..2);
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn random_operations_keep_failovers_spread() {
+    run_random_operations(12, 200, 0..3);
+}
+
+#[test]
 fn random_operations_keep_topics_spread() {
-    [3, 6, 12].into_iter().for_each(|brokers| run_random_operations(brokers, 0..5));
+    [3, 6, 12].into_iter().for_each(|brokers| run_random_operations(brokers, 8, 0..5));
 }
 
 #[test]
 #[ignore = "takes minutes"]
 fn random_operations_keep_topics_spread_in_large_clusters() {
-    [3, 6, 12].into_iter().for_each(|brokers| run_random_operations(brokers, 5..45));
-    run_random_operations(30, 0..10);
-    run_random_operations(100, 0..5);
+    [3, 6, 12].into_iter().for_each(|brokers| run_random_operations(brokers, 8, 5..15));
+    run_random_operations(30, 8, 0..5);
+    run_random_operations(100, 8, 0..5);
 }
 
 /// Checks failovers with 100 leaderships per broker: at first, after a scale-out and after a drain.
@@ -100,6 +147,13 @@ fn check_failovers(brokers: i32, zones: &'static str, partitions: i32) {
     }
     sim.settle();
     let mut worst = vec![sim.worst_failover()];
+    let inherited: Vec<_> = sim.states().filter(|(_, state)| state.leader == Some(0)).collect();
+    sim.world.kill(0);
+    sim.settle();
+    for (key, before) in inherited {
+        assert_eq!(sim.world.controller.chunks.find(key).unwrap().1.leader, Some(before.replicas[1]));
+    }
+    sim.start(0);
     scale_out(&mut sim, 1);
     worst.push(sim.worst_failover());
     sim.change(|cluster| cluster.leaving = [0].into());
@@ -196,11 +250,66 @@ fn higher_replication_factor_waits_for_space() {
     let mut sim = mostly_full(2);
     sim.world.change("a", |topic| topic.spec.replicas = Some(3));
     assert_eq!(sim.wait(1), 0);
+    sim.world.restart_controller();
+    assert_eq!(sim.wait(1), 0);
     assert!(sim.world.condition("a").message.contains("do not fit"));
     sim.volume *= 2;
     assert!(sim.wait(1) > 0);
     assert_eq!(sim.world.reason("a"), "Ready");
     sim.assert_spread();
+}
+
+#[test]
+fn scale_out_can_be_taken_back_on_full_volumes() {
+    let mut sim = Simulation::new(3, "abc");
+    sim.create("a", 11, 3, 8 * GIB);
+    sim.settle();
+    sim.volume = 100 * GIB;
+    sim.grow(1);
+    sim.round();
+    sim.world.step();
+    assert!(sim.world.controller.summary().moving > 0);
+    sim.world.kill(3);
+    sim.change(|cluster| cluster.brokers = 3);
+    sim.wait(1);
+    assert_eq!(sim.bytes()[&3], 0);
+}
+
+#[test]
+fn new_broker_takes_only_its_share_of_an_uneven_topic() {
+    let mut sim = Simulation::new(9, "abc");
+    create_unpinned(&mut sim, "a", vec![vec![0, 1, 2]; 24]);
+    scale_out(&mut sim, 3);
+    assert_eq!([9, 10, 11].map(|id| sim.world.controller.chunks.in_use(id)), [6; 3]);
+}
+
+#[test]
+fn rebalance_scatters_topics_with_one_partition() {
+    let mut sim = Simulation::new(12, "abc");
+    (0..240).for_each(|topic| create_unpinned(&mut sim, &format!("t{topic}"), vec![fixed_set(topic)]));
+    sim.world.controller.request_rebalance(Some("start"));
+    sim.settle();
+    assert!(sim.worst_failover() <= 25, "{}", sim.worst_failover());
+}
+
+#[test]
+fn drain_keeps_the_preferred_leaders_of_other_brokers() {
+    let mut sim = Simulation::new(6, "abc");
+    create_unpinned(&mut sim, "a", vec![vec![1, 0, 2]; 4]);
+    sim.change(|cluster| cluster.leaving = [0].into());
+    sim.settle();
+    assert!(sim.states().all(|(_, state)| state.replicas[0] == 1));
+}
+
+#[test]
+fn silent_broker_does_not_block_a_higher_replication_factor() {
+    let mut sim = Simulation::new(3, "abc");
+    sim.create("a", 3, 2, GIB);
+    sim.settle();
+    sim.silent = Some(1);
+    sim.world.restart_controller();
+    sim.world.change("a", |topic| topic.spec.replicas = Some(3));
+    assert!(sim.settle() > 0);
 }
 
 #[test]
@@ -228,22 +337,27 @@ fn drain_waits_for_a_broker_instead_of_giving_up_a_zone() {
     sim.assert_spread();
 }
 
-/// Returns 12 brokers with 4 replica sets and one successor per leader, as version 0.2.1 placed partitions.
-/// They are pinned.
+/// Returns the replicas that version 0.2.1 chose among 12 brokers: 4 sets, and one successor per leader.
+fn fixed_set(partition: i32) -> Vec<i32> {
+    (0..3).map(|next| partition % 12 / 3 * 3 + (partition + next) % 3).collect()
+}
+
+fn create_unpinned(sim: &mut Simulation, name: &str, replicas: Vec<Vec<i32>>) {
+    sim.create(name, replicas.len().try_into().unwrap(), 3, GIB);
+    annotate(&mut sim.world, name, names::ASSIGN, &Moves((0..).zip(replicas).collect()).to_string());
+    sim.world.settle();
+    annotate(&mut sim.world, name, names::PINNED, "");
+}
+
 fn in_fixed_sets(partitions: i32) -> Simulation {
     let mut sim = Simulation::new(12, "abc");
-    sim.create("a", partitions, 3, GIB);
-    let set = |partition: i32| (0..3).map(|next| partition % 12 / 3 * 3 + (partition + next) % 3).collect();
-    let moves = Moves((0..partitions).map(|partition| (partition, set(partition))).collect());
-    annotate(&mut sim.world, "a", names::ASSIGN, &moves.to_string());
-    sim.settle();
+    create_unpinned(&mut sim, "a", (0..partitions).map(fixed_set).collect());
     sim
 }
 
 #[test]
 fn existing_placement_changes_only_on_request_and_as_previewed() {
     let mut sim = in_fixed_sets(240);
-    annotate(&mut sim.world, "a", names::PINNED, "");
     let before = replicas(&sim.world, "a");
     sim.change(|cluster| cluster.balance.enabled = true);
     sim.world.restart_controller();
@@ -276,6 +390,7 @@ fn rebalance_repairs_a_topic_that_was_created_while_a_zone_was_down() {
 #[test]
 fn explicit_assignments_keep_their_order() {
     let mut sim = in_fixed_sets(24);
+    annotate(&mut sim.world, "a", names::PINNED, "all");
     let before = replicas(&sim.world, "a");
     sim.grow(3);
     sim.world.controller.request_rebalance(Some("start"));

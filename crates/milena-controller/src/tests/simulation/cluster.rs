@@ -23,7 +23,7 @@ pub(super) struct Simulation {
     pub sizes: BTreeMap<Uuid, u64>,
     /// A broker that does not respond to usage requests.
     pub silent: Option<i32>,
-    /// The replicas that reassignments have added and removed since the cluster last settled.
+    /// The replicas that reassignments have added and removed during the current wait.
     added: BTreeSet<(PartitionKey, i32)>,
     removed: BTreeSet<(PartitionKey, i32)>,
 }
@@ -95,7 +95,7 @@ impl Simulation {
         bytes
     }
 
-    /// Responds to the usage requests, and returns whether there were any. Traffic is proportional to size.
+    /// Responds to the usage requests, and returns whether there were any.
     pub fn report(&mut self) -> bool {
         let wanted = self.world.controller.wanted_usage();
         if wanted.is_empty() {
@@ -105,7 +105,7 @@ impl Simulation {
         for (key, state) in self.states() {
             let (topic, partition, size) = (key.topic_id, key.partition, self.size(key));
             for id in state.original() {
-                let traffic = if state.leader == Some(id) { size >> 12 } else { 0 };
+                let traffic = if state.leader == Some(id) { 1 << (16 + topic.as_u128() * 5 % 9) } else { 0 };
                 hosted.entry(id).or_default().push(PartitionUsage { topic, partition, size, traffic });
             }
         }
@@ -135,8 +135,9 @@ impl Simulation {
         for (key, state) in running {
             for id in state.adding {
                 assert!(!self.removed.contains(&(key, id)), "{key} moves back to broker {id}");
-                assert!(bytes.get(&id) <= Some(&(self.volume / 100 * 86)), "{key} fills broker {id}");
-                self.added.insert((key, id));
+                if self.added.insert((key, id)) {
+                    assert!(bytes.get(&id) <= Some(&(self.volume / 100 * 86)), "{key} fills broker {id}");
+                }
             }
             self.removed.extend(state.removing.iter().map(|id| (key, *id)));
         }
@@ -166,18 +167,22 @@ impl Simulation {
 
     /// Runs until nothing happens, and returns the bytes copied.
     pub fn settle(&mut self) -> u64 {
-        assert!((0..100_000).any(|_| !self.round()), "the cluster does not settle");
+        self.run();
         self.removed.clear();
         std::mem::take(&mut self.added).iter().map(|(key, _)| self.size(*key)).sum()
     }
 
     /// Lets time pass, and returns the bytes copied.
     pub fn wait(&mut self, minutes: usize) -> u64 {
-        let minute = |_| {
+        for _ in 0..minutes {
             self.world.now += SignedDuration::from_mins(1);
-            self.settle()
-        };
-        (0..minutes).map(minute).sum()
+            self.run();
+        }
+        self.settle()
+    }
+
+    fn run(&mut self) {
+        assert!((0..100_000).any(|_| !self.round()), "the cluster does not settle");
     }
 
     /// Asserts that each partition uses as many zones as it can, and that each topic is even within each zone.

@@ -149,7 +149,8 @@ def require_health(cluster):
         for command in ABORT_COMMAND.findall(result.stdout):
             cluster.record("hanging_transaction", message=command)
             cluster.milena(*command.split())
-        unexpected = [one for one in health.get("conditions", []) if one["reason"] not in cluster.expected_reasons]
+        expected = {*cluster.expected_reasons, *(["SpecRefused"] if cluster.is_refused else [])}
+        unexpected = [one for one in health.get("conditions", []) if one["reason"] not in expected]
         problems = [*unexpected, *health["ailing"], *health.get("mirrors", [])]
         require(not problems, f"milena health reports {problems[:3]}")
 

@@ -37,16 +37,20 @@ class Cluster:
         # The kubeconfig of the operator and the brokers.
         self.kubeconfig = plane.admin
 
-    def start(self):
+    def install(self, brokers, hosts):
+        """Starts the control plane and the operator, and creates the KafkaCluster."""
         self.plane.start()
         for definition in (REPOSITORY / "charts/milena/files/crds").glob("*.yaml"):
             self.plane.apply(definition.read_text())
         self.plane.kubectl("create", "namespace", NAMESPACE)
         self.plane.kubectl("wait", "--for=condition=Established", "crd", "--all")
-        addresses = [{"broker": number, "advertisedHost": host} for number, host in enumerate(HOSTS)]
+        addresses = [{"broker": number, "advertisedHost": host} for number, host in enumerate(hosts)]
         listener = {"name": "apps", "port": self.port, "configuration": {"brokers": addresses}}
-        self.apply("KafkaCluster", "demo", brokers=3, storage={"size": "1Gi"}, listeners=[listener])
+        self.apply("KafkaCluster", "demo", brokers=brokers, storage={"size": "1Gi"}, listeners=[listener])
         self.run_operator()
+
+    def start(self):
+        self.install(3, HOSTS)
         self.report_pods("demo", 3, ready=3)
         for number in range(3):
             self.run_broker(number)

@@ -1,0 +1,113 @@
+"""Placement, routine operations and the API server's load with 9 to 100 broker processes. `-n0 -s` prints results."""
+
+import os
+import shutil
+import time
+
+import pytest
+
+from harness import large_cluster, operated
+from harness.large_cluster import ZONES, zone_of
+
+pytestmark = [*operated.MARKS, pytest.mark.xdist_group("large-clusters")]
+
+TOPICS = [f"topic-{number}" for number in range(8)]
+# The sizes before and after the scale-out. Both are multiples of 3.
+SMALL, LARGE = map(int, os.environ.get("MILENA_TEST_BROKERS", "12,30").split(","))
+REBUILT_MIB = int(os.environ.get("MILENA_TEST_REBUILT_MIB", "100"))
+# The brokers renew their watches at this interval.
+IDLE_SECONDS = 30
+
+
+def assert_spread(cluster, brokers):
+    """Checks that each partition is in every zone, and that the brokers of a zone share each topic evenly."""
+    for partition in cluster.topics.partitions():
+        assert sorted(map(zone_of, partition["ReplicaNodes"])) == list(ZONES), partition
+    for topic, counts in cluster.topics.replica_counts().items():
+        for zone in ZONES:
+            shares = [counts[broker] for broker in brokers if zone_of(broker) == zone]
+            assert max(shares) - min(shares) <= 1, (topic, zone, shares)
+
+
+def restart(cluster, broker):
+    cluster.stop(f"demo-{broker}")
+    cluster.topics.wait_until_in_sync(down=[broker])
+    cluster.start_brokers([broker])
+    cluster.topics.wait_until_in_sync()
+
+
+def rebuild(cluster, broker, brokers):
+    """Replaces the disk of a broker that follows every broker of the other zones."""
+    sources = [other for other in brokers if zone_of(other) != zone_of(broker)]
+    assignment = [[source, sources[index - 1], broker] for index, source in enumerate(sources)]
+    cluster.topics.create(["bulk"], assignment=assignment)
+    cluster.topics.fill("bulk", 4 * REBUILT_MIB // len(sources), 256 << 10)
+    cluster.stop(f"demo-{broker}")
+    cluster.topics.wait_until_in_sync(down=[broker])
+    shutil.rmtree(cluster.plane.root / f"data-{broker}")
+    with cluster.measured(f"rebuild {REBUILT_MIB} MiB from {len(sources)} leaders"):
+        cluster.start_brokers([broker])
+        cluster.topics.wait_until_in_sync()
+
+
+def test_scale_out_spreads_every_topic(tmp_path):
+    with large_cluster.running(tmp_path, 9) as cluster:
+        cluster.topics.create(TOPICS, 9)
+        cluster.wait_for_moves(range(9))
+        cluster.grow(12)
+        cluster.wait_for_moves(range(12))
+        assert_spread(cluster, range(12))
+
+
+def test_routine_operations_lose_no_record(tmp_path):
+    with large_cluster.running(tmp_path, SMALL) as cluster:
+        cluster.topics.create(TOPICS, LARGE)
+        cluster.topics.create(["checked"], 2 * LARGE)
+        for topic in TOPICS:
+            cluster.topics.fill(topic, 1, 100_000)
+        cluster.wait_for_moves(range(SMALL))
+        with cluster.checked_traffic("checked"):
+            with cluster.measured(f"grow from {SMALL} to {LARGE} brokers"):
+                cluster.grow(LARGE)
+                cluster.wait_for_moves(range(LARGE))
+            assert_spread(cluster, range(LARGE))
+
+            with cluster.measured("restart each broker"):
+                for broker in range(LARGE):
+                    restart(cluster, broker)
+
+            remaining = range(LARGE - 3)
+            with cluster.measured("drain 3 brokers"):
+                drained = ",".join(map(str, range(LARGE - 3, LARGE)))
+                cluster.kubectl("annotate", "kc/demo", f"milena.dev/empty-brokers={drained}")
+                cluster.wait_for_moves(remaining)
+            assert_spread(cluster, remaining)
+
+            lost = [broker for broker in range(LARGE) if zone_of(broker) == "c"]
+            with cluster.measured("lose a zone"):
+                for broker in lost:
+                    cluster.plane.kill(f"demo-{broker}")
+                cluster.topics.wait_until_in_sync(down=lost)
+            for topic in TOPICS:
+                cluster.topics.fill(topic, 1, 100)
+            with cluster.measured("recover the zone"):
+                cluster.start_brokers(lost)
+                cluster.topics.wait_until_in_sync()
+
+            rebuild(cluster, 2, remaining)
+
+
+def test_idle_load_on_the_api_server_is_linear(tmp_path):
+    with large_cluster.running(tmp_path, 12) as cluster:
+        for size in (12, 30, 100):
+            cluster.grow(size)
+            with cluster.measured(f"{size} idle brokers") as load:
+                time.sleep(IDLE_SECONDS)
+            # A Lease renewal per second reaches only the operator. A slow machine only lowers these rates.
+            assert load["requests"] < 3 * size * load["seconds"]
+            assert load["watch events"] < 3 * size * load["seconds"]
+        cluster.topics.create(TOPICS[:3], 100)
+        with cluster.measured("100 idle brokers with 300 partitions"):
+            time.sleep(IDLE_SECONDS)
+        with cluster.measured("restart 1 of 100 brokers"):
+            restart(cluster, 50)

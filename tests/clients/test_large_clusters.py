@@ -6,12 +6,13 @@ import time
 
 import pytest
 
-from harness import large_cluster, operated
+from harness import large_cluster, operated, wait
 from harness.large_cluster import ZONES, zone_of
 
 pytestmark = [*operated.MARKS, pytest.mark.xdist_group("large-clusters")]
 
 TOPICS = [f"topic-{number}" for number in range(8)]
+PINNED, REBALANCE = "milena.dev/pinned", "milena.dev/rebalance"
 # The sizes before and after the scale-out. Both are multiples of 3.
 SMALL, LARGE = map(int, os.environ.get("MILENA_TEST_BROKERS", "12,30").split(","))
 REBUILT_MIB = int(os.environ.get("MILENA_TEST_REBUILT_MIB", "100"))
@@ -59,6 +60,29 @@ def test_scale_out_spreads_every_topic(tmp_path):
         assert_spread(cluster, range(12))
 
 
+def test_rebalance_has_a_preview_and_runs_on_request(tmp_path):
+    with large_cluster.running(tmp_path, 6) as cluster:
+        cluster.topics.create(["first"], 6)
+        cluster.wait_for_moves(range(6))
+        cluster.topics.create(["gathered"], assignment=[[0, 1, 2]] * 6)
+        cluster.topics.fill("gathered", 1, 100_000)
+        wait.until(lambda: PINNED in cluster.get("kt/gathered")["metadata"].get("annotations", {}), "the pins")
+        cluster.kubectl("annotate", "kt/gathered", f"{PINNED}-")
+        before = cluster.topics.replica_counts()
+
+        cluster.kubectl("annotate", "kc/demo", f"{REBALANCE}=yes")
+        cluster.wait_for_reason("kc/demo", "InvalidRebalance")
+        cluster.kubectl("annotate", "--overwrite", "kc/demo", f"{REBALANCE}=preview")
+        assert "copy 9 replicas" in cluster.wait_for_reason("kc/demo", "RebalancePreview")
+        assert cluster.topics.replica_counts() == before
+
+        cluster.kubectl("annotate", "--overwrite", "kc/demo", f"{REBALANCE}=start")
+        cluster.wait_for_event("demo", "Rebalanced", kind="Normal")
+        assert REBALANCE not in cluster.get("kc/demo")["metadata"]["annotations"]
+        cluster.wait_for_moves(range(6))
+        assert_spread(cluster, range(6))
+
+
 def test_routine_operations_lose_no_record(tmp_path):
     with large_cluster.running(tmp_path, SMALL) as cluster:
         cluster.topics.create(TOPICS, LARGE)
@@ -100,7 +124,8 @@ def test_routine_operations_lose_no_record(tmp_path):
 def test_idle_load_on_the_api_server_is_linear(tmp_path):
     with large_cluster.running(tmp_path, 12) as cluster:
         for size in (12, 30, 100):
-            cluster.grow(size)
+            with cluster.measured(f"grow to {size} brokers"):
+                cluster.grow(size)
             with cluster.measured(f"{size} idle brokers") as load:
                 time.sleep(IDLE_SECONDS)
             # A Lease renewal per second reaches only the operator. A slow machine only lowers these rates.

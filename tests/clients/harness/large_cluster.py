@@ -2,8 +2,11 @@
 
 import collections
 import contextlib
+import json
 import re
+import ssl
 import time
+import urllib.request
 from pathlib import Path
 
 from . import clients, control_plane, messages, operated, wait, wire
@@ -11,6 +14,7 @@ from .records import Seen
 
 ZONES = "abc"
 HOSTS = [f"127.0.0.{number + 2}" for number in range(100)]
+CLUSTER_PATH = f"apis/milena.dev/v1alpha1/namespaces/{operated.NAMESPACE}/kafkaclusters/demo"
 API_METRICS = {
     "requests": "apiserver_request_total",
     "watch events": "apiserver_watch_events_total",
@@ -98,13 +102,21 @@ class LargeCluster(operated.Cluster):
         running = next(number for number in range(self.size) if f"demo-{number}" in self.plane.processes)
         return Topics(f"{HOSTS[running]}:{self.port}")
 
+    def read(self, path):
+        """Reads from the API server without kubectl, whose CPU time would distort the results."""
+        headers = {"Authorization": f"Bearer {control_plane.ADMIN_TOKEN}"}
+        request = urllib.request.Request(f"https://127.0.0.1:{self.plane.port}/{path}", headers=headers)
+        context = ssl.create_default_context(cafile=self.plane.root / "certs/apiserver.crt")
+        with urllib.request.urlopen(request, timeout=wait.PATIENCE, context=context) as response:
+            return response.read().decode()
+
     def start_brokers(self, numbers):
         for number in numbers:
             self.run_broker(number, MILENA_RACK=zone_of(number))
 
     def grow(self, size):
         self.change("kc/demo", brokers=size)
-        wait.until(lambda: self.get("sts/demo")["spec"]["replicas"] == size, "the StatefulSet", every=0.5)
+        wait.until(lambda: self.get("sts/demo")["spec"]["replicas"] == size, "the StatefulSet", every=2)
         self.start_brokers(range(self.size, size))
         self.size = size
         self.report_pods("demo", size, ready=size)
@@ -114,7 +126,7 @@ class LargeCluster(operated.Cluster):
         """Waits until exactly these brokers have replicas and nothing moves. Each move restarts the timeout."""
 
         def progress():
-            status = self.get("kc/demo")["status"]
+            status = json.loads(self.read(CLUSTER_PATH))["status"]
             counts = sum(self.topics.replica_counts().values(), collections.Counter())
             is_busy = status.get("reassigningPartitions") or status.get("replicasToMove")
             is_done = set(counts) == set(brokers) <= set(status.get("settledBrokers", [])) and not is_busy
@@ -127,7 +139,7 @@ class LargeCluster(operated.Cluster):
         self.topics.wait_until_in_sync()
 
     def api_load(self):
-        text = self.plane.kubectl("get", "--raw=/metrics")
+        text = self.read("metrics")
         return {
             name: sum(map(float, re.findall(rf"(?m)^{metric}(?:{{.*}})? (\S+)$", text)))
             for name, metric in API_METRICS.items()

@@ -142,7 +142,11 @@ impl Peers {
     fn command_fetcher(self: &Arc<Self>, leader: i32, command: Command) {
         let mut fetchers = self.replication.fetchers.lock();
         let Some(fetchers) = fetchers.as_mut() else { return };
-        fetchers.entry(leader).or_insert_with(|| FetcherGroup::start(self, leader)).send(command);
+        let other_leaders = fetchers.len();
+        fetchers
+            .entry(leader)
+            .or_insert_with(|| FetcherGroup::start(self, leader, other_leaders))
+            .send(command);
     }
 
     /// Starts the task that maintains the ISRs of led partitions until shutdown.

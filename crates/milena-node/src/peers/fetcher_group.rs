@@ -31,6 +31,8 @@ use crate::memory;
 
 /// Maximum number of fetchers per leader.
 const MAX_FETCHERS: usize = 8;
+/// Number of leaders that get the full number of fetchers.
+const FULL_GROUPS: usize = 4;
 /// Number of worker threads for each fetcher of a leader.
 const WORKERS_PER_FETCHER: usize = 2;
 /// Time in milliseconds after which a fetcher that has not yielded counts as blocked.
@@ -47,9 +49,10 @@ pub struct FetcherGroup {
 
 impl FetcherGroup {
     /// Starts the fetchers. Each connects to `leader` when it gets its first partition.
-    pub fn start(peers: &Arc<Peers>, leader: i32) -> FetcherGroup {
+    pub fn start(peers: &Arc<Peers>, leader: i32, other_leaders: usize) -> FetcherGroup {
         let frames = memory::budgets().replication_frames(peers.node.config().replica_response_bytes);
         let count = fetcher_count(Handle::current().metrics().num_workers(), frames);
+        let count = reduce_for_leaders(count, other_leaders);
         let gate = Arc::new(StallGate::new(count));
         let start = |index| {
             let (sender, commands) = unbounded_channel();
@@ -79,6 +82,12 @@ impl FetcherGroup {
 /// Returns the number of fetchers per leader. `frames` is the number of frames that fit in the memory budget.
 fn fetcher_count(workers: usize, frames: usize) -> usize {
     (workers / WORKERS_PER_FETCHER).min(frames).clamp(1, MAX_FETCHERS)
+}
+
+/// Reduces the number of fetchers for a new leader if many leaders have fetchers already. Those can use all
+/// cores, so more would only add connections and frame buffers.
+fn reduce_for_leaders(fetchers: usize, other_leaders: usize) -> usize {
+    (fetchers * FULL_GROUPS / (other_leaders + 1)).min(fetchers).max(1)
 }
 
 /// Pauses all fetchers of a leader while one of them is blocked, for example on a disk that hangs.

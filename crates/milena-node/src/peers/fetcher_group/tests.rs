@@ -127,3 +127,11 @@ async fn partitions_replicate_over_several_sessions() {
     until("the old leader has stepped down", || led.iter().all(|replica| !replica.is_leader()));
     until("idle fetchers have disconnected", || sessions() == 0);
 }
+
+#[test]
+fn many_leaders_get_fewer_fetchers_each() {
+    let total =
+        |fetchers, leaders| (0..leaders).map(|others| reduce_for_leaders(fetchers, others)).sum::<usize>();
+    assert_eq!([2, 4, 66].map(|leaders| total(MAX_FETCHERS, leaders)), [16, 32, 119]);
+    assert_eq!(total(1, 66), 66);
+}

@@ -31,6 +31,11 @@ spec:
   # The operator only copies and restores existing resources.
   - name: not-the-operator
     expression: request.userInfo.username != 'system:serviceaccount:{{ $.Release.Namespace }}:{{ include "milena.serviceAccount" $ }}'
+  # Brokers check the keys themselves, and Kafka clients should not wait for a scan of all groups.
+  - name: not-a-broker
+    expression: >-
+      !(request.userInfo.username.startsWith('system:serviceaccount:' + request.namespace + ':')
+      && request.userInfo.username.endsWith('-broker'))
   variables:
   {{- range $field := $fields }}
   {{- $schema := get $schemas $field }}

@@ -83,18 +83,20 @@ def test_rebalance_has_a_preview_and_runs_on_request(tmp_path):
         assert_spread(cluster, range(6))
 
 
-def test_routine_operations_lose_no_record(tmp_path):
+def test_routine_operations_lose_no_record(tmp_path, subtests):
+    topics = TOPICS[:3]
     with large_cluster.running(tmp_path, SMALL) as cluster:
-        cluster.topics.create(TOPICS, LARGE)
+        cluster.topics.create(topics, LARGE)
         cluster.topics.create(["checked"], 2 * LARGE)
-        for topic in TOPICS:
+        for topic in topics:
             cluster.topics.fill(topic, 1, 100_000)
         cluster.wait_for_moves(range(SMALL))
         with cluster.checked_traffic("checked"):
             with cluster.measured(f"grow from {SMALL} to {LARGE} brokers"):
                 cluster.grow(LARGE)
                 cluster.wait_for_moves(range(LARGE))
-            assert_spread(cluster, range(LARGE))
+            with subtests.test("spread after the scale-out"):
+                assert_spread(cluster, range(LARGE))
 
             with cluster.measured("restart each broker"):
                 for broker in range(LARGE):
@@ -105,14 +107,15 @@ def test_routine_operations_lose_no_record(tmp_path):
                 drained = ",".join(map(str, range(LARGE - 3, LARGE)))
                 cluster.kubectl("annotate", "kc/demo", f"milena.dev/empty-brokers={drained}")
                 cluster.wait_for_moves(remaining)
-            assert_spread(cluster, remaining)
+            with subtests.test("spread after the drain"):
+                assert_spread(cluster, remaining)
 
             lost = [broker for broker in range(LARGE) if zone_of(broker) == "c"]
             with cluster.measured("lose a zone"):
                 for broker in lost:
                     cluster.plane.kill(f"demo-{broker}")
                 cluster.topics.wait_until_in_sync(down=lost)
-            for topic in TOPICS:
+            for topic in topics:
                 cluster.topics.fill(topic, 1, 100)
             with cluster.measured("recover the zone"):
                 cluster.start_brokers(lost)

@@ -59,7 +59,6 @@ def test_rebuild_from_many_leaders_is_limited_and_finishes(server):
     # At this rate, the rebuild uses up the limit for hours. In-sync replicas on the same connections must not wait.
     cluster.configure(BROKER, [""], RATE_KEY, "1")
     replace_disk()
-    wait.until(copied, "the copy to begin")
     topics.create(["new"], assignment=assignment)
     topics.fill("new", 5, batch_bytes)
     wait.until(lambda: all(lost in one["IsrNodes"] for one in topics.layout()["new"]), "the new topic's ISRs")

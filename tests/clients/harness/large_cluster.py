@@ -7,6 +7,7 @@ import re
 import ssl
 import time
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from . import clients, control_plane, messages, operated, wait, wire
@@ -14,6 +15,8 @@ from .records import Seen
 
 ZONES = "abc"
 HOSTS = [f"127.0.0.{number + 2}" for number in range(100)]
+# More would starve the API server of a small machine.
+PARALLEL_STARTS = 18
 CLUSTER_PATH = f"apis/milena.dev/v1alpha1/namespaces/{operated.NAMESPACE}/kafkaclusters/demo"
 API_METRICS = {
     "requests": "apiserver_request_total",
@@ -111,8 +114,8 @@ class LargeCluster(operated.Cluster):
             return response.read().decode()
 
     def start_brokers(self, numbers):
-        for number in numbers:
-            self.run_broker(number, MILENA_RACK=zone_of(number))
+        with ThreadPoolExecutor(PARALLEL_STARTS) as pool:
+            list(pool.map(lambda number: self.run_broker(number, MILENA_RACK=zone_of(number)), numbers))
 
     def grow(self, size):
         self.change("kc/demo", brokers=size)

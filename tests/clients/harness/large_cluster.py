@@ -21,7 +21,6 @@ CLUSTER_PATH = f"apis/milena.dev/v1alpha1/namespaces/{operated.NAMESPACE}/kafkac
 API_METRICS = {
     "requests": "apiserver_request_total",
     "watch events": "apiserver_watch_events_total",
-    "watch bytes": "apiserver_watch_events_sizes_sum",
     "CPU seconds": "process_cpu_seconds_total",
 }
 

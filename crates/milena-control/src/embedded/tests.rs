@@ -1,6 +1,7 @@
 use milena_auth::acl::{AclOperation, AclPatternType, AclPermission, AclResourceType, Binding, Verdict};
 use milena_auth::scram;
 use milena_crds::credentials::{ScramCredential, UserCredentials};
+use milena_internal::usage;
 use milena_storage::{Owner, TopicPartition};
 use milena_test_support::mutate;
 
@@ -172,6 +173,11 @@ async fn settings_of_groups_are_kept_beside_those_of_the_applied_cluster() {
 async fn new_deadline_shortens_the_wait() {
     let dir = tempfile::tempdir().unwrap();
     let embedded = open_of(dir.path(), 3);
+    // An open request for disk usage would end the wait at once.
+    for broker in embedded.wanted_usage() {
+        let disks = vec![usage::Disk { size: 1 << 30, used: 0 }];
+        embedded.apply_usage(usage::Response { broker, disks, ..Default::default() });
+    }
     let begun = Instant::now();
     let create = async {
         sleep_until(begun + Duration::from_secs(1)).await;

@@ -18,6 +18,9 @@ use serde::{Deserialize, Serialize};
 use crate::watch::{ObjectName, name_of};
 use registry::{KindCache, KindCaches};
 
+/// The component label of the connection Secret in an original KafkaUser's namespace.
+pub const CONNECTION_COMPONENT: &str = "connection";
+
 /// A resource kind that can live in a different namespace than its cluster: KafkaTopic or KafkaUser.
 pub trait Kind:
     Resource<DynamicType = (), Scope = NamespaceResourceScope>

@@ -49,7 +49,6 @@ use secret::UserSecrets;
 use write::{Outcome, Writer};
 
 pub use plan::Rejection;
-pub use secret::COMPONENT as CONNECTION_COMPONENT;
 
 /// Minimum interval between reconciles. Each reconcile covers all of a cluster's topics and users in other
 /// namespaces, so changes are batched.

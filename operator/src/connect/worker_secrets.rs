@@ -14,8 +14,8 @@ use super::objects::{base_name, secret_name};
 use super::references::{Reference, SecretValue, Values};
 use crate::api::{MANAGER, with_timeout};
 use crate::context::Context;
+use crate::delegates::CONNECTION_COMPONENT;
 use crate::error::Error;
-use crate::namespaces::CONNECTION_COMPONENT;
 use crate::ownership::Owner;
 use crate::secrets::{Component, Secrets, rbac};
 

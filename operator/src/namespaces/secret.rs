@@ -28,6 +28,7 @@ use super::plan::Rejection;
 use super::write::Executor;
 use crate::api::{MANAGER, with_timeout};
 use crate::context::Context;
+use crate::delegates::CONNECTION_COMPONENT;
 use crate::delegates::registry::{DelegateCache, lock};
 use crate::error::Error;
 use crate::ownership::Owner;
@@ -35,8 +36,6 @@ use crate::secrets::{POLL_INTERVAL, name_taken, rbac, text};
 use crate::users::jaas_config;
 use crate::watch::{Change, ObjectName, Watch, deliver, name_of};
 
-/// Component label of the users' Secrets in application namespaces.
-pub const COMPONENT: &str = "connection";
 const PASSWORD: &str = "password";
 const JAAS: &str = "sasl.jaas.config";
 /// Length of a generated password, which gives 190 random bits.
@@ -163,7 +162,7 @@ impl Entry {
 /// Watches the users' Secrets in one namespace. When a Secret is changed or deleted, forgets the result of
 /// its last write, so that it is written again.
 async fn watch(context: Context, namespace: String, delegate_cache: Arc<DelegateCache>, entries: Entries) {
-    let made = format!("{}={MANAGER},{}={COMPONENT}", names::MANAGED_BY, names::COMPONENT);
+    let made = format!("{}={MANAGER},{}={CONNECTION_COMPONENT}", names::MANAGED_BY, names::COMPONENT);
     let watch: Watch<PartialObjectMeta<Secret>> = Watch {
         api: Api::namespaced(context.client.clone(), &namespace),
         config: Config::default().labels(&made),
@@ -223,7 +222,7 @@ async fn sync_secret(
     };
     let is_ours = |secret: &Secret| {
         let has = |label: &str, value: &str| secret.labels().get(label).is_some_and(|found| found == value);
-        has(names::MANAGED_BY, MANAGER) && has(names::COMPONENT, COMPONENT)
+        has(names::MANAGED_BY, MANAGER) && has(names::COMPONENT, CONNECTION_COMPONENT)
     };
     if let Some(foreign) = found.as_ref().filter(|found| !is_ours(found)) {
         return Err(name_taken(foreign, "KafkaUser"));
@@ -327,7 +326,8 @@ async fn put(
     data: BTreeMap<String, ByteString>,
 ) -> Result<String, Error> {
     let mut secret = found.clone().unwrap_or_default();
-    let labels = [(names::COMPONENT, COMPONENT), (names::APP_NAME, "milena"), (names::MANAGED_BY, MANAGER)];
+    let labels =
+        [(names::COMPONENT, CONNECTION_COMPONENT), (names::APP_NAME, "milena"), (names::MANAGED_BY, MANAGER)];
     secret.labels_mut().extend(labels.map(|(label, value)| (label.to_owned(), value.to_owned())));
     secret.metadata.name = Some(user.name_any());
     let owner =

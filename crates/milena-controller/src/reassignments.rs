@@ -79,7 +79,7 @@ enum Phase {
 }
 
 impl Reassignments {
-    /// Forgets what was measured and planned, because another operator may have been active since.
+    /// Drops the measurements and the plan, because another operator may have been active since.
     pub(crate) fn reset(&mut self, moved: usize) {
         (self.usage, self.blockers, self.job) = Default::default();
         self.moved = moved;

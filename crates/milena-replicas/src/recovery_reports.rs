@@ -40,7 +40,7 @@ pub struct AbortedByRecovery {
     pub producer_epoch: i16,
     /// Offset of the first record.
     pub first_offset: i64,
-    /// Whether the coordinators know of the abort. They are told again after a restart, which is harmless, because the
+    /// Whether the coordinators know of the abort. They are notified again after a restart, which is harmless, because the
     /// partition rejects that producer epoch's records.
     #[serde(skip)]
     pub(super) is_confirmed: bool,

@@ -18,7 +18,7 @@ PIPELINED, CONSUMER = "pipelined", "consumer"
 LOST, DUPLICATED, UNCOMMITTED, FAILED, BLOCKED = "lost", "duplicated", "visible after an abort", "failed", "blocked"
 # The libraries whose drivers can keep several requests in flight.
 PIPELINING = ("Java client 4.4", "confluent-kafka 2.16.1", "kafka-python 3.0.12")
-# These libraries can block for good after an error. They are restarted after this many seconds, as by a liveness probe.
+# These libraries can block forever after an error. They are restarted after this many seconds, as by a liveness probe.
 MAY_BLOCK, RESTART_AFTER = ("Sarama", "PyKafka", "kafka-python 1.4.7"), 30
 # Seconds for which producers keep sending into a fault.
 FAULT_SECONDS = 3

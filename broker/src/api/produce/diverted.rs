@@ -26,7 +26,7 @@ use crate::schemas::{Freshness, Schemas};
 /// - The maximum time that a batch waits to be proxied to a mirror's source cluster, for example while that
 ///   cluster is down.
 const SHORT_WAIT: Duration = Duration::from_secs(5);
-/// Time that a KafkaJS request waits for `_schemas` before it fails for good. Including the last refresh, it
+/// Time that a KafkaJS request waits for `_schemas` before it is rejected. Including the last refresh, it
 /// must stay below the recommended socket timeout of 5 seconds, after which KafkaJS would retry.
 const SCHEMAS_WAIT: Duration = Duration::from_secs(3);
 /// Backoff before waiting batches are retried. A metadata change also triggers a retry.

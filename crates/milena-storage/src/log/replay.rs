@@ -57,7 +57,13 @@ pub(super) fn load_producers(
     }
     let mut replayed = Vec::new();
     if from < range.log_end {
+        let has_snapshot = snapshots.latest().is_some();
         replay(segments, &mut state, snapshots, from, &mut replayed)?;
+        // Nothing repairs deleted batches, so a gap among them would stay as long as their segment.
+        if !has_snapshot && snapshots.gap.as_ref().is_some_and(|gap| gap.offset < range.log_start) {
+            (state, from, snapshots.gap) = (ProducerState::default(), range.log_start, None);
+            replay(segments, &mut state, snapshots, from, &mut replayed)?;
+        }
         state.expire(now_ms, config.producer_id_expiration_ms);
     }
     if snapshots.gap.is_none() {

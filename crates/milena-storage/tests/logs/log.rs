@@ -130,6 +130,19 @@ fn producer_continues_after_a_crash_undoes_deletion() {
 }
 
 #[test]
+fn producer_replay_skips_deleted_batches_if_one_is_damaged() {
+    let dir = scratch();
+    let mut log = Log::create(dir.path(), None, Arc::default(), NOW).unwrap();
+    let sent = [0, 1, 2, 3, 4].map(|producer| idempotent(producer, 0, 0, NOW, &[&[7; 5000]]));
+    sent.iter().for_each(|bytes| assert!(!append(&mut log, bytes).unwrap().duplicate));
+    log.delete_records(3).unwrap();
+    let segment = fs::File::options().write(true).open(dir.path().join("00000000000000000000.log")).unwrap();
+    segment.write_all_at(&[0xff; 100], u64::try_from(sent[0].len()).unwrap()).unwrap();
+    assert_eq!(log.truncate_to(4, NOW).unwrap(), 4);
+    assert_eq!([0, 3].map(|producer| log.producers().knows_sequence(producer)), [false, true]);
+}
+
+#[test]
 fn batch_dropped_by_power_loss_is_accepted_on_retry() {
     let config = small_segments();
     for recovery_point in [0, 3] {

@@ -145,7 +145,7 @@ impl KafkaCluster {
         })
     }
 
-    /// Returns what stays in effect, if the status reports that the spec is refused.
+    /// Returns the explanation, if the status reports that the spec is refused.
     #[must_use]
     pub fn refusal(&self) -> Option<String> {
         let refused = self.reported().1.iter().find(|it| it.reason == Reason::SpecRefused.as_str())?;

@@ -136,6 +136,8 @@ struct Group {
     replacement: Option<(Summary, SegmentIndex)>,
     /// Aborted transactions of the new segment.
     aborted: Vec<AbortedTransaction>,
+    /// See [`Segment::growth`].
+    growth: u64,
 }
 
 impl Group {

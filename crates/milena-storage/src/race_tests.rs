@@ -1,4 +1,5 @@
-//! Runs every pair of log operations on two threads, which pause at seeded file operations.
+//! Runs every pair of log operations on two threads, which pause at seeded file operations and reads of the
+//! segment list.
 //!
 //! The first thread runs up to its pause. The second then runs up to its own pause, or until it finishes or waits
 //! for a lock. The first finishes next, and then the second. `MILENA_RACE_SEED` selects other pauses, and

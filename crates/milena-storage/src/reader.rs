@@ -150,11 +150,10 @@ impl LogReader {
         {
             return Ok(Vec::new());
         }
-        let Some(BatchLocation { segment, batch, .. }) = self.find(from)? else { return Ok(Vec::new()) };
-        let end = batch.position.saturating_add(to_u64(len));
-        let next = later.iter().find(|later| later.base_offset > segment.base_offset);
-        let to = next.map_or(to, |next| next.base_offset.min(to));
-        self.aborted(from, segment.offset_after(end)?.map_or(to, |offset| offset.min(to)))
+        // Compaction may have replaced the segment that was read, and those in `segments` as well.
+        let Some(BatchLocation { segment, batch, end, .. }) = self.find(from)? else { return Ok(Vec::new()) };
+        let end_position = batch.position.saturating_add(to_u64(len)).saturating_add(segment.growth);
+        self.aborted(from, segment.offset_after(end_position)?.unwrap_or(end).min(to))
     }
 
     /// Returns the total size in bytes of the `.cut` files, which hold data that recovery truncated from the

@@ -58,6 +58,9 @@ pub(crate) struct Segment {
     dir: Arc<Path>,
     /// Number of bytes visible to readers.
     size: AtomicU64,
+    /// Bytes by which batches grew when compaction wrote this segment, for example for a delete horizon. A read
+    /// of the replaced segments can cover that many more bytes of this one.
+    pub(crate) growth: u64,
     /// Number of leading bytes that this process has written or whose checksums it has verified.
     verified: AtomicU64,
     /// The `.log` file. Opened on first use and closed when it is idle or too many files are open.
@@ -127,6 +130,7 @@ impl Segment {
             base_offset,
             dir: dir.clone(),
             size: AtomicU64::new(size),
+            growth: 0,
             verified: AtomicU64::new(0),
             file: Handle::new(&OPEN_FILES),
             remote: None,

@@ -92,7 +92,8 @@ impl Log {
                 for suffix in INDEXES {
                     fs::rename(&cleaned_path(&dir, base, suffix), &path(suffix))?;
                 }
-                let segment = Segment::adopt(&dir, base, summary.size, index);
+                let mut segment = Segment::adopt(&dir, base, summary.size, index);
+                segment.growth = group.growth;
                 segment.integrity.lock().summary = Some(summary);
                 Some(Arc::new(segment))
             }

@@ -17,6 +17,7 @@ use crate::{
     error::StorageError,
     fs::Durability,
     log::{Shared, read_marker},
+    num::to_u64,
     producer::LastRecord,
     reader::LogReader,
     segment::{Digest, Scan, Segment, Summary},
@@ -320,6 +321,7 @@ impl CleanTask {
         let create = || Writer::create(&self.shared, base_offset, interval, limits.io_bytes);
         let mut writer =
             if sources.len() > 1 || self.intact_from(first) > 0 { Some(create()?) } else { None };
+        let mut growth = 0usize;
         for segment in &sources {
             let (mut scan, mut content) = (self.scan(segment, 0, limits)?, Digest::EMPTY);
             while let Some((scanned, bytes)) = scan.next_verified()? {
@@ -342,7 +344,10 @@ impl CleanTask {
                 let Some(writer) = &mut writer else { continue };
                 match kept {
                     Retained::All => writer.put(bytes, meter)?,
-                    Retained::Some(batch) => writer.put(&batch, meter)?,
+                    Retained::Some(batch) => {
+                        growth = growth.saturating_add(batch.len().saturating_sub(bytes.len()));
+                        writer.put(&batch, meter)?;
+                    }
                     Retained::None => {}
                 }
             }
@@ -361,7 +366,7 @@ impl CleanTask {
         if replacement.is_none() {
             discard(&self.shared.dir, base_offset)?;
         }
-        Ok(Some(Group { aborted, sources, replacement }))
+        Ok(Some(Group { aborted, sources, replacement, growth: to_u64(growth) }))
     }
 
     /// Verifies the batches that were read from `segment`. In a new segment, damage to them could

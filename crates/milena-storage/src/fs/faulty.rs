@@ -32,9 +32,14 @@ pub(crate) fn pause_with(pause: impl FnMut() + 'static) {
     PAUSE.set(Some(Box::new(pause)));
 }
 
+/// Marks a point at which a test can let another thread overtake this one.
+pub(crate) fn pause() {
+    PAUSE.with_borrow_mut(|pause| pause.iter_mut().for_each(|pause| pause()));
+}
+
 /// Runs `action` on this thread's disk, if one is mounted.
 fn with<T>(action: impl FnOnce(&mut Disk) -> T) -> Option<T> {
-    PAUSE.with_borrow_mut(|pause| pause.iter_mut().for_each(|pause| pause()));
+    pause();
     DISK.with_borrow_mut(|disk| disk.as_mut().map(action))
 }
 

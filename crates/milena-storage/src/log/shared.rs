@@ -135,6 +135,8 @@ impl Shared {
     }
 
     pub(crate) fn segments(&self) -> Segments {
+        #[cfg(test)]
+        crate::fs::faulty::pause();
         self.segments.read().clone()
     }
 

@@ -72,6 +72,32 @@ fn reads_succeed_while_compacted_segments_are_installed() {
 }
 
 #[test]
+fn batches_that_grow_after_a_read_do_not_hide_aborted_transactions() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = LogConfig { cleanup_compact: true, index_interval_bytes: 1, ..LogConfig::default() };
+    let mut log = Log::create(&dir.path().join("topic-0"), None, Arc::new(config), NOW).unwrap();
+    // A delete horizon makes the timestamp of each tombstone longer.
+    let mut tombstones = BatchBuilder::new(0);
+    for key in 0..1000u16 {
+        tombstones.append(NOW, Some(&key.to_be_bytes()), None, &[]).unwrap();
+    }
+    let transactional = |sequence| BatchBuilder::new(0).producer(1, 0, sequence).transactional();
+    for mut batch in [tombstones, BatchBuilder::new(0), transactional(0), transactional(-1).control()] {
+        batch.append(NOW, Some(&[0; 4]), Some(&[0; 6]), &[]).unwrap();
+        log.append(&Batch::parse(&batch.build().unwrap()).unwrap(), Origin::Coordinator, 0, NOW).unwrap();
+    }
+    log.roll(NOW).unwrap();
+    log.flush().unwrap();
+    let (reader, end) = (log.reader(), log.log_end_offset());
+    let read_len = || reader.read(0, 1 << 20, end, true).unwrap().bytes.len();
+    let len = read_len();
+    let cleaned = log.clean_task(NOW, end).unwrap().unwrap().run(&CleanerLimits::default(), &()).unwrap();
+    log.install(cleaned).unwrap().remove().unwrap();
+    assert!(read_len() > len + 1000);
+    assert_eq!(reader.aborted_in_read(0, len, end).unwrap().len(), 1);
+}
+
+#[test]
 fn records_deleted_after_a_read_do_not_look_committed() {
     let dir = tempfile::tempdir().unwrap();
     let mut log = log_with_aborted_transactions(dir.path());

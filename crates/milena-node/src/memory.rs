@@ -47,6 +47,8 @@ const SMALL_BUDGET: usize = 128;
 /// The in-memory records of one fetch response, to a consumer or a follower, may use the memory limit divided
 /// by this number.
 const ONE_RESPONSE: usize = 128;
+/// One replication frame from each other broker may together use the memory limit divided by this number.
+const REPLICATION_FRAMES: usize = 16;
 /// A batch counts as small if its decompressed size is at most the memory limit divided by this number. Only
 /// a few larger batches may be decompressed at a time, but small batches never wait.
 const SMALL_BATCH: usize = 512;
@@ -225,6 +227,12 @@ impl Budgets {
         self.share(ONE_RESPONSE) / frame_bytes.max(1)
     }
 
+    /// Returns the size limit of a replication frame, in bytes. A follower may hold a frame from each of the other
+    /// `brokers`, and is assumed to have as much memory as its leader. A frame has at least one batch.
+    pub(crate) fn replication_frame_bytes(self, brokers: usize) -> usize {
+        self.share(REPLICATION_FRAMES) / brokers.saturating_sub(1).max(1)
+    }
+
     /// Returns the budget for cached transport objects and their spare buffers, in bytes.
     pub(crate) fn transport_cache_bytes(self) -> usize {
         self.share(TRANSPORT_CACHE).min(MAX_TRANSPORT_CACHE_BYTES)
@@ -299,6 +307,12 @@ mod tests {
         let (budgets, config) = (Budgets::default(), BrokerConfig::new(Values::default()));
         assert_eq!(format!("{:?}", budgets.fit(config.clone())), format!("{config:?}"));
         assert_eq!((budgets.receive_buffer_bytes(100_000), budgets.threads()), (None, None));
+    }
+
+    #[test]
+    fn replication_frames_shrink_as_the_cluster_grows() {
+        let mib = |brokers| Budgets::within(2 << 30).replication_frame_bytes(brokers) >> 20;
+        assert_eq!([0, 3, 9, 33, 100].map(mib), [128, 64, 16, 4, 1]);
     }
 
     #[test]

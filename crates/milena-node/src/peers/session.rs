@@ -32,7 +32,7 @@ use super::{
     wire,
     wire::{Hello, MAX_SLOTS, PartitionRequest, Welcome, WireError},
 };
-use crate::{metrics::ReplicationPath, write::write_frame};
+use crate::{memory, metrics::ReplicationPath, write::write_frame};
 
 /// Interval between heartbeats on an idle session.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
@@ -301,17 +301,20 @@ impl Session {
     ) -> io::Result<Option<(ResponseFrame, Work)>> {
         backlog.extend(self.signal.take());
         let config = peers.node.config();
-        let crossing = peers.node.crossing_to(&peers.node.view().image, self.follower.broker);
+        let view = peers.node.view();
+        let budget = memory::budgets().replication_frame_bytes(view.image.brokers.len());
+        let frame_bytes = config.replica_response_bytes.min(budget);
+        let crossing = peers.node.crossing_to(&view.image, self.follower.broker);
         let prefers_references = self.supports_references && crossing.is_yes();
         let mut slots = self.slots.lock();
         let (mut all, mut len) = (Vec::new(), 0);
         // Throttled replicas copy old records, which come from the disk. A frame has only one piece of them,
         // because the in-sync partitions wait for it.
         let (mut copied, mut deferred) = (0, Vec::new());
-        while len < config.replica_response_bytes {
+        while len < frame_bytes {
             let Some(number) = backlog.pop_front() else { break };
             let Some(slot) = slots.by_number.get_mut(&number) else { continue };
-            let mut most = (config.replica_response_bytes - len).min(config.replica_fetch_bytes);
+            let mut most = (frame_bytes - len).min(config.replica_fetch_bytes);
             let brake = slot.throttled_by();
             let throttle = brake.map(|brake| brake.limit(&peers.node.throttles, &self.throttle));
             let rate_has_room = throttle.is_none_or(|throttle| throttle.pause().is_zero());

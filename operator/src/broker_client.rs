@@ -37,7 +37,13 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time that leader elections wait, after a broker has died, for the other brokers to confirm that
 /// they are running. If a partition's new leader has not confirmed by then, the operator leaves the dead
 /// broker in that partition's ISR, and the new leader removes it slightly later.
-const CONFIRM_TIMEOUT: Duration = Duration::from_millis(50);
+///
+/// The time is per live broker, because each confirmation costs the operator a TLS handshake.
+const CONFIRM_TIMEOUT_PER_BROKER: Duration = Duration::from_millis(10);
+/// Lower bound of the time for all confirmations.
+const MIN_CONFIRM_TIMEOUT: Duration = Duration::from_millis(50);
+/// Upper bound of that time, and so of the delay that an unresponsive broker adds to an election.
+const MAX_CONFIRM_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// Timeout of a request for a broker's mirroring progress. It is short because a cutover or failback may be
 /// blocking clients while the operator waits for the response.
@@ -141,7 +147,9 @@ impl BrokerClient {
         }
         let live = processes.iter().filter(|(id, _)| liveness(now, id) == Some(Liveness::Alive));
         let live: Vec<Broker> = live.filter_map(|(id, process)| self.broker(*id, process)).collect();
-        let responses = futures::future::join_all(live.iter().map(Broker::confirm)).await;
+        let limit = CONFIRM_TIMEOUT_PER_BROKER * u32::try_from(live.len()).unwrap_or(u32::MAX);
+        let limit = limit.clamp(MIN_CONFIRM_TIMEOUT, MAX_CONFIRM_TIMEOUT);
+        let responses = futures::future::join_all(live.iter().map(|broker| broker.confirm(limit))).await;
         responses.into_iter().flatten().collect()
     }
 
@@ -253,13 +261,12 @@ impl Broker {
     }
 
     /// Checks that the broker is running, and returns its id and log generation. The generation changes
-    /// whenever the broker may have lost records. Returns None if there is no response within
-    /// [`CONFIRM_TIMEOUT`].
-    async fn confirm(&self) -> Option<(i32, Generation)> {
+    /// whenever the broker may have lost records. Returns None if there is no response within `limit`.
+    async fn confirm(&self, limit: Duration) -> Option<(i32, Generation)> {
         // Send a request for last known partition states with an empty partition list. Only the broker id and
         // log generation in the response are needed.
         let request = known_states::Request::default().encode();
-        let frame = timeout(CONFIRM_TIMEOUT, self.exchange(&request, MAX_FRAME)).await.ok()?.ok()?;
+        let frame = timeout(limit, self.exchange(&request, MAX_FRAME)).await.ok()?.ok()?;
         let response =
             known_states::Response::decode(&frame).ok().filter(|response| response.broker == self.id)?;
         Some((self.id, response.generation))

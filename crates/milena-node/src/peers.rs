@@ -25,6 +25,7 @@ mod isolation;
 mod isr;
 pub mod probe;
 pub mod references;
+mod rejoin;
 pub mod session;
 mod silent_ingress;
 mod slot;
@@ -34,7 +35,7 @@ pub mod wire;
 
 use std::{
     collections::{BTreeSet, HashMap},
-    sync::{Arc, Weak},
+    sync::{Arc, OnceLock, Weak},
     time::Duration,
 };
 
@@ -162,6 +163,8 @@ pub struct Replication {
     /// The fetchers for each leader that this broker follows. `None` after shutdown, so that a later leader
     /// change cannot start a fetcher that appends records or keeps the log directories open.
     fetchers: Mutex<Option<HashMap<i32, FetcherGroup>>>,
+    /// When this broker began to follow its first leader.
+    following_since: OnceLock<Instant>,
     /// The leader that each local follower replica fetches from, by topic id and partition.
     followed: Mutex<HashMap<(Uuid, i32), Following>>,
     /// Replication sessions, by follower.
@@ -187,6 +190,7 @@ impl Default for Replication {
         let (isr_checks, waiting) = mpsc::unbounded_channel();
         Replication {
             fetchers: Mutex::new(Some(HashMap::new())),
+            following_since: OnceLock::new(),
             followed: Mutex::default(),
             sessions: Mutex::default(),
             copy_sources: Arc::default(),

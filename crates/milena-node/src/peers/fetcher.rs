@@ -30,7 +30,7 @@ use super::{
     identity::{key_of, until_encrypted, until_replaced},
     probe::{note_hang_up, reach},
     references::{self, Resolved},
-    wire,
+    rejoin, wire,
     wire::{Hello, PartitionRequest, PartitionResponse, RequestFrame, Welcome},
 };
 
@@ -145,8 +145,9 @@ impl Fetcher {
         }
     }
 
-    /// Fetches from the leader, and reconnects after errors, until this broker shuts down.
-    pub async fn run(mut self, mut commands: UnboundedReceiver<Command>) {
+    /// Fetches from the leader, and reconnects after errors, until this broker shuts down. Connects before
+    /// `rejoin_at` only if writes need one of the replicas.
+    pub async fn run(mut self, mut commands: UnboundedReceiver<Command>, rejoin_at: Instant) {
         let mut waits = RECONNECT_WAITS.build();
         loop {
             if self.followed.is_empty() {
@@ -156,6 +157,15 @@ impl Fetcher {
                 continue;
             }
             let begun = Instant::now();
+            if begun < rejoin_at && self.followed.values().all(|one| rejoin::can_wait(&one.partition)) {
+                if !self.pause(rejoin::INTERVAL.min(rejoin_at - begun), &mut commands).await {
+                    return;
+                }
+                while let Ok(command) = commands.try_recv() {
+                    self.apply_command(command);
+                }
+                continue;
+            }
             let ended = self.exchange(&mut commands).await;
             self.lagging.clear();
             match ended {

@@ -26,6 +26,7 @@ use tokio::{
 use super::{
     Peers,
     fetcher::{Command, Fetcher},
+    rejoin,
 };
 use crate::memory;
 
@@ -54,10 +55,12 @@ impl FetcherGroup {
         let count = fetcher_count(Handle::current().metrics().num_workers(), frames);
         let count = reduce_for_leaders(count, other_leaders);
         let gate = Arc::new(StallGate::new(count));
+        let rejoin_at =
+            *peers.replication.following_since.get_or_init(Instant::now) + rejoin::delay(other_leaders);
         let start = |index| {
             let (sender, commands) = unbounded_channel();
             let (gate, fetcher) = (gate.clone(), Fetcher::new(peers.clone(), leader));
-            tokio::spawn(async move { gate.run(index, fetcher.run(commands)).await });
+            tokio::spawn(async move { gate.run(index, fetcher.run(commands, rejoin_at)).await });
             sender
         };
         FetcherGroup { commands: (0..count).map(start).collect() }

@@ -37,6 +37,11 @@ const ELECTIONS_PER_GRACE: usize = 5_000;
 /// because `acks=all` writes block until then.
 const POST_ELECTION_GRACE: Duration = Duration::from_millis(50);
 
+/// Added to [`POST_ELECTION_GRACE`] for each leader after the second that has the dead broker in an ISR, up to
+/// [`OPERATOR_GRACE`]. Many leaders that write at once conflict with each other and with the operator, whose single
+/// write would have served them all.
+const GRACE_PER_LEADER: Duration = Duration::from_millis(100);
+
 /// Maximum time that a request waits for a new leader after the old leader has disconnected. When a broker
 /// dies, its clients ask other brokers for metadata within a millisecond, usually before the election.
 /// Responding at once would be slower: if librdkafka gets the old leader or none, it asks again only after a
@@ -326,16 +331,20 @@ impl BrokerHealth {
     /// Adjusts the operator's deadline to the progress of its elections for a dead broker's partitions.
     ///
     /// The grace period restarts while elections continue, because ISR changes would conflict with the operator's
-    /// writes and delay both. After the last election, it ends within `POST_ELECTION_GRACE`.
+    /// writes and delay both. After the last election, it ends sooner if few leaders must change an ISR.
     fn follow_elections(&mut self, broker: i32, image: &ClusterImage, now: Instant) {
         let Some(IsrRemoval::LeftToOperator(until)) = &mut self.death else {
             self.pending_elections = None;
             return;
         };
-        let states = image.topics.values().flat_map(|topic| topic.partitions.iter().flatten());
-        let pending = states.filter(|state| state.leader == Some(broker)).count();
+        let states = || image.topics.values().flat_map(|topic| topic.partitions.iter().flatten());
+        let pending = states().filter(|state| state.leader == Some(broker)).count();
         if pending == 0 {
-            *until = (now + POST_ELECTION_GRACE).min(*until);
+            let affected = states().filter(|state| state.in_isr(broker).is_some());
+            let leaders: BTreeSet<i32> = affected.filter_map(|state| state.leader).collect();
+            let further = u32::try_from(leaders.len().saturating_sub(2)).unwrap_or(u32::MAX);
+            let grace = (POST_ELECTION_GRACE + GRACE_PER_LEADER * further).min(OPERATOR_GRACE);
+            *until = (now + grace).min(*until);
         } else if self.pending_elections.is_none_or(|before| pending < before) {
             self.pending_elections = Some(pending);
             let periods = u32::try_from(pending.div_ceil(ELECTIONS_PER_GRACE)).unwrap_or(1);

@@ -215,6 +215,25 @@ fn elections_that_were_seen_before_the_death_count() {
 }
 
 #[test]
+fn many_leaders_wait_longer_for_the_operator() {
+    for (leaders, grace_ms) in [(2, 50), (4, 250), (66, 1_000)] {
+        let mut image = led_by(2, &[0, 1, 2]).as_ref().clone();
+        let mut topic = image.topics.values().next().unwrap().as_ref().clone();
+        let state = |id| {
+            let isr = format!("1.00000002-0,{id}.00000003-0");
+            format!("replicas=1,{id} leader={id} leaderEpoch=5 partitionEpoch=7 isr={isr} elr=")
+        };
+        topic.partitions = (2..2 + leaders).map(|id| Some(state(id).parse().unwrap())).collect();
+        image.put_topic(Arc::new(topic));
+        let begun = Instant::now();
+        let mut health = health(&[0, 1, 2], begun);
+        health.on_no_process(1, &image, begun);
+        health.on_image(&image, begun + POST_ELECTION_GRACE / 2);
+        assert_eq!(health.next_due(), Some(begun + Duration::from_millis(grace_ms)));
+    }
+}
+
+#[test]
 fn grace_period_restarts_only_while_elections_make_progress() {
     let (begun, all) = (Instant::now(), [0, 1, 2]);
     let mut health = health(&all, begun);

@@ -129,7 +129,7 @@ def stop_one(brokers, chance):
 
 @pytest.mark.long
 def test_transactions_through_kills_pauses_and_changes_of_leader(three, admin_of, name):
-    """Each transaction is atomic, its outcome matches what the producer saw, and no producer fails."""
+    """Each transaction is atomic, its outcome matches what the producer saw, and no commit fails fatally."""
     print("MILENA_TEST_SEED =", SEED)
     chance, admin, driver = random.Random(SEED), admin_of(three), BY_NAME[PRODUCERS[0]].open(three.bootstrap)
     admin.call("create_topic", topic=name, partitions=PARTITIONS, replicas=3)

@@ -272,14 +272,7 @@ pub async fn end(
     });
     let (producer, code) = match ended.await.and_then(|response| response) {
         Ok(producer) => (Some(producer).filter(|_| has_epoch), 0),
-        // The producer aborts a transaction that the coordinator has not seen, perhaps because
-        // AddPartitionsToTxn was lost or delayed. librdkafka treats INVALID_TXN_STATE as fatal, so send
-        // INVALID_PRODUCER_ID_MAPPING instead. That makes the producer get a new epoch, which fences any
-        // delayed request.
-        Err(Error::InvalidTxnState) if !request.is_commit && call.head.api_version < KNOWS_FENCED => {
-            (None, Error::InvalidProducerIdMapping.code())
-        }
-        // Older clients also abort after this error, and then continue.
+        // Older clients abort after this error, and then continue.
         Err(Error::TransactionAbortable) if call.head.api_version < END_KNOWS_ABORTABLE => {
             (None, Error::InvalidProducerIdMapping.code())
         }

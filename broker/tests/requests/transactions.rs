@@ -105,9 +105,10 @@ fn reused_sequence_after_an_abort_is_rejected() {
     until_committed(&Cluster(&process), "sample", 0, &["committed"]);
 }
 
-/// The error must not be INVALID_TXN_STATE, because librdkafka, which sends EndTxn v1, treats that as fatal.
+/// librdkafka, which sends EndTxn v1, can ask for an abort after it has missed the response to a commit. With a
+/// recoverable error, it would report a successful abort, and the application would write the records again.
 #[test]
-fn aborting_an_unstarted_transaction_requires_an_epoch_bump() {
+fn abort_after_a_commit_is_fatal() {
     let process = Process::start(&ONE_PARTITION);
     create(&mut process.connect(), "sample", 1);
     let mut producer = Producer::begin(&process, "one");
@@ -117,12 +118,13 @@ fn aborting_an_unstarted_transaction_requires_an_epoch_bump() {
         .with_transactional_id(transactional("one"))
         .with_producer_id(ProducerId(producer.producer_id))
         .with_producer_epoch(producer.epoch);
-    let aborted = wait_for("the transaction markers are written", || {
-        let code = producer.coordinator().ask(1, &abort).error_code;
-        if is_passing(code) { Err(code) } else { Ok(code) }
-    });
-    assert_eq!(aborted, ResponseError::InvalidProducerIdMapping.code());
-    assert_eq!(producer.end(false), Err(ResponseError::InvalidTxnState.code()), "as Kafka answers");
+    for version in 0..=4 {
+        let aborted = wait_for("the transaction markers are written", || {
+            let code = producer.coordinator().ask(version, &abort).error_code;
+            if is_passing(code) { Err(code) } else { Ok(code) }
+        });
+        assert_eq!(aborted, ResponseError::InvalidTxnState.code(), "version {version}");
+    }
     let mut next = producer.go_on().unwrap();
     next.write("sample", 0, "b").unwrap();
     next.end(true).unwrap();

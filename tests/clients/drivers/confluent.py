@@ -152,13 +152,18 @@ class Transactions:
         sender, number = self._begin(id), 0
         while self._going:
             name, records = "%s-%d" % (id, number), number % 4 + 1
+            commit = number % 3 != 2
             try:
-                if self._transact(sender, name, records, number % 3 != 2):
+                if self._transact(sender, name, records, commit):
                     self.committed[name] = records
                 else:
                     self.aborted.append(name)
             except KafkaException as error:
-                self.dead.append("%s: %s" % (name, error))
+                # As on Kafka, an abort is fatal if the coordinator has not accepted any of the partitions.
+                if not commit and error.args[0].code() == confluent_kafka.KafkaError.INVALID_TXN_STATE:
+                    self.aborted.append(name)
+                else:
+                    self.dead.append("%s: %s" % (name, error))
                 sender = self._begin(id)
             number += 1
 

@@ -2,7 +2,7 @@
 thread of its own. Each transaction writes one record into each partition, and every fourth is aborted.
 
 Prints `OUTCOME NAME` as each transaction ends, and finally `longest SECONDS` for the slowest one. OUTCOME is committed,
-aborted, or unsure, which means that the producer had to be re-created during the commit.
+aborted, or unsure, which means that the producer had to be re-created after a failed commit.
 """
 import os
 import sys
@@ -47,12 +47,15 @@ def run(producer, name, commit):
             with_retries(producer.commit_transaction)
             return "committed"
     except KafkaException as error:
+        os.write(2, f"{name} failed: {error}\n".encode())
         if not error.args[0].txn_requires_abort():
             raise LookupError("unsure" if ending else "aborted") from error
     try:
         with_retries(producer.abort_transaction)
     except KafkaException as error:
-        raise LookupError("aborted") from error
+        os.write(2, f"{name} could not be aborted: {error}\n".encode())
+        # librdkafka can ask for an abort although the coordinator has accepted the commit.
+        raise LookupError("unsure" if ending else "aborted") from error
     return "aborted"
 
 

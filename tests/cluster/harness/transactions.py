@@ -54,6 +54,7 @@ class Transactions:
             self.process.kill()
         self.thread.join()
         assert self.longest is not None, "".join(self.said[-30:])
+        print("".join(line for line in self.said if line.partition(" ")[0] in self.outcomes))
         self.check()
 
     def check(self):

@@ -268,7 +268,9 @@ impl Clusters {
             }
             // Keep a deleted cluster's cached state while any of its Secrets exist. If the cluster is
             // re-created, it needs to know about these Secrets, and the watch will not deliver them again.
-            let empty = is_over && state.secrets.is_empty();
+            // The same applies to pods and the membership object, which may be listed first at startup.
+            let has_members = state.node_ranges.is_some();
+            let empty = is_over && state.secrets.is_empty() && !state.brokers.has_pods() && !has_members;
             state.closed = empty;
             (wake, empty, std::mem::take(&mut state.backup.has_changes))
         };
@@ -504,7 +506,8 @@ impl Clusters {
             let were_unready = state.brokers.serve_only_in_unready_pods();
             let is_changed = match pod {
                 Some(pod) => state.brokers.apply_pod(&cluster.1, &pod, now),
-                None => state.brokers.remove_pod(&cluster.1, &name, now),
+                // The last pod may be all that is left of the cluster.
+                None => state.brokers.remove_pod(&cluster.1, &name, now) || !state.brokers.has_pods(),
             };
             let affects_services =
                 state.has_external_listeners() || were_unready != state.brokers.serve_only_in_unready_pods();

@@ -112,6 +112,10 @@ def test_broker_that_returns_without_operator_replicates_but_gets_no_clients(dem
     if successor == "released":
         monkeypatch.setattr(operated, "OPERATOR", Path(os.environ["MILENA_RELEASED_BIN"]) / "milena-operator")
     demo.run_operator()
+    if successor == "released":
+        # If 0.2.1 lists the pods before any other object, it ignores each pod until that pod changes.
+        until(lambda: external_brokers(demo) == BROKERS, "the first reconcile", every=1)
+        demo.kubectl("annotate", "pod/demo-0", "example.com/changed=true")
     wait_for_routes(demo, BROKERS)
     until(lambda: advertised(demo) == BROKERS and read_replica(demo) == 0, "clients for broker 0", every=0.5)
     demo.kubectl("annotate", "kt/orders", "milena.dev/elect-leaders=preferred:0,preferred:1,preferred:2")

@@ -52,6 +52,11 @@ impl Brokers {
         self.apply_exit(id, epoch, now)
     }
 
+    /// Returns whether any broker has a pod.
+    pub fn has_pods(&self) -> bool {
+        self.records.values().any(|record| record.reachability.pod.is_some())
+    }
+
     /// Returns the node and IP address of each broker's pod.
     pub fn pod_addresses(&self) -> Vec<(String, IpAddr)> {
         self.records.values().filter_map(|record| record.node.clone().zip(record.address)).collect()

@@ -58,6 +58,30 @@ fn cluster_state_lives_while_any_object_refers_to_it() {
 }
 
 #[test]
+fn pod_that_is_listed_before_its_cluster_is_kept_until_it_is_deleted() {
+    let (clusters, _) = clusters();
+    let metadata = json!({ "name": "demo-0", "namespace": "ns", "labels": { names::CLUSTER: CLUSTER } });
+    let pod: Pod = serde_json::from_value(json!({ "metadata": metadata })).unwrap();
+    clusters.pod(Change::Found(pod.clone()));
+    clusters.cluster(Change::Found(cluster()));
+    let handle = known(&clusters).unwrap();
+    assert!(handle.state().brokers.has_pods());
+    clusters.cluster(Change::Deleted(cluster()));
+    clusters.pod(Change::Deleted(pod));
+    assert!(handle.is_closed() && known(&clusters).is_none());
+}
+
+#[test]
+fn membership_object_that_is_listed_first_is_kept_until_it_is_deleted() {
+    let (clusters, _) = clusters();
+    let members = || object("KafkaPartitions", "demo-members", 1, json!({ "cluster": CLUSTER }));
+    clusters.chunk(Change::Found(members()));
+    assert!(known(&clusters).is_some());
+    clusters.chunk(Change::Deleted(members()));
+    assert!(known(&clusters).is_none());
+}
+
+#[test]
 fn older_partitions_version_is_ignored() {
     let (clusters, _) = clusters();
     clusters.cluster(Change::Applied(cluster()));

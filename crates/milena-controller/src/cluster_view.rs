@@ -53,6 +53,10 @@ impl ClusterView<'_> {
         Availability::of(self.brokers.get(&broker), self.cluster.is_leaving(broker))
     }
 
+    pub(crate) fn are_all_brokers_up(&self) -> bool {
+        self.cluster.eligible_brokers().all(|id| self.availability(id) == Availability::Up)
+    }
+
     /// Returns whether partition states are being recovered after an etcd restore. The real replica
     /// assignments are unknown until then.
     pub(crate) fn is_being_restored(&self) -> bool {
@@ -77,9 +81,13 @@ impl ClusterView<'_> {
         let mobility = self.mobility(topic_id);
         let partitions = self.chunks.partitions(topic_id).into_iter().filter_map(|stored| {
             let (partition, state) = (stored.partition, stored.state?);
-            let size = usage.size(PartitionKey { topic_id, partition }, &state.original());
+            let key = PartitionKey { topic_id, partition };
+            let (size, (traffic, origin)) =
+                (usage.size(key, &state.original()), usage.traffic(key, state.leader));
             let partition = Partition::new(partition, state.target(), size, mobility(partition));
-            Some(Partition { removing: state.removing, ..partition })
+            let zone = partition.replicas.first().and_then(|id| self.brokers.get(id)?.rack.as_ref());
+            let is_near_producers = self.cluster.leads_near_producers && origin.is_some() && origin == zone;
+            Some(Partition { removing: state.removing, traffic, is_near_producers, ..partition })
         });
         partitions.collect()
     }

@@ -25,15 +25,13 @@ use crate::cluster::Cluster;
 use crate::cluster_view::ClusterView;
 use crate::disruption::Evictable;
 use crate::election_requests::election_annotation;
-use crate::load_balancing::LoadBalancer;
 use crate::min_in_sync::MinInSync;
 use crate::mirrors::{Mirrored, Switch};
+use crate::placer::Placer;
 use crate::preferred_leaders::Rebalance;
-use crate::reassignments::Reassignments;
 use crate::recovery::Recoveries;
 use crate::restore::Restores;
 use crate::stale_states::StaleStateReports;
-use crate::startup::StartupWait;
 
 /// Maximum number of deleted KafkaTopics whose topic ids are remembered. If a KafkaPartitions object arrives
 /// later with partitions of such a topic, the partitions are deleted. Without the id, the topic would be
@@ -80,8 +78,6 @@ pub struct Controller {
     pub(crate) election_topics: BTreeSet<String>,
     /// Elections requested through [`Controller::ask_elections`].
     pub(crate) requested_elections: BTreeMap<PartitionKey, ElectionRequest>,
-    /// Delays the first topics of a new cluster while brokers are still starting.
-    pub(crate) startup_wait: StartupWait,
     /// Recovery elections and unclean elections that are comparing logs.
     pub(crate) recoveries: Recoveries,
     /// Partitions that stay without a leader after an etcd restore until their state is recovered, and the
@@ -100,10 +96,7 @@ pub struct Controller {
     pub(crate) mirrored: Mirrored,
     /// The schedule of preferred leader elections.
     pub(crate) rebalance: Rebalance,
-    /// The state of drains, joins and requested rebalances.
-    pub(crate) reassignments: Reassignments,
-    /// The state of load-based balancing.
-    pub(crate) load_balancer: LoadBalancer,
+    pub(crate) placer: Placer,
     /// The brokers whose pods may be evicted, as of the last call to [`Controller::plan`].
     pub(crate) evictable: Evictable,
     /// Topic ids whose deletion has yet to be recorded in the KafkaPartitions objects.
@@ -161,7 +154,6 @@ impl Controller {
             waiting: BTreeSet::new(),
             election_topics: BTreeSet::new(),
             requested_elections: BTreeMap::new(),
-            startup_wait: StartupWait::default(),
             recoveries: Recoveries::new(),
             restores: Restores::new(),
             reported: StaleStateReports::new(),
@@ -170,8 +162,7 @@ impl Controller {
             awaits_rollback_reports: false,
             mirrored: Mirrored::default(),
             rebalance: Rebalance::default(),
-            reassignments: Reassignments::default(),
-            load_balancer: LoadBalancer::default(),
+            placer: Placer::default(),
             evictable: Evictable::default(),
             pending_deletions: BTreeSet::new(),
             orphans: BTreeMap::new(),
@@ -231,9 +222,8 @@ impl Controller {
     /// Prepares this controller to become active. `moved` is the previous operator's count of completed
     /// reassignments.
     pub fn take_over(&mut self, moved: usize) {
-        self.reassignments.reset(moved);
+        self.placer.reset(moved);
         self.chunks.take_completed_moves();
-        self.load_balancer = LoadBalancer::default();
         // Forget the brokers' reports of topics that have logs on disk but no KafkaTopic. The reports may be
         // outdated: the previous operator may have given such logs to a new KafkaTopic, and then deleted that
         // topic.
@@ -268,15 +258,12 @@ impl Controller {
     /// Returns the brokers whose disk usage and traffic the caller should request.
     #[must_use]
     pub fn wanted_usage(&self) -> Vec<i32> {
-        let mut brokers = self.reassignments.usage.pending().clone();
-        brokers.extend(self.load_balancer.pending_brokers());
-        brokers.into_iter().collect()
+        self.placer.wanted_usage()
     }
 
     /// Applies a broker's response to a usage request.
     pub fn apply_usage(&mut self, response: Response) {
-        self.reassignments.usage.apply(&response, self.chunks.in_use(response.broker));
-        self.load_balancer.apply_usage(response);
+        self.placer.apply_usage(response, &self.chunks);
         if self.wanted_usage().is_empty() {
             // A higher replication factor may fit now.
             self.dirty.extend(self.waiting.iter().cloned());
@@ -285,7 +272,7 @@ impl Controller {
 
     /// Applies the value of the KafkaCluster's `milena.dev/rebalance` annotation.
     pub fn request_rebalance(&mut self, request: Option<&str>) {
-        self.reassignments.request = request.map(str::to_owned);
+        self.placer.reassignments.request = request.map(str::to_owned);
     }
 
     /// Applies the mirrors' persisted state (`records`) and the names of all KafkaMirrors (`objects`).
@@ -460,6 +447,15 @@ impl Controller {
     /// Returns the state that placement reads.
     pub(crate) fn view<'a>(&'a self, cluster: &'a Cluster, chunks: &'a Chunks) -> ClusterView<'a> {
         ClusterView { cluster, chunks, brokers: &self.brokers, topics: &self.topics, ids: &self.ids }
+    }
+
+    /// Returns the placer and the state that it reads, or `None` without a KafkaCluster.
+    pub(crate) fn placer_mut<'a>(
+        &'a mut self,
+        chunks: &'a Chunks,
+    ) -> Option<(&'a mut Placer, ClusterView<'a>)> {
+        let Self { cluster, brokers, topics, ids, placer, .. } = self;
+        Some((placer, ClusterView { cluster: cluster.as_ref()?, chunks, brokers, topics, ids }))
     }
 
     /// Returns whether [`Controller::plan`] may have work to do without further input.

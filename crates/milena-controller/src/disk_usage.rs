@@ -1,4 +1,4 @@
-//! The sizes of logs and the free space of brokers, from the brokers' usage responses.
+//! The sizes and traffic of partitions and the free space of brokers, from the brokers' usage responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,6 +35,10 @@ struct Report {
     logs: i64,
     /// The sizes of the largest and busiest logs. A response lists no others.
     listed: BTreeMap<PartitionKey, i64>,
+    /// The traffic of the listed partitions, in bytes per second.
+    traffic: BTreeMap<PartitionKey, i64>,
+    /// The zone that produces most of a partition's records.
+    origins: BTreeMap<PartitionKey, String>,
     /// Average size of the other logs, in bytes.
     unlisted_size: i64,
     /// The bytes of incoming replicas that the broker had not copied yet when it reported.
@@ -87,8 +91,15 @@ impl DiskUsage {
             response.partitions.iter().map(|it| (it.key(), signed(it.size))).collect();
         let unlisted = response.partitions.iter().map(|it| it.size).fold(response.logs, u64::saturating_sub);
         let unlisted_size = signed(unlisted) / signed(replicas.saturating_sub(listed.len())).max(1);
-        let report =
-            Report { space, logs: signed(response.logs), listed, unlisted_size, reserved: BTreeMap::new() };
+        let report = Report {
+            space,
+            logs: signed(response.logs),
+            listed,
+            traffic: response.partitions.iter().map(|it| (it.key(), signed(it.traffic))).collect(),
+            origins: response.origins.iter().map(|it| (it.key(), it.zone.clone())).collect(),
+            unlisted_size,
+            reserved: BTreeMap::new(),
+        };
         self.reports.insert(response.broker, report);
         self.pending.remove(&response.broker);
     }
@@ -98,6 +109,12 @@ impl DiskUsage {
         let reports = || replicas.iter().filter_map(|id| self.reports.get(id));
         let listed = reports().filter_map(|report| report.listed.get(&key).copied()).max();
         listed.or_else(|| reports().map(|report| report.unlisted_size).max()).unwrap_or_default()
+    }
+
+    /// Returns a partition's traffic and its producers' zone, as far as its leader has reported them.
+    pub(crate) fn traffic(&self, key: PartitionKey, leader: Option<i32>) -> (i64, Option<&String>) {
+        let Some(report) = leader.and_then(|id| self.reports.get(&id)) else { return (0, None) };
+        (report.traffic.get(&key).copied().unwrap_or_default(), report.origins.get(&key))
     }
 
     pub(crate) fn logs(&self, broker: i32) -> i64 {
@@ -151,5 +168,6 @@ fn usable_space(response: &Response) -> Option<Space> {
     let volumes = || response.disks.iter().filter(|disk| disk.size > 0).map(usable);
     let largest = volumes().max()?;
     let total = volumes().filter(|bytes| *bytes > 0).reduce(i64::saturating_add).unwrap_or(largest);
-    Some(Space { total, largest })
+    let capacity = signed(response.disks.iter().map(|disk| disk.size).fold(0, u64::saturating_add));
+    Some(Space { total, largest, capacity })
 }

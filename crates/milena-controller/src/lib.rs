@@ -44,6 +44,7 @@ pub mod mirrors;
 mod moves;
 mod paused;
 pub mod placement;
+mod placer;
 mod plan;
 mod preferred_leaders;
 mod reassignments;

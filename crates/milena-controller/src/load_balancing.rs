@@ -2,7 +2,7 @@
 //! stays uneven.
 //!
 //! The controller periodically polls all brokers; each poll yields one sample. [`samples`] keeps the
-//! samples, [`planner`] finds imbalances and selects moves, [`origins`] tracks the producers' zones, and
+//! samples, [`crate::placement`] finds imbalances and selects moves, [`origins`] tracks the producers' zones, and
 //! [`messages`] builds the condition and the Events.
 //!
 //! None of this state is persisted. Measuring starts over after an operator failover, and after a broker was
@@ -10,7 +10,6 @@
 
 mod messages;
 mod origins;
-mod planner;
 mod samples;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -18,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use milena_crds::balance::Balance;
 use milena_crds::names;
-use milena_crds::partition::{PartitionKey, PartitionState};
+use milena_crds::partition::PartitionKey;
 use milena_internal::usage::{Origin, Response};
 
 use crate::broker::Liveness;
@@ -26,14 +25,14 @@ use crate::chunks::Chunks;
 use crate::cluster_view::ClusterView;
 use crate::disk_usage::POLL_TIMEOUT;
 use crate::moves::reassign;
-use crate::placement::Mobility;
+use crate::placement::{Candidate, Mobility, Partition, SelectedMove, Tolerance, signed};
 use crate::plan::Note;
 use crate::preferred_leaders::is_auto_rebalance_enabled;
+use crate::reassignments::Reassignments;
 use crate::writes::Writes;
 
 use messages::Blocker;
-use planner::{Candidate, Goals, MovePlanner, ReplicaLoad, SelectedMove};
-use samples::Samples;
+use samples::{ReplicaLoad, Samples};
 
 pub(crate) use messages::bytes;
 pub use messages::{BalanceStatus, MOVE_REASONS};
@@ -166,7 +165,7 @@ impl LoadBalancer {
     }
 
     fn note_departure(&mut self, choice: &SelectedMove, now: Timestamp) {
-        let left: BTreeSet<i32> = choice.gone.into_iter().chain([choice.from]).collect();
+        let left: BTreeSet<i32> = choice.partition.donors().chain([choice.why.high.0]).collect();
         self.departures.extend(left.into_iter().map(|broker| (now, choice.key, broker)));
         let surplus = self.departures.len().saturating_sub(MAX_DEPARTURES);
         self.departures.drain(..surplus);
@@ -191,7 +190,8 @@ impl LoadBalancer {
     ) -> Vec<PartitionKey> {
         let mut elections = Vec::new();
         for mut one in std::mem::take(&mut self.under_way) {
-            let SelectedMove { key, ref target, leads, .. } = one.choice;
+            let SelectedMove { key, partition: Partition { replicas: ref target, .. }, leads, .. } =
+                one.choice;
             let found = chunks.find(key).filter(|(_, state)| state.target() == *target);
             let Some((_, state)) = found else { continue };
             if let Some(note) = one.note.take() {
@@ -211,21 +211,15 @@ impl LoadBalancer {
     }
 
     /// Polls the brokers' load when a poll is due, and starts moves if an imbalance has persisted.
-    /// `settled` has the brokers that have received their share of the partitions since they joined.
-    pub(crate) fn balance(
-        &mut self,
-        view: &ClusterView<'_>,
-        settled: &BTreeSet<i32>,
-        writes: &mut Writes<'_>,
-    ) {
+    pub(crate) fn balance(&mut self, view: &ClusterView<'_>, jobs: &Reassignments, writes: &mut Writes<'_>) {
         let now = writes.now;
         if view.cluster.eligible_brokers().count() < 2 {
             *self = Self::default();
-        } else if let Some(blocker) = view.blocker(settled) {
+        } else if let Some(blocker) = view.blocker(&jobs.settled) {
             self.reset(BTreeMap::new());
             self.set_status(blocker.into(), now);
         } else {
-            self.sample_and_balance(view, writes, now);
+            self.sample_and_balance(view, jobs, writes, now);
         }
         // Even if load balancing is disabled, the brokers' load may be measured in order to move leaders to
         // their producers' zones. The status must still say that load balancing is off.
@@ -234,7 +228,13 @@ impl LoadBalancer {
         }
     }
 
-    fn sample_and_balance(&mut self, view: &ClusterView<'_>, writes: &mut Writes<'_>, now: Timestamp) {
+    fn sample_and_balance(
+        &mut self,
+        view: &ClusterView<'_>,
+        jobs: &Reassignments,
+        writes: &mut Writes<'_>,
+        now: Timestamp,
+    ) {
         let ClusterView { cluster, chunks, .. } = *view;
         let epochs =
             cluster.eligible_brokers().filter_map(|id| Some((id, view.brokers.get(&id)?.epoch))).collect();
@@ -271,12 +271,12 @@ impl LoadBalancer {
         if is_auto_rebalance_enabled(cluster) {
             count_for_preferred_leaders(&mut responses, chunks);
         }
-        self.samples.add(responses, &cluster.balance, sample_count, now);
+        self.samples.add(responses, view, sample_count, now);
         if cluster.leads_near_producers {
             self.move_to_producers(view, writes, now);
         }
         if cluster.balance.enabled {
-            let status = self.move_for_load(view, writes, now);
+            let status = self.move_for_load(view, jobs, writes, now);
             self.set_status(status, now);
         }
     }
@@ -285,6 +285,7 @@ impl LoadBalancer {
     fn move_for_load(
         &mut self,
         view: &ClusterView<'_>,
+        jobs: &Reassignments,
         writes: &mut Writes<'_>,
         now: Timestamp,
     ) -> BalanceStatus {
@@ -293,8 +294,9 @@ impl LoadBalancer {
         if due.is_empty() || !self.samples.are_settled() {
             let goes_on =
                 self.balance_status().filter(|status| !due.is_empty() && *status == messages::moving());
-            return goes_on
-                .unwrap_or_else(|| messages::before_moves(self.samples.latest(balance).widest(), balance));
+            return goes_on.unwrap_or_else(|| {
+                messages::before_moves(self.samples.latest(view).widest_imbalance(), balance)
+            });
         }
         self.departures.retain(|(time, ..)| now.duration_since(*time) < NO_RETURN);
         let departures: BTreeSet<_> = self.departures.iter().map(|(_, key, id)| (*key, *id)).collect();
@@ -303,18 +305,25 @@ impl LoadBalancer {
             .into_iter()
             .flat_map(|id| self.samples.partitions(id).map(move |(key, weight)| (id, key, weight)))
             .filter_map(|(holder, key, weight)| {
-                let state = view.movable(key, holder, writes)?;
-                let left = departures.range((key, i32::MIN)..=(key, i32::MAX)).map(|(_, id)| *id).collect();
+                let candidate = view.candidate(key, holder, weight, writes)?;
+                let mut left: Vec<i32> =
+                    departures.range((key, i32::MIN)..=(key, i32::MAX)).map(|(_, id)| *id).collect();
+                // A new broker that runs out of space may have nowhere to move replicas but back.
+                left.extend(jobs.recent_donors(key, now).filter(|_| self.samples.has_space(holder)));
                 let zone = self.samples.origins.zone_of(key).map(str::to_owned);
-                Some(Candidate { key, holder, weight, state, left, zone })
+                Some(Candidate { left, zone, ..candidate })
             })
             .collect();
-        let mut planner: MovePlanner<'_> = self.samples.averages(balance);
-        let choices = planner.choose(&due, &candidates, &mut Goals::new(view));
+        let (mut model, limit) =
+            (self.samples.averages(view), usize::try_from(balance.moves_at_a_time).unwrap_or(1));
+        let choices =
+            model.relieve(&due, candidates, limit, &|key, id| view.chunks.topic_replicas(key.topic_id, id));
         if choices.is_empty() {
-            self.samples.reset_balanced_brokers(&planner);
-            let stuck = due.iter().find_map(|(resource, id)| planner.difference(*resource, *id));
-            return stuck.map_or_else(|| messages::before_moves(planner.widest(), balance), messages::stuck);
+            self.samples.reset_balanced_brokers(&model);
+            let stuck =
+                due.iter().find_map(|(resource, id)| model.imbalance(*resource, *id, Tolerance::Full));
+            return stuck
+                .map_or_else(|| messages::before_moves(model.widest_imbalance(), balance), messages::stuck);
         }
         for choice in choices {
             self.under_way.extend(view.plan_choice(choice, None, writes));
@@ -326,21 +335,21 @@ impl LoadBalancer {
     /// Moves each partition's leader to the zone that has persistently produced most of its records.
     fn move_to_producers(&mut self, view: &ClusterView<'_>, writes: &mut Writes<'_>, now: Timestamp) {
         let balance = &view.cluster.balance;
-        let mut planner = self.samples.averages(balance);
-        let (goals, mut moves) = (Goals::new(view), Vec::new());
+        let (mut model, mut moves) = (self.samples.averages(view), Vec::new());
         for (holder, origin) in self.samples.origins.due(sampling_schedule(balance).1) {
             if moves.len() >= usize::try_from(balance.moves_at_a_time).unwrap_or(1) {
                 break;
             }
             let key = origin.key();
-            let Some(state) = view.movable(key, holder, writes) else { continue };
+            let weight = ReplicaLoad { size: origin.size, traffic: origin.from_zone };
+            let Some(candidate) = view.candidate(key, holder, weight, writes) else { continue };
             let is_recent = |time: &Timestamp| now.duration_since(*time) < NO_RETURN;
             let departures = self.departures.iter().filter(|(time, of, _)| *of == key && is_recent(time));
             let left = departures.map(|(.., broker)| *broker).collect();
-            let weight = ReplicaLoad { size: origin.size, traffic: origin.from_zone };
-            let candidate = Candidate { key, holder, weight, state, left, zone: Some(origin.zone.clone()) };
+            let candidate = Candidate { left, zone: Some(origin.zone.clone()), ..candidate };
             let may_copy = origin.size <= origin.saving().saturating_mul(PAYBACK_SECONDS);
-            let choice = planner.choose_in_zone(&candidate, may_copy, &goals);
+            model.select_topic_by_counts(|id| view.chunks.topic_replicas(key.topic_id, id));
+            let choice = model.lead_near_producers(&candidate, may_copy);
             moves.extend(choice.and_then(|choice| view.plan_choice(choice, Some(&origin), writes)));
         }
         if !moves.is_empty() {
@@ -400,8 +409,8 @@ impl ClusterView<'_> {
     ) -> Option<Move> {
         let (chunk, state) = self.chunks.find(choice.key)?;
         // If the replica list already equals the move's target, only a leader election is needed.
-        if state.target() != choice.target {
-            reassign(chunk, choice.key, &state, &choice.target, writes).ok()?;
+        if state.target() != choice.partition.replicas {
+            reassign(chunk, choice.key, &state, &choice.partition.replicas, writes).ok()?;
         }
         let topic =
             self.owners(choice.key.topic_id).next().map(|object| object.topic_name()).unwrap_or_default();
@@ -409,10 +418,16 @@ impl ClusterView<'_> {
         Some(Move { choice, note, elections_left: ELECTION_ATTEMPTS })
     }
 
-    /// Returns a partition's state if load balancing may move the partition off broker `holder`. Partitions
+    /// Returns a candidate if load balancing may move the partition off broker `holder`. Partitions
     /// of internal topics never move, because their clients would have to wait while the new coordinator
     /// loads its state.
-    fn movable(&self, key: PartitionKey, holder: i32, writes: &Writes<'_>) -> Option<PartitionState> {
+    fn candidate(
+        &self,
+        key: PartitionKey,
+        holder: i32,
+        load: ReplicaLoad,
+        writes: &Writes<'_>,
+    ) -> Option<Candidate> {
         let object = self.owners(key.topic_id).next()?;
         let stays = names::is_internal(object.topic_name())
             || self.mobility(key.topic_id)(key.partition) != Mobility::Free;
@@ -425,7 +440,15 @@ impl ClusterView<'_> {
             .is_none_or(|requested| usize::try_from(requested) == Ok(state.replicas.len()));
         let others_in_sync = state.replicas.iter().all(|id| *id == holder || state.in_isr(*id).is_some());
         let is_free = state.replicas.contains(&holder) && !writes.has_changed(chunk, key);
-        (is_usual && others_in_sync && is_free).then_some(state)
+        let partition = Partition::new(key.partition, state.replicas, signed(load.size), Mobility::Free);
+        (is_usual && others_in_sync && is_free).then_some(Candidate {
+            key,
+            partition: Partition { traffic: signed(load.traffic), ..partition },
+            holder,
+            is_leader: state.leader == Some(holder),
+            left: Vec::new(),
+            zone: None,
+        })
     }
 }
 

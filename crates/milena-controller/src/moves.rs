@@ -15,16 +15,16 @@ use milena_reasons::Reason;
 use uuid::Uuid;
 
 use crate::chunks::StoredPartition;
-use crate::controller::Controller;
-use crate::placement::{Mobility, Partition};
+use crate::placement::{Mobility, Model, Partition};
+use crate::placer::{TopicPlacer, Unplaced};
 use crate::plan::{HandledAnnotation, Note, Plan};
 use crate::reassignments::describe_missing_space;
 use crate::status::TopicReadiness;
 use crate::writes::Writes;
 
-impl Controller {
+impl TopicPlacer<'_> {
     /// Starts the reassignments in the topic's annotation, and then adjusts the other partitions to the
-    /// topic's replication factor. Returns a not-ready status if there are too few brokers for that.
+    /// topic's replication factor. Returns the reason if that is not done.
     pub(crate) fn move_partitions(
         &self,
         name: &str,
@@ -33,8 +33,8 @@ impl Controller {
         found: &[StoredPartition],
         writes: &mut Writes<'_>,
         plan: &mut Plan,
-    ) -> Option<TopicReadiness> {
-        if self.are_moves_paused(object) {
+    ) -> Option<Unplaced> {
+        if self.view.cluster.are_moves_paused(object) {
             return None;
         }
         let annotations = object.metadata.annotations.as_ref();
@@ -52,10 +52,7 @@ impl Controller {
         requested.extend(own);
         // A topic without `spec.replicas` keeps its current replicas.
         let wanted = wanted?;
-        self.change_replicas(id, wanted, found, &requested, writes).err().map(|error| {
-            let message = format!("cannot apply spec.replicas: {wanted}, because {error}");
-            TopicReadiness::not_ready(Reason::TooFewBrokers, message)
-        })
+        self.change_replicas(id, wanted, found, &requested, writes).err()
     }
 
     /// Starts the reassignments that a KafkaTopic's annotation requests, and schedules the annotation's
@@ -122,7 +119,9 @@ impl Controller {
             return Ok(false);
         }
         let known = state.replicas.as_slice();
-        if let Some(other) = target.iter().find(|id| !known.contains(id) && !self.brokers.contains_key(id)) {
+        if let Some(other) =
+            target.iter().find(|id| !known.contains(id) && !self.view.brokers.contains_key(id))
+        {
             return Err(format!("broker {other} does not exist"));
         }
         reassign(there.chunk, PartitionKey { topic_id, partition }, state, target, writes)
@@ -137,8 +136,11 @@ impl Controller {
         found: &[StoredPartition],
         requested: &BTreeSet<i32>,
         writes: &mut Writes<'_>,
-    ) -> Result<(), String> {
-        let Some(cluster) = &self.cluster else { return Ok(()) };
+    ) -> Result<(), Unplaced> {
+        let blocked = |cause: &str| {
+            let message = format!("cannot apply spec.replicas: {wanted}, because {cause}");
+            Unplaced::Blocked(TopicReadiness::not_ready(Reason::TooFewBrokers, message))
+        };
         let wanted = usize::try_from(wanted).unwrap_or_default();
         let states = || found.iter().filter_map(|there| Some((there, there.state.as_ref()?)));
         let changing: Vec<_> = states()
@@ -147,11 +149,14 @@ impl Controller {
         if changing.is_empty() {
             return Ok(());
         }
-        let (view, usage) = (self.view(cluster, writes.chunks), &self.reassignments.usage);
-        if usage.is_incomplete(&self.brokers)
+        if writes.batches.defers(topic_id) {
+            return Err(Unplaced::Unfinished);
+        }
+        let Self { view, usage } = self;
+        if usage.is_incomplete(view.brokers)
             && changing.iter().any(|(_, state)| state.target().len() < wanted)
         {
-            return Err("the brokers have not reported their free space yet".to_owned());
+            return Err(blocked("the brokers have not reported their free space yet"));
         }
         let (key, mobility) = (|partition| PartitionKey { topic_id, partition }, view.mobility(topic_id));
         let mut partitions = Vec::new();
@@ -169,13 +174,15 @@ impl Controller {
         }
         let model = writes.model.get_or_insert_with(|| view.model(usage));
         model.select_topic(states().map(|(_, state)| state.target()));
-        model
-            .resize(&mut partitions, wanted)
-            .map_err(|error| format!("{error}; use fewer replicas or add brokers"))?;
+        let mut partitions = writes
+            .batches
+            .advance(model, topic_id, partitions, wanted, Model::resize)
+            .map_err(|error| blocked(&format!("{error}; use fewer replicas or add brokers")))?
+            .ok_or(Unplaced::Unfinished)?;
         let missing = partitions.iter().flat_map(|partition| model.missing_space(partition)).collect();
         if let Some(message) = describe_missing_space(&missing) {
             partitions.iter_mut().for_each(|partition| model.revert(partition));
-            return Err(message);
+            return Err(blocked(&message));
         }
         for ((there, state), partition) in changing.into_iter().zip(partitions) {
             // Ignore a failure to start the reassignment. It is tried again when the partition's state

@@ -7,7 +7,7 @@ use milena_crds::own::OwnReplicas;
 use milena_crds::{KafkaTopic, names};
 
 use crate::chunks::StoredPartition;
-use crate::controller::Controller;
+use crate::cluster::Cluster;
 
 /// Returns whether the topic is paused.
 pub(crate) fn is_paused(object: &KafkaTopic) -> bool {
@@ -19,10 +19,10 @@ pub(crate) fn is_set(annotations: Option<&BTreeMap<String, String>>) -> bool {
     annotations.and_then(|all| all.get(names::PAUSED)).is_some_and(|value| value == "true")
 }
 
-impl Controller {
+impl Cluster {
     /// Returns whether the topic's reassignments are paused, because the topic or its cluster is paused.
     pub(crate) fn are_moves_paused(&self, object: &KafkaTopic) -> bool {
-        is_paused(object) || self.cluster.as_ref().is_some_and(|cluster| cluster.paused)
+        is_paused(object) || self.paused
     }
 
     /// Returns a message that lists the topic's requested changes that must wait because the topic or its

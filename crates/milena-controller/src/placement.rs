@@ -4,24 +4,34 @@
 //! |---|---|
 //! | `model` | The brokers, and what they would host if the planned changes were made |
 //! | `goals` | What a replica costs on a broker |
+//! | `imbalance` | Whether disk usage and traffic are within the tolerances |
 //! | `steps` | Small changes that lower the cost |
-//! | `assign` | The steps for new partitions and for a new replication factor |
-//! | `search` | The steps for drains, joins and requested rebalances, computed in slices |
+//! | `assign`, `batches` | The steps for new partitions and for a new replication factor |
+//! | `search`, `shares`, `leaders` | The steps for drains, joins and requested rebalances, computed in slices |
+//! | `relieve` | The steps for load balancing |
 //!
-//! Everything here is deterministic, and nothing here writes. The `reassignments` module carries out the
-//! result of a search, and `load_balancing` has the same goals judge the moves that it considers.
+//! Everything here is deterministic, and nothing here writes. The `placer` module decides when to ask, and
+//! carries out the result.
 
 mod assign;
+mod batches;
 mod counts;
 mod deprecated;
 mod goals;
+mod imbalance;
+mod leaders;
 mod model;
+mod relieve;
 mod search;
+mod shares;
 mod steps;
 
 pub use assign::TooFew;
+pub(crate) use batches::Batches;
 pub use counts::{Load, Share};
 #[allow(deprecated)]
 pub use deprecated::{add_replicas, drop_replicas, place};
-pub(crate) use model::{Availability, Mobility, Model, Partition, Space, signed};
+pub(crate) use imbalance::{Imbalance, PERCENT, Resource, Tolerance};
+pub(crate) use model::{Availability, BrokerLoad, Mobility, Model, Partition, Space, signed};
+pub(crate) use relieve::{Candidate, SelectedMove};
 pub(crate) use search::{DrainBlockers, Move, Scope, Search};

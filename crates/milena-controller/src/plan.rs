@@ -22,8 +22,6 @@ use uuid::Uuid;
 
 use crate::{
     broker::Liveness,
-    chunks::Chunks,
-    cluster_view::ClusterView,
     controller::Controller,
     deleted::note_deleted,
     disruption::Evictable,
@@ -41,9 +39,6 @@ pub(crate) const MISSING_TOPIC_RETENTION: SignedDuration = SignedDuration::from_
 
 /// Maximum number of topics that the status lists as blocking a drain.
 const MAX_STUCK: usize = 10;
-
-/// Limit on new partitions times brokers in a plan that has other writes, which wait for the placement.
-const MAX_PLACEMENT_WORK: i32 = 200_000;
 
 /// The writes that the controller has decided on. KafkaPartitions objects have priority; statuses do not
 /// depend on them and may be written concurrently.
@@ -210,7 +205,7 @@ impl Controller {
         self.update_handovers();
         self.expire_recovery_waits(now);
         for PartitionKey { topic_id, partition } in
-            self.load_balancer.follow_moves(&self.chunks, &mut plan.notes, now)
+            self.placer.load_balancer.follow_moves(&self.chunks, &mut plan.notes, now)
         {
             self.ask_elections(
                 topic_id,
@@ -224,6 +219,7 @@ impl Controller {
             requests.enable_preferred_elections();
             self.dirty_chunks.extend(self.chunks.objects().keys());
         }
+        let completed_moves = self.chunks.take_completed_moves();
         // Move the KafkaPartitions objects out of `self`, so that the steps below can read them while
         // borrowing `self` mutably.
         let chunks = std::mem::take(&mut self.chunks);
@@ -243,7 +239,9 @@ impl Controller {
             self.mirrored.switch_partitions(&chunks, &mut writes);
         }
         self.report_missing_topics(&mut writes, &mut plan.notes, now);
-        self.update_startup_wait(&chunks, now);
+        if self.placer_mut(&chunks).is_some_and(|(placer, view)| placer.begin_plan(&view, &mut writes)) {
+            self.dirty.extend(self.waiting.iter().cloned());
+        }
         self.wait_for_disk_topics(now);
         self.expire_deleted_topics(&chunks, &mut writes, now);
         self.drop_lost_topics(&mut writes);
@@ -252,77 +250,37 @@ impl Controller {
             self.record_deletion(id, &mut writes, now, &mut kept);
         }
         note_deleted(kept, self, now, &mut plan);
-        if self.reassignments.usage.expire_poll(now) {
-            self.dirty.extend(self.waiting.iter().cloned());
+        for name in std::mem::take(&mut self.dirty) {
+            self.reconcile_topic(&name, &chunks, &mut writes, &mut plan, now);
         }
-        self.reassignments.usage.reserve_running(&chunks);
-        self.reconcile_topics(&mut writes, &mut plan);
-        self.move_replicas(&mut writes, !plan.elections.is_empty());
+        match self.placer_mut(&chunks) {
+            Some((placer, view)) => {
+                placer.finish_plan(&view, &mut writes, !plan.elections.is_empty(), completed_moves)
+            }
+            None => self.placer.reset(0),
+        }
         plan.runs = std::mem::take(&mut writes.runs);
         plan.chunks = writes.finish(&self.absent);
         self.chunks = chunks;
-        self.count_moves();
         self.evictable = self.find_evictable();
         plan
     }
 
-    /// Reconciles the changed topics. Leaves new partitions beyond [`MAX_PLACEMENT_WORK`] to the next plan.
-    fn reconcile_topics(&mut self, writes: &mut Writes<'_>, plan: &mut Plan) {
-        let mut budget =
-            MAX_PLACEMENT_WORK / self.cluster.as_ref().map_or(1, |cluster| cluster.size().max(1));
-        for name in std::mem::take(&mut self.dirty) {
-            let new = self.topics.get(&name).map_or(0, |entry| {
-                let known = entry.object.status.as_ref().map_or(0, |status| status.partitions);
-                entry.object.spec.partitions.saturating_sub(known).max(0)
-            });
-            if new > budget && writes.has_changes() {
-                self.dirty.insert(name);
-            } else {
-                budget = (budget - new).max(0);
-                self.reconcile_topic(&name, writes.chunks, writes, plan, writes.now);
-            }
-        }
-    }
-
-    /// Advances drains, joins, rebalances and load balancing. If the plan has elections, they are written
-    /// first, and all of this is left to the next plan.
-    fn move_replicas(&mut self, writes: &mut Writes<'_>, has_elections: bool) {
-        let Self { cluster, brokers, topics, ids, reassignments, load_balancer, .. } = self;
-        let Some(cluster) = cluster else {
-            *load_balancer = Default::default();
-            return reassignments.reset(0);
-        };
-        let view = ClusterView { cluster, chunks: writes.chunks, brokers, topics, ids };
-        if has_elections {
-            return reassignments.update_settled(&view);
-        }
-        reassignments.advance(&view, load_balancer.deadline().is_some(), writes);
-        reassignments.update_settled(&view);
-        load_balancer.balance(&view, &reassignments.settled, writes);
-    }
-
-    /// Counts completed reassignments, and resets the count when no reassignment is running or pending.
-    fn count_moves(&mut self) {
-        let arrived = self.chunks.take_completed_moves();
-        let is_over = self.chunks.totals().moving == 0 && self.to_move() == 0;
-        self.reassignments.moved = if is_over { 0 } else { self.reassignments.moved.saturating_add(arrived) };
-    }
-
     fn to_move(&self) -> usize {
         let view = self.cluster.as_ref().map(|cluster| self.view(cluster, &self.chunks));
-        view.map_or(0, |view| self.reassignments.replicas_to_move(&view))
+        view.map_or(0, |view| self.placer.reassignments.replicas_to_move(&view))
     }
 
     /// Returns the state of the rebalance that [`Controller::request_rebalance`] asked for.
     #[must_use]
     pub fn rebalance_status(&self) -> Option<RebalanceStatus> {
-        self.reassignments.rebalance_status(self.chunks.totals().moving)
+        self.placer.reassignments.rebalance_status(self.chunks.totals().moving)
     }
 
     /// Returns an explanation if a drain is on hold because the remaining brokers lack the space for it.
     #[must_use]
     pub fn drain_shortfall(&self) -> Option<String> {
-        describe_missing_space(&self.reassignments.blockers.missing_space)
+        describe_missing_space(&self.placer.reassignments.blockers.missing_space)
     }
 
     /// Removes new partitions from `write` if the partition before them is neither stored nor part of
@@ -392,20 +350,20 @@ impl Controller {
             under_replicated: totals.under_replicated,
             moving: totals.moving,
             to_move: self.to_move(),
-            moved: self.reassignments.moved,
+            moved: self.placer.reassignments.moved,
             emptying: leaving.map(|id| (*id, self.chunks.in_use(*id))).collect(),
             staying: self.cluster.as_ref().map_or(0, |cluster| cluster.eligible_brokers().count()),
-            away: self.reassignments.unavailable_receivers(),
-            stuck: names(&self.reassignments.blockers.too_wide),
-            left_alone: names(&self.reassignments.blockers.paused),
-            settled: self.reassignments.settled.clone(),
+            away: self.placer.reassignments.unavailable_receivers(),
+            stuck: names(&self.placer.reassignments.blockers.too_wide),
+            left_alone: names(&self.placer.reassignments.blockers.paused),
+            settled: self.placer.reassignments.settled.clone(),
             deleted: self.chunks.deleted().len(),
             missing: missing.map(|(id, since)| self.missing_topic(*id, since)).collect(),
             brokers_in_use: self.chunks.brokers_in_use(),
             held: self.chunks.objects().values().map(|object| object.held.len()).sum(),
             awaited: self.awaited(),
             evictable: self.evictable,
-            balance: self.load_balancer.balance_status(),
+            balance: self.placer.load_balancer.balance_status(),
         }
     }
 
@@ -416,13 +374,13 @@ impl Controller {
     /// - A preferred leader election is due.
     /// - An automatic election stops waiting for log end offsets.
     /// - Brokers must be polled for their load.
-    /// - The planning of a drain, join or rebalance continues.
+    /// - The planning of a large topic, drain, join or rebalance continues.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Timestamp> {
         let missing = self.orphans.iter().filter(|(id, _)| !self.is_expiry_suspended(**id));
         let kept =
             missing.filter_map(|(_, since)| since.as_ref()?.0.checked_add(MISSING_TOPIC_RETENTION).ok());
-        let startup_wait = self.startup_wait.deadline().filter(|_| !self.waiting.is_empty());
+        let startup_wait = self.placer.startup_wait.deadline().filter(|_| !self.waiting.is_empty());
         let disks = self.disks.deadline().filter(|_| !self.waiting.is_empty());
         let deleted = self.next_expiry();
         kept.chain(startup_wait)
@@ -430,21 +388,9 @@ impl Controller {
             .chain(self.rebalance.deadline())
             .chain(deleted)
             .chain(self.next_recovery_deadline())
-            .chain(self.load_balancer.deadline())
-            .chain(self.reassignments.deadline())
+            .chain(self.placer.load_balancer.deadline())
+            .chain(self.placer.planning_deadline())
             .min()
-    }
-
-    /// Checks whether a new cluster's first topics must still wait for starting brokers, and reconciles them
-    /// again when the wait ends.
-    fn update_startup_wait(&mut self, chunks: &Chunks, now: Timestamp) {
-        let Some(cluster) = &self.cluster else { return };
-        let before = self.startup_wait.deadline();
-        self.startup_wait =
-            self.startup_wait.update(&self.brokers, cluster.ids(), chunks.totals().partitions == 0, now);
-        if before.is_some() && self.startup_wait.deadline().is_none() {
-            self.dirty.extend(self.waiting.iter().cloned());
-        }
     }
 
     fn missing_topic(&self, id: Uuid, since: &Time) -> MissingTopic {

@@ -1,6 +1,7 @@
-//! Drains brokers, gives new brokers their share, and rebalances on request.
+//! Drains brokers, gives new brokers their share, rebalances on request, and spreads partitions that were
+//! created while a broker was down.
 //!
-//! All three are one [`Job`]: poll the brokers' disk usage, search for a plan, and start its moves a few at a
+//! Each is one [`Job`]: poll the brokers' disk usage, search for a plan, and start its moves a few at a
 //! time. The plan is not stored. After an operator failover, or if a broker changes, a new job continues from
 //! the stored assignments.
 //!
@@ -10,10 +11,12 @@
 mod queue;
 mod status;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use milena_crds::partition::PartitionKey;
 use milena_crds::topic::requests::plain;
+use uuid::Uuid;
 
 use crate::cluster_view::ClusterView;
 use crate::disk_usage::DiskUsage;
@@ -28,6 +31,8 @@ pub(crate) use status::describe_missing_space;
 const BUSY_INTERVAL: SignedDuration = SignedDuration::from_secs(10);
 /// Interval between polls of disk usage at other times, and between other repeated plans.
 const IDLE_INTERVAL: SignedDuration = SignedDuration::from_secs(60);
+/// Time during which load balancing does not return a replica to the broker that a job took it from.
+const NO_RETURN: SignedDuration = SignedDuration::from_hours(24);
 /// The values of the annotation that requests a rebalance.
 const PREVIEW: &str = "preview";
 const START: &str = "start";
@@ -45,7 +50,13 @@ pub(crate) struct Reassignments {
     /// Number of reassignments completed since the last time that none was running or pending.
     pub(crate) moved: usize,
     job: Option<Job>,
+    /// The next value of [`Scope::repair`].
+    to_repair: BTreeMap<Uuid, i32>,
+    departures: Departures,
 }
+
+/// The time at which a job moved a partition off a broker.
+type Departures = BTreeMap<(PartitionKey, i32), Timestamp>;
 
 /// The facts that a plan is valid for.
 #[derive(Debug, PartialEq, Eq)]
@@ -85,6 +96,24 @@ impl Reassignments {
         self.moved = moved;
     }
 
+    /// Remembers new partitions, given as the first of each topic, if they had to avoid a broker.
+    pub(crate) fn note_new_partitions(&mut self, view: &ClusterView<'_>, placed: &[PartitionKey]) {
+        if !view.cluster.balance.enabled {
+            self.to_repair.clear();
+        } else if !placed.is_empty() && !view.are_all_brokers_up() {
+            self.to_repair.retain(|topic, _| view.ids.contains_key(topic));
+            for key in placed {
+                self.to_repair.entry(key.topic_id).or_insert(key.partition);
+            }
+        }
+    }
+
+    /// Returns the brokers that a job has moved a partition off within [`NO_RETURN`].
+    pub(crate) fn recent_donors(&self, key: PartitionKey, now: Timestamp) -> impl Iterator<Item = i32> {
+        let all = self.departures.range((key, i32::MIN)..=(key, i32::MAX));
+        all.filter(move |(_, time)| now.duration_since(**time).abs() < NO_RETURN).map(|((_, id), _)| *id)
+    }
+
     /// Does a bounded amount of planning, and starts the next moves. `is_polled` is whether load balancing
     /// polls the brokers. More polls would then shorten the periods over which they measure traffic.
     pub(crate) fn advance(&mut self, view: &ClusterView<'_>, is_polled: bool, writes: &mut Writes<'_>) {
@@ -98,15 +127,17 @@ impl Reassignments {
             (self.job, self.blockers) = Default::default();
             return;
         };
+        // A repair waits, so that it does not start between two restarts of a rolling restart.
+        let delay = if basis.scope.repair.is_empty() { SignedDuration::ZERO } else { IDLE_INTERVAL };
         let mut job = self.job.take().filter(|job| job.basis == basis).unwrap_or(Job {
             basis,
-            phase: Phase::Waiting(writes.now),
+            phase: Phase::waiting(writes.now, delay),
             queue: None,
             replica_counts: (0, 0),
         });
         self.plan(&mut job, view, writes.now);
         if let (Phase::Moving, Some(queue)) = (&job.phase, &mut job.queue) {
-            queue.start_moves(view, &mut self.usage, writes);
+            queue.start_moves(view, &mut self.usage, &mut self.departures, writes);
             if queue.is_empty() {
                 job.phase = match (queue.is_outdated, job.basis.scope.drain) {
                     (true, _) => Phase::Waiting(writes.now),
@@ -114,6 +145,9 @@ impl Reassignments {
                     (false, false) => Phase::Done,
                 };
             }
+        }
+        if matches!(job.phase, Phase::Done) && !job.basis.scope.repair.is_empty() {
+            self.to_repair.clear();
         }
         self.job = Some(job);
     }
@@ -123,7 +157,9 @@ impl Reassignments {
         if let Phase::Waiting(until) = job.phase {
             let is_due = now >= until || until.duration_since(now) > IDLE_INTERVAL;
             let is_resumed = self.blockers.paused.iter().any(|topic| !view.is_paused(*topic));
-            if is_due || is_resumed || job.replica_counts != replica_counts(view) {
+            let has_changed = job.queue.is_some() && job.replica_counts != replica_counts(view);
+            if is_due || is_resumed || has_changed {
+                self.departures.retain(|_, time| now.duration_since(*time).abs() < NO_RETURN);
                 self.usage.poll(view.brokers, now);
                 job.phase = Phase::Measuring;
             }
@@ -133,6 +169,7 @@ impl Reassignments {
             && !self.usage.is_incomplete(view.brokers)
         {
             let model = view.empty_model(view.cluster.eligible_brokers(), &self.usage);
+            let model = model.with_tolerances(Some(&view.cluster.balance).filter(|balance| balance.enabled));
             let search = Search::new(model, job.basis.scope.clone(), view.chunks.topics().collect());
             (job.phase, job.replica_counts) = (Phase::Searching(Box::new(search)), replica_counts(view));
         }
@@ -157,11 +194,15 @@ impl Reassignments {
         let joining = cluster.eligible_brokers().filter(|id| is_healthy && !is_settled(id) && !is_down(*id));
         let is_calm = is_healthy && !drain && cluster.eligible_brokers().all(|id| is_settled(&id));
         let request = self.request.clone().filter(|value| is_calm && matches!(plain(value), PREVIEW | START));
-        let scope = Scope { drain, joining: joining.collect(), rebalance: request.is_some() };
+        let scope =
+            Scope { drain, joining: joining.collect(), rebalance: request.is_some(), ..Scope::default() };
         // The last moves of a drain may only even out a topic.
         let running =
             self.job.as_ref().filter(|job| matches!(job.phase, Phase::Moving) && job.basis.scope.drain);
-        let scope = Scope { drain: drain || running.is_some() && !scope.rebalance, ..scope };
+        let mut scope = Scope { drain: drain || running.is_some() && !scope.rebalance, ..scope };
+        if scope == Scope::default() && view.are_all_brokers_up() {
+            scope.repair.clone_from(&self.to_repair);
+        }
         if scope == Scope::default() || cluster.paused || view.is_being_restored() {
             return None;
         }

@@ -14,11 +14,13 @@ use milena_reasons::Reason;
 use uuid::Uuid;
 
 use crate::{
+    assignments::finish_assignment,
     broker::Liveness,
     chunks::{Chunks, StoredPartition},
     controller::{CachedTopic, Controller},
     deleted::Undelete,
     paused::is_paused,
+    placer::Unplaced,
     plan::{Note, PartitionRun, Plan, StatusWrite},
     restore::ADOPTED,
     startup::{FIRST_BROKERS_TIMEOUT, alive},
@@ -47,19 +49,26 @@ impl Controller {
         let found = live_id.map(|id| chunks.partitions(id)).unwrap_or_default();
         let refused = self.refuse(name, &object, id, &found, chunks, writes);
         self.waiting.remove(name);
-        let stuck = match (&refused, id) {
-            (None, Some(id)) => self.move_partitions(name, id, &object, &found, writes, plan),
+        let placer = self.cluster.as_ref().map(|cluster| self.placer.for_topics(self.view(cluster, chunks)));
+        let unplaced = match (&refused, id, placer) {
+            (None, Some(id), Some(placer)) => placer.move_partitions(name, id, &object, &found, writes, plan),
             _ => None,
+        };
+        let stuck = match unplaced {
+            Some(Unplaced::Unfinished) => return self.dirty.extend([name.to_owned()]),
+            Some(Unplaced::Blocked(readiness)) => Some(readiness),
+            None => None,
         };
         let readiness = match (refused, id) {
             (Some(readiness), _) => readiness,
             (None, None) => return,
             (None, Some(id)) => match self.create(id, &object, &found, writes) {
                 Created::Some => return,
+                Created::Unfinished => return self.dirty.extend([name.to_owned()]),
                 Created::Nothing if found.is_empty() && is_paused(&object) => status::of_paused(),
                 Created::Nothing => {
                     if !is_paused(&object) {
-                        self.finish_assignment(name, &object, &found, plan);
+                        finish_assignment(name, &object, &found, plan);
                     }
                     match stuck {
                         Some(stuck) => {
@@ -78,7 +87,8 @@ impl Controller {
                 }
             },
         };
-        let mut readiness = readiness.with_held_back(self.deferred_by_pause(&object, &found));
+        let deferred = self.cluster.as_ref().and_then(|cluster| cluster.deferred_by_pause(&object, &found));
+        let mut readiness = readiness.with_held_back(deferred);
         readiness.held_with_leader = live_id.map_or(0, |id| chunks.held_with_leader(Some(id)));
         readiness.digests = self.topic_digests(name, &object, readiness.reason);
         readiness.lacks_bucket =
@@ -221,7 +231,7 @@ impl Controller {
             );
             return Created::Wait(TopicReadiness::not_ready(Reason::TooFewBrokers, message));
         }
-        if self.startup_wait.deadline().is_some() {
+        if self.placer.startup_wait.deadline().is_some() {
             let (alive, wanted) = (alive(&self.brokers, cluster.ids()), cluster.size());
             let message = format!(
                 "{alive} of {wanted} brokers are up; the first topics of a cluster wait up to {} s for all of them",
@@ -234,9 +244,11 @@ impl Controller {
         {
             return Created::Wait(readiness);
         }
-        let placed = match self.place_new(cluster, object, found, new.clone(), writes) {
+        let placer = self.placer.for_topics(self.view(cluster, writes.chunks));
+        let placed = match placer.place_new(id, object, found, new.clone(), writes) {
             Ok(placed) => placed,
-            Err(readiness) => return Created::Wait(readiness),
+            Err(Unplaced::Unfinished) => return Created::Unfinished,
+            Err(Unplaced::Blocked(readiness)) => return Created::Wait(readiness),
         };
         let last = found.last().map(|last| {
             let together = found.iter().rev().take_while(|other| other.chunk == last.chunk).count();
@@ -356,6 +368,8 @@ enum Created {
     Nothing,
     /// Partitions were created. They are stored with the writes that [`Controller::plan`] is about to return.
     Some,
+    /// The next plan continues to choose their replicas.
+    Unfinished,
     /// The partitions cannot be created yet, for this reason.
     Wait(TopicReadiness),
 }

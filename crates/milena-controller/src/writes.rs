@@ -12,7 +12,7 @@ use uuid::Uuid;
 use crate::{
     chunks::{ChunkAllocator, Chunks},
     deleted::SoftDeletedTopic,
-    placement::Model,
+    placement::{Batches, Model},
     plan::{ChunkWrite, PartitionRun},
 };
 
@@ -37,11 +37,24 @@ pub(crate) struct Writes<'a> {
     room: Option<ChunkAllocator>,
     /// The placement model with the pending writes. It is created on first use.
     pub(crate) model: Option<Model>,
+    pub(crate) batches: Batches,
+    /// The first new partition of each topic for which the model has chosen replicas.
+    pub(crate) placed: Vec<PartitionKey>,
 }
 
 impl<'a> Writes<'a> {
     pub(crate) fn new(chunks: &'a Chunks, cluster: &'a str, now: Timestamp) -> Self {
-        Self { chunks, cluster, now, objects: BTreeMap::new(), runs: Vec::new(), room: None, model: None }
+        Self {
+            chunks,
+            cluster,
+            now,
+            objects: BTreeMap::new(),
+            runs: Vec::new(),
+            room: None,
+            model: None,
+            batches: Batches::default(),
+            placed: Vec::new(),
+        }
     }
 
     /// Returns a KafkaPartitions object without the planned changes.
@@ -87,11 +100,6 @@ impl<'a> Writes<'a> {
     /// writes into account.
     pub(crate) fn room(&mut self) -> &mut ChunkAllocator {
         self.room.get_or_insert_with(|| ChunkAllocator::new(self.chunks))
-    }
-
-    /// Returns whether there is anything to write.
-    pub(crate) fn has_changes(&self) -> bool {
-        self.objects.iter().any(|(chunk, spec)| self.before(*chunk) != Some(spec))
     }
 
     /// Permanently deletes a topic: removes its partitions and records the deletion in each KafkaPartitions

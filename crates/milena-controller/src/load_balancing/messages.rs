@@ -5,8 +5,8 @@ use milena_crds::names;
 use milena_internal::usage::Origin;
 use milena_reasons::Reason;
 
-use super::planner::{Imbalance, PERCENT, Resource, SelectedMove};
 use crate::disk_usage::MAX_DISK_PERCENT;
+use crate::placement::{Imbalance, PERCENT, Resource, SelectedMove};
 use crate::plan::Note;
 
 /// The `reason` values of the Kubernetes Events that each report one leader or replica move.
@@ -144,9 +144,10 @@ fn differing(difference: Imbalance, reason: Reason, more: &str) -> BalanceStatus
 
 /// Returns the Event for one move. `origin` is set if the move follows the producers' zone.
 pub(super) fn note(topic: &str, choice: &SelectedMove, origin: Option<&Origin>) -> Note {
-    let SelectedMove { key, weight, from, gone, why, .. } = choice;
+    let SelectedMove { key, partition: moved, why, .. } = choice;
+    let (from, gone) = (why.high.0, moved.donors().next());
     let (partition, to) = (format!("{topic}-{}", key.partition), why.low.0);
-    let (size, traffic) = (bytes(weight.size), bytes(weight.traffic));
+    let (size, traffic) = (bytes(moved.size.unsigned_abs()), bytes(moved.traffic.unsigned_abs()));
     let (reason, what) = match (gone, why.resource) {
         (None, _) => (
             Reason::LeaderMoves,

@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
-use milena_crds::balance::Balance;
 use milena_crds::partition::PartitionKey;
-use milena_internal::usage::Response;
+use milena_internal::usage::{Disk, Response};
 
 use super::origins::Origins;
-use super::planner::{BrokerLoad, MovePlanner, ReplicaLoad, Resource};
+use crate::cluster_view::ClusterView;
+use crate::disk_usage::{DiskUsage, MAX_DISK_PERCENT};
+use crate::placement::{BrokerLoad, Model, Resource, Space, Tolerance, signed};
 
 /// Approximate number of samples in the moving average of traffic.
 const AVERAGE_WINDOW: u64 = 4;
@@ -50,6 +51,13 @@ struct BrokerSamples {
     partitions: BTreeMap<PartitionKey, ReplicaLoad>,
 }
 
+/// The load of one replica.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ReplicaLoad {
+    pub(super) size: u64,
+    pub(super) traffic: u64,
+}
+
 impl Samples {
     /// Discards all measurements.
     pub(super) fn forget(&mut self) {
@@ -73,7 +81,7 @@ impl Samples {
     pub(super) fn add(
         &mut self,
         responses: BTreeMap<i32, Response>,
-        balance: &Balance,
+        view: &ClusterView<'_>,
         needed: i64,
         now: Timestamp,
     ) {
@@ -90,16 +98,16 @@ impl Samples {
         if !counts {
             return;
         }
-        let planner = self.latest(balance);
-        for (resource, id) in planner.all() {
+        let model = self.latest(view);
+        for (resource, id) in model.resources() {
             let overloaded_samples = self.overloaded_samples.entry((resource, id)).or_default();
             *overloaded_samples = match *overloaded_samples > needed {
                 // Hysteresis: once a broker has been overloaded for long enough to move partitions off it, it
                 // stays overloaded until its excess load is down to half the configured tolerance. Otherwise
                 // the next small change in load would start moves again.
-                true if planner.exceeds_half_tolerance(resource, id) => *overloaded_samples,
+                true if model.imbalance(resource, id, Tolerance::Half).is_some() => *overloaded_samples,
                 true => 0,
-                false if planner.difference(resource, id).is_some() => *overloaded_samples + 1,
+                false if model.imbalance(resource, id, Tolerance::Full).is_some() => *overloaded_samples + 1,
                 false => (*overloaded_samples - DECAY).max(0),
             };
         }
@@ -120,25 +128,34 @@ impl Samples {
         self.sample_count >= SAMPLES_BETWEEN_MOVES
     }
 
-    /// Stops treating a broker as overloaded if `planner` shows that its load is within the configured
+    /// Stops treating a broker as overloaded if `model` shows that its load is within the configured
     /// tolerance again.
-    pub(super) fn reset_balanced_brokers(&mut self, planner: &MovePlanner<'_>) {
+    pub(super) fn reset_balanced_brokers(&mut self, model: &Model) {
         let needed = self.needed;
         self.overloaded_samples.retain(|(resource, id), overloaded_samples| {
-            *overloaded_samples <= needed || planner.difference(*resource, *id).is_some()
+            *overloaded_samples <= needed || model.imbalance(*resource, *id, Tolerance::Full).is_some()
         });
     }
 
-    /// Returns a planner for partition moves that uses the brokers' load in the latest sample.
-    pub(super) fn latest<'a>(&self, balance: &'a Balance) -> MovePlanner<'a> {
-        MovePlanner::new(self.brokers.iter().map(|(id, reading)| (*id, reading.latest)).collect(), balance)
+    /// Returns a model with the brokers' load in the latest sample.
+    pub(super) fn latest(&self, view: &ClusterView<'_>) -> Model {
+        self.model(view, |samples| samples.latest)
     }
 
-    /// Returns a planner for partition moves that uses the brokers' latest disk usage and their average
-    /// traffic.
-    pub(super) fn averages<'a>(&self, balance: &'a Balance) -> MovePlanner<'a> {
-        let host = |reading: &BrokerSamples| BrokerLoad { traffic: reading.traffic, ..reading.latest };
-        MovePlanner::new(self.brokers.iter().map(|(id, reading)| (*id, host(reading))).collect(), balance)
+    /// Returns a model with the brokers' latest disk usage and their average traffic.
+    pub(super) fn averages(&self, view: &ClusterView<'_>) -> Model {
+        self.model(view, |samples| BrokerLoad { traffic: samples.traffic, ..samples.latest })
+    }
+
+    fn model(&self, view: &ClusterView<'_>, load: fn(&BrokerSamples) -> BrokerLoad) -> Model {
+        view.model(&DiskUsage::default())
+            .with_tolerances(Some(&view.cluster.balance))
+            .with_measurements(self.brokers.iter().map(|(id, samples)| (*id, load(samples))))
+    }
+
+    /// Returns whether a broker has a disk below [`MAX_DISK_PERCENT`].
+    pub(super) fn has_space(&self, broker: i32) -> bool {
+        self.brokers.get(&broker).and_then(|samples| samples.latest.space).is_some_and(|space| space.fits(1))
     }
 
     /// Returns a broker's heaviest partitions.
@@ -159,7 +176,7 @@ impl BrokerSamples {
     ) -> BrokerSamples {
         let parts = sample_count.clamp(1, AVERAGE_WINDOW);
         let average = |before: u64, now: u64| before.saturating_mul(parts - 1).saturating_add(now) / parts;
-        let mut latest = BrokerLoad::of(response);
+        let mut latest = broker_load(response);
         let mut other = latest.used.saturating_sub(latest.logs);
         if let Some(before) = before.as_ref().filter(|before| is_after_move && before.other < other) {
             // After a partition has moved away, its log stays on disk for a while and is counted in `other`.
@@ -178,5 +195,19 @@ impl BrokerSamples {
             traffic: average(before.traffic, response.traffic),
             partitions: partitions.collect(),
         }
+    }
+}
+
+fn broker_load(response: &Response) -> BrokerLoad {
+    let sum = |bytes: fn(&Disk) -> u64| response.disks.iter().map(bytes).fold(0, u64::saturating_add);
+    // Unlike a drain, balancing is optional. So it counts other files in full, and only on the emptiest disk.
+    let free = |disk: &Disk| (disk.size / 100 * MAX_DISK_PERCENT).saturating_sub(disk.used);
+    let free = signed(response.disks.iter().map(free).max().unwrap_or_default());
+    BrokerLoad {
+        space: Some(Space { total: free, largest: free, capacity: signed(sum(|disk| disk.size)) }),
+        used: sum(|disk| disk.used),
+        logs: response.logs,
+        traffic: response.traffic,
+        is_full: response.full,
     }
 }

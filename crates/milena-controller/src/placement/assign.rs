@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::goals::Cost;
 use super::model::{Availability, Model, Partition};
+use super::shares::Round;
 use super::steps::Shift;
 
 /// The error for a partition with more replicas than there are available brokers.
@@ -17,26 +18,26 @@ pub struct TooFew {
 }
 
 impl Model {
-    /// Adds `count` partitions with `wanted` replicas each to the selected topic, and returns their replicas.
+    /// Gives new partitions of the selected topic `wanted` replicas each.
     ///
     /// Brokers that are down become followers if there are too few others, as in Kafka.
-    pub(crate) fn create(&mut self, count: usize, wanted: usize) -> Result<Vec<Vec<i32>>, TooFew> {
+    pub(crate) fn create(&mut self, partitions: &mut [Partition], wanted: usize) -> Result<(), TooFew> {
         let leaders = self.required_availability(1).filter(|worst| *worst < Availability::Down);
         let leaders = leaders.ok_or(TooFew { wanted: wanted.max(1), there: 0 })?;
         let too_few = TooFew { wanted: wanted.max(1), there: self.available(Availability::Down).count() };
         let followers = self.required_availability(wanted).filter(|_| wanted > 0).ok_or(too_few)?;
-        let mut partitions = vec![Partition::default(); count];
         // All leaders come first, so that no follower uses up the share of a broker that should lead.
-        for partition in &mut partitions {
+        for partition in &mut *partitions {
             self.grow(partition, 1, leaders);
         }
-        for partition in &mut partitions {
+        for partition in &mut *partitions {
             self.grow(partition, wanted, followers);
             self.edit(partition, |replicas| replicas.get_mut(1..).unwrap_or_default().sort_unstable());
             self.promote(partition, 1);
         }
-        self.refine(&mut partitions);
-        Ok(partitions.into_iter().map(|partition| partition.replicas).collect())
+        self.redirect(partitions, Round::Spread);
+        self.refine(partitions, Round::Load);
+        Ok(())
     }
 
     /// Gives partitions of the selected topic `wanted` replicas each. Only running brokers get new replicas.
@@ -53,7 +54,7 @@ impl Model {
             self.grow(partition, wanted, Availability::Stopping);
             self.shrink(partition, wanted.max(1));
         }
-        self.refine(partitions);
+        self.refine(partitions, Round::Spread);
         Ok(())
     }
 
@@ -88,11 +89,16 @@ impl Model {
         }
     }
 
-    /// Corrects what choosing one replica at a time has left uneven, without copying more data.
-    fn refine(&mut self, partitions: &mut [Partition]) {
-        let shift = Shift { allows: &|_, _| true, may_copy: false, for_load: false };
+    /// Sends planned copies to cheaper brokers.
+    fn redirect(&mut self, partitions: &mut [Partition], round: Round) {
+        let shift = Shift { restrict: &|_, _, _| {}, may_copy: false, round };
         let mut exhausted = BTreeSet::new();
         while self.shift_replica(partitions, &shift, &mut exhausted) {}
+    }
+
+    /// Corrects what choosing one replica at a time has left uneven, without copying more data.
+    fn refine(&mut self, partitions: &mut [Partition], round: Round) {
+        self.redirect(partitions, round);
         for index in 0..partitions.len() {
             self.scatter(partitions, index, false);
         }

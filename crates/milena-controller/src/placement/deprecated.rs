@@ -19,7 +19,9 @@ pub fn place(
     size: i32,
     load: &mut Load,
 ) -> Result<Vec<Vec<i32>>, TooFew> {
-    let placed = model(brokers, &[], i32::MIN..size, load).create(partitions, replicas)?;
+    let mut placed = vec![Partition::default(); partitions];
+    model(brokers, &[], i32::MIN..size, load).create(&mut placed, replicas)?;
+    let placed: Vec<_> = placed.into_iter().map(|partition| partition.replicas).collect();
     placed.iter().for_each(|replicas| load.add(replicas));
     Ok(placed)
 }

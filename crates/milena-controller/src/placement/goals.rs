@@ -6,6 +6,7 @@
 
 use std::ops::Sub;
 
+use super::imbalance::Resource;
 use super::model::{Availability, Host, Model, Partition, signed};
 
 /// The cost of one replica on one broker. A goal decides only if all goals above it are tied.
@@ -13,7 +14,7 @@ use super::model::{Availability, Host, Model, Partition, signed};
 /// Pools, drains and pins are not costs, because nothing outweighs them: see [`Availability::Leaving`] and
 /// [`super::Mobility`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Cost {
+pub(super) struct Cost {
     /// The partition's other replicas on the same node.
     pub(super) same_node: i64,
     /// The partition's other replicas in the same zone.
@@ -22,8 +23,13 @@ pub(crate) struct Cost {
     pub(super) no_space: i64,
     /// The broker's [`Availability`].
     pub(super) unavailable: i64,
+    /// For a move: 1 if the broker's disk usage would exceed the tolerance.
+    pub(super) overfilled: i64,
     /// The broker's replicas of the same topic.
-    pub(crate) topic_replicas: i64,
+    pub(super) topic_replicas: i64,
+    /// For a move: positive if load balancing would move the leader back, and negative if the move relieves an
+    /// overloaded broker.
+    pub(super) imbalance: i64,
     /// For a leader: the broker's leaders of the same topic.
     pub(super) topic_leaders: i64,
     /// For a leader: the broker's leaders of all topics.
@@ -38,6 +44,25 @@ pub(crate) struct Cost {
     pub(super) copies: i64,
 }
 
+impl Cost {
+    /// Returns the cost of a move for load balancing. Harming a higher goal is the last resort. Serving one
+    /// earns nothing, or many light partitions would move instead of a few heavy ones.
+    pub(super) fn for_balancing(self, imbalance: i64) -> Self {
+        Self {
+            same_node: 0,
+            same_zone: 0,
+            topic_replicas: self.topic_replicas.clamp(0, 1),
+            imbalance,
+            ..self
+        }
+    }
+
+    /// Returns whether load balancing would leave a move in place.
+    pub(super) fn is_lasting(&self) -> bool {
+        self.overfilled == 0 && self.imbalance == 0
+    }
+}
+
 impl Sub for Cost {
     type Output = Self;
 
@@ -47,7 +72,9 @@ impl Sub for Cost {
             same_zone: self.same_zone - other.same_zone,
             no_space: self.no_space - other.no_space,
             unavailable: self.unavailable - other.unavailable,
+            overfilled: self.overfilled - other.overfilled,
             topic_replicas: self.topic_replicas - other.topic_replicas,
+            imbalance: self.imbalance - other.imbalance,
             topic_leaders: self.topic_leaders - other.topic_leaders,
             leaders: self.leaders - other.leaders,
             load: self.load.saturating_sub(other.load),
@@ -133,12 +160,32 @@ impl Model {
 
     /// Returns the change in cost if the replica at `position` moves to broker `to`. Returns `None` if the
     /// broker cannot take it, or if more replicas could then fail together.
-    pub(crate) fn move_cost(&self, partition: &Partition, position: usize, to: i32) -> Option<Cost> {
+    pub(super) fn move_cost(&self, partition: &Partition, position: usize, to: i32) -> Option<Cost> {
         let to = self.hosts.get(&to).filter(|_| !partition.replicas.contains(&to))?;
         let slot = self.slot(partition, position);
-        let after = slot.cost(to);
-        let change = after - slot.cost(self.host(partition, position)?);
+        let (from, after) = (self.host(partition, position)?, slot.cost(to));
+        let change = after - slot.cost(from);
         let is_safe = change.same_node <= 0 && change.same_zone <= 0;
-        (is_safe && after.no_space == 0 && after.unavailable == 0).then_some(change)
+        (is_safe && after.no_space == 0 && after.unavailable == 0).then(|| Cost {
+            overfilled: self.would_undo(Resource::Disk, partition, from, to).into(),
+            imbalance: (position == 0 && self.misplaces_leader(partition, from, to)).into(),
+            ..change
+        })
+    }
+
+    /// Returns the change in cost if the replica on `to` becomes the leader, or `None` if it cannot lead now.
+    pub(super) fn handover_cost(&self, partition: &Partition, from: &Host, to: &Host) -> Option<Cost> {
+        (to.availability == Availability::Up).then(|| Cost {
+            imbalance: self.misplaces_leader(partition, from, to).into(),
+            topic_leaders: to.topic_leaders + 1 - from.topic_leaders,
+            leaders: to.leaders + 1 - from.leaders,
+            ..Cost::default()
+        })
+    }
+
+    /// Returns whether a change of leader would work against load balancing.
+    pub(super) fn misplaces_leader(&self, partition: &Partition, from: &Host, to: &Host) -> bool {
+        partition.is_near_producers && from.zone != to.zone
+            || from.id != to.id && self.would_undo(Resource::Traffic, partition, from, to)
     }
 }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use milena_crds::balance::Balance;
+
 use super::counts::{Following, Load};
 use crate::broker::{Broker, Brokers, Liveness};
 
@@ -37,12 +39,27 @@ pub(crate) struct Space {
     pub(crate) total: i64,
     /// The space on the emptiest volume. A log cannot span volumes.
     pub(crate) largest: i64,
+    /// The size of all volumes.
+    pub(crate) capacity: i64,
 }
 
 impl Space {
     pub(crate) fn fits(self, size: i64) -> bool {
         size <= self.total.min(self.largest)
     }
+}
+
+/// The measured load of one broker.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct BrokerLoad {
+    pub(crate) space: Option<Space>,
+    /// Used disk space, in bytes.
+    pub(crate) used: u64,
+    /// The part of `used` that partition logs occupy, in bytes.
+    pub(crate) logs: u64,
+    pub(crate) traffic: u64,
+    /// Whether a disk is too full to accept records. Such a broker receives no load.
+    pub(crate) is_full: bool,
 }
 
 /// The replicas of a partition that placement may change.
@@ -64,6 +81,10 @@ pub(crate) struct Partition {
     pub(crate) index: i32,
     /// Size of one replica, in bytes.
     pub(crate) size: i64,
+    /// The leader's traffic, in bytes per second.
+    pub(crate) traffic: i64,
+    /// Whether the leader should stay in its zone, because most records are produced there.
+    pub(crate) is_near_producers: bool,
     /// The brokers that have the log or are already copying it.
     pub(crate) stored: Vec<i32>,
     /// The brokers that a running reassignment removes. They still have the log.
@@ -76,7 +97,7 @@ pub(crate) struct Partition {
 impl Partition {
     /// Creates a partition without planned changes.
     pub(crate) fn new(index: i32, replicas: Vec<i32>, size: i64, mobility: Mobility) -> Self {
-        Self { index, size, stored: replicas.clone(), removing: Vec::new(), replicas, mobility }
+        Self { index, size, stored: replicas.clone(), replicas, mobility, ..Self::default() }
     }
 
     /// Returns the brokers that would have to copy the log.
@@ -110,6 +131,9 @@ pub(super) struct Host {
     /// whichever order its moves finish.
     pub(super) space: Option<Space>,
     pub(super) bytes: i64,
+    /// The disk space used by anything but logs. Only load balancing measures it.
+    pub(super) other_bytes: i64,
+    pub(super) traffic: i64,
     pub(super) replicas: i64,
     pub(super) leaders: i64,
     /// The counts of the selected topic.
@@ -131,6 +155,10 @@ pub(crate) struct Model {
     pub(super) hosts: BTreeMap<i32, Host>,
     /// The number of bytes that weigh as much as one more replica.
     pub(super) typical_size: i64,
+    /// The values of [`Host::zone`], by name.
+    pub(super) zones: BTreeMap<String, i32>,
+    /// The tolerances for disk usage and traffic, if load is balanced.
+    pub(super) tolerances: Option<Balance>,
 }
 
 impl Model {
@@ -142,11 +170,29 @@ impl Model {
         let (mut zones, mut nodes) = (BTreeMap::new(), BTreeMap::new());
         let hosts = members.map(|(id, availability, space)| {
             let broker = brokers.get(&id);
-            let zone = broker.and_then(|it| it.rack.as_ref()).map(|name| *zones.entry(name).or_insert(id));
+            let zone = broker.and_then(|it| it.rack.clone()).map(|name| *zones.entry(name).or_insert(id));
             let node = broker.and_then(|it| it.node.as_ref()).map(|name| *nodes.entry(name).or_insert(id));
             (id, Host { id, zone, node, availability, space, ..Host::default() })
         });
-        Self { hosts: hosts.collect(), typical_size: MIN_TYPICAL_SIZE }
+        Self { hosts: hosts.collect(), typical_size: MIN_TYPICAL_SIZE, zones, tolerances: None }
+    }
+
+    pub(crate) fn with_tolerances(self, tolerances: Option<&Balance>) -> Self {
+        Self { tolerances: tolerances.cloned(), ..self }
+    }
+
+    /// Replaces the brokers' bytes, space and traffic with measurements.
+    pub(crate) fn with_measurements(mut self, loads: impl Iterator<Item = (i32, BrokerLoad)>) -> Self {
+        for (id, load) in loads {
+            let Some(host) = self.hosts.get_mut(&id) else { continue };
+            (host.bytes, host.other_bytes) = (signed(load.logs), signed(load.used) - signed(load.logs));
+            (host.space, host.traffic) = (load.space, signed(load.traffic));
+            if load.is_full {
+                host.availability = host.availability.max(Availability::Stopping);
+            }
+        }
+        self.update_typical_size();
+        self
     }
 
     /// Fills the brokers from their totals, which is much faster than adding every partition.
@@ -218,6 +264,7 @@ impl Model {
                 space.total = space.total.saturating_sub(sign * partition.size);
             }
             if position == 0 {
+                host.traffic = host.traffic.saturating_add(sign * partition.traffic);
                 host.leaders += sign;
                 host.topic_leaders += sign;
             } else {
@@ -254,4 +301,9 @@ impl Model {
 /// Converts a count or a size. Costs are signed, because a move can lower them.
 pub(crate) fn signed(number: impl TryInto<i64>) -> i64 {
     number.try_into().unwrap_or(i64::MAX)
+}
+
+/// Converts an amount that should not be negative.
+pub(super) fn unsigned(number: impl TryInto<u64>) -> u64 {
+    number.try_into().unwrap_or_default()
 }

@@ -4,13 +4,16 @@
 //! and the last state is carried out, so each partition moves at most once. The work is done in slices,
 //! between which the controller holds elections.
 
+use std::cell::LazyCell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use uuid::Uuid;
 
+use super::leaders::Handovers;
 use super::model::{Availability, Host, Mobility, Model, Partition};
-use super::steps::{SAMPLE, Shift};
+use super::shares::{Round, Shares};
+use super::steps::{SAMPLE, Shift, median_size};
 
 /// The work in one slice, in about the number of partitions read or costs compared.
 const SLICE: usize = 20_000;
@@ -24,6 +27,9 @@ pub(crate) struct Scope {
     pub(crate) joining: BTreeSet<i32>,
     /// Whether data may move between any brokers.
     pub(crate) rebalance: bool,
+    /// The topics that got partitions while a broker was unavailable, each with the first such partition. Only
+    /// these partitions move, and only for zones, nodes and their topic's spread.
+    pub(crate) repair: BTreeMap<Uuid, i32>,
 }
 
 /// The reasons why brokers cannot be drained.
@@ -49,20 +55,24 @@ enum Pass {
     /// Takes back a drain that does not fit, so that none of it starts.
     Revert,
     Separate,
-    SpreadTopic,
-    SpreadLoad,
+    Shift(Round),
     Reorder,
+    FindHandovers,
+    ShiftLeaders,
     Scatter,
+    ChooseSuccessors,
     Collect,
 }
 
 #[derive(Debug)]
-struct Topic {
+pub(super) struct Topic {
     id: Uuid,
     /// Largest first.
-    partitions: Vec<Partition>,
+    pub(super) partitions: Vec<Partition>,
     /// Whether a drain affects the topic, and the topic was evenly spread before.
     must_stay_even: bool,
+    /// Whether the topic was evenly spread before brokers joined. The first round decides it.
+    is_even: Option<bool>,
 }
 
 /// The position of the search within a pass.
@@ -82,6 +92,7 @@ pub(crate) struct Search {
     topics: Vec<Topic>,
     passes: VecDeque<Pass>,
     cursor: Cursor,
+    handovers: Handovers,
     pub(crate) moves: Vec<Move>,
     pub(crate) blockers: DrainBlockers,
 }
@@ -89,16 +100,9 @@ pub(crate) struct Search {
 impl Search {
     /// Starts a search on a model of empty brokers.
     pub(crate) fn new(model: Model, scope: Scope, topics: Vec<Uuid>) -> Self {
-        use Pass::{Collect, Evacuate, Reorder, Scatter, Separate, SpreadLoad, SpreadTopic};
-        // One change can make another possible, so the passes repeat. More rounds gain little.
-        let passes = (scope.drain.then_some(Evacuate).into_iter())
-            .chain(scope.rebalance.then_some(Separate))
-            .chain([SpreadTopic, SpreadLoad].repeat(2))
-            .chain([Reorder, Scatter].repeat(3))
-            .chain([Reorder, Collect])
-            .collect();
-        let (cursor, moves, blockers) = Default::default();
-        Self { model, scope, unread: topics, topics: Vec::new(), passes, cursor, moves, blockers }
+        let passes = scope.passes();
+        let (cursor, handovers, moves, blockers) = Default::default();
+        Self { model, scope, unread: topics, topics: Vec::new(), passes, cursor, handovers, moves, blockers }
     }
 
     /// Does one slice of the work, and returns whether the plan is complete. `read` returns a topic's partitions.
@@ -117,9 +121,13 @@ impl Search {
     /// Adds a topic to the model, and returns the work done.
     fn add_topic(&mut self, id: Uuid, mut partitions: Vec<Partition>) -> usize {
         let work = SAMPLE * partitions.len();
+        if !self.scope.repair.is_empty() {
+            let first = self.scope.repair.get(&id).copied().unwrap_or(i32::MAX);
+            partitions.iter_mut().filter(|it| it.index < first).for_each(|it| it.mobility = Mobility::Paused);
+        }
         partitions.sort_by_key(|partition| Reverse(partition.size));
         partitions.iter().for_each(|partition| self.model.add(partition));
-        self.topics.push(Topic { id, partitions, must_stay_even: false });
+        self.topics.push(Topic { id, partitions, must_stay_even: false, is_even: None });
         if self.unread.is_empty() {
             self.begin_pass();
             self.model.update_typical_size();
@@ -139,7 +147,12 @@ impl Search {
     /// Takes the next step of `pass`, and returns the work done.
     fn step(&mut self, pass: Pass) -> usize {
         let Self { model, scope, cursor, .. } = self;
-        let Some(topic) = self.topics.get_mut(cursor.topic) else {
+        if pass == Pass::ShiftLeaders
+            && let Some(work) = self.handovers.shift_leader(model, &mut self.topics)
+        {
+            return work;
+        }
+        let Some(topic) = self.topics.get_mut(cursor.topic).filter(|_| pass != Pass::ShiftLeaders) else {
             if self.passes.pop_front() == Some(Pass::Evacuate) && !self.blockers.missing_space.is_empty() {
                 self.passes.push_front(Pass::Revert);
             }
@@ -154,15 +167,20 @@ impl Search {
             work += count;
         }
         match (pass, topic.partitions.get_mut(index)) {
-            (Pass::SpreadTopic | Pass::SpreadLoad, _) => {
-                has_more = topic.spread(model, scope, pass == Pass::SpreadLoad, &mut cursor.exhausted);
+            (Pass::Shift(round), _) => {
+                has_more = topic.spread(model, scope, round, &mut cursor.exhausted);
                 work += model.hosts.len() + count / SAMPLE + SAMPLE;
             }
             (Pass::Evacuate, Some(partition)) => drain(model, topic.id, partition, &mut self.blockers),
             (Pass::Revert, Some(partition)) => model.revert(partition),
             (Pass::Separate, Some(partition)) => model.separate(partition),
             (Pass::Reorder, Some(partition)) if scope.includes_leader(partition) => model.reorder(partition),
-            (Pass::Reorder, Some(partition)) if scope.includes(partition) => model.promote(partition, 1),
+            (Pass::Reorder | Pass::ChooseSuccessors, Some(partition)) if scope.includes(partition) => {
+                model.promote(partition, 1)
+            }
+            (Pass::FindHandovers, Some(partition)) => {
+                self.handovers.add(model, partition, cursor.topic, index)
+            }
             (Pass::Scatter, Some(partition)) if scope.includes(partition) => {
                 model.scatter(&mut topic.partitions, index, scope.rebalance);
                 if let Some(partition) = topic.partitions.get_mut(index).filter(|_| scope.rebalance) {
@@ -184,12 +202,33 @@ impl Search {
 }
 
 impl Scope {
+    /// Returns the passes. One change can make another possible, so some repeat. More repeats gain little.
+    fn passes(&self) -> VecDeque<Pass> {
+        use Round::{BeyondShare, Crowded, Load, Scattered, Share, Spread, Surplus};
+        let (joins, mut passes) = (!self.joining.is_empty(), VecDeque::new());
+        passes.extend(self.drain.then_some(Pass::Evacuate));
+        passes.extend((self.rebalance || !self.repair.is_empty()).then_some(Pass::Separate));
+        let rounds: &[Round] = match (joins, self.rebalance) {
+            (true, _) => &[Spread, Share, Crowded, Scattered, Surplus, BeyondShare, Load, Spread, Load],
+            (false, true) => &[Spread, Load, Spread, Load],
+            (false, false) => &[Spread, Spread],
+        };
+        passes.extend(rounds.iter().copied().map(Pass::Shift));
+        passes.extend([Pass::Reorder, Pass::Scatter].repeat(3));
+        passes.push_back(Pass::Reorder);
+        if joins || self.rebalance {
+            passes.extend([Pass::FindHandovers, Pass::ShiftLeaders, Pass::ChooseSuccessors]);
+        }
+        passes.push_back(Pass::Collect);
+        passes
+    }
+
     /// Returns whether the order of a partition's followers may change.
     fn includes(&self, partition: &Partition) -> bool {
         partition.replicas != partition.stored || self.includes_leader(partition)
     }
 
-    /// Returns whether a partition's preferred leader may change. Load balancing may have chosen it.
+    /// Returns whether a partition's preferred leader may change for the sake of its topic's spread.
     fn includes_leader(&self, partition: &Partition) -> bool {
         self.rebalance
             || partition.replicas.first() != partition.stored.first()
@@ -203,60 +242,32 @@ impl Topic {
         &mut self,
         model: &mut Model,
         scope: &Scope,
-        for_load: bool,
+        round: Round,
         exhausted: &mut BTreeSet<i32>,
     ) -> bool {
-        let shares = Shares::new(model);
-        let is_joining = |host: &Host| scope.joining.contains(&host.id);
-        let allows = |from: &Host, to: &Host| {
-            let joins = is_joining(to) && shares.is_owed(from, to) && !(for_load && is_joining(from));
-            let repairs = self.must_stay_even && !for_load && from.zone == to.zone && !is_joining(to);
-            scope.rebalance || joins || repairs
-        };
-        model.shift_replica(
-            &mut self.partitions,
-            &Shift { allows: &allows, may_copy: true, for_load },
-            exhausted,
-        )
-    }
-}
-
-/// The averages that limit what a new broker receives.
-#[derive(Default)]
-struct Shares {
-    /// The number of brokers that should host partitions, and whether some of them are not running yet.
-    brokers: i64,
-    some_are_down: bool,
-    replicas: i64,
-    topic_replicas: i64,
-    /// By zone: the running brokers, and their replicas of the selected topic.
-    zones: BTreeMap<Option<i32>, (i64, i64)>,
-}
-
-impl Shares {
-    fn new(model: &Model) -> Self {
-        let mut shares = Self::default();
-        for host in model.available(Availability::Down) {
-            shares.brokers += 1;
-            shares.replicas += host.replicas;
-            shares.topic_replicas += host.topic_replicas;
-            if host.availability == Availability::Down {
-                shares.some_are_down = true;
-            } else {
-                let zone = shares.zones.entry(host.zone).or_default();
-                *zone = (zone.0 + 1, zone.1 + host.topic_replicas);
-            }
+        let (size, for_load) = (median_size(&self.partitions), round.is_for_load());
+        let is_even = *self.is_even.get_or_insert_with(|| {
+            self.must_stay_even || Shares::new(model, size).is_topic_even(&scope.joining)
+        });
+        if is_even && matches!(round, Round::Share | Round::BeyondShare) {
+            return false;
         }
-        shares
-    }
-
-    /// Returns whether `to` has less of the topic than the average in the zones of both brokers. While other
-    /// new brokers are starting, it must also leave them their share, which would otherwise move twice.
-    fn is_owed(&self, from: &Host, to: &Host) -> bool {
-        let [here, there] = [from, to].map(|host| self.zones.get(&host.zone).copied().unwrap_or_default());
-        let leaves_enough = to.replicas * self.brokers < self.replicas
-            && to.topic_replicas * self.brokers < self.topic_replicas;
-        to.topic_replicas * (here.0 + there.0) < here.1 + there.1 && (leaves_enough || !self.some_are_down)
+        let is_joining = |host: &Host| scope.joining.contains(&host.id);
+        let restrict = |model: &Model, from: &Host, receivers: &mut Vec<&Host>| {
+            if scope.rebalance || scope.repair.contains_key(&self.id) {
+                return;
+            }
+            let shares = LazyCell::new(|| Shares::new(model, size));
+            receivers.retain(|to| {
+                if is_joining(to) {
+                    !(for_load && is_joining(from)) && shares.is_owed(round, is_even, from, to)
+                } else {
+                    self.must_stay_even && !for_load && from.zone == to.zone
+                }
+            });
+        };
+        let shift = Shift { restrict: &restrict, may_copy: true, round };
+        model.shift_replica(&mut self.partitions, &shift, exhausted)
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::goals::Cost;
 use super::model::{Availability, Host, Model, Partition, signed};
+use super::shares::Round;
 
 /// Number of partitions that are compared for one move or swap.
 pub(super) const SAMPLE: usize = 16;
@@ -12,14 +13,20 @@ const STRIDE: usize = 7919;
 /// Followers are swapped until each leader's partitions fail over to at least this many brokers in equal parts.
 const MIN_SUCCESSORS: i64 = 6;
 
+type Filter<'a> = dyn Fn(&Model, &Host, &mut Vec<&Host>) + 'a;
+
 /// The moves that [`Model::shift_replica`] may make.
 pub(super) struct Shift<'a> {
-    /// Returns whether the first broker may give a replica to the second.
-    pub(super) allows: &'a dyn Fn(&Host, &Host) -> bool,
+    /// Removes the receivers to which a donor may not give a replica.
+    pub(super) restrict: &'a Filter<'a>,
     /// Whether a move may add to the data to copy. Otherwise it only redirects a planned copy.
     pub(super) may_copy: bool,
-    /// Whether to even out the load too, where that leaves the topic's spread as it is.
-    pub(super) for_load: bool,
+    pub(super) round: Round,
+}
+
+/// Returns the size of the middle one of a topic's partitions.
+pub(super) fn median_size(partitions: &[Partition]) -> i64 {
+    partitions.get(partitions.len() / 2).map_or(0, |partition| partition.size)
 }
 
 impl Model {
@@ -55,7 +62,7 @@ impl Model {
         shift: &Shift<'_>,
         exhausted: &mut BTreeSet<i32>,
     ) -> bool {
-        let size = partitions.get(partitions.len() / 2).map_or(0, |partition| partition.size);
+        let size = median_size(partitions);
         let donors = self.available(Availability::Stopping);
         let donors = donors.filter(|host| host.topic_replicas > 0 && !exhausted.contains(&host.id));
         let Some(donor) = donors.max_by_key(|host| self.fullness(host, size)) else { return false };
@@ -76,11 +83,12 @@ impl Model {
     /// Returns the brokers that could relieve `donor`, emptiest first.
     fn receivers(&self, donor: &Host, size: i64, shift: &Shift<'_>) -> Vec<&Host> {
         let load = |host| i128::from(self.fullness(host, size).1);
-        let is_loaded =
-            shift.for_load && self.zone_of(donor).map(|it| load(donor) - load(it)).sum::<i128>() >= 0;
+        let is_loaded = shift.round.is_for_load()
+            && self.zone_of(donor).map(|it| load(donor) - load(it)).sum::<i128>() >= 0;
         let most = donor.topic_replicas - if is_loaded { 1 } else { 2 };
         let mut receivers: Vec<&Host> = self.available(Availability::Up).collect();
-        receivers.retain(|host| host.topic_replicas <= most && (shift.allows)(donor, host));
+        receivers.retain(|host| host.topic_replicas <= most);
+        (shift.restrict)(self, donor, &mut receivers);
         receivers.sort_by_cached_key(|host| self.fullness(host, size));
         // A move between zones must leave the topic even within both zones.
         let has_most = self.zone_of(donor).all(|it| it.topic_replicas <= donor.topic_replicas);
@@ -108,18 +116,48 @@ impl Model {
         let mut hosted: Vec<_> = hosted.collect();
         let start = offset.checked_rem(hosted.len())?;
         hosted.rotate_left(start);
+        let max_shared = self.max_shared_partitions();
         let (_, index, position, to) = receivers.iter().find_map(|to| {
             let moves = hosted.iter().filter_map(|&(index, partition, position)| {
-                Some((self.move_cost(partition, position, to.id)?, index, position, to.id))
+                let change = self.move_cost(partition, position, to.id).filter(|it| it.overfilled == 0)?;
+                let is_crowded = |host| self.shared_partitions(partition, position, host) > max_shared;
+                let is_allowed = match shift.round {
+                    Round::Crowded => is_crowded(donor) && !is_crowded(to),
+                    Round::Scattered => !is_crowded(to),
+                    _ => true,
+                };
+                is_allowed.then_some((change, index, position, to.id))
             });
             // The load does not choose among the partitions, or a new broker would get the largest of each topic.
             moves
                 .filter(|(change, ..)| shift.may_copy || change.copies <= 0)
                 .take(SAMPLE)
-                .filter(|(change, ..)| (change.topic_replicas, change.load) < (0, 0))
+                .filter(|(change, ..)| {
+                    // Only a search evens out the leaders afterward.
+                    let leaders =
+                        if shift.may_copy { 0 } else { change.leaders.max(change.topic_leaders).max(0) };
+                    (change.topic_replicas, change.imbalance, leaders, change.load) < (0, 0, 0, 0)
+                })
                 .min_by_key(|(change, ..)| (change.copies, Cost { load: 0, ..*change }))
         })?;
         Some((partitions.get_mut(index)?, position, to))
+    }
+
+    /// Returns the number of partitions in which one of two brokers may follow the other, if replicas are scattered.
+    fn max_shared_partitions(&self) -> i64 {
+        let followers: i64 = self.hosts.values().map(|host| host.replicas - host.leaders).sum();
+        let brokers = signed(self.hosts.len()).max(1);
+        2 * followers / brokers / MIN_SUCCESSORS.max(brokers / 3)
+    }
+
+    /// Returns the most partitions that `host` shares with one of the replicas in other positions.
+    fn shared_partitions(&self, partition: &Partition, position: usize, host: &Host) -> i64 {
+        let others = (0..partition.replicas.len()).filter(|other| *other != position);
+        let others = others.filter_map(|other| self.host(partition, other));
+        others
+            .map(|other| host.following(other.id).partitions + other.following(host.id).partitions)
+            .max()
+            .unwrap_or_default()
     }
 
     /// Chooses the preferred leader and its successor among a partition's replicas. This copies no data.
@@ -136,7 +174,10 @@ impl Model {
             let same_successor = if position == 0 { 0 } else { cost.same_successor };
             // A broker does not lose its position because it is restarting.
             let unavailable = if *other == position && cost.copies == 0 { 0 } else { cost.unavailable };
-            (unavailable, cost.topic_leaders, cost.leaders, same_successor)
+            let handover =
+                self.host(partition, 0).zip(self.host(partition, *other)).filter(|_| position == 0);
+            let imbalance = handover.is_some_and(|(from, to)| self.misplaces_leader(partition, from, to));
+            (unavailable, imbalance, cost.topic_leaders, cost.leaders, same_successor)
         });
         if let Some(best) = best.filter(|best| *best != position && partition.may_move(position)) {
             self.edit(partition, |replicas| replicas.swap(position, best));
@@ -164,7 +205,9 @@ impl Model {
         let load = |host| self.fullness(host, partition.size).1;
         let receivers = self.zone_of(from).filter(|to| load(to) <= load(from));
         let moves = receivers.filter_map(|to| Some((self.move_cost(partition, 1, to.id)?, to.id)));
-        if let Some((_, to)) = moves.filter(|(it, _)| it.topic_replicas <= 0 && it.same_successor < 0).min() {
+        if let Some((_, to)) =
+            moves.filter(|(it, _)| it.is_lasting() && it.topic_replicas <= 0 && it.same_successor < 0).min()
+        {
             self.replace(partition, 1, to);
         }
     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use milena_crds::partition::PartitionKey;
 
+use super::Departures;
 use crate::cluster_view::ClusterView;
 use crate::disk_usage::DiskUsage;
 use crate::moves::reassign;
@@ -61,6 +62,7 @@ impl Queue {
         &mut self,
         view: &ClusterView<'_>,
         usage: &mut DiskUsage,
+        departures: &mut Departures,
         writes: &mut Writes<'_>,
     ) {
         let mut running = view.chunks.totals().moving;
@@ -94,6 +96,7 @@ impl Queue {
             }
             if reassign(chunk, key, &state, &partition.replicas, writes).is_ok() {
                 partition.receivers().for_each(|id| usage.reserve(id, key, size));
+                departures.extend(partition.donors().map(|id| ((key, id), writes.now)));
             }
         }
     }

@@ -203,6 +203,45 @@ fn a_broker_that_joins_takes_its_share_first() {
 }
 
 #[test]
+fn rebalance_keeps_the_leaders_that_balancing_chose() {
+    let all =
+        [times(1, &[0, 1], GIB, 24 * MIB), times(3, &[0, 1], GIB, 4 * MIB), times(3, &[1, 0], GIB, 4 * MIB)];
+    let mut fixture = Fixture::new(&[100; 2], &all.concat());
+    fixture.pass(2 * LONG);
+    let before = fixture.states();
+    assert_eq!(fixture.traffic(), [24, 24]);
+    fixture.rebalance_with_new_operator();
+    assert_eq!(fixture.states(), before);
+}
+
+#[test]
+fn new_broker_with_a_small_disk_gets_nothing_that_would_move_back() {
+    let mut fixture = Fixture::new(&[400], &times(40, &[0], 4 * GIB, 0));
+    fixture.add_broker(100);
+    fixture.pass(3 * LONG);
+    assert_eq!(
+        (fixture.reason(), fixture.percentages(), fixture.moves()),
+        ("Balanced", vec![29, 44], vec![])
+    );
+}
+
+#[test]
+fn replicas_return_from_a_new_broker_only_after_a_day_or_for_space() {
+    for (hours, disk) in [(24, 50), (0, 45)] {
+        let mut fixture = Fixture::new(&[100], &times(20, &[0], 4 * GIB, 0));
+        fixture.add_broker(100);
+        fixture.pass(3);
+        fixture.disks.insert(1, (50 * GIB, 0));
+        fixture.pass(2 * LONG);
+        assert_eq!(fixture.percentages(), [40, 80]);
+        fixture.world.now += SignedDuration::from_hours(hours);
+        fixture.disks.insert(1, (disk * GIB, 0));
+        fixture.pass(LONG);
+        assert!(!fixture.moves().is_empty());
+    }
+}
+
+#[test]
 fn no_move_begins_before_the_last_has_ended() {
     let mut fixture = Fixture::new(&[100; 3], &times(12, &[0], 6 * GIB, 0));
     fixture.pass(LONG);

@@ -87,7 +87,7 @@ proptest! {
         };
         prop_assert!(spread(&|i| shares[i].leaders) <= 1, "{:?}", shares);
         // Leaders and the spread of each topic rank above the total number of replicas.
-        prop_assert!(spread(&|i| shares[i].replicas) <= 3, "{:?}", shares);
+        prop_assert!(spread(&|i| shares[i].replicas) <= 2, "{:?}", shares);
     }
 
     #[test]

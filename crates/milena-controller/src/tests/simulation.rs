@@ -1,6 +1,8 @@
 //! The placement goals, checked on a simulated cluster that the real controller manages.
 
 mod cluster;
+mod growth;
+mod large_topics;
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -38,7 +40,7 @@ fn scale_out(sim: &mut Simulation, count: i32) {
 
 /// Creates, deletes or grows a topic, or adds, drains, loses or restarts brokers. Then lets the cluster settle.
 fn random_operation(sim: &mut Simulation, random: &mut Random, brokers: i32) {
-    let (all, operation) = (sim.brokers(), random.below(7));
+    let (all, operation) = (sim.brokers(), random.below(8));
     let broker = random.one_of(&all);
     let is_spare = all.len() > 3 && all.iter().any(|id| *id != broker && sim.zone(*id) == sim.zone(broker));
     let topic = sim.world.topics.keys().nth(random.below(sim.world.topics.len())).unwrap().clone();
@@ -58,6 +60,13 @@ fn random_operation(sim: &mut Simulation, random: &mut Random, brokers: i32) {
             sim.settle();
             sim.start(broker);
             sim.world.restart_controller();
+        }
+        6 => {
+            sim.world.kill(broker);
+            create_random(sim, random, brokers);
+            sim.settle();
+            sim.start(broker);
+            sim.wait(2);
         }
         _ => create_random(sim, random, brokers),
     }
@@ -81,31 +90,36 @@ fn random_clusters(
 }
 
 /// Checks the goals where neither space nor load balancing overrides them.
-fn run_random_operations(brokers: i32, topics: usize, seeds: Range<u64>) {
-    for (mut sim, mut random) in random_clusters(brokers, topics, seeds) {
+fn run_random_operations(brokers: i32, seeds: Range<u64>) {
+    for (mut sim, mut random) in random_clusters(brokers, 8, seeds) {
+        sim.tolerate_any_load();
         for _ in 0..10 {
             random_operation(&mut sim, &mut random, brokers);
             sim.assert_spread();
             assert_eq!(sim.wait(1), 0);
-            if sim.brokers().len() >= 12 && sim.states().count() >= 100 * sim.brokers().len() {
-                assert!(sim.worst_failover() <= 25, "{}", sim.worst_failover());
-            }
         }
     }
 }
 
 /// Runs with load balancing, and with volumes of which the fullest is kept at 80%.
 fn run_with_little_space(brokers: i32, seeds: Range<u64>) {
+    let mut moves = 0;
     for (mut sim, mut random) in random_clusters(brokers, 8, seeds) {
         sim.change(|cluster| cluster.balance.enabled = true);
-        for _ in 0..6 {
+        let balance = |sim: &mut Simulation| {
             sim.volume = sim.bytes().into_values().max().unwrap() / 4 * 5;
-            sim.wait(20);
+            sim.wait(25);
+        };
+        balance(&mut sim);
+        for _ in 0..6 {
             random_operation(&mut sim, &mut random, brokers);
             let controller = &sim.world.controller;
             assert!(controller.summary().to_move == 0 || controller.drain_shortfall().is_some());
+            balance(&mut sim);
         }
+        moves += sim.balancing_moves();
     }
+    assert!(moves > 0);
 }
 
 #[test]
@@ -118,25 +132,40 @@ fn random_operations_and_load_balancing_fill_no_volume() {
 fn random_operations_and_load_balancing_fill_no_volume_in_large_clusters() {
     run_with_little_space(12, 0..5);
     run_with_little_space(30, 0..2);
+    run_with_little_space(100, 0..2);
 }
 
 #[test]
 #[ignore = "takes minutes"]
 fn random_operations_keep_failovers_spread() {
-    run_random_operations(12, 200, 0..3);
+    for (mut sim, mut random) in random_clusters(12, 80, 0..5) {
+        sim.tolerate_any_load();
+        for _ in 0..10 {
+            random_operation(&mut sim, &mut random, 12);
+            // The target applies from 12 brokers with 100 leaderships each.
+            if sim.brokers().len() < 12 {
+                scale_out(&mut sim, 1);
+            }
+            while sim.states().count() < 100 * sim.brokers().len() {
+                (0..5).for_each(|_| create_random(&mut sim, &mut random, 12));
+                sim.settle();
+            }
+            assert!(sim.worst_failover() <= 25, "{}", sim.worst_failover());
+        }
+    }
 }
 
 #[test]
 fn random_operations_keep_topics_spread() {
-    [3, 6, 12].into_iter().for_each(|brokers| run_random_operations(brokers, 8, 0..5));
+    [3, 6, 12].into_iter().for_each(|brokers| run_random_operations(brokers, 0..5));
 }
 
 #[test]
 #[ignore = "takes minutes"]
 fn random_operations_keep_topics_spread_in_large_clusters() {
-    [3, 6, 12].into_iter().for_each(|brokers| run_random_operations(brokers, 8, 5..15));
-    run_random_operations(30, 8, 0..5);
-    run_random_operations(100, 8, 0..5);
+    [3, 6, 12].into_iter().for_each(|brokers| run_random_operations(brokers, 5..15));
+    run_random_operations(30, 0..5);
+    run_random_operations(100, 0..5);
 }
 
 /// Checks failovers with 100 leaderships per broker: at first, after a scale-out and after a drain.
@@ -385,6 +414,29 @@ fn rebalance_repairs_a_topic_that_was_created_while_a_zone_was_down() {
     [2, 5].into_iter().for_each(|id| sim.start(id));
     assert!(sim.settle() > 0);
     sim.assert_spread();
+}
+
+#[test]
+fn only_partitions_created_during_an_outage_are_spread_after_it() {
+    for is_balanced in [true, false] {
+        let mut sim = Simulation::new(6, "abc");
+        if is_balanced {
+            sim.tolerate_any_load();
+        }
+        let old = vec![vec![0, 1, 2]; 4];
+        create_unpinned(&mut sim, "old", old.clone());
+        [2, 5].into_iter().for_each(|id| sim.world.kill(id));
+        sim.create("new", 12, 3, GIB);
+        sim.world.change("old", |topic| topic.spec.partitions = 8);
+        sim.settle();
+        [2, 5].into_iter().for_each(|id| sim.start(id));
+        assert_eq!(sim.settle(), 0);
+        assert_eq!(sim.wait(2) > 0, is_balanced);
+        assert_eq!((&replicas(&sim.world, "old")[..4], sim.wait(2)), (&old[..], 0));
+        if is_balanced {
+            sim.assert_spread();
+        }
+    }
 }
 
 #[test]

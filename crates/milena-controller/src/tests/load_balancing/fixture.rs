@@ -67,6 +67,23 @@ impl Fixture {
         self.world.set_cluster(Some(cluster));
     }
 
+    /// Adds a broker with a disk of this size in GiB.
+    pub fn add_broker(&mut self, disk: u64) {
+        let id = self.disks.len().try_into().unwrap();
+        self.world.start(id, true);
+        self.disks.insert(id, (disk * GIB, 0));
+        self.change_brokers(|_, broker| broker.tells_usage = true);
+        self.change_cluster(|cluster| cluster.brokers += 1);
+    }
+
+    /// Runs a requested rebalance on a controller that knows nothing of earlier moves.
+    pub fn rebalance_with_new_operator(&mut self) {
+        self.world.restart_controller();
+        self.world.controller.request_rebalance(Some("start"));
+        self.pass(2);
+        assert!(self.world.controller.rebalance_status().unwrap().completed.is_some());
+    }
+
     pub fn states(&self) -> Vec<PartitionState> {
         self.world.states("a")
     }

@@ -63,3 +63,15 @@ fn log_is_copied_to_producer_zone_if_it_pays_off_within_a_day() {
     let replicas: Vec<Vec<i32>> = fixture.states().into_iter().map(|state| state.replicas).collect();
     assert_eq!((replicas, leaders(&fixture)), (vec![vec![2, 1], vec![0, 1]], vec![2, 0]));
 }
+
+#[test]
+fn joins_and_rebalances_keep_leaders_near_their_producers() {
+    let mut fixture = in_three_zones(&times(8, &[2, 0, 1], GIB, 100));
+    fixture.producers = (0..8).map(|partition| (partition, vec![("c", 100)])).collect();
+    fixture.add_broker(1000);
+    fixture.change_brokers(|_, broker| _ = broker.rack.get_or_insert("a".to_owned()));
+    fixture.pass(3);
+    fixture.rebalance_with_new_operator();
+    assert_eq!(fixture.world.controller.chunks.in_use(3), 4);
+    assert!(fixture.states().iter().all(|state| state.replicas[0] == 2));
+}

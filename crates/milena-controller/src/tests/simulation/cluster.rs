@@ -9,7 +9,7 @@ use milena_internal::usage::{Disk, PartitionUsage, Response, heaviest};
 use uuid::Uuid;
 
 use crate::tests::World;
-use crate::{Broker, ChunkWrite, Cluster, Liveness};
+use crate::{Broker, ChunkWrite, Cluster, Liveness, MOVE_REASONS};
 
 pub(super) const GIB: u64 = 1 << 30;
 
@@ -23,8 +23,9 @@ pub(super) struct Simulation {
     pub sizes: BTreeMap<Uuid, u64>,
     /// A broker that does not respond to usage requests.
     pub silent: Option<i32>,
-    /// The replicas that reassignments have added and removed during the current wait.
+    /// The replicas that reassignments have added during the current wait.
     added: BTreeSet<(PartitionKey, i32)>,
+    /// The replicas removed since the KafkaCluster last changed or a broker started. None may come back.
     removed: BTreeSet<(PartitionKey, i32)>,
 }
 
@@ -42,8 +43,30 @@ impl Simulation {
 
     pub fn change(&mut self, change: impl FnOnce(&mut Cluster)) {
         let mut cluster = self.world.cluster.clone().unwrap();
+        self.removed.clear();
         change(&mut cluster);
         self.world.set_cluster(Some(cluster));
+    }
+
+    /// Enables load balancing with tolerances that no load exceeds.
+    pub fn tolerate_any_load(&mut self) {
+        self.change(|Cluster { balance, .. }| {
+            (balance.enabled, balance.disk_tolerance_percent, balance.traffic_tolerance_percent) =
+                (true, 100, 200);
+        });
+    }
+
+    /// Returns the number of moves that load balancing has made.
+    pub fn balancing_moves(&self) -> usize {
+        self.world.notes.iter().filter(|note| MOVE_REASONS.contains(&note.reason)).count()
+    }
+
+    /// Asserts that the brokers' numbers of replicas and of preferred leaders each differ by at most 1.
+    pub fn assert_even_totals(&self) {
+        let shares = self.brokers().into_iter().map(|id| self.world.controller.chunks.load().share(id));
+        let (replicas, leaders): (Vec<_>, Vec<_>) = shares.map(|it| (it.replicas, it.leaders)).unzip();
+        let is_even = |counts: &[usize]| counts.iter().max().unwrap() - counts.iter().min().unwrap() <= 1;
+        assert!(is_even(&replicas) && is_even(&leaders), "replicas {replicas:?}, leaders {leaders:?}");
     }
 
     pub fn zone(&self, broker: i32) -> char {
@@ -56,6 +79,7 @@ impl Simulation {
     }
 
     pub fn start(&mut self, id: i32) {
+        self.removed.clear();
         self.world.start(id, true);
         let rack = Some(self.zone(id).to_string());
         self.world.set_broker(id, Broker { rack, tells_usage: true, ..self.world.brokers[&id].clone() });
@@ -168,7 +192,6 @@ impl Simulation {
     /// Runs until nothing happens, and returns the bytes copied.
     pub fn settle(&mut self) -> u64 {
         self.run();
-        self.removed.clear();
         std::mem::take(&mut self.added).iter().map(|(key, _)| self.size(*key)).sum()
     }
 

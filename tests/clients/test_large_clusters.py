@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import statistics
 import time
 
 import pytest
@@ -31,10 +32,21 @@ def assert_spread(cluster, brokers):
 
 
 def restart(cluster, broker):
+    """Returns the seconds from SIGTERM until the broker has left all ISRs, and from its start until it is back."""
+    begun = time.monotonic()
     cluster.stop(f"demo-{broker}")
     cluster.topics.wait_until_in_sync(down=[broker])
+    left = time.monotonic()
     cluster.start_brokers([broker])
     cluster.topics.wait_until_in_sync()
+    return left - begun, time.monotonic() - left
+
+
+def restart_each(cluster, brokers):
+    with cluster.measured(f"restart {len(brokers)} of {cluster.size} brokers"):
+        times = [restart(cluster, broker) for broker in brokers]
+    for step, seconds in zip(("leave", "rejoin"), zip(*times, strict=True), strict=True):
+        print(f"{step} the ISRs: median {statistics.median(seconds):.1f} seconds, at most {max(seconds):.1f}")
 
 
 def rebuild(cluster, broker, brokers):
@@ -98,9 +110,7 @@ def test_routine_operations_lose_no_record(tmp_path, subtests):
             with subtests.test("spread after the scale-out"):
                 assert_spread(cluster, range(LARGE))
 
-            with cluster.measured("restart each broker"):
-                for broker in range(LARGE):
-                    restart(cluster, broker)
+            restart_each(cluster, range(LARGE))
 
             remaining = range(LARGE - 3)
             with cluster.measured("drain 3 brokers"):
@@ -137,5 +147,4 @@ def test_idle_load_on_the_api_server_is_linear(tmp_path):
         cluster.topics.create(TOPICS[:3], 100)
         with cluster.measured("100 idle brokers with 300 partitions"):
             time.sleep(IDLE_SECONDS)
-        with cluster.measured("restart 1 of 100 brokers"):
-            restart(cluster, 50)
+        restart_each(cluster, range(50, 53))

@@ -2,6 +2,7 @@
 
 import collections
 import contextlib
+import functools
 import json
 import re
 import ssl
@@ -21,6 +22,9 @@ CLUSTER_PATH = f"apis/milena.dev/v1alpha1/namespaces/{operated.NAMESPACE}/kafkac
 API_METRICS = {
     "requests": "apiserver_request_total",
     "watch events": "apiserver_watch_events_total",
+    "partition writes": 'apiserver_request_total{code="200".*"kafkapartitions".*verb="(?:PATCH|PUT)".*',
+    # Includes the attempts that the API server repeats because of a concurrent write.
+    "etcd attempts": 'etcd_requests_total{.*operation="update".*kafkapartitions.*',
     "CPU seconds": "process_cpu_seconds_total",
 }
 
@@ -82,16 +86,21 @@ class Topics:
                 assert partition["LeaderId"] in partition["IsrNodes"], partition
             return True
 
-        wait.until(check, "the ISRs", every=0.5)
+        wait.until(check, "the ISRs", every=0.2)
 
     def fill(self, topic, batches, batch_bytes):
-        """Appends the same batches to each partition."""
+        """Appends the same batches to each partition, and starts over on a partition whose leader changes."""
         batch = wire.batch([bytes(batch_bytes)])
         addresses = {one["NodeId"]: f"{one['Host']}:{one['Port']}" for one in self.metadata()["Brokers"]}
-        for partition in self.layout()[topic]:
-            with wire.Connection(addresses[partition["LeaderId"]]) as connection:
-                for _ in range(batches):
-                    assert connection.produce(topic, partition["PartitionIndex"], batch)[0] == 0
+
+        def append(index):
+            leader = next(one["LeaderId"] for one in self.layout()[topic] if one["PartitionIndex"] == index)
+            assert leader in addresses
+            with wire.Connection(addresses[leader]) as connection:
+                return all(connection.produce(topic, index, batch)[0] == 0 for _ in range(batches))
+
+        for index in range(len(self.layout()[topic])):
+            wait.until(functools.partial(append, index), "the leader", every=0.5)
 
 
 class LargeCluster(operated.Cluster):

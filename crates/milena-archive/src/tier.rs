@@ -19,6 +19,7 @@ mod mark;
 mod object;
 mod origin;
 mod packer;
+mod permit;
 mod pins;
 mod plan;
 mod quota;

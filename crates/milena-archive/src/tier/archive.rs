@@ -105,7 +105,7 @@ pub struct Archive {
     pub(super) readers: Semaphore,
     /// Allows only one compaction of records in the bucket at a time, because each needs a large map of
     /// record keys in memory.
-    pub(super) cleaner: Semaphore,
+    pub(super) cleaner: Arc<Semaphore>,
     pub(super) copy_quota: Quota,
     pub(super) fetch_quota: Quota,
     pub(super) indexes: Slots<ObjectId, Index>,
@@ -147,7 +147,7 @@ impl Archive {
             copiers: permits(limits.copiers),
             copier_count: Mutex::new(limits.copiers.clamp(1, Semaphore::MAX_PERMITS)),
             readers: permits(limits.readers),
-            cleaner: permits(1),
+            cleaner: Arc::new(permits(1)),
             copy_quota: Quota::unlimited(),
             fetch_quota: Quota::unlimited(),
             indexes: Slots::new(INDEX_CACHE_LIMITS.0, INDEX_CACHE_LIMITS.1),

@@ -3,30 +3,86 @@
 //!
 //! Local logs are compacted too, but they keep their tombstones, because the older records that a tombstone
 //! deletes may still be in the bucket.
+//!
+//! A compaction reads the whole partition, so it advances by one step per round of the keeper. Uploads and
+//! retention run between the steps.
+
+use std::{collections::VecDeque, sync::Arc};
 
 use milena_storage::Compaction;
-use tokio::sync::SemaphorePermit;
+use tokio::sync::OwnedSemaphorePermit;
 use tracing::{error, info};
 
 use super::{
-    ArchivedLog, Keeper, Policy, RestoreHold, TierError, keeper::delete_at_ms, plan, run_blocking,
+    Keeper, Policy, RestoreHold, TierError, keeper::delete_at_ms, permit::PermitRequest, plan, run_blocking,
     upload::Writer,
 };
 use crate::manifest::{Manifest, Segment};
 
 /// Delay before the next compaction after a failure other than a bucket error, in milliseconds.
 const PAUSE_AFTER_FAILURE_MS: i64 = 600_000;
+/// Maximum number of uploads between two steps of a compaction, so that it ends even if uploads never do.
+const MAX_UPLOADS_PER_STEP: u32 = 4;
+
+/// The progress of a partition's next compaction or merge. It is safe to reset between rounds.
+#[derive(Default)]
+pub(super) enum RewriteState {
+    #[default]
+    Idle,
+    /// Waits for the upload of the segments below this offset, which were sealed when the rewrite became due.
+    AwaitingUploads(i64),
+    /// Waits for other partitions, because only one per broker may rewrite segments at a time.
+    Queued(PermitRequest),
+    Compacting(Box<CompactionRun>),
+}
+
+impl RewriteState {
+    /// Abandons a queued or running rewrite, so that a failing partition does not block the others.
+    pub(super) fn release_permit(&mut self) {
+        if !matches!(self, RewriteState::AwaitingUploads(_)) {
+            *self = RewriteState::Idle;
+        }
+    }
+}
+
+/// A compaction in progress.
+pub(super) struct CompactionRun {
+    compaction: Compaction,
+    /// The segments to compact.
+    sources: Vec<Segment>,
+    /// The groups that remain to be rewritten, oldest first. `None` while keys are being collected.
+    groups: Option<VecDeque<Vec<Segment>>>,
+    first_dirty: i64,
+    /// Whether `sources` leave out restored records. Tombstones then stay and the manifest records no
+    /// progress, so that a later run applies all newer keys to those records.
+    skips_restored: bool,
+    /// The manifest after the last step.
+    manifest: Arc<Manifest>,
+    uploads_since_step: u32,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl CompactionRun {
+    /// Returns whether segments were only appended or expired since the last step. After any other change,
+    /// such as a repair, the bucket may lack the records whose keys this run has collected.
+    fn applies_to(&self, manifest: &Manifest) -> bool {
+        manifest.segments.starts_with(self.manifest.segments_from(manifest.start))
+    }
+}
 
 impl Keeper {
-    /// Compacts, or merges small segments, if that is due. Returns whether there may be more to do.
-    pub(super) async fn rewrite(&mut self, policy: &Policy) -> Result<bool, TierError> {
+    /// Takes one step of a compaction, or merges small segments, if that is due. Returns whether there may be
+    /// more to do.
+    pub(super) async fn rewrite(&mut self, policy: &Policy, has_uploaded: bool) -> Result<bool, TierError> {
+        // A step that fails or is canceled drops the state, and with it the permit.
+        let state = std::mem::take(&mut self.rewrite_state);
         let may_tier = policy.tier.copies() && self.local.remote().allows_tiering(self.leader_epoch);
         if !may_tier || !policy.all_read_bucket || policy.now_ms < self.clean_at_ms {
             return Ok(false);
         }
         let done = match policy.log.cleanup_compact {
-            true => self.compact(policy).await,
-            false => self.merge(policy).await,
+            true => self.compact(state, policy, has_uploaded).await,
+            false => self.merge(state, policy).await,
         };
         if let Err(error @ (TierError::Damaged { .. } | TierError::Missing(_) | TierError::Local(_))) = &done
         {
@@ -38,18 +94,78 @@ impl Keeper {
         done
     }
 
-    async fn merge(&mut self, policy: &Policy) -> Result<bool, TierError> {
-        let (manifest, log) = (self.manifest()?, self.log.clone());
+    /// Returns the broker's permit to rewrite segments, unless uploads or other partitions come first.
+    fn try_begin_rewrite(
+        &mut self,
+        state: RewriteState,
+        policy: &Policy,
+    ) -> Result<Option<OwnedSemaphorePermit>, TierError> {
+        let backlog_end = match state {
+            RewriteState::AwaitingUploads(end) => end,
+            _ => self.local.reader().active_segment().base_offset,
+        };
+        let mut request = match state {
+            RewriteState::Queued(request) => request,
+            _ if self.next_upload(policy)?.is_some_and(|offsets| offsets.start < backlog_end) => {
+                self.rewrite_state = RewriteState::AwaitingUploads(backlog_end);
+                return Ok(None);
+            }
+            _ => PermitRequest::new(self.log.archive.cleaner.clone(), self.log.clone()),
+        };
+        let permit = request.try_take();
+        if permit.is_none() {
+            self.rewrite_state = RewriteState::Queued(request);
+        }
+        Ok(permit)
+    }
+
+    async fn merge(&mut self, state: RewriteState, policy: &Policy) -> Result<bool, TierError> {
+        let manifest = self.manifest()?;
         let Some(group) = plan::segments_to_merge(&manifest, policy) else { return Ok(false) };
-        let Some(_turn) = acquire_rewrite_permit(&log).await else { return Ok(true) };
+        let Some(_permit) = self.try_begin_rewrite(state, policy)? else { return Ok(false) };
         let merged = self.rewrite_group(None, &manifest, &group).await?;
         self.change(|next| merged.into_iter().for_each(|merged| next.replace(merged, delete_at_ms(policy))))
             .await?;
         Ok(true)
     }
 
-    async fn compact(&mut self, policy: &Policy) -> Result<bool, TierError> {
-        let (manifest, log) = (self.manifest()?, self.log.clone());
+    async fn compact(
+        &mut self,
+        state: RewriteState,
+        policy: &Policy,
+        has_uploaded: bool,
+    ) -> Result<bool, TierError> {
+        let run = match state {
+            RewriteState::Compacting(run) if run.applies_to(&*self.manifest()?) => Some(run),
+            state => self.begin_compaction(state, policy)?.map(Box::new),
+        };
+        let Some(mut run) = run else { return Ok(false) };
+        run.uploads_since_step += u32::from(has_uploaded);
+        if !has_uploaded || run.uploads_since_step >= MAX_UPLOADS_PER_STEP {
+            match run.groups {
+                None => self.collect_next_keys(&mut run, policy).await?,
+                Some(_) => self.compact_next_group(&mut run, policy).await?,
+            }
+            (run.manifest, run.uploads_since_step) = (self.manifest()?, 0);
+        }
+        if run.groups.as_ref().is_some_and(VecDeque::is_empty) {
+            self.newer_cleaned_to = run.compaction.end();
+            info!(
+                partition = %self.log.folder, end = run.compaction.end(), bytes_after = run.manifest.bytes(),
+                "segments compacted in the bucket"
+            );
+        } else {
+            self.rewrite_state = RewriteState::Compacting(run);
+        }
+        Ok(true)
+    }
+
+    fn begin_compaction(
+        &mut self,
+        state: RewriteState,
+        policy: &Policy,
+    ) -> Result<Option<CompactionRun>, TierError> {
+        let manifest = self.manifest()?;
         let hold = RestoreHold::on_compaction(&manifest, &policy.log, policy.now_ms);
         let (segments, cleaned_to) = match hold {
             Some(hold) => (hold.newer(&manifest), hold.end.max(self.newer_cleaned_to)),
@@ -58,80 +174,84 @@ impl Keeper {
         let (Some(sources), Some(limits)) =
             (plan::segments_to_clean(segments, cleaned_to, policy), &policy.cleaner)
         else {
-            return Ok(false);
+            return Ok(None);
         };
-        let Some(_turn) = acquire_rewrite_permit(&log).await else { return Ok(true) };
+        let Some(permit) = self.try_begin_rewrite(state, policy)? else { return Ok(None) };
         let dirty = cleaned_to.max(manifest.start)..sources.last().map_or(0, |last| last.end);
         // Delete horizons are in wall-clock time. In trusted time, they would pass early once a jump is trusted.
         let now_ms = policy.now_ms.saturating_add(milena_storage::clock::doubted_ms());
-        let compaction = Compaction::new(limits, dirty, policy.log.delete_retention_ms, now_ms);
-        self.clean(compaction, &manifest, sources, hold.is_some(), policy).await?;
-        let (bytes_before, bytes_after) = (manifest.bytes(), self.manifest()?.bytes());
-        info!(partition = %log.folder, bytes_before, bytes_after, "segments compacted in the bucket");
-        Ok(true)
+        Ok(Some(CompactionRun {
+            first_dirty: dirty.start,
+            compaction: Compaction::new(limits, dirty, policy.log.delete_retention_ms, now_ms)
+                .keeping_tombstones(hold.is_some()),
+            sources: sources.to_vec(),
+            groups: None,
+            skips_restored: hold.is_some(),
+            manifest,
+            uploads_since_step: 0,
+            _permit: permit,
+        }))
     }
 
-    /// Compacts `sources`. If they leave out restored records, tombstones stay and the manifest records no progress,
-    /// so that a later run applies all newer keys to those records.
-    async fn clean(
-        &mut self,
-        compaction: Compaction,
-        manifest: &Manifest,
-        sources: &[Segment],
-        skips_restored: bool,
-        policy: &Policy,
-    ) -> Result<(), TierError> {
-        let mut compaction = compaction.keeping_tombstones(skips_restored);
-        let first_dirty = compaction.end();
-        self.collect_keys(&mut compaction, manifest, sources).await?;
-        let end = compaction.end();
-        if end == first_dirty {
+    /// Collects the keys of the next dirty segment. Ends the first pass if none is left or the key map is full.
+    async fn collect_next_keys(&self, run: &mut CompactionRun, policy: &Policy) -> Result<(), TierError> {
+        let manifest = self.manifest()?;
+        run.compaction.mark_keys_collected_to(manifest.start);
+        let next = run.sources.partition_point(|segment| segment.end <= run.compaction.end());
+        if let Some(segment) = run.sources.get(next)
+            && self.collect_keys(&mut run.compaction, &manifest, segment).await?
+            && next + 1 < run.sources.len()
+        {
+            return Ok(());
+        }
+        let end = run.compaction.end();
+        if end == run.first_dirty {
             let reason = "log.cleaner.dedupe.buffer.size is too small for the keys of one batch";
             return Err(TierError::Local(reason.to_owned()));
         }
-        let sources =
-            sources.get(..sources.partition_point(|segment| segment.start < end)).unwrap_or_default();
-        let groups = plan::group_to_clean(sources, policy.log.segment_bytes.into());
-        // Replace the groups of segments one by one, oldest first, so that no tombstone is removed before the
-        // value that it deletes.
-        for (number, group) in groups.iter().enumerate() {
-            let cleaned = self.rewrite_group(Some(&mut compaction), manifest, group).await?;
-            self.change(|next| {
-                cleaned.into_iter().for_each(|cleaned| next.replace(cleaned, delete_at_ms(policy)));
-                if number + 1 == groups.len() && !skips_restored {
-                    next.cleaned_to = end;
-                }
-            })
-            .await?;
-        }
-        self.newer_cleaned_to = end;
+        run.sources.retain(|segment| segment.start < end);
+        run.groups = Some(plan::group_to_clean(&run.sources, policy.log.segment_bytes.into()).into());
         Ok(())
     }
 
-    /// Runs the first pass of compaction, which finds the newest offset of each key until the key map is
-    /// full.
+    /// Finds the newest offset of each key in a segment. Returns `false` if the key map is full.
     async fn collect_keys(
         &self,
         compaction: &mut Compaction,
         manifest: &Manifest,
-        sources: &[Segment],
-    ) -> Result<(), TierError> {
-        let first_dirty = compaction.end();
-        for segment in
-            sources.get(sources.partition_point(|segment| segment.end <= first_dirty)..).unwrap_or_default()
-        {
-            let (object, index) = self.log.open(manifest, segment).await?;
-            for chunk in object.chunks(&index, first_dirty) {
-                let batches = self.log.archive.read_served(&object, chunk, first_dirty).await?;
-                if !run_blocking(|| compaction.collect_keys(&batches, &index.aborted))
-                    .map_err(|error| object.damaged(error))?
-                {
-                    return Ok(());
-                }
+        segment: &Segment,
+    ) -> Result<bool, TierError> {
+        let from = compaction.end();
+        let (object, index) = self.log.open(manifest, segment).await?;
+        for chunk in object.chunks(&index, from) {
+            let batches = self.log.archive.read_served(&object, chunk, from).await?;
+            if !run_blocking(|| compaction.collect_keys(&batches, &index.aborted))
+                .map_err(|error| object.damaged(error))?
+            {
+                return Ok(false);
             }
-            compaction.mark_keys_collected_to(segment.end);
         }
-        Ok(())
+        compaction.mark_keys_collected_to(segment.end);
+        Ok(true)
+    }
+
+    /// Replaces the oldest remaining group. In this order, no tombstone is removed before the value that it
+    /// deletes.
+    async fn compact_next_group(
+        &mut self,
+        run: &mut CompactionRun,
+        policy: &Policy,
+    ) -> Result<(), TierError> {
+        let (manifest, groups) = (self.manifest()?, run.groups.get_or_insert_default());
+        let mut group = groups.pop_front().unwrap_or_default();
+        group.retain(|segment| segment.end > manifest.start);
+        let cleaned_to = (groups.is_empty() && !run.skips_restored).then(|| run.compaction.end());
+        let cleaned = self.rewrite_group(Some(&mut run.compaction), &manifest, &group).await?;
+        self.change(|next| {
+            cleaned.into_iter().for_each(|cleaned| next.replace(cleaned, delete_at_ms(policy)));
+            next.cleaned_to = cleaned_to.unwrap_or(next.cleaned_to);
+        })
+        .await
     }
 
     /// Rewrites a group of segments as one object, and compacts the records if `compaction` is given. Returns
@@ -190,16 +310,5 @@ impl Keeper {
         let cleaned = writer.finish(last.end, &producers, last.copied_ms).await;
         archive.counters.copy.count(&cleaned, |segment| segment.bytes);
         cleaned.map(Some)
-    }
-}
-
-/// Waits for this partition's turn to compact or merge segments, which only one partition per broker may do
-/// at a time. Returns `None` if other tiering work comes up for the partition first, so that its uploads are
-/// not delayed.
-async fn acquire_rewrite_permit(log: &ArchivedLog) -> Option<SemaphorePermit<'_>> {
-    tokio::select! {
-        biased;
-        turn = log.archive.cleaner.acquire() => turn.ok(),
-        () = log.until_work() => None,
     }
 }

@@ -25,6 +25,7 @@ use super::{
     ArchivedLog, Policy, RemoteTracker, TierError,
     adopt::CopyStep,
     audit::missing_segments,
+    compact::RewriteState,
     lineage::{self, Lineage},
     plan::{self, DAY_MS},
     run_blocking,
@@ -119,6 +120,7 @@ pub struct Keeper {
     lost_races: u32,
     /// Earliest time of the next compaction or merge.
     pub(super) clean_at_ms: i64,
+    pub(super) rewrite_state: RewriteState,
     /// The offset up to which this leader has compacted the records after a [`RestoreHold`](super::RestoreHold).
     pub(super) newer_cleaned_to: i64,
     /// A restored cluster copies the original cluster's segments to its own bucket prefix, newest first. This
@@ -155,6 +157,7 @@ impl Keeper {
             has_swept: false,
             lost_races: 0,
             clean_at_ms: 0,
+            rewrite_state: RewriteState::Idle,
             newer_cleaned_to: 0,
             borrowed_below: i64::MAX,
             adopted_to: 0,
@@ -162,7 +165,7 @@ impl Keeper {
     }
 
     /// Runs the work that is due for this partition in the bucket: uploading at most one segment, applying
-    /// retention, and compacting. Returns whether there may be more work. Cancel safe.
+    /// retention, and one step of compaction. Returns whether there may be more work. Cancel safe.
     ///
     /// # Errors
     /// The reason why the work ended early. No data is lost.
@@ -171,6 +174,7 @@ impl Keeper {
         let is_trouble = |error: &&TierError| !matches!(error, TierError::Changed);
         self.log.set_last_error(done.as_ref().err().filter(is_trouble));
         if done.is_err() {
+            self.rewrite_state.release_permit();
             // The failure may have left an uploaded object that no manifest lists, so schedule a search for
             // such objects.
             self.sweep_at_ms = self.sweep_at_ms.min(policy.now_ms.saturating_add(policy.delete_delay_ms));
@@ -183,6 +187,7 @@ impl Keeper {
             || self.log.archive.bucket.fenced().is_some()
         {
             self.held = None;
+            self.rewrite_state.release_permit();
             let taken = self.take_over(policy).await;
             taken.inspect_err(|_| self.held = None)?;
         }
@@ -196,7 +201,7 @@ impl Keeper {
         self.sweep(policy).await?;
         let deleted = self.delete_retired(policy).await?;
         self.refresh_origin_segments().await?;
-        let cleaned = self.copy_borrowed(policy).await? || self.rewrite(policy).await?;
+        let cleaned = self.copy_borrowed(policy).await? || self.rewrite(policy, copied).await?;
         Ok(copied || repaired || deleted || cleaned)
     }
 
@@ -574,29 +579,38 @@ impl Keeper {
         Ok(())
     }
 
+    /// Returns the offsets that the manifest lacks of the next sealed segment, if its upload is due.
+    pub(super) fn next_upload(&self, policy: &Policy) -> Result<Option<Range<i64>>, TierError> {
+        let reader = self.local.reader();
+        let (from, active) = (self.manifest()?.end().max(reader.log_start_offset()), reader.active_segment());
+        if !policy.tier.copies() || from >= active.base_offset {
+            return Ok(None);
+        }
+        let (waiting, stable_end) =
+            (run_blocking(|| reader.sealed_segments(from, i64::MIN))?, self.local.stable_end());
+        let due = plan::next_to_copy(&waiting, active.bytes, stable_end, &policy.tier, policy.now_ms);
+        Ok(due.map(|due| from..due.end))
+    }
+
     /// Adds records of the oldest sealed segment that the manifest lacks, if that segment is due. Returns
     /// whether any were added.
     async fn copy_next(&mut self, policy: &Policy) -> Result<bool, TierError> {
         let (log, reader) = (self.log.clone(), self.local.reader());
-        let (from, active) = (self.manifest()?.end().max(reader.log_start_offset()), reader.active_segment());
-        let is_busy = self.update_busy_bytes(policy)?.is_some_and(|bytes| active.bytes >= bytes);
-        let mut due = None;
-        if policy.tier.copies() && from < active.base_offset {
-            let (waiting, stable_end) =
-                (run_blocking(|| reader.sealed_segments(from, i64::MIN))?, self.local.stable_end());
-            due = plan::next_to_copy(&waiting, active.bytes, stable_end, &policy.tier, policy.now_ms);
-        }
+        let is_busy =
+            self.update_busy_bytes(policy)?.is_some_and(|bytes| reader.active_segment().bytes >= bytes);
+        let due = self.next_upload(policy)?;
         if (due.is_some() || is_busy) && !self.local.remote().allows_tiering(self.leader_epoch) {
             return self.begin_tiering().await.map(|()| false);
         }
         let Some(due) = due else { return Ok(false) };
+        let from = due.start;
         // Take turns with restore points, which would upload the same records.
         let _copying = log.pins.copying.acquire().await;
         if log.waits_for_restore_point() {
             return Ok(false);
         }
         let epochs = reader.epochs();
-        let segments = match self.next_copy_step(from..due.end)? {
+        let segments = match self.next_copy_step(due)? {
             CopyStep::Adopt(objects) => {
                 objects.into_iter().map(|object| Segment { copied_ms: policy.now_ms, ..object }).collect()
             }

@@ -3,6 +3,7 @@
 #![allow(clippy::cast_possible_truncation, clippy::cast_possible_wrap, clippy::cast_sign_loss)]
 
 mod cases;
+mod compaction;
 mod deletions;
 mod mistakes;
 mod node;

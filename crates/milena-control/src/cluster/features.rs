@@ -43,6 +43,7 @@ static HAS_CHECKED_TIMESTAMPS: AtomicBool = AtomicBool::new(true);
 ///   restore points need (safety rule 23).
 /// - Level 3: the broker also supports `milena.replication.transport=object-storage`.
 /// - Level 4: the broker also saves slow partitions in packs for restore points.
+/// - Level 5: the broker also reads manifests and restore points that have pages.
 pub const OBJECT_STORAGE: &str = "milena.object.storage.version";
 static HAS_OBJECT_STORAGE: AtomicBool = AtomicBool::new(false);
 
@@ -73,7 +74,7 @@ pub struct Features(Vec<(String, i16)>);
 impl Features {
     /// Returns the features of this broker.
     pub fn own() -> Features {
-        let bucket = HAS_OBJECT_STORAGE.load(Ordering::Relaxed).then_some(&(OBJECT_STORAGE, 4));
+        let bucket = HAS_OBJECT_STORAGE.load(Ordering::Relaxed).then_some(&(OBJECT_STORAGE, 5));
         let timestamps = HAS_CHECKED_TIMESTAMPS.load(Ordering::Relaxed).then_some(&(CHECKED_TIMESTAMPS, 1));
         let all = OWN.iter().chain(timestamps).chain(bucket);
         Features(all.map(|(name, level)| ((*name).to_owned(), *level)).collect())

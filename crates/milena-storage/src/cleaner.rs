@@ -43,6 +43,7 @@ pub use external::Compaction;
 pub use task::CleanTask;
 pub use throttle::Throttle;
 
+pub(crate) use filter::{MAX_DECOMPRESSED, with_horizon};
 pub(crate) use install::adopt_swaps;
 
 /// Resource limits of one cleaner run.

@@ -3,7 +3,9 @@
 
 use std::collections::HashMap;
 
-use milena_records::{Batch, BatchBuilder, BatchHeader, Header, Record, RecordsError, deletion};
+use milena_records::{
+    Batch, BatchBuilder, BatchHeader, DELETE_HORIZON_BIT, Header, Record, RecordsError, deletion,
+};
 
 use super::{
     offset_map::{Full, OffsetMap},
@@ -13,7 +15,7 @@ use crate::{log::marker_of, producer::LastRecord};
 
 /// Maximum decompressed batch size in bytes. A larger batch is retained unchanged, unless it exceeds the
 /// broker's per-batch memory limit first, which fails the cleaner run.
-const MAX_DECOMPRESSED: usize = 256 << 20;
+pub(crate) const MAX_DECOMPRESSED: usize = 256 << 20;
 
 /// The result of filtering a batch.
 #[derive(Debug, PartialEq, Eq)]
@@ -103,7 +105,7 @@ impl Filter<'_> {
                 return Ok(self.filter_emptied_batch(header));
             }
             if self.lacks_horizon(header) {
-                return self.with_horizon(batch);
+                return with_horizon(batch, Some(self.new_horizon())).map(Retained::Some);
             }
         }
         Ok(Retained::All)
@@ -178,16 +180,6 @@ impl Filter<'_> {
         self.now_ms.saturating_add(self.delete_retention_ms.unwrap_or(i64::MAX))
     }
 
-    /// Rewrites a control batch with a delete horizon, the time after which compaction may remove its
-    /// transaction marker.
-    fn with_horizon(&self, batch: &Batch<'_>) -> Result<Retained, RecordsError> {
-        let mut builder = BatchBuilder::from_original(&batch.header)?.delete_horizon(self.new_horizon());
-        for record in &batch.records(MAX_DECOMPRESSED)? {
-            append(&mut builder, &record?)?;
-        }
-        Ok(Retained::Some(builder.build()?.into()))
-    }
-
     /// Handles a batch whose records are all removed. Its header stays as an empty batch if it holds a
     /// producer's last sequence number or epoch, or if it is the last batch of its segment. An empty last
     /// batch lets consumers advance past the offset gap, and keeps recovery from mistaking the gap for lost
@@ -208,6 +200,20 @@ impl Filter<'_> {
         }
         Retained::Some(header.emptied().to_bytes().to_vec())
     }
+}
+
+/// Rewrites a batch with another delete horizon, the time after which compaction may remove its tombstones
+/// or its transaction marker.
+pub(crate) fn with_horizon(batch: &Batch<'_>, horizon_ms: Option<i64>) -> Result<Vec<u8>, RecordsError> {
+    let attributes = batch.header.attributes.without(DELETE_HORIZON_BIT);
+    let mut builder = BatchBuilder::from_original(&BatchHeader { attributes, ..batch.header })?;
+    if let Some(horizon_ms) = horizon_ms {
+        builder = builder.delete_horizon(horizon_ms);
+    }
+    for record in &batch.records(MAX_DECOMPRESSED)? {
+        append(&mut builder, &record?)?;
+    }
+    Ok(builder.build()?.into())
 }
 
 fn append(builder: &mut BatchBuilder, record: &Record<'_>) -> Result<(), RecordsError> {

@@ -4,6 +4,7 @@
 //! renames them over the old files.
 
 mod assemble;
+mod horizon;
 mod plan;
 
 use std::{

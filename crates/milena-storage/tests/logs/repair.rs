@@ -693,3 +693,73 @@ fn segment_that_is_sealed_after_a_restart_is_not_damaged() {
         }
     }
 }
+
+/// A peer that records the offsets that it is asked for.
+struct RecordingPeer(LogReader, Vec<Range<i64>>);
+
+impl RepairSource for RecordingPeer {
+    fn fetch(&mut self, offsets: Range<i64>) -> Result<Chunk, StorageError> {
+        self.1.push(offsets.clone());
+        self.0.read_chunk(offsets)
+    }
+}
+
+/// Returns a log with 2 batches per segment, and with tombstones at the offsets in `deleted`.
+fn with_horizon(horizon_ms: Option<i64>, deleted: &[i64], codec: Compression) -> Replica {
+    let batch = |offset: i64| {
+        let mut builder = BatchBuilder::new(0).compression(codec);
+        let value = (!deleted.contains(&offset)).then_some(&b"value"[..]);
+        builder.append(NOW, Some(&offset.to_be_bytes()), value, &[]).unwrap();
+        builder.build().unwrap()
+    };
+    let mut replica = Replica::new(&(0..9).map(batch).collect::<Vec<_>>(), 2, true);
+    replica.reconfigure(|config| config.segment_bytes = 1);
+    horizon_ms.into_iter().for_each(|now_ms| replica.compact(now_ms));
+    replica
+}
+
+/// Damages the second segment, and checks that its repair restores every byte without another segment.
+fn assert_repaired_alone(
+    replica: &mut Replica,
+    peer: &Replica,
+    case: &str,
+    damage: impl FnOnce(&mut Vec<u8>),
+) {
+    let (original, mut source) = (replica.content(), RecordingPeer(peer.log.reader(), Vec::new()));
+    assert_ne!(original, peer.content());
+    replica.change(2, "log", damage);
+    replica.repair(&mut source);
+    assert!(source.1.iter().all(|offsets| offsets.start >= 2 && offsets.end <= 4), "{case}: {:?}", source.1);
+    assert_eq!(replica.content(), original, "{case}");
+}
+
+#[test]
+fn copy_with_another_delete_horizon_repairs_one_segment() {
+    for codec in [Compression::None, Compression::Zstd] {
+        let [mut replica, peer] = [NOW + 1, NOW + 100_000].map(|ms| with_horizon(Some(ms), &[2], codec));
+        for byte in 0..fs::read(replica.path(2, "log")).unwrap().len() {
+            assert_repaired_alone(&mut replica, &peer, &format!("{codec:?}, byte {byte}"), |bytes| {
+                bytes[byte] ^= 0x41
+            });
+        }
+    }
+}
+
+#[test]
+fn delete_horizon_on_only_one_replica_repairs_one_segment() {
+    for horizons in [[Some(NOW + 1), None], [None, Some(NOW + 1)]] {
+        let [mut replica, peer] = horizons.map(|ms| with_horizon(ms, &[2, 6], Compression::None));
+        assert_repaired_alone(&mut replica, &peer, &format!("{horizons:?}"), |bytes| bytes[65] ^= 1);
+    }
+}
+
+#[test]
+fn lost_delete_horizon_is_taken_from_a_nearby_batch() {
+    for (neighbor, zeros) in [(3, 65), (1, usize::MAX), (5, usize::MAX)] {
+        let [mut replica, peer] =
+            [NOW + 1, NOW + 100_000].map(|ms| with_horizon(Some(ms), &[2, neighbor], Compression::None));
+        assert_repaired_alone(&mut replica, &peer, &format!("offset {neighbor}"), |bytes| {
+            bytes.iter_mut().take(zeros).for_each(|byte| *byte = 0);
+        });
+    }
+}

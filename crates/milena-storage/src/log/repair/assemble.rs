@@ -2,9 +2,9 @@
 
 use std::{ops::Range, sync::Arc};
 
-use milena_records::{Batch, Batches, CRC_START, HEADER_LEN, PREFIX_LEN};
+use milena_records::{Batches, CRC_START, HEADER_LEN, PREFIX_LEN};
 
-use super::RepairSource;
+use super::{RepairSource, horizon};
 use crate::{
     error::StorageError,
     log::placeholder::are_placeholders,
@@ -21,8 +21,10 @@ pub(super) enum Method {
     /// Fills the holes from this copy.
     FillFrom(usize),
     /// Like `FillFrom`, but takes only the batches whose offset or CRC is still readable in the hole. The copy
-    /// may have others that compaction has removed here.
+    /// may have others that compaction has removed here. The batches keep their local delete horizons.
     MatchFrom(usize),
+    /// Like `FillFrom`, but replaces the copy's delete horizons with this one.
+    FillWithHorizon(usize, i64),
     /// Takes the whole segment from this copy.
     CopyFrom(usize),
 }
@@ -169,6 +171,11 @@ impl Assembler<'_> {
                 let batches = chunk.batches.map(|all| still_recognizable(draft, &all).into());
                 Some(Chunk::new(batches, chunk.end))
             }
+            (Method::FillWithHorizon(copy, horizon_ms), Err(hole)) => {
+                let chunk = self.fetch(Some(copy), offset..hole.offsets.end)?;
+                let batches = chunk.batches.map(|all| horizon::replace_all(&all, horizon_ms).into());
+                Some(Chunk::new(batches, chunk.end))
+            }
             _ => None,
         };
         if let Some(chunk) = preferred {
@@ -207,9 +214,18 @@ impl Assembler<'_> {
 fn still_recognizable(draft: &Draft, batches: &[u8]) -> Vec<u8> {
     let (mut kept, mut stored) = (Vec::new(), Vec::new());
     let Ok(file) = draft.segment.source() else { return kept };
-    for Batch { bytes, .. } in Batches::new(batches).map_while(Result::ok) {
+    let has_digest = draft.segment.expected_content().is_some();
+    for batch in Batches::new(batches).map_while(Result::ok) {
         stored.clear();
-        let read = file.read_range(draft.size.saturating_add(to_u64(kept.len())), CRC_START, &mut stored);
+        let position = draft.size.saturating_add(to_u64(kept.len()));
+        let len = batch.bytes.len().saturating_mul(horizon::MAX_GROWTH);
+        // The header may be readable even if a later disk block is not.
+        let read = file.read_range(position, len, &mut stored).or_else(|_| {
+            stored.clear();
+            file.read_range(position, HEADER_LEN, &mut stored)
+        });
+        let rewritten = has_digest.then(|| horizon::match_stored(&batch, &stored)).flatten();
+        let bytes = rewritten.as_deref().unwrap_or(batch.bytes);
         let is_equal = |field: Range<usize>| stored.get(field.clone()) == bytes.get(field);
         if read.is_ok() && (is_equal(0..size_of::<i64>()) || is_equal(PREFIX_LEN..CRC_START)) {
             kept.extend_from_slice(bytes);

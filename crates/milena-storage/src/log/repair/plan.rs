@@ -5,7 +5,10 @@
 
 use std::sync::Arc;
 
-use super::assemble::{Assembler, Draft, Method};
+use super::{
+    assemble::{Assembler, Draft, Method},
+    horizon,
+};
 use crate::{
     error::StorageError,
     segment::{Segment, with_ends},
@@ -44,6 +47,11 @@ impl Assembler<'_> {
         if damaged.is_empty() {
             return Ok(None);
         }
+        for (segment, end) in &damaged {
+            if let Some(draft) = self.fill_with_nearby_horizon(segments, segment, *end)? {
+                return Ok(only(draft));
+            }
+        }
         let (drafts, is_inexact) = self.best_copy(segments)?;
         if is_inexact {
             for (segment, end) in damaged {
@@ -70,7 +78,7 @@ impl Assembler<'_> {
         is_compacting: bool,
     ) -> Result<Option<Draft>, StorageError> {
         let copies = 0..self.source.copy_count();
-        let others = [Method::FillFrom, Method::MatchFrom, Method::CopyFrom].map(|it| copies.clone().map(it));
+        let others = [Method::MatchFrom, Method::FillFrom, Method::CopyFrom].map(|it| copies.clone().map(it));
         let mut uncompacted = Vec::new();
         for method in [Method::Fill].into_iter().chain(others.into_iter().flatten()) {
             let draft = match self.draft(segment, end, method) {
@@ -97,6 +105,30 @@ impl Assembler<'_> {
             Some(draft) if self.reader.is_uncompacted(end..i64::MAX)? => Ok(Some(draft)),
             _ => Ok(None),
         }
+    }
+
+    /// Returns a segment's original content, if a copy differs from it only in a delete horizon that a nearby
+    /// batch still has.
+    fn fill_with_nearby_horizon(
+        &mut self,
+        segments: &[Arc<Segment>],
+        segment: &Arc<Segment>,
+        end: i64,
+    ) -> Result<Option<Draft>, StorageError> {
+        let offset = segment.holes().first().map(|hole| hole.offsets.start);
+        let Some(offset) = offset.filter(|_| segment.expected_content().is_some()) else { return Ok(None) };
+        let adjacent = sealed(segments)
+            .filter(|(other, other_end)| *other_end >= segment.base_offset && other.base_offset <= end);
+        for horizon_ms in horizon::nearest(adjacent.map(|(other, end)| (&**other, end)), offset) {
+            for copy in 0..self.source.copy_count() {
+                match self.draft(segment, end, Method::FillWithHorizon(copy, horizon_ms)) {
+                    Ok(draft) if draft.is_exact() => return Ok(Some(draft)),
+                    Ok(_) | Err(StorageError::Corrupt { .. }) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+        }
+        Ok(None)
     }
 
     /// Returns a segment without a digest with its holes filled, if one copy's batches fit them exactly.

@@ -47,6 +47,10 @@ const FEW_RECORDS: i64 = 1_000;
 /// [`FEW_SECONDS`] seconds behind the source.
 const MANY_RECORDS: i64 = 1_000_000;
 const FEW_SECONDS: i64 = 2;
+/// Condition message for a source that lags after the cutover.
+pub(super) const WRITE_BACK_BEHIND: &str = "a failback must wait for write-back, which is limited by the round-trip time \
+    to the source: a partition sends at most 5 batches of a producer per round trip, and needs about 7 round trips per \
+    transaction. If the lag does not fall, use larger batches and transactions, or pause the producers";
 
 /// The timeouts and retry backoff of one mirror's cutover or failback.
 #[derive(Debug, Default)]
@@ -186,8 +190,10 @@ impl Round<'_> {
     fn start_blocker(&self, with_coordinators: bool) -> Option<Obstacle> {
         let pause = self.progress.given_up.as_ref().filter(|(_, until)| self.now.monotonic < *until);
         let awaited = || {
-            let behind = (!is_caught_up(self.snapshot.lag()))
-                .then_some("the switchover starts once the mirror has nearly caught up");
+            let behind = (!is_caught_up(self.snapshot.lag())).then_some(match self.record.plan.phase {
+                Phase::Here => WRITE_BACK_BEHIND,
+                _ => "the switchover starts once the mirror has nearly caught up",
+            });
             let message = behind.or_else(|| self.snapshot.awaited())?;
             let cause = self.snapshot.troubles(&self.record.plan).find(|trouble| trouble.message == message);
             Some(Obstacle::new(
@@ -300,7 +306,11 @@ impl Round<'_> {
     }
 
     fn continue_failback(&mut self) -> Option<Obstacle> {
+        // A lag that is low enough to start a failback can still take minutes to write back.
+        let is_behind = self.snapshot.lag().seconds > FEW_SECONDS;
         let unfinished = self.snapshot.unfinished(&self.record.plan);
+        let unfinished =
+            unfinished.map(|why| if is_behind { format!("{why}; {WRITE_BACK_BEHIND}") } else { why });
         match (self.abort_reason(unfinished.as_deref()), unfinished) {
             (Some(why), _) => self.abort(
                 Phase::Here,

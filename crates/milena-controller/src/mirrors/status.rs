@@ -11,7 +11,7 @@ use milena_crds::{KafkaMirror, KafkaMirrorStatus};
 use milena_reasons::Reason;
 use milena_reasons::condition_type::{CAUGHT_UP, READY};
 
-use super::rounds::is_caught_up;
+use super::rounds::{WRITE_BACK_BEHIND, is_caught_up};
 use super::snapshot::MirrorSnapshot;
 use super::{MirrorNote, Obstacle, blockers, missing};
 
@@ -73,6 +73,9 @@ pub(super) fn of_mirror(
                     Reason::NotKnown,
                     "the lag is unknown; see the Ready condition",
                 ),
+                (true, true) if phase == Phase::Here => {
+                    condition(CAUGHT_UP, false, Reason::CatchingUp, WRITE_BACK_BEHIND)
+                }
                 (true, true) => condition(
                     CAUGHT_UP,
                     false,

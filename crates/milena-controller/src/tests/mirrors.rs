@@ -330,3 +330,22 @@ fn a_status_is_bounded_and_written_only_for_a_reason() {
     assert_eq!(new_troubles(NAME, Some(&first), fixture.status()).len(), 1);
     assert_eq!(new_troubles(NAME, Some(fixture.status()), fixture.status()), []);
 }
+
+#[test]
+fn slow_write_back_is_explained_in_round_trips() {
+    let explained = |fixture: &Fixture| -> Vec<String> {
+        let conditions = fixture.status().conditions.iter();
+        conditions.filter(|one| one.message.contains("round trip")).map(|one| one.type_.clone()).collect()
+    };
+    let mut fixture = cut_over();
+    fixture.step(&with_lag(fixture.reports(&[]), 5_000, 60));
+    assert_eq!(explained(&fixture), ["CaughtUp"]);
+    fixture.set_serving(Serving::Source, false);
+    fixture.step(&with_lag(fixture.reports(&[]), 5_000, 60));
+    assert_eq!(explained(&fixture), ["Ready", "CaughtUp"]);
+    assert_eq!(fixture.steps(2, &["orders"]), [Returning; 2]);
+    fixture.clock += Duration::from_secs(5);
+    fixture.step(&with_lag(fixture.reports(&["orders"]), 500, 60));
+    assert_eq!(fixture.ready().0, "ReturnGivenUp");
+    assert_eq!(explained(&fixture), ["Ready"]);
+}

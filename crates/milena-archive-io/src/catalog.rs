@@ -8,7 +8,9 @@ use std::{
 
 use backon::BackoffBuilder as _;
 use bytes::Bytes;
-use milena_archive::catalog::{Catalog, CatalogTopic, Cluster, ClusterMetadata, GroupOffsets, LostRecords};
+use milena_archive::catalog::{
+    Catalog, CatalogTopic, Cluster, ClusterMetadata, GroupOffsets, LostRecords, RestorePoints,
+};
 use milena_config::BrokerConfig;
 use milena_control::cluster::{ClusterImage, OBJECT_STORAGE, Topic, User};
 use milena_crds::{
@@ -38,6 +40,10 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Those do not capture all partitions and offsets at the same instant, but they make newer records
 /// restorable.
 const FALLBACK_DELAY: Duration = Duration::from_secs(10 * 60);
+/// Time for which a fault of one topic fails all attempts before restore points except it, in milliseconds.
+const EXCEPTION_DELAY_MS: u64 = 5000;
+/// Maximum number of excepted topics that the `ObjectStorage` condition describes.
+const MAX_DESCRIBED_EXCEPTIONS: usize = 2;
 /// Timeout for a broker to respond while a restore point is taken, for steps that do not access the bucket.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for the step in which a broker uploads its records for a restore point.
@@ -66,6 +72,7 @@ pub(super) async fn maintain_restore_points(storage: &Storage, broker: &Services
         let mut expires = storage.has_deleted_topics.swap(false, Ordering::AcqRel);
         if !runs_cluster_tasks(node) {
             (last, failing_since, *storage.restore_point_error.lock(), expires) = (None, None, None, false);
+            *storage.exceptions.lock() = None;
         } else if last.as_ref().is_none_or(is_due) {
             let begun = Instant::now();
             let failure = write(storage, broker).await.err();
@@ -76,8 +83,8 @@ pub(super) async fn maintain_restore_points(storage: &Storage, broker: &Services
                 let is_overdue = failing_since.is_some_and(|since| since.elapsed() >= FALLBACK_DELAY);
                 is_written = is_overdue && write_without_cut(storage, broker).await.is_ok();
             }
-            *storage.restore_point_error.lock() = failure
-                .map(|error| format!("no consistent restore point: {error}. Start any broker that is down"));
+            *storage.restore_point_error.lock() =
+                failure.map(|error| format!("no consistent restore point: {error}"));
             last = is_written.then(|| (begun, describe(&image, &config)));
             expires |= is_written;
         }
@@ -110,10 +117,21 @@ pub(super) async fn write(storage: &Storage, broker: &Services) -> Result<(), St
     let mut points = storage.restore_points.lock().await;
     let taken = points.take(&Brokers(broker)).await;
     *storage.lost_records.lock() = points.lost_records();
+    *storage.exceptions.lock() = describe_exceptions(&points);
     if let Some((archive, folder)) = storage.archive.get().zip(points.take_missing_packs()) {
         archive.report_missing_object(&folder);
     }
     taken.map(drop).map_err(|error| error.to_string())
+}
+
+fn describe_exceptions(points: &RestorePoints) -> Option<String> {
+    let mut all = points.exceptions();
+    let first = all.by_ref().take(MAX_DESCRIBED_EXCEPTIONS);
+    let mut parts: Vec<_> = first.map(|(topic, exception)| format!("{topic}: {exception}")).collect();
+    if let more @ 1.. = all.count() {
+        parts.push(format!("{more} more, which `milena backup list` shows"));
+    }
+    (!parts.is_empty()).then(|| format!("restore points are consistent, except {}", parts.join("; and ")))
 }
 
 /// Returns the records that partitions have lost and that a restore point still has. Only the broker that takes
@@ -129,6 +147,16 @@ fn detect_teardown(storage: &Storage, image: &ClusterImage) -> bool {
 
 fn supports_consistent_restore_points(broker: &Services) -> bool {
     broker.node.view().image.features().level(OBJECT_STORAGE) >= CONSISTENT_FEATURE_LEVEL
+}
+
+pub(super) fn supports_packs(node: &Node) -> bool {
+    node.view().image.features().level(OBJECT_STORAGE) >= PACKS_FEATURE_LEVEL
+}
+
+/// Returns whether a partition has been placed, but no broker may serve it.
+fn is_offline(image: &ClusterImage, topic: &Topic, partition: i32) -> bool {
+    image.held.contains(&PartitionKey { topic_id: topic.id, partition })
+        || topic.partition(partition).is_some_and(|state| state.leader.is_none())
 }
 
 async fn write_without_cut(storage: &Storage, broker: &Services) -> Result<(), String> {
@@ -195,11 +223,13 @@ impl Cluster for Brokers<'_> {
                 continue;
             }
             for partition in 0..topic.partition_count() {
-                let is_held = image.held.contains(&PartitionKey { topic_id: topic.id, partition });
-                let state = topic.partition(partition);
-                if is_held || state.is_some_and(|state| state.leader.is_none()) {
-                    return Err(format!("{name}-{partition} has no leader"));
-                } else if state.is_none() {
+                if is_offline(&image, topic, partition) {
+                    if is_coordinator {
+                        return Err(format!(
+                            "{name}-{partition} has no leader. Start any broker that is down"
+                        ));
+                    }
+                } else if topic.partition(partition).is_none() {
                     metadata.unplaced.insert((topic.id, partition));
                 } else if is_coordinator {
                     metadata.coordinators.insert((topic.id, partition));
@@ -214,14 +244,29 @@ impl Cluster for Brokers<'_> {
             return answer_restore_point(self.0, question).await;
         }
         let timeout = if matches!(question, Request::Save(_)) { SAVE_TIMEOUT } else { STEP_TIMEOUT };
-        self.exchange(broker, question.encode(), timeout)
+        let response = self
+            .exchange(broker, question.encode(), timeout)
             .await
             .and_then(|frame| Response::decode(&frame).map_err(|error| error.to_string()))
-            .unwrap_or_else(Response::Failed)
+            .unwrap_or_else(Response::Failed);
+        // A broker with outdated metadata may lack commit markers.
+        let image = self.0.node.view().image.clone();
+        if let (Request::Mark(_), Response::Done(marked)) = (question, &response)
+            && marked.iter().any(|led| {
+                image.topic_by_id(led.topic_id).is_some_and(|topic| is_offline(&image, topic, led.partition))
+            })
+        {
+            return Response::Failed("it has just lost the leadership of a partition".to_owned());
+        }
+        response
     }
 
     fn supports_packs(&self) -> bool {
-        self.0.node.view().image.features().level(OBJECT_STORAGE) >= PACKS_FEATURE_LEVEL
+        supports_packs(&self.0.node)
+    }
+
+    fn exception_delay_ms(&self) -> Option<u64> {
+        Some(EXCEPTION_DELAY_MS)
     }
 
     async fn save_packed(&self, broker: i32, request: &packs::Request) -> packs::Response {

@@ -70,6 +70,7 @@ pub(super) async fn report(storage: &Storage, node: &Node) {
             find_problem(storage, node, lag_seconds, failing, missed.filter(|_| bad_manifest.is_none()))
                 .or_else(|| Some((Reason::RemoteDataUnavailable, bad_manifest?)))
                 .or_else(|| missing_object(storage))
+                .or_else(|| Some((Reason::NoMoment, storage.exceptions.lock().clone()?)))
                 .or_else(|| Some((Reason::DeletionRefused, compacted_deletion_refusal(&kept_compacted?))));
         let fallback = node.transport.fallback_reason();
         let state = add_fallback(state, fallback.as_deref());
@@ -148,9 +149,12 @@ fn find_problem(
     }
     let behind = || {
         (lag_seconds >= MAX_LAG_SECONDS).then(|| {
-            "segments roll faster than they are uploaded to the bucket. Check the bandwidth, or raise \
-             remote.log.manager.copy.max.bytes.per.second"
-                .to_owned()
+            let advice = "closed segments wait for their upload. Check the bandwidth, raise \
+                          remote.log.manager.copy.max.bytes.per.second, or end a hanging transaction";
+            match &*storage.exceptions.lock() {
+                Some(exceptions) => format!("{advice}; {exceptions}"),
+                None => advice.to_owned(),
+            }
         })
     };
     obstacle

@@ -117,6 +117,8 @@ pub struct Storage {
     obstacle: Mutex<Option<condition::Problem>>,
     /// Why this broker failed to take the last restore point, if it is the broker that takes restore points.
     restore_point_error: Mutex<Option<String>>,
+    /// A description of the topics that the newest restore point excepts, if this broker takes restore points.
+    exceptions: Mutex<Option<String>>,
     /// The losses that the restore points list, if this is the broker that takes restore points.
     lost_records: Mutex<Vec<LostRecords>>,
     /// Whether `cluster.json` named another cluster when it was last read.
@@ -332,6 +334,7 @@ pub async fn open_with_sibling(
             restore_points: RestorePoints::new(bucket.clone()).into(),
             attempt: Mutex::default(),
             packer: Arc::new(Packer::new(node.id).into()),
+            exceptions: Mutex::default(),
             packed_at: Mutex::default(),
             lost_records: Mutex::default(),
             has_foreign_claim: AtomicBool::new(false),

@@ -2,20 +2,28 @@
 //! each partition that it leads by noting its end offset, and then saves the records up to that offset to the
 //! bucket.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, HashSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use milena_archive::{
     catalog::CutError,
+    layout::PartitionFolder,
     threads,
     tier::{Bounds, Mark, Scope, freeze_ends},
 };
 use milena_crds::mirror::ReadyPartition;
 use milena_internal::{
-    packs,
+    packs::{self, Cause, Unsaved},
     restore_points::{LedPartition, Request, Response},
 };
-use milena_node::{coordinators::Coordinators, node::Node};
+use milena_node::{
+    coordinators::{Coordinators, OFFSETS_TOPIC},
+    node::Node,
+};
 use milena_replicas::{HistorySource, Partition, Reach, View};
 use tokio::{
     sync::oneshot,
@@ -37,8 +45,10 @@ const DRAIN_POLL: Duration = Duration::from_millis(1);
 const MARK_LIFETIME: Duration = Duration::from_secs(15);
 /// Maximum number of partitions whose records are uploaded concurrently for a restore point.
 const CONCURRENCY: usize = 16;
-/// Maximum number of bytes that a partition may have overdue for upload to the bucket. Above this limit, no
-/// restore point is taken, because it would have to upload these bytes before any of them can leave the disk.
+/// Minimum time for which a restore point may use the upload quota, in seconds. Otherwise it gets two intervals.
+const MIN_QUOTA_SECONDS: u64 = 10;
+/// Maximum size of a partition's backlog while some broker does not support packs, in bytes. Restore points cannot
+/// except a topic then, so none is taken above this limit.
 const MAX_BACKLOG_BYTES: u64 = 2 << 30;
 
 /// This broker's state in the latest attempt to take a restore point.
@@ -51,6 +61,8 @@ pub(super) struct Attempt {
     marks: Option<Vec<(String, Mark)>>,
     /// Whether the records are saved with packs.
     uses_packs: bool,
+    /// The topics that lack commit markers, and the partitions that could not be marked.
+    unsaved: Vec<Unsaved>,
 }
 
 /// Handles a request from the broker that coordinates a restore point. Each request is one step of taking the
@@ -62,7 +74,7 @@ pub async fn answer_restore_point(broker: &Services, question: &Request) -> Resp
     let none = |()| Vec::<LedPartition>::new();
     let outcome = match question {
         Request::Prepare => prepare(storage, broker).await.map(none),
-        Request::Pause(sequence) => pause(storage, &broker.coordinators, *sequence).await,
+        Request::Pause(sequence) => pause(storage, broker, *sequence).await,
         Request::Mark(sequence) => block_in_place(|| mark(storage, &broker.node, *sequence)),
         Request::Resume(sequence) => resume(&broker.coordinators, *sequence),
         Request::Save(sequence) => save(storage, *sequence).await.map(none),
@@ -95,18 +107,11 @@ async fn prepare(storage: &Storage, broker: &Services) -> Result<(), CutError> {
 
 fn check_ready(broker: &Services) -> Result<(), CutError> {
     coordinator_partitions(&broker.coordinators)?;
-    let mut slow = None;
-    broker.coordinators.transactions.act_on_each(&mut |coordinator, now_ms, _| {
-        slow = slow.take().or_else(|| coordinator.slow_commit(now_ms.saturating_sub(MAX_PAUSE_MS.into())));
-    });
-    if let Some(id) = slow {
-        return Err(CutError::Failed(format!("the commit markers of transactional id {id} are overdue")));
+    if super::catalog::supports_packs(&broker.node) {
+        return Ok(());
     }
     let view = broker.node.view();
     for replica in view.hosted.replicas().filter(|replica| replica.is_leader() && replica.is_tiered()) {
-        if replica.manifest().is_none() {
-            return Err(not_ready(replica));
-        }
         let backlog = replica.backlog();
         let is_behind = backlog.waited_ms > 0 && backlog.segments > 1 && backlog.bytes > MAX_BACKLOG_BYTES;
         // The backlog of a damaged log lasts until its repair, and is saved only up to the damage.
@@ -118,13 +123,6 @@ fn check_ready(broker: &Services) -> Result<(), CutError> {
         }
     }
     Ok(())
-}
-
-fn not_ready(replica: &Partition) -> CutError {
-    CutError::Failed(format!(
-        "the leader of {} has not loaded its manifest from the bucket or established its high watermark yet",
-        replica.name()
-    ))
 }
 
 fn coordinator_partitions(coordinators: &Coordinators) -> Result<Vec<LedPartition>, CutError> {
@@ -141,11 +139,8 @@ fn coordinator_partitions(coordinators: &Coordinators) -> Result<Vec<LedPartitio
     Ok(transactions.into_iter().chain(groups).map(describe).collect())
 }
 
-async fn pause(
-    storage: &Storage,
-    coordinators: &Coordinators,
-    sequence: u64,
-) -> Result<Vec<LedPartition>, CutError> {
+async fn pause(storage: &Storage, broker: &Services, sequence: u64) -> Result<Vec<LedPartition>, CutError> {
+    let coordinators = &broker.coordinators;
     {
         let mut attempt = storage.attempt.lock();
         if sequence <= attempt.sequence {
@@ -153,10 +148,13 @@ async fn pause(
         }
         *attempt = Attempt { sequence, ..Attempt::default() };
     }
-    let partitions = coordinator_partitions(coordinators)?;
+    let (partitions, mut unmarked) = (coordinator_partitions(coordinators)?, BTreeMap::new());
     coordinators.transactions.act_on_each(&mut |coordinator, now_ms, effects| {
         coordinator.pause_commits(sequence, now_ms.saturating_add(MAX_PAUSE_MS.into()), effects);
+        unmarked.extend(coordinator.skip_overdue_commits(now_ms.saturating_sub(MAX_PAUSE_MS.into())));
     });
+    let overdue = overdue_commits(&broker.node.view(), &unmarked)?;
+    storage.attempt.lock().unsaved.extend(overdue);
     let deadline = Instant::now() + Duration::from_millis(MAX_PAUSE_MS.into());
     while Instant::now() < deadline {
         let mut is_paused = true;
@@ -168,6 +166,21 @@ async fn pause(
         sleep(DRAIN_POLL).await;
     }
     Err(CutError::Failed("timed out waiting for committing transactions to write their markers".to_owned()))
+}
+
+/// Returns the topics to except. `unmarked` has the topics that lack a commit marker, each with a transactional ID.
+fn overdue_commits(view: &View, unmarked: &BTreeMap<Arc<str>, Arc<str>>) -> Result<Vec<Unsaved>, CutError> {
+    if let Some(name) = unmarked.keys().find(|name| view.image.topic(name).is_none()) {
+        return Err(CutError::Failed(format!("topic {name} is being created or deleted")));
+    }
+    let mut unsaved = Vec::new();
+    for topic in view.image.topics.values() {
+        // Without the transaction's group offsets, no topic is known to match the offsets.
+        if let Some(id) = unmarked.get(&*topic.name).or(unmarked.get(OFFSETS_TOPIC)) {
+            Unsaved::add(&mut unsaved, topic.id, None, Cause::OverdueCommit(id.to_string()));
+        }
+    }
+    Ok(unsaved)
 }
 
 fn resume(coordinators: &Coordinators, sequence: u64) -> Result<Vec<LedPartition>, CutError> {
@@ -184,24 +197,26 @@ fn resume(coordinators: &Coordinators, sequence: u64) -> Result<Vec<LedPartition
 }
 
 fn mark(storage: &Storage, node: &Arc<Node>, sequence: u64) -> Result<Vec<LedPartition>, CutError> {
-    let (view, mut led, mut marks) = (node.view(), Vec::new(), Vec::new());
+    let (view, mut led, mut marks, mut unsaved) = (node.view(), Vec::new(), Vec::new(), Vec::new());
     for replica in view.hosted.replicas().filter(|replica| replica.is_leader()) {
         let Some(archived) = replica.archived() else { continue };
         let scope = match (replica.is_tiered(), replica.copies_to_bucket()) {
             (true, true) => Scope::Committed,
-            // Uploads were disabled, or the leader changed, after this attempt began.
-            (true, false) if archived.frozen_end().is_none() => return Err(not_ready(replica)),
             (true, false) => Scope::Copied,
             // Include a partition even if it is not tiered now, because it may have been tiered before. Its
             // old objects can be deleted from the bucket only after a restore point shows that the partition
             // has no records there.
             (false, _) => Scope::Nothing,
         };
-        let Some(mark) = Mark::new(archived, replica.clone(), scope, || bounds(replica, scope)) else {
-            if scope == Scope::Nothing {
-                continue;
+        // The frozen end is unknown if uploads were disabled, or the leader changed, after this attempt began.
+        let is_ready = scope != Scope::Copied || archived.frozen_end().is_some();
+        let Some(mark) =
+            Mark::new(archived, replica.clone(), scope, || bounds(replica, scope).filter(|_| is_ready))
+        else {
+            if scope != Scope::Nothing {
+                Unsaved::add(&mut unsaved, replica.topic_id, Some(replica.index), Cause::NotReady);
             }
-            return Err(not_ready(replica));
+            continue;
         };
         if scope != Scope::Nothing {
             if mark.end() > 0 {
@@ -226,6 +241,7 @@ fn mark(storage: &Storage, node: &Arc<Node>, sequence: u64) -> Result<Vec<LedPar
         return Err(CutError::Superseded(attempt.sequence));
     }
     attempt.marks = Some(marks);
+    attempt.unsaved.extend(unsaved);
     let node = Arc::downgrade(node);
     tokio::spawn(async move {
         sleep(MARK_LIFETIME).await;
@@ -247,9 +263,12 @@ fn bounds(replica: &Partition, scope: Scope) -> Option<Bounds> {
     replica.with_log(|log| Bounds::of(log, start..replica.high_watermark()))
 }
 
-fn take_marks(storage: &Storage, sequence: u64) -> Option<Vec<(String, Mark)>> {
-    let mut attempt = storage.attempt.lock();
-    if attempt.sequence == sequence { attempt.marks.take() } else { None }
+/// The marks to save, each with its partition's name, and the topics that are known to be incomplete.
+type Marked = (Vec<(String, Mark)>, Vec<Unsaved>);
+
+fn take_marks(storage: &Storage, sequence: u64) -> Option<Marked> {
+    let mut attempt = Some(storage.attempt.lock()).filter(|attempt| attempt.sequence == sequence)?;
+    Some((attempt.marks.take()?, std::mem::take(&mut attempt.unsaved)))
 }
 
 fn interrupted() -> CutError {
@@ -267,7 +286,11 @@ async fn spawn_save<T: Send + 'static>(
 
 /// Saves each partition in objects of its own, because some broker does not support packs.
 async fn save(storage: &Storage, sequence: u64) -> Result<(), CutError> {
-    let (marks, packer) = (take_marks(storage, sequence).ok_or_else(interrupted)?, storage.packer.clone());
+    let ((marks, unsaved), packer) =
+        (take_marks(storage, sequence).ok_or_else(interrupted)?, storage.packer.clone());
+    if let Some(first) = unsaved.first() {
+        return Err(CutError::Failed(first.to_string()));
+    }
     spawn_save(async move {
         let _turn = packer.lock().await;
         let saves: Vec<_> =
@@ -285,17 +308,39 @@ async fn save_partition(name: String, mark: Mark, sequence: u64) -> Result<(), C
 pub async fn save_packed(node: &Node, request: packs::Request) -> packs::Response {
     let marked =
         Storage::of(node).and_then(|storage| Some((storage, take_marks(storage, request.sequence)?)));
-    let Some((storage, marks)) = marked else { return interrupted().into() };
+    let Some((storage, (marks, unsaved))) = marked else { return interrupted().into() };
+    if let Some(first) = unsaved.first().filter(|_| request.catching_up.is_none()) {
+        return packs::Response::Failed(first.to_string());
+    }
     storage.attempt.lock().uses_packs = true;
     let (packer, retention_ms) = (storage.packer.clone(), node.config().backup_retention_ms);
-    let view = node.view();
+    let (view, quota_bytes) = (node.view(), quota_bytes(node));
+    let due = block_in_place(|| due_partitions(&view));
     let save = async move {
         let epoch_ends = epoch_ends(view, &request).await?;
-        let mut saved = packer.lock().await.save(&request, marks, now_ms(), retention_ms).await?;
+        let mut packer = packer.lock().await;
+        packer.limit_backlog(quota_bytes, due);
+        let mut saved = packer.save(&request, marks, now_ms(), retention_ms).await?;
         saved.epoch_ends = epoch_ends;
+        saved.unsaved.extend(unsaved);
         Ok(saved)
     };
     spawn_save(save).await.map_or_else(Into::into, packs::Response::Done)
+}
+
+/// Returns the bytes that the upload quota allows for one restore point.
+fn quota_bytes(node: &Node) -> u64 {
+    let config = node.config();
+    let seconds = config.backup_interval.as_secs().saturating_mul(2).max(MIN_QUOTA_SECONDS);
+    u64::try_from(config.remote_copy_rate).unwrap_or(u64::MAX).saturating_mul(seconds)
+}
+
+/// Returns the partitions whose keepers have sealed segments to upload. A damaged log waits for its repair instead.
+fn due_partitions(view: &View) -> HashSet<PartitionFolder> {
+    let led = view.hosted.replicas().filter(|replica| replica.is_leader() && replica.is_tiered());
+    led.filter(|replica| replica.backlog().waited_ms > 0 && !replica.reader().is_damaged())
+        .map(|replica| PartitionFolder { topic_id: replica.topic_id, partition: replica.index })
+        .collect()
 }
 
 /// Returns where the leader epochs of the previous restore point end in the partitions that this broker leads.

@@ -9,6 +9,7 @@
 mod claim;
 mod complete;
 mod cut;
+mod exceptions;
 mod history;
 mod losses;
 mod plan;
@@ -29,6 +30,7 @@ pub use crate::deprecated::{delete_old_moments, find_moment, list_moments};
 pub use claim::{Claim, RestorePlan, RestoredTopic, delete_copy};
 pub use complete::{CheckedSummary, check_restore_points};
 pub use cut::{Cluster, ClusterMetadata, CutError};
+pub use exceptions::Exception;
 pub use history::History;
 pub(crate) use history::is_needed;
 pub use losses::LostRecords;
@@ -86,7 +88,7 @@ pub struct CatalogTopic {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ends: Vec<i64>,
     /// Whether the topic's end offsets may not match the restore point's other topics and group offsets,
-    /// because the topic is mirrored or has `remote.log.copy.disable` set.
+    /// because the topic is mirrored, has `remote.log.copy.disable` set, or was saved only in part.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub inconsistent: bool,
 }

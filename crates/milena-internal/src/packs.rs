@@ -3,7 +3,10 @@
 //!
 //! A *pack* is one object with the newest records of all slow partitions that a broker leads (safety rule 23).
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -30,13 +33,17 @@ pub struct Request {
     /// election since.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ended_epochs: Vec<(Uuid, i32, i32)>,
+    /// The topics that the newest restore point does not have in full. `None` if the sender ignores
+    /// [`Saved::unsaved`], so that the step must fail instead.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub catching_up: Option<BTreeSet<Uuid>>,
 }
 
 impl Request {
     /// Creates a request from its fields.
     #[must_use]
     pub fn new(sequence: u64, newest: u64, intact: Vec<ChainId>) -> Request {
-        Request { sequence, newest, intact, ended_epochs: Vec::new() }
+        Request { sequence, newest, intact, ..Request::default() }
     }
 }
 
@@ -84,6 +91,78 @@ pub struct Saved {
     /// Topic ID, partition number and end offset of the [`Request::ended_epochs`] whose partitions the broker leads.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub epoch_ends: Vec<(Uuid, i32, i64)>,
+    /// The topics that the restore point must except.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unsaved: Vec<Unsaved>,
+}
+
+/// A topic whose records were not all saved.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Unsaved {
+    /// The topic ID.
+    pub topic_id: Uuid,
+    /// The partitions that were not saved up to their high watermarks.
+    pub partitions: Vec<i32>,
+    /// The cause.
+    pub cause: Cause,
+}
+
+/// Why a topic's records were not all saved.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub enum Cause {
+    /// This many bytes are left to upload.
+    Backlog(u64),
+    /// The leader has not loaded its manifest or established its high watermark.
+    NotReady,
+    /// No broker has marked the partition.
+    NoLeader,
+    /// A committed transaction with this transactional ID lacks markers.
+    OverdueCommit(String),
+    /// Saving failed with this error.
+    Failed(String),
+}
+
+impl Unsaved {
+    /// Adds a cause to a list that has one entry per topic and kind of cause, which keeps responses small.
+    pub fn add(list: &mut Vec<Unsaved>, topic_id: Uuid, partition: Option<i32>, cause: Cause) {
+        let kind = std::mem::discriminant::<Cause>;
+        let known = list.iter_mut().rfind(|one| one.topic_id == topic_id && kind(&one.cause) == kind(&cause));
+        let Some(known) = known else {
+            return list.push(Unsaved { topic_id, partitions: partition.into_iter().collect(), cause });
+        };
+        known.partitions.extend(partition);
+        if let (Cause::Backlog(total), Cause::Backlog(bytes)) = (&mut known.cause, cause) {
+            *total = total.saturating_add(bytes);
+        }
+    }
+}
+
+impl fmt::Display for Unsaved {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let partition = self.partitions.first().unwrap_or(&0);
+        match &self.cause {
+            Cause::Backlog(bytes) => {
+                write!(out, "a backlog of {} MiB is left to upload", bytes.div_ceil(1 << 20))
+            }
+            Cause::NotReady => write!(
+                out,
+                "the leader of partition {partition} has not loaded its manifest or established its high watermark. \
+                 Run `milena health` for the cause"
+            ),
+            Cause::NoLeader => {
+                write!(out, "partition {partition} has no leader. Start any broker that is down")
+            }
+            Cause::OverdueCommit(id) => write!(
+                out,
+                "the commit markers of transactional ID {id} are overdue. Run `milena health` to find a hanging \
+                 transaction or an unavailable partition"
+            ),
+            Cause::Failed(error) => out.write_str(error),
+        }
+    }
 }
 
 /// A broker's response.

@@ -1,18 +1,19 @@
 // Backups view: the restore points in the cluster's bucket.
 import { get } from "./api.js";
 import { h } from "./dom.js";
-import { count, line } from "./format.js";
+import { count, line, many } from "./format.js";
 import { pages, table } from "./parts.js";
 
 const POINTS_PER_PAGE = 25;
 const countColumn = (name, key) => ({ name, number: true, cell: (point) => (point.error ? "–" : count(point[key])) });
+const consistency = ({ sequence, exceptedTopics }) => (sequence === null ? "no" : exceptedTopics ? `yes, except ${many(exceptedTopics, "topic")}` : "yes");
 const COLUMNS = [
   { name: "Restore point", cell: ({ moment }) => h("code", null, moment) },
   countColumn("Topics", "topics"),
   countColumn("With records", "tieredTopics"),
   countColumn("Groups", "groups"),
   countColumn("Users", "users"),
-  { name: "Consistent", grow: true, cell: ({ error, sequence }) => (error ? h("b", { class: "bad" }, line(error)) : sequence === null ? "no" : "yes") },
+  { name: "Consistent", grow: true, cell: (point) => (point.error ? h("b", { class: "bad" }, line(point.error)) : consistency(point)) },
 ];
 
 export const backups = {

@@ -12,7 +12,7 @@ use futures::{StreamExt as _, stream};
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::{History, RestorePoint, Summary, list_restore_points, verify::Shortfall};
+use super::{Exception, History, RestorePoint, Summary, list_restore_points, verify::Shortfall};
 use crate::{
     bucket::{Bucket, BucketError, Entry},
     layout::{ObjectId, PartitionFolder},
@@ -200,9 +200,12 @@ pub struct CheckedSummary {
     /// The topics whose objects were not all found.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub incomplete: BTreeSet<String>,
-    /// The topics with a partition that was saved only up to a damaged record.
+    /// The topics that were saved only in part: up to a damaged record, or as `exceptions` explains.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub damaged: BTreeSet<String>,
+    /// The topics that lack records for another reason than damage.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub exceptions: BTreeMap<String, Exception>,
 }
 
 /// Reads the restore points with these times, and looks for their objects. Omits those that have expired
@@ -223,7 +226,12 @@ pub async fn check_restore_points(
             match read {
                 Ok(point) => {
                     check.add(&point, |_| true);
-                    points.push((point.time_ms, point.summary(), point.records.damaged));
+                    points.push((
+                        point.time_ms,
+                        point.summary(),
+                        point.records.damaged,
+                        point.records.exceptions,
+                    ));
                 }
                 Err(BucketError::NotFound) => {}
                 Err(BucketError::Denied(reason)) => drop(warnings.insert(reason)),
@@ -236,10 +244,15 @@ pub async fn check_restore_points(
             points.retain(|(time_ms, ..)| remaining.contains(time_ms));
         }
         warnings.extend(gaps.values().filter_map(|gaps| Some(gaps.error.as_ref()?.to_string())));
-        for (_, mut summary, damaged) in points {
+        for (_, mut summary, damaged, exceptions) in points {
             let incomplete = summary.sequence.and_then(|sequence| gaps.get(&sequence)).map(Gaps::names);
             summary.sequence.take_if(|_| incomplete.is_some());
-            all.push(CheckedSummary { summary, incomplete: incomplete.unwrap_or_default(), damaged });
+            all.push(CheckedSummary {
+                summary,
+                incomplete: incomplete.unwrap_or_default(),
+                damaged,
+                exceptions,
+            });
         }
     }
     Ok((all, warnings))

@@ -2,20 +2,26 @@
 //! match each other (safety rule 23).
 //!
 //! While commits are paused, every transaction has either all of its commit markers or none. Group offsets are read before the
-//! end offsets, so no group is ahead of the records that it consumed or produced. The cut is discarded unless every partition
-//! had exactly one leader and every coordinator stayed paused throughout.
+//! end offsets, so no group is ahead of the records that it consumed or produced. The cut is discarded if a partition had two
+//! leaders or a coordinator did not stay paused. Topics that cannot take part become [exceptions](super::exceptions).
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
 use milena_internal::{
-    packs,
+    packs::{self, Cause, Unsaved},
     restore_points::{LedPartition, Request, Response},
 };
 use uuid::Uuid;
 
-use super::{Catalog, GroupOffsets, RestorePoint, store::Records};
+use super::{
+    Catalog, GroupOffsets, RestorePoint,
+    exceptions::{ExceptionDelay, catching_up},
+    store::Records,
+};
 use crate::{bucket::BucketError, tier::TierError};
+
+const TWO_LEADERS: &str = "two brokers claim to lead a partition: its leader is changing";
 
 /// The cluster as seen by the broker that takes the restore point.
 pub trait Cluster {
@@ -33,6 +39,11 @@ pub trait Cluster {
     /// Returns whether every broker supports [`Cluster::save_packed`].
     fn supports_packs(&self) -> bool {
         false
+    }
+    /// Returns the time in milliseconds for which a fault of one topic fails all attempts, before restore points
+    /// except that topic. With `None`, they never do.
+    fn exception_delay_ms(&self) -> Option<u64> {
+        None
     }
     /// Asks a broker to save its records with a [`Packer`](crate::tier::Packer).
     fn save_packed(&self, _broker: i32, _request: &packs::Request) -> impl Future<Output = packs::Response> {
@@ -99,15 +110,16 @@ impl CutError {
 }
 
 /// Takes a consistent cut of the cluster and saves its records to the bucket. Returns the restore point to
-/// write, whose time is later than all of its records.
+/// write, whose time is later than all of its records, and the topics that it must except.
 pub(super) async fn take(
     cluster: &impl Cluster,
     save: &packs::Request,
     previous: Option<&RestorePoint>,
-) -> Result<RestorePoint, CutError> {
+    delay: &mut ExceptionDelay,
+) -> Result<(RestorePoint, Vec<Unsaved>), CutError> {
     let before = cluster.metadata().map_err(CutError::Failed)?;
     broadcast(cluster, &before.brokers, Request::Prepare).await?;
-    let taken = mark_and_save(cluster, save, &before, previous).await;
+    let taken = mark_and_save(cluster, save, &before, previous, delay).await;
     if taken.is_err() {
         // Errors are ignored, because a broker that misses this request drops its state for the restore point
         // after a timeout.
@@ -121,7 +133,8 @@ async fn mark_and_save(
     save: &packs::Request,
     before: &ClusterMetadata,
     previous: Option<&RestorePoint>,
-) -> Result<RestorePoint, CutError> {
+    delay: &mut ExceptionDelay,
+) -> Result<(RestorePoint, Vec<Unsaved>), CutError> {
     let (brokers, sequence) = (&before.brokers, save.sequence);
     let while_paused = async {
         let paused = broadcast(cluster, brokers, Request::Pause(sequence)).await?;
@@ -140,21 +153,27 @@ async fn mark_and_save(
         ));
     }
     let mut catalog = Catalog { groups, sequence: Some(sequence), ..after.catalog };
-    set_ends(&mut catalog, &marked, &after.unplaced).map_err(CutError::Failed)?;
+    let unmarked = set_ends(&mut catalog, &marked, &after.unplaced).map_err(CutError::Failed)?;
+    delay.check(cluster, &catalog, &unmarked, previous)?;
+    let led: BTreeSet<_> = marked.iter().map(key).collect();
     let mut point = RestorePoint { time_ms, catalog, records: Records::default() };
     let marked: Vec<_> = marked.into_iter().filter(|led| led.end > 0).chain(paused).collect();
     for led in &marked {
         point.records.leader_epochs.entry(led.topic_id).or_default().insert(led.partition, led.leader_epoch);
     }
     if !cluster.supports_packs() {
-        return broadcast(cluster, brokers, Request::Save(sequence)).await.map(|_| point);
+        return broadcast(cluster, brokers, Request::Save(sequence)).await.map(|_| (point, Vec::new()));
     }
-    let mut save = save.clone();
+    let (mut save, mut unsaved) = (save.clone(), Vec::new());
+    save.catching_up = cluster.exception_delay_ms().map(|_| catching_up(&point.catalog, previous));
     save.ended_epochs = previous.map(|previous| previous.ended_epochs(&marked)).unwrap_or_default();
     let requests: Vec<_> = brokers.iter().map(|broker| cluster.save_packed(*broker, &save)).collect();
     for (broker, response) in brokers.iter().zip(join_all(requests).await) {
         match response {
-            packs::Response::Done(saved) => add_saved(&mut point, saved),
+            packs::Response::Done(mut saved) => {
+                unsaved.append(&mut saved.unsaved);
+                add_saved(&mut point, saved);
+            }
             packs::Response::Superseded(sequence) => return Err(CutError::Superseded(sequence)),
             packs::Response::Failed(reason) => {
                 return Err(CutError::Failed(format!("broker {broker}: {reason}")));
@@ -162,7 +181,13 @@ async fn mark_and_save(
             other => return Err(CutError::Failed(format!("broker {broker}: unexpected response {other:?}"))),
         }
     }
-    Ok(point)
+    let mut not_ready = unsaved.iter().filter(|one| one.cause == Cause::NotReady);
+    if not_ready.any(|one| one.partitions.iter().any(|partition| led.contains(&(one.topic_id, *partition)))) {
+        return Err(CutError::Failed(TWO_LEADERS.to_owned()));
+    }
+    delay.check(cluster, &point.catalog, &unsaved, previous)?;
+    unsaved.extend(unmarked);
+    Ok((point, unsaved))
 }
 
 /// Adds a broker's packs to a restore point, and lowers the end offsets of its damaged partitions.
@@ -186,18 +211,18 @@ fn key(led: &LedPartition) -> (Uuid, i32) {
     (led.topic_id, led.partition)
 }
 
-/// Fills in the end offsets of the tiered topics. Fails unless the brokers reported exactly the partitions
-/// that `catalog` expects.
+/// Fills in the end offsets of the tiered topics, and returns the partitions that no broker has marked.
 fn set_ends(
     catalog: &mut Catalog,
     marked: &[LedPartition],
     unplaced: &BTreeSet<(Uuid, i32)>,
-) -> Result<(), String> {
+) -> Result<Vec<Unsaved>, String> {
+    let mut unmarked = Vec::new();
     let mut remaining: BTreeMap<_, _> = marked.iter().map(|led| (key(led), led)).collect();
     if remaining.len() < marked.len() {
-        return Err("two brokers claim to lead a partition: its leader is changing".to_owned());
+        return Err(TWO_LEADERS.to_owned());
     }
-    for (name, topic) in &mut catalog.topics {
+    for topic in catalog.topics.values_mut() {
         for partition in 0..topic.partitions {
             match remaining.remove(&(topic.id, partition)) {
                 _ if !topic.tiered => {}
@@ -206,13 +231,16 @@ fn set_ends(
                     topic.inconsistent |= !led.is_consistent;
                 }
                 None if unplaced.contains(&(topic.id, partition)) => topic.ends.push(0),
-                None => return Err(format!("no broker leads {name}-{partition} with tiering enabled")),
+                None => {
+                    topic.ends.push(0);
+                    Unsaved::add(&mut unmarked, topic.id, Some(partition), Cause::NoLeader);
+                }
             }
         }
     }
     // Fail if a broker reported a partition that the restore point's metadata lacks. A transaction may have
     // written to that partition, and would be restored only in part.
-    if remaining.is_empty() { Ok(()) } else { Err("a topic is being created or deleted".to_owned()) }
+    if remaining.is_empty() { Ok(unmarked) } else { Err("a topic is being created or deleted".to_owned()) }
 }
 
 /// Sends one step of a restore point to all brokers at once, and returns the partitions of all responses in

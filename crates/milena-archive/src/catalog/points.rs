@@ -17,8 +17,9 @@ use tracing::error;
 use uuid::Uuid;
 
 use super::{
-    Catalog, LostRecords, RestorePoint,
+    Catalog, Exception, LostRecords, RestorePoint,
     cut::{self, Cluster, CutError},
+    exceptions::ExceptionDelay,
     losses::MAX_LISTED,
     store::{self, FOLDER, Records},
 };
@@ -46,6 +47,7 @@ pub struct RestorePoints {
     packs: Listing,
     /// The folder of a chain of the then newest restore point that lacked packs.
     broken_chain: Option<String>,
+    exception_delay: ExceptionDelay,
 }
 
 struct Point {
@@ -61,12 +63,14 @@ struct Point {
     losses: BTreeSet<i64>,
     /// See [`Records::lost`].
     lost: Vec<LostRecords>,
+    /// See [`Records::exceptions`].
+    exceptions: BTreeMap<String, Exception>,
 }
 
 impl Point {
-    fn new(sequence: Option<u64>, Records { mut chains, losses, lost, .. }: Records) -> Point {
+    fn new(sequence: Option<u64>, Records { mut chains, losses, lost, exceptions, .. }: Records) -> Point {
         chains.iter_mut().for_each(|chain| chain.tails.clear());
-        Point { sequence, topics: None, chains, losses, lost }
+        Point { sequence, topics: None, chains, losses, lost, exceptions }
     }
 }
 
@@ -96,6 +100,7 @@ impl RestorePoints {
             last_sequence: 0,
             packs: Listing::default(),
             broken_chain: None,
+            exception_delay: ExceptionDelay::default(),
         }
     }
 
@@ -122,6 +127,11 @@ impl RestorePoints {
         lost.filter(|lost| self.points.contains_key(&lost.restore_point_ms)).cloned().collect()
     }
 
+    /// Returns the topics that the last consistent restore point excepts for another reason than damage.
+    pub fn exceptions(&self) -> impl Iterator<Item = (&String, &Exception)> {
+        self.last_consistent().into_iter().flat_map(|(_, last)| &last.exceptions)
+    }
+
     /// Lists the known losses in a new restore point, and reports a loss since the `previous` one.
     fn record_losses(&self, point: &mut RestorePoint, previous: Option<&RestorePoint>) {
         let Some((&time_ms, last)) = self.last_consistent() else { return };
@@ -141,7 +151,10 @@ impl RestorePoints {
             );
             records.losses.insert(time_ms);
         }
-        lost.retain(|lost| !records.damaged.contains(&lost.topic));
+        lost.retain(|lost| {
+            !records.damaged.contains(&lost.topic)
+                || records.saved_in_full.contains(&(lost.topic.clone(), lost.partition))
+        });
         records.lost = lost.into_iter().chain(self.lost_records()).take(MAX_LISTED).collect();
     }
 
@@ -189,14 +202,17 @@ impl RestorePoints {
             Some((time_ms, _)) => RestorePoint::read_if_consistent(&self.bucket, *time_ms).await?,
             None => None,
         };
-        let taken = cut::take(cluster, &self.save_request(sequence), previous.as_ref()).await;
+        let save = self.save_request(sequence);
+        let taken = cut::take(cluster, &save, previous.as_ref(), &mut self.exception_delay).await;
         if let Err(CutError::Superseded(newer)) = &taken {
             self.last_sequence = sequence.max(*newer);
         }
-        let mut point = taken?;
-        self.record_losses(&mut point, previous.as_ref());
+        let (mut point, unsaved) = taken?;
         point.records.takeover = self.bucket.takeover();
+        point.add_exceptions(&self.bucket, &unsaved, previous.as_ref(), &save.intact).await?;
+        self.record_losses(&mut point, previous.as_ref());
         point.write(&self.bucket).await?;
+        self.exception_delay = ExceptionDelay::default();
         let RestorePoint { time_ms, catalog, records } = point;
         self.points.insert(time_ms, Point::new(Some(sequence), records));
         self.refresh().await?;
@@ -224,13 +240,20 @@ impl RestorePoints {
         self.refresh().await?;
         let times: Vec<i64> = self.points.keys().copied().collect();
         // These restore points stay for the whole retention: the last consistent one, because later ones rely
-        // on its packs, and those that may have the only copy of lost records.
+        // on its packs, those that may have the only copy of lost records, and the last complete one of each
+        // excepted topic.
         let mut kept = BTreeSet::<i64>::new();
         if let Some((time_ms, last)) = self.last_consistent() {
             kept.extend(last.losses.iter().chain([time_ms]));
         }
+        kept.extend(self.exceptions().filter_map(|(_, exception)| exception.last_complete_ms));
+        // These never expire, because they are the newest backup of a partition.
+        let needed: BTreeSet<i64> =
+            self.exceptions().flat_map(|(_, one)| one.earlier.values().map(|one| one.time_ms)).collect();
         for time_ms in store::expired_restore_points(&times, now_ms, retention_ms) {
-            if kept.contains(&time_ms) && !deletion::may_expire(time_ms, retention_ms, now_ms) {
+            if needed.contains(&time_ms)
+                || (kept.contains(&time_ms) && !deletion::may_expire(time_ms, retention_ms, now_ms))
+            {
                 continue;
             }
             self.bucket.delete(&store::name_of(time_ms)).await?;

@@ -9,7 +9,7 @@ use milena_records::deletion;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use uuid::Uuid;
 
-use super::{Catalog, LostRecords};
+use super::{Catalog, Exception, LostRecords};
 use crate::{
     bucket::{Bucket, BucketError},
     layout::PartitionFolder,
@@ -45,6 +45,8 @@ pub struct Summary {
     /// The restore point's sequence number, or `None` if its partitions and group offsets were not captured
     /// together as one consistent state. See [`Catalog::sequence`].
     pub sequence: Option<u64>,
+    /// Number of topics that were saved only in part.
+    excepted_topics: usize,
     format: u32,
 }
 
@@ -107,9 +109,15 @@ pub(crate) struct RestorePoint {
 pub(crate) struct Records {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub chains: Vec<Chain>,
-    /// The topics with a partition that was saved only up to a damaged record.
+    /// The topics that were saved only up to a damaged record, and those in `exceptions`, which 0.2.1 ignores.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub damaged: BTreeSet<String>,
+    /// The topics that lack records for another reason than damage.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub exceptions: BTreeMap<String, Exception>,
+    /// The partitions of those topics that were saved up to their high watermarks.
+    #[serde(skip)]
+    pub saved_in_full: BTreeSet<(String, i32)>,
     /// The times of the earlier restore points after which a partition lost records, in milliseconds.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub losses: BTreeSet<i64>,
@@ -157,6 +165,7 @@ impl RestorePoint {
             groups: groups.len(),
             users: users.len(),
             sequence: *sequence,
+            excepted_topics: self.records.damaged.len(),
             format: if self.records.chains.is_empty() { FORMAT_WITHOUT_PACKS } else { FORMAT },
         }
     }

@@ -151,7 +151,13 @@ impl RestorePlan {
                 );
                 continue;
             }
-            if topic.inconsistent {
+            if let Some(exception) = point.records.exceptions.get(name).filter(|_| topic.inconsistent) {
+                self.warnings.push(format!(
+                    "topic {name} lacks records and is not part of the consistent cut. The original cluster \
+                     reported: {exception}"
+                ));
+                self.incomplete.insert(name.clone());
+            } else if topic.inconsistent {
                 let is_damaged = point.records.damaged.contains(name);
                 gaps.add(if is_damaged { Shortfall::Damaged } else { Shortfall::Inconsistent }, name);
             }

@@ -38,7 +38,7 @@ impl NewestPoint {
 
 impl Archive {
     /// Returns a restore point that was the newest at some time after `since`.
-    pub(super) async fn newest_point(&self, since: Instant) -> Result<Arc<Source>, TierError> {
+    async fn newest_point(&self, since: Instant) -> Result<Arc<Source>, TierError> {
         let mut shared = self.newest.0.lock().await;
         if let Some((_, source)) = shared.as_ref().filter(|(began, _)| *began > since) {
             return Ok(source.clone());
@@ -66,6 +66,17 @@ pub(super) struct Backup<'a> {
 }
 
 impl ArchivedLog {
+    /// Like [`Archive::newest_point`], but skips restore points that refer to an earlier one for this partition.
+    pub(super) async fn newest_point(&self, since: Instant) -> Result<Arc<Source>, TierError> {
+        let mut source = self.archive.newest_point(since).await?;
+        while let Some(time_ms) = source.point.as_ref().and_then(|point| point.earlier_time_of(self.folder)) {
+            let _turn = self.archive.readers.acquire().await;
+            let earlier = RestorePoint::newest_consistent(&self.archive.bucket, Some(time_ms)).await?;
+            source = Arc::new(Source::new(earlier));
+        }
+        Ok(source)
+    }
+
     /// Reads how far the partition reaches in the bucket. Any replica may call this.
     ///
     /// # Errors
@@ -77,7 +88,7 @@ impl ArchivedLog {
             Manifest::read(&self.archive.bucket, self.folder).await?
         };
         let manifest = manifest.map(|(manifest, _)| manifest).filter(|one| !one.segments.is_empty());
-        let source = self.archive.newest_point(since).await?;
+        let source = self.newest_point(since).await?;
         let end = self.read_backup(&source).await?.map(|backup| backup.end);
         Ok(BucketEnds {
             segments: manifest.as_ref().map(HistoryEnd::of_manifest),
@@ -115,7 +126,7 @@ impl ArchivedLog {
         local: &dyn LocalLog,
         since: Instant,
     ) -> Result<Option<i64>, TierError> {
-        let source = self.archive.newest_point(since).await?;
+        let source = self.newest_point(since).await?;
         let Some(end) = self.read_backup(&source).await?.map(|backup| backup.end) else { return Ok(None) };
         let reader = local.reader();
         let epochs: Vec<(i32, i64)> = match end.offset > reader.log_start_offset() {

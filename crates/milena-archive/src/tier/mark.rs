@@ -7,6 +7,7 @@
 //! segment objects instead, which the manifest [adopts](super::adopt) later. A slow partition
 //! uploads no object of its own, because its records are [packed](packing) with those of other partitions.
 
+mod backlog;
 mod frozen;
 mod packing;
 
@@ -23,6 +24,7 @@ use milena_records::Batches;
 use milena_storage::{AbortedTransaction, Log, LogReader};
 use tracing::warn;
 
+pub(super) use backlog::BacklogLimit;
 pub use frozen::freeze_ends;
 pub use packing::MAX_PACKED_BYTES;
 pub(super) use packing::Packed;
@@ -111,6 +113,8 @@ pub(super) enum Uploads {
     UpToDamage,
     /// None, because packs have the records from this offset on.
     PackedFrom(i64),
+    /// None, because the keeper is uploading a backlog.
+    LeftToKeeper,
 }
 
 /// What was saved for the partition's last restore point.
@@ -170,6 +174,7 @@ impl Drop for Hold {
     fn drop(&mut self) {
         let pins = &self.log.pins;
         pins.has_orphans.fetch_or(self.may_leave_orphan, Ordering::SeqCst);
+        pins.has_priority.store(false, Ordering::SeqCst);
         pins.holds.fetch_sub(1, Ordering::SeqCst);
         if pins.keeper_waits.swap(false, Ordering::SeqCst) || self.may_leave_orphan {
             self.log.wake_keeper();
@@ -290,6 +295,9 @@ impl Mark {
         sequence: u64,
         now_ms: i64,
     ) -> Result<Option<Tail>, CutError> {
+        if uploads == Uploads::LeftToKeeper {
+            return self.save_manifest(sequence).await.map(|()| None);
+        }
         let log = self.hold.log.clone();
         // Wait for the keeper's current upload. It starts no other while this mark exists.
         drop(log.pins.copying.acquire().await);
@@ -514,7 +522,7 @@ impl Mark {
 
     async fn upload_tail(&self, from: i64, now_ms: i64) -> Result<Segment, TierError> {
         let (log, reader, end) = (&*self.hold.log, self.local.reader(), self.tail.end);
-        let _turn = log.archive.copiers.acquire().await;
+        let _turn = log.acquire_copier().await;
         let mut writer = Writer::for_tail(log, from, self.position.leader_epoch);
         let mut offset = self.decided_end().max(from);
         writer.add_from(&reader, from..offset).await?;

@@ -5,15 +5,18 @@
 //! new chain begins every hour, so that old packs are deleted whole and never need compaction. Nothing here
 //! outlives the process: a restarted broker begins a new chain.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use milena_internal::packs::{Chain, Request, Saved};
+use milena_internal::packs::{Cause, Chain, Request, Saved, Unsaved};
 
 use super::{
     Archive, Mark,
     archive::MAX_MANIFEST_REQUESTS,
-    mark::{Packed, Uploads},
+    mark::{BacklogLimit, Packed, Uploads},
     run_blocking, to_u64,
 };
 use crate::{
@@ -34,6 +37,7 @@ pub struct Packer {
     broker: i32,
     last_sequence: u64,
     open: Option<OpenChain>,
+    limit: BacklogLimit,
 }
 
 /// The chain that the next restore point may extend.
@@ -56,7 +60,13 @@ struct SlowPartition {
 impl Packer {
     /// Creates the writer for the broker with this ID.
     pub fn new(broker: i32) -> Packer {
-        Packer { broker, last_sequence: 0, open: None }
+        Packer { broker, last_sequence: 0, open: None, limit: BacklogLimit::default() }
+    }
+
+    /// Sets the bytes that the upload quota allows for one restore point, and the partitions that have sealed
+    /// segments due for upload.
+    pub fn limit_backlog(&mut self, quota_bytes: u64, due: HashSet<PartitionFolder>) {
+        (self.limit.quota_bytes, self.limit.due) = (Some(quota_bytes), due);
     }
 
     /// Saves the `marks`, which must include every mark that is not [saved](Mark::is_saved), each with its
@@ -64,7 +74,7 @@ impl Packer {
     ///
     /// # Errors
     /// A bucket request failed, or a partition's log or leader has changed. A damaged log is no error: it is
-    /// saved up to the damage.
+    /// saved up to the damage. If the request allows it, failures of single partitions are in [`Saved::unsaved`].
     pub async fn save(
         &mut self,
         request: &Request,
@@ -86,15 +96,29 @@ impl Packer {
                 }
             }
         });
+        let catching_up = request.catching_up.clone().unwrap_or_default();
+        let mut unsaved = Vec::new();
+        for (folder, bytes) in run_blocking(|| self.limit.apply(&mut others, &catching_up)) {
+            Unsaved::add(&mut unsaved, folder.topic_id, Some(folder.partition), Cause::Backlog(bytes));
+        }
+        if let Some((backlog, (_, any, _))) = unsaved.first().zip(others.first()) {
+            if request.catching_up.is_none() {
+                return Err(CutError::Failed(backlog.to_string()));
+            }
+            others.iter().filter(|one| one.2 != Uploads::LeftToKeeper).for_each(|one| one.1.prioritize());
+            slow.iter().for_each(|one| one.mark.prioritize());
+            any.log().archive.priorities_changed.notify_waiters();
+        }
         let save_slow = async {
             let chain = self.write_packs(request, &mut slow, now_ms, retention_ms).await?;
             let marks = slow.into_iter().map(|one| (one.name, one.mark, Uploads::PackedFrom(one.start)));
-            save_own_objects(marks.collect(), chain, sequence, now_ms).await
+            save_own_objects(marks.collect(), chain, request, now_ms).await
         };
         // A failure of another partition must not cancel the upload of a pack, which would end the chain.
-        let (slow, others) = tokio::join!(save_slow, save_own_objects(others, None, sequence, now_ms));
-        let mut saved = slow?;
-        saved.damaged.extend(others?.damaged);
+        let (slow, others) = tokio::join!(save_slow, save_own_objects(others, None, request, now_ms));
+        let (mut saved, others) = (slow?, others?);
+        saved.damaged.extend(others.damaged);
+        saved.unsaved.extend(others.unsaved.into_iter().chain(unsaved));
         Ok(saved)
     }
 
@@ -208,17 +232,24 @@ async fn write_pack(archive: Arc<Archive>, name: String, group: Group<'_>) -> Re
 async fn save_own_objects(
     marks: Vec<(String, Mark, Uploads)>,
     chain: Option<Chain>,
-    sequence: u64,
+    request: &Request,
     now_ms: i64,
 ) -> Result<Saved, CutError> {
+    let sequence = request.sequence;
     let saves = stream::iter(marks).map(move |(name, mut mark, uploads)| async move {
         let tail = Box::pin(mark.save_own_objects(uploads, sequence, now_ms)).await;
-        tail.map(|tail| (mark.log().folder, tail, mark.damaged_at()))
-            .map_err(|error| error.of_partition(&name))
+        (mark.log().folder, tail.map_err(|error| error.of_partition(&name)), mark.damaged_at())
     });
     let (mut saves, mut saved) = (saves.buffer_unordered(MAX_MANIFEST_REQUESTS).boxed(), Saved::default());
     saved.chain = chain;
-    while let Some((PartitionFolder { topic_id, partition }, tail, damaged_at)) = saves.try_next().await? {
+    while let Some((PartitionFolder { topic_id, partition }, tail, damaged_at)) = saves.next().await {
+        let tail = match tail {
+            Err(CutError::Failed(error)) if request.catching_up.is_some() => {
+                Unsaved::add(&mut saved.unsaved, topic_id, Some(partition), Cause::Failed(error));
+                continue;
+            }
+            tail => tail?,
+        };
         saved.damaged.extend(damaged_at.map(|end| (topic_id, partition, end)));
         if let Some((chain, tail)) = saved.chain.as_mut().zip(tail) {
             chain.tails.entry(topic_id).or_default().insert(partition, tail);

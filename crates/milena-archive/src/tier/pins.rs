@@ -30,6 +30,8 @@ pub(super) struct Pins {
     pub(super) keeper_waits: AtomicBool,
     /// Whether a failed restore point may have uploaded an object that `restore-points.json` does not list.
     pub(super) has_orphans: AtomicBool,
+    /// Whether the partition may use the reserved copiers, because a restore point waits for it.
+    pub(super) has_priority: AtomicBool,
     pub(super) saved: Mutex<Option<Arc<Saved>>>,
     /// The end offset at the last attempt to take a restore point. Later records count as new.
     pub(super) marked_end: AtomicI64,
@@ -49,6 +51,7 @@ impl Default for Pins {
             holds,
             keeper_waits,
             has_orphans,
+            has_priority: AtomicBool::new(false),
             saved,
             marked_end,
             frozen_end: Mutex::new(None),

@@ -57,7 +57,7 @@ impl Keeper {
         if super::discards_remote_data(&policy.tier, &policy.log) {
             return Ok(None);
         }
-        let source = log.archive.newest_point(since).await?;
+        let source = log.newest_point(since).await?;
         let Some(point) = &source.point else { return self.confirm_no_backup(policy).map(|()| None) };
         let (reader, from) = (self.local.reader(), self.recovery_start()?);
         let own = HistoryEnd::of_log(&reader).max(HistoryEnd::of_manifest(&*self.manifest()?));

@@ -27,7 +27,7 @@ pub(super) async fn upload_segment(
     now_ms: i64,
 ) -> Result<Segment, TierError> {
     let (began, end) = (tokio::time::Instant::now(), offsets.end);
-    let _turn = log.archive.copiers.acquire().await;
+    let _turn = log.acquire_copier().await;
     let mut writer = Writer::new(log, offsets.start, leader_epoch);
     writer.add_from(&local.reader(), offsets).await?;
     let producers = run_blocking(|| local.producers_at(end));

@@ -27,6 +27,21 @@ impl<R> Coordinator<R> {
         self.pause = Some(Pause { sequence, until_ms, draining });
     }
 
+    /// Stops the current pause from waiting for the commits that were decided before `before_ms`. Returns each
+    /// topic that may lack a marker, with the transactional id. All other topics have the whole transaction.
+    pub fn skip_overdue_commits(&mut self, before_ms: i64) -> Vec<(Arc<str>, Arc<str>)> {
+        let (before_ms, mut unmarked) = (self.wall_clock_ms(before_ms), Vec::new());
+        let Some(pause) = &mut self.pause else { return unmarked };
+        pause.draining.retain(|id| {
+            let Some(slot) = self.slots.get(id).filter(|slot| slot.now.updated_ms < before_ms) else {
+                return true;
+            };
+            unmarked.extend(slot.unmarked.keys().map(|topic| (topic.clone(), id.clone())));
+            false
+        });
+        unmarked
+    }
+
     /// Returns whether the pause for restore point attempt `sequence` is in full effect: new commit markers
     /// are held back, and all markers of earlier commits are written.
     #[must_use]

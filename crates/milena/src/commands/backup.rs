@@ -136,6 +136,9 @@ async fn list(bucket: &Bucket, out: &mut Out) -> CommandResult {
             join(incomplete)
         ));
     }
+    for (topic, exception) in moments.last().into_iter().flat_map(|newest| &newest.exceptions) {
+        warnings.insert(format!("the newest restore point lacks records of {topic}: {exception}"));
+    }
     for warning in warnings {
         eprintln!("warning: {}", crate::output::escape::line(&warning));
     }

@@ -222,6 +222,19 @@ fn a_pause_drains_earlier_commits_and_holds_back_later_ones() {
 }
 
 #[test]
+fn pause_skips_an_overdue_commit_and_reports_its_topics() {
+    let (mut server, producer) = Server::with(0);
+    server.add(producer);
+    server.end(producer, true).unwrap();
+    let (topic, _) = server.coordinator.markers().next().unwrap().partitions.pop_first().unwrap();
+    server.call(|coordinator, now_ms, effects| coordinator.pause_commits(1, now_ms + 10, effects));
+    assert!(server.coordinator.skip_overdue_commits(0).is_empty() && !server.coordinator.is_paused(1));
+    assert_eq!(server.coordinator.skip_overdue_commits(1), [(topic, ID.into())]);
+    assert!(server.coordinator.resume_commits(1, &mut Effects::default()));
+    assert_eq!(server.coordinator.markers().count(), 1);
+}
+
+#[test]
 fn commit_in_doubt_survives_a_reload_a_timeout_and_a_successor() {
     let (mut server, producer) = Server::with(3);
     server.add(producer).unwrap().unwrap();

@@ -93,7 +93,7 @@ def restore_points(cluster):
     return [
         (point["moment"], min(previous, datetime.fromisoformat(point["moment"]).timestamp()), end)
         for (previous, _), (end, point) in itertools.pairwise(sorted(written.items()))
-        if point.get("sequence") is not None and previous > started
+        if point.get("sequence") is not None and "exceptions" not in point and previous > started
     ]
 
 

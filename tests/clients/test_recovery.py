@@ -276,7 +276,7 @@ def test_starting_a_broker_resumes_restore_points(start_broker, admin_of, old):
     admin.call("create_topic", topic="orders", partitions=1, assignment=[[2]], config={})
     admin.produce("orders", RECORDS)
     subprocess.run([BINARY, "stop", "2", "--data-dir", cluster.data_dir], check=True)
-    wait_for_advice(cluster, "no consistent restore point")
+    wait_for_advice(cluster, "except orders: partition 0 has no leader. Start any broker that is down")
     subprocess.run([BINARY, "start", "2", "--data-dir", cluster.data_dir], check=True)
     wait_healthy(cluster)
     next_restore_point(old)

@@ -64,8 +64,11 @@ class Transaction:
             self.sequences[topic, partition] += 1
         return self
 
-    def send_offset(self, group, topic, offset):
+    def add_group(self, group):
         assert self._ask(ADD_OFFSETS_TO_TXN, 0, self.head + wire.string(group))[0] == 0
+
+    def send_offset(self, group, topic, offset):
+        self.add_group(group)
         body = wire.string(self.id) + wire.string(group) + struct.pack(">qh", *self.producer) + one_partition(topic, 0)
         assert self._ask(TXN_OFFSET_COMMIT, 0, body + struct.pack(">q", offset) + wire.string(""))[0] == 0
         return self

@@ -193,8 +193,9 @@ impl RestorePoint {
         let previous_end = previous.map_or(0, |one| one.end_of(folder));
         let previous_epoch = previous.and_then(|one| one.records.leader_epoch_of(folder));
         // A failed attempt may have changed the entry, and so does progress on a backlog.
-        let changed =
-            listed.as_ref().filter(|one| Some(one.since) > previous.and_then(|one| one.catalog.sequence));
+        let first_new =
+            previous.and_then(|one| one.catalog.sequence?.checked_add(1)).or(self.catalog.sequence);
+        let changed = listed.as_ref().filter(|one| Some(one.since) >= first_new);
         let leader_epoch = changed.map(|one| one.leader_epoch).or(previous_epoch);
         let mut end = listed.as_ref().map_or(0, |one| one.end);
         if let Some(listed) = &listed

@@ -248,8 +248,11 @@ impl RestorePoints {
         }
         kept.extend(self.exceptions().filter_map(|(_, exception)| exception.last_complete_ms));
         // These never expire, because they are the newest backup of a partition.
-        let needed: BTreeSet<i64> =
-            self.exceptions().flat_map(|(_, one)| one.earlier.values().map(|one| one.time_ms)).collect();
+        let earlier = self.exceptions().flat_map(|(_, exception)| exception.earlier.values());
+        let needed: BTreeSet<i64> = earlier
+            .filter_map(|one| self.points.range(..=one.time_ms).rfind(|(_, point)| point.sequence.is_some()))
+            .map(|(time_ms, _)| *time_ms)
+            .collect();
         for time_ms in store::expired_restore_points(&times, now_ms, retention_ms) {
             if needed.contains(&time_ms)
                 || (kept.contains(&time_ms) && !deletion::may_expire(time_ms, retention_ms, now_ms))

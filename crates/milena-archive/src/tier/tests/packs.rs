@@ -1,5 +1,7 @@
 //! Restore points of slow partitions: their cost, their erasure, and missing or damaged data.
 
+mod exceptions;
+
 use std::{cell::RefCell, collections::BTreeMap, sync::Arc};
 
 use futures::future::BoxFuture;
@@ -76,6 +78,9 @@ struct Broker {
     points: Mutex<RestorePoints>,
     now_ms: i64,
     retention_ms: i64,
+    /// A partition without a leader.
+    offline: Option<i32>,
+    exception_delay_ms: u64,
 }
 
 impl Cluster for Broker {
@@ -90,7 +95,9 @@ impl Cluster for Broker {
         let mut led = Vec::new();
         match request {
             Request::Mark(_) => {
-                for (partition, mark) in (0..).zip(self.nodes.iter().map(mark)) {
+                for (partition, mark) in
+                    (0..).zip(self.nodes.iter().map(mark)).filter(|one| Some(one.0) != self.offline)
+                {
                     let (topic_id, leader_epoch, end) = (FOLDER.topic_id, mark.leader_epoch(), mark.end());
                     led.push(LedPartition { topic_id, partition, leader_epoch, end, is_consistent: true });
                     self.marks.borrow_mut().extend((!mark.is_saved()).then(|| (partition.to_string(), mark)));
@@ -104,6 +111,10 @@ impl Cluster for Broker {
 
     fn supports_packs(&self) -> bool {
         true
+    }
+
+    fn exception_delay_ms(&self) -> Option<u64> {
+        Some(self.exception_delay_ms)
     }
 
     async fn save_packed(&self, _: i32, request: &packs::Request) -> packs::Response {
@@ -145,6 +156,8 @@ impl Broker {
             marks: RefCell::default(),
             now_ms: 1000 * DAY_MS,
             retention_ms: WEEK_MS,
+            offline: None,
+            exception_delay_ms: 0,
             bucket,
             nodes,
         };

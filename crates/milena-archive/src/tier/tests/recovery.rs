@@ -64,7 +64,9 @@ impl Cluster for World {
     }
 
     async fn ask(&self, _: i32, request: &Request) -> Response {
-        let Request::Mark(_) = request else { return Response::Done(Vec::new()) };
+        if !matches!(request, Request::Mark(_)) || self.leader.is_held() {
+            return Response::Done(Vec::new());
+        }
         let (topic_id, end) = (FOLDER.topic_id, self.mark.borrow_mut().insert(mark(&self.leader)).end());
         Response::Done(vec![LedPartition {
             topic_id,
@@ -79,8 +81,13 @@ impl Cluster for World {
         true
     }
 
+    fn exception_delay_ms(&self) -> Option<u64> {
+        Some(0)
+    }
+
     async fn save_packed(&self, _: i32, request: &packs::Request) -> packs::Response {
-        let (mark, mut saved) = (self.mark.take().unwrap(), packs::Saved::default());
+        let mut saved = packs::Saved::default();
+        let Some(mark) = self.mark.take() else { return packs::Response::Done(saved) };
         if self.uses_packs {
             let marks = vec![(String::new(), mark)];
             saved = self.packer.lock().await.save(request, marks, self.now_ms(), i64::MAX).await.unwrap();
@@ -161,6 +168,15 @@ impl World {
         self.backed_up.clone_from(&self.history);
     }
 
+    /// Takes a restore point that excepts the held partition, and expires all that it does not need.
+    async fn back_up_others(&mut self) {
+        let mut points = RestorePoints::new(self.bucket.clone());
+        self.policy.now_ms += 1;
+        points.take(self).await.unwrap();
+        assert_eq!(points.exceptions().count(), 1);
+        points.expire(self, &[], self.now_ms() + 1, 0).await.unwrap();
+    }
+
     fn stop_follower(&mut self) {
         let (node, reader) = (Node::new(&self.bucket, &self.policy.log), self.leader.reader());
         let first = reader.read(reader.log_start_offset(), 1, i64::MAX, true).unwrap().bytes;
@@ -192,6 +208,9 @@ impl World {
         let tiered = self.history[..self.leader.manifest().unwrap().end() as usize].to_vec();
         let number = self.random.random_range(0..=self.stopped.len());
         self.elect(number);
+        for _ in 0..self.epoch % 3 {
+            self.back_up_others().await;
+        }
         self.faults.set_percent(50);
         for _ in 0..self.random.random_range(0..4) {
             let patience = Duration::from_millis(self.random.random_range(0..2000));
@@ -323,7 +342,12 @@ async fn leader_waits_while_the_prefix_lacks_its_restore_points() {
     let (point, _) = world.bucket.get(&name).await.unwrap();
     world.bucket.delete(&name).await.unwrap();
     world.elect(0);
-    assert!(world.keeper.run_round(&world.policy).await.is_err() && world.leader.is_held());
+    for _ in 0..3 {
+        assert!(world.keeper.run_round(&world.policy).await.is_err() && world.leader.is_held());
+        // A restore point of the other topics must not end the wait.
+        world.policy.now_ms += 1;
+        RestorePoints::new(world.bucket.clone()).take(&world).await.unwrap();
+    }
     world.bucket.put(&name, point).await.unwrap();
     assert_eq!(world.served().await, [(0, 0), (1, 0)]);
 }

@@ -1,8 +1,8 @@
 //! Simulates restore points under load (safety rule 23). Three exactly-once pipelines read one topic and
 //! write three others, while leaders and coordinators move, the bucket fails, logs are compacted, and records
 //! and topics are deleted. These events also happen between the steps of taking a restore point. Brokers
-//! restart, and switch between releases with and without packs. The simulation also restores
-//! from the retained restore points.
+//! restart, and switch between releases with and without packs. One topic at a time has no leader, a backlog
+//! or overdue markers. The simulation also restores from the retained restore points.
 //!
 //! The logs, the tiered storage tasks and the restore point protocol are the real code; the coordinators are
 //! a model. `MILENA_SEEDS=17..18` repeats a run.
@@ -16,7 +16,7 @@ use std::{
 };
 
 use milena_internal::{
-    packs,
+    packs::{self, Cause, Unsaved},
     restore_points::{LedPartition, Request, Response},
 };
 use milena_storage::Pace;
@@ -112,7 +112,17 @@ struct Floor {
     input_start: i64,
 }
 
+/// A lasting fault of one topic.
+#[derive(Clone, Copy, PartialEq)]
+enum Fault {
+    Offline,
+    RejectsMarkers,
+    Backlog,
+}
+
 struct World {
+    fault: Option<(usize, Fault)>,
+    unsaved: Vec<Unsaved>,
     random: StdRng,
     bucket: Bucket,
     faults: Faults,
@@ -170,7 +180,9 @@ impl World {
     fn write_marker(&mut self, number: usize, now_ms: i64) {
         let pipeline = &mut self.pipelines[number];
         let (commits, partitions) = pipeline.ending.as_mut().unwrap();
-        let (commits, partition) = (*commits, partitions.pop().unwrap());
+        let accepts = |topic: &usize| self.fault != Some((*topic, Fault::RejectsMarkers));
+        let Some(index) = partitions.iter().rposition(accepts) else { return };
+        let (commits, partition) = (*commits, partitions.remove(index));
         if partitions.is_empty() {
             pipeline.ending = None;
         }
@@ -178,6 +190,28 @@ impl World {
             OFFSETS if commits => pipeline.committed = pipeline.position,
             OFFSETS => pipeline.position = pipeline.committed,
             topic => self.append(topic, &marker(now_ms, number as i64, commits)),
+        }
+    }
+
+    /// Excepts the topics that lack the markers of commits that cannot finish.
+    fn skip_overdue_commits(&mut self) {
+        let Some((stuck, Fault::RejectsMarkers)) = self.fault else { return };
+        for pipeline in &mut self.pipelines {
+            if let Some((true, unmarked)) = &pipeline.ending
+                && unmarked.contains(&stuck)
+            {
+                pipeline.is_held = true;
+                for topic in
+                    (0..TOPICS.len()).filter(|one| unmarked.contains(one) || unmarked.contains(&OFFSETS))
+                {
+                    Unsaved::add(
+                        &mut self.unsaved,
+                        folder(topic).topic_id,
+                        None,
+                        Cause::OverdueCommit(String::new()),
+                    );
+                }
+            }
         }
     }
 
@@ -273,6 +307,23 @@ impl World {
         }
     }
 
+    /// Checks that no exception has shortened the backup from which a partition would recover.
+    async fn check_newest_backups(&mut self, ends: &mut [i64]) {
+        for (topic, leader) in &self.leaders {
+            let source = leader.node.archived.newest_point(std::time::Instant::now()).await.unwrap();
+            let end = source.point.as_ref().map_or(0, |point| point.end_of(folder(*topic)));
+            assert!(end >= std::mem::replace(&mut ends[*topic], end), "{}", TOPICS[*topic]);
+        }
+        let newest = RestorePoint::newest_consistent(&self.bucket, None).await.unwrap();
+        for exception in newest.iter().flat_map(|point| point.records.exceptions.values()) {
+            let causes = ["has no leader", "are overdue", "its upload", "has not loaded"];
+            causes
+                .into_iter()
+                .filter(|cause| exception.reason.contains(cause))
+                .for_each(|cause| self.count(cause));
+        }
+    }
+
     fn coordinators(&self, broker: i32) -> Response {
         let leader_epoch = self.coordinator_epoch;
         let led = LedPartition {
@@ -291,12 +342,16 @@ impl World {
         for (topic, Leader { node, .. }) in
             self.leaders.iter().chain(zombies).filter(|(_, one)| one.broker == broker)
         {
+            if self.fault == Some((*topic, Fault::Offline)) {
+                continue;
+            }
             let bounds = || {
                 let offsets = node.start()..node.high_watermark.load(SeqCst);
                 Some(Bounds::of(&node.log.lock(), offsets))
             };
             let Some(mark) = Mark::new(&node.archived, node.clone(), Scope::Committed, bounds) else {
-                return Response::Failed("a leader has no manifest".to_owned());
+                Unsaved::add(&mut self.unsaved, folder(*topic).topic_id, Some(0), Cause::NotReady);
+                continue;
             };
             let (topic_id, leader_epoch) = (folder(*topic).topic_id, mark.leader_epoch());
             led.push(LedPartition {
@@ -315,12 +370,15 @@ impl World {
 
     async fn respond(&mut self, broker: i32, question: &Request) -> Response {
         match question {
-            Request::Prepare => {}
+            Request::Prepare => self.unsaved.clear(),
             Request::Pause(sequence) if broker == 0 => {
                 self.end_pause();
                 self.pause = Some(*sequence);
                 let response = self.coordinators(broker);
-                while self.pipelines.iter().any(|one| !one.is_held && matches!(one.ending, Some((true, _)))) {
+                self.skip_overdue_commits();
+                while self.pause.is_some()
+                    && self.pipelines.iter().any(|one| !one.is_held && matches!(one.ending, Some((true, _))))
+                {
                     self.step().await;
                 }
                 return response;
@@ -335,6 +393,9 @@ impl World {
             }
             Request::Pause(_) | Request::Resume(_) => {}
             Request::Mark(_) => return self.mark(broker),
+            Request::Save(_) if !self.unsaved.is_empty() => {
+                return Response::Failed("a topic is not saved".to_owned());
+            }
             Request::Save(sequence) => {
                 let marks: Vec<_> = self.marks.extract_if(.., |(of, _)| *of == broker).collect();
                 for (_, mark) in marks {
@@ -390,6 +451,10 @@ impl Cluster for Simulation {
         self.world.try_lock().unwrap().supports_packs
     }
 
+    fn exception_delay_ms(&self) -> Option<u64> {
+        Some(self.now_ms() as u64 / 500 % 2 * 50)
+    }
+
     async fn save_packed(&self, broker: i32, request: &packs::Request) -> packs::Response {
         let mut world = self.world.lock().await;
         world.run(6).await;
@@ -400,9 +465,14 @@ impl Cluster for Simulation {
             .collect();
         let restarts = world.random.random_ratio(1, 15);
         let mut packer = world.packers.remove(&broker).filter(|_| !restarts).unwrap_or(Packer::new(broker));
-        let (saved, ()) =
+        match world.fault {
+            Some((topic, Fault::Backlog)) => packer.limit_backlog(100, [folder(topic)].into()),
+            _ => packer.limit_backlog(u64::MAX, [].into()),
+        }
+        let (mut saved, ()) =
             tokio::join!(packer.save(request, marks, self.now_ms(), self.retention_ms), world.run(8));
         world.packers.insert(broker, packer);
+        saved.iter_mut().for_each(|saved| saved.unsaved.append(&mut world.unsaved));
         saved.map_or_else(Into::into, packs::Response::Done)
     }
 
@@ -434,7 +504,9 @@ impl Restored {
         let topics = catalog.choose(Filter::default()).unwrap();
         let mut beginning = RestorePlan { catalog_ms: time_ms, topics, ..RestorePlan::default() };
         beginning.verify(&catalog, origin).await.unwrap();
-        assert_eq!(beginning.warnings, Vec::<String>::new());
+        let excepted = catalog.topics.iter().filter(|(_, topic)| topic.inconsistent).map(|(name, _)| name);
+        assert!(excepted.eq(&beginning.incomplete), "{:?}", beginning.warnings);
+        assert_eq!(beginning.warnings.len(), beginning.incomplete.len(), "{:?}", beginning.warnings);
         let own = origin.at(&format!("s3://memory/restored-{}", Uuid::new_v4()).parse().unwrap()).unwrap();
         let mut nodes = BTreeMap::new();
         for (topic, name) in TOPICS.iter().enumerate() {
@@ -462,6 +534,12 @@ impl Restored {
             let (records, end) = (node.consume(700).await, node.reader().log_end_offset());
             let context = format!("{} at {}", TOPICS[*topic], self.time_ms);
             assert_eq!([end], *self.catalog.topics[TOPICS[*topic]].ends, "{context}");
+            if self.catalog.topics[TOPICS[*topic]].inconsistent {
+                // A pipeline repeats its aborted records, so they would show as duplicates.
+                let distinct: BTreeSet<_> = records.iter().map(|(_, key, value)| (key, value)).collect();
+                assert!(matches!(*topic, INPUT | STATE) || distinct.len() == records.len(), "{context}");
+                continue;
+            }
             match *topic {
                 INPUT => {
                     let written_by_then = inputs.partition_point(|time_ms| *time_ms <= self.time_ms) as i64;
@@ -509,6 +587,8 @@ impl Simulation {
             (topic, Leader { keeper: node.lead(0), node, broker: topic as i32 % 2 })
         };
         let world = World {
+            fault: None,
+            unsaved: Vec::new(),
             random: StdRng::seed_from_u64(seed),
             leaders: (0..TOPICS.len()).map(lead).collect(),
             bucket,
@@ -543,10 +623,15 @@ impl Simulation {
     async fn run(&self) {
         let bucket = self.world.lock().await.bucket.clone();
         let (mut points, mut floors) = (RestorePoints::new(bucket.clone()), BTreeMap::new());
-        let mut survivor = None;
+        let (mut survivor, mut ends) = (None, [0; TOPICS.len()]);
         for round in 0..ROUNDS {
             let mut world = self.world.lock().await;
             world.faults.set_percent(FAILING_PERCENT);
+            if round % 4 == 0 {
+                let faults = [Fault::Offline, Fault::RejectsMarkers, Fault::Backlog, Fault::Backlog];
+                let fault = faults.get(world.random.random_range(0..7)).copied();
+                world.fault = Some(world.random.random_range(0..TOPICS.len())).zip(fault);
+            }
             world.run(40).await;
             let committed = world.pipelines.iter().map(|pipeline| pipeline.committed).collect();
             let (input_end, began_ms) = (world.inputs.len() as i64, self.now_ms());
@@ -566,6 +651,7 @@ impl Simulation {
 
             let mut world = self.world.lock().await;
             world.faults.set_percent(0);
+            world.check_newest_backups(&mut ends).await;
             let times = list_restore_points(&bucket).await.unwrap();
             if times.is_empty() || round % 2 == 0 {
                 continue;
@@ -598,7 +684,8 @@ impl Simulation {
     /// Expires all restore points but the last. Checks that the bucket then keeps only the objects that the
     /// manifests and that restore point refer to.
     async fn erase(&self, points: &mut RestorePoints) {
-        while points.take(self).await.is_err() {}
+        self.world.lock().await.fault = None;
+        while points.take(self).await.is_err() || points.exceptions().next().is_some() {}
         self.clock.fetch_add(1, SeqCst);
         self.expire(points, 0).await.unwrap();
         let mut world = self.world.lock().await;
@@ -648,5 +735,5 @@ async fn every_retained_restore_point_is_a_consistent_cut() {
         }
     }
     println!("{counts:#?}");
-    assert!(counts.len() == 7 || std::env::var_os("MILENA_SEEDS").is_some(), "some events never occurred");
+    assert!(counts.len() == 11 || std::env::var_os("MILENA_SEEDS").is_some(), "some events never occurred");
 }

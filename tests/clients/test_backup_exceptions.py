@@ -1,0 +1,136 @@
+"""A topic that cannot be saved does not stop the restore points of other topics."""
+
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from harness import broker as broker_module
+from harness import messages, wait
+from harness.backups import list_restore_points, milena, next_restore_point, wait_for_advice, wait_healthy
+from harness.records import Record
+from harness.transactions import Transaction
+from test_damage import RELEASED
+from test_hanging_transactions import CONFIG as COORDINATORS
+from test_hanging_transactions import OFFSETS, STATE, advice, lose_power
+
+pytestmark = pytest.mark.own_broker
+CONFIG = {**COORDINATORS, "milena.backup.interval.ms": 200}
+TIERED = {"remote.storage.enable": "true"}
+QUOTA = "remote.log.manager.copy.max.bytes.per.second"
+TOPIC, BROKER = 2, 4
+
+
+@pytest.fixture
+def url(tmp_path):
+    return f"file://{tmp_path}/main"
+
+
+@pytest.fixture
+def restore(start_broker, url, tmp_path):
+    return lambda: start_broker(arguments=[f"--object-storage=file://{tmp_path}/new", f"--restore-from={url}"])
+
+
+def values(admin, topic):
+    return [record.value for record in admin.read_all(topic, [0])]
+
+
+def alter(server, kind, name, configs):
+    configs = [{"Name": key, "Value": str(value)} for key, value in configs.items()]
+    with messages.Client(server.bootstrap) as client:
+        resource = {"ResourceType": kind, "ResourceName": name, "Configs": configs}
+        assert client.call("IncrementalAlterConfigs", 1, Resources=[resource])["Responses"][0]["ErrorCode"] == 0
+
+
+def wait_for_exceptions(url, topics):
+    def is_listed():
+        point = next_restore_point(url)
+        return point["sequence"] and point.get("damaged", []) == topics
+
+    wait.until(is_listed, f"a restore point that excepts {topics}")
+
+
+@pytest.mark.parametrize("partitions", [1, pytest.param(8, marks=pytest.mark.long)])
+def test_first_upload_shows_its_progress_while_other_topics_are_saved(start_broker, admin_of, url, restore, partitions):
+    config = {**CONFIG, QUOTA: 500_000, "remote.log.manager.copier.thread.pool.size": 1}
+    server = start_broker(config=config, arguments=[f"--object-storage={url}"])
+    admin, payment = admin_of(server), os.urandom(400_000)
+    admin.create("payments", **TIERED)
+    admin.create("clicks", partitions=partitions, segment_bytes=1 << 20)
+    admin.produce("clicks", [Record(bytes(500_000), partition=number % partitions) for number in range(136)])
+    alter(server, TOPIC, "clicks", TIERED)
+    message = wait_for_advice(server, "except clicks")
+    assert "% done" in message and "broker that is down" not in message
+    admin.produce("payments", [Record(payment)])
+    wait_for_exceptions(url, ["clicks"])
+    assert "yes, except clicks" in milena("backup", "list", url)
+    new = restore()
+    new.wait_for_output("topic clicks lacks records")
+    assert values(admin_of(new), "payments") == [payment]
+
+    alter(server, BROKER, "", {QUOTA: 1 << 30})
+    wait_for_exceptions(url, [])
+    wait_healthy(server)
+
+
+@pytest.mark.parametrize(
+    ("stuck", "excepted"),
+    [
+        ("untiered", []),
+        ("orders", ["orders"]),
+        pytest.param(OFFSETS, ["ledger", "orders", "payments"], marks=pytest.mark.long),
+    ],
+)
+def test_overdue_commit_is_whole_in_other_topics(start_broker, admin_of, url, restore, stuck, excepted):
+    server = start_broker(config=CONFIG, arguments=[f"--object-storage={url}"])
+    for topic in ("untiered", "orders", "payments", "ledger"):
+        admin_of(server).create(topic, **({} if topic == "untiered" else TIERED))
+    producer = Transaction(server, "app")
+    if stuck == OFFSETS:
+        producer.send_offset("readers", "orders", 0)
+    else:
+        producer.write(stuck, b"unknown")
+    lose_power(server, {STATE: 1})
+    abort = advice(server, stuck)
+    if stuck == OFFSETS:
+        producer.add_group("readers")
+    else:
+        producer.add(stuck)
+    assert producer.write("payments", b"paid").write("ledger", b"booked").end(True) == 0
+    wait_for_exceptions(url, excepted)
+    if excepted:
+        assert "hanging transaction" in wait_for_advice(server, f"except {excepted[0]}")
+    admin = admin_of(restore())
+    assert [values(admin, topic) for topic in ("payments", "ledger")] == [[b"paid"], [b"booked"]]
+
+    milena(*abort)
+    wait_for_exceptions(url, [])
+    wait_healthy(server)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_released", [False, True], ids=["current", "released"])
+def test_offline_topic_is_restored_after_its_last_restore_point_expired(
+    start_broker, admin_of, url, restore, monkeypatch, is_released
+):
+    if is_released and not RELEASED:
+        pytest.skip("MILENA_RELEASED_BIN is not set")
+    config = {**CONFIG, "milena.backup.retention.ms": 2000}
+    server = start_broker(config=config, arguments=[f"--object-storage={url}", "--brokers", "3"])
+    admin = admin_of(server)
+    for topic, leader in [("payments", 0), ("orders", 2)]:
+        admin.call("create_topic", topic=topic, partitions=1, assignment=[[leader]], config=TIERED)
+        admin.produce(topic, [Record(b"before")])
+    wait_for_exceptions(url, [])
+    subprocess.run([broker_module.BINARY, "stop", "2", "--data-dir", server.data_dir], check=True)
+    admin.produce("payments", [Record(b"during")])
+    wait_for_exceptions(url, ["orders"])
+    wait.until(lambda: all("damaged" in point for point in list_restore_points(url)), "complete ones to expire")
+    server.kill()
+
+    if is_released:
+        monkeypatch.setattr(broker_module, "BINARY", Path(RELEASED) / "milena-broker")
+    new = restore()
+    wait_for_advice(new, "lacks records of these topics: orders")
+    assert [values(admin_of(new), topic) for topic in ("payments", "orders")] == [[b"before", b"during"], [b"before"]]

@@ -401,6 +401,33 @@ def test_follower_that_missed_a_tombstone_is_reported_and_not_copied(cluster_of)
     cluster.milena("topics", "verify", "users")
 
 
+def test_damaged_tombstone_rewrites_one_segment(cluster_of):
+    cluster = cluster_of(2, **{"log.cleaner.backoff.ms": 100})
+    config = {"segment.bytes": "1048576"}
+    cluster.admin.call("create_topic", topic="users", partitions=1, assignment=[[0, 1]], config=config)
+    for number in range(4):
+        cluster.admin.produce("users", [Record(b"x" * 600_000, key=b"kept-%d" % number)])
+        cluster.admin.produce("users", [Record(None, key=b"erased-%d" % number)])
+    own, other = (sorted(folder.glob("users-0/*.log"))[:3] for folder in cluster.folders)
+    uncompacted = {segment.batches(path)[1].crc for path in own}
+
+    def has_horizons(paths):
+        with contextlib.suppress(FileNotFoundError):
+            return uncompacted.isdisjoint(segment.batches(path)[1].crc for path in paths)
+
+    # The replicas compact one after the other, so their delete horizons differ.
+    cluster.control("stop", 1)
+    cluster.milena("topics", "alter", "users", "--config", "cleanup.policy=compact", "--yes")
+    wait.until(lambda: has_horizons(own), "the leader's compaction")
+    cluster.control("start", 1)
+    wait.until(lambda: has_horizons(other), "the follower's compaction")
+    cluster.wait_for_health("Healthy")
+    original = [hash(path.read_bytes()) for path in own]
+    flip(65, batch=1)(own[1])
+    cluster.milena("topics", "verify", "users")
+    assert [hash(path.read_bytes()) for path in own] == original
+
+
 def test_inexact_repair_waits_for_consent(cluster_of):
     cluster = with_outdated_follower(cluster_of, 2)
     cluster.milena("topics", "alter", "users", "--config", "cleanup.policy=delete")

@@ -113,8 +113,8 @@ pub(super) enum Uploads {
     UpToDamage,
     /// None, because packs have the records from this offset on.
     PackedFrom(i64),
-    /// None, because the keeper is uploading a backlog.
-    LeftToKeeper,
+    /// None, because they are a backlog that the keeper or a later restore point uploads.
+    Postponed,
 }
 
 /// What was saved for the partition's last restore point.
@@ -295,7 +295,7 @@ impl Mark {
         sequence: u64,
         now_ms: i64,
     ) -> Result<Option<Tail>, CutError> {
-        if uploads == Uploads::LeftToKeeper {
+        if uploads == Uploads::Postponed {
             return self.save_manifest(sequence).await.map(|()| None);
         }
         let log = self.hold.log.clone();

@@ -87,27 +87,20 @@ impl Packer {
             return Err(CutError::Superseded(self.last_sequence));
         }
         self.last_sequence = sequence;
-        let (mut slow, mut others) = (Vec::new(), Vec::new());
-        run_blocking(|| {
-            for (name, mut mark) in marks {
-                match mark.packed_start() {
-                    Some(start) => slow.push(SlowPartition { name, mark, start }),
-                    None => others.push((name, mark, Uploads::UpToDamage)),
-                }
-            }
-        });
-        let catching_up = request.catching_up.clone().unwrap_or_default();
-        let mut unsaved = Vec::new();
-        for (folder, bytes) in run_blocking(|| self.limit.apply(&mut others, &catching_up)) {
-            Unsaved::add(&mut unsaved, folder.topic_id, Some(folder.partition), Cause::Backlog(bytes));
-        }
-        if let Some((backlog, (_, any, _))) = unsaved.first().zip(others.first()) {
+        let (marks, unsaved) = run_blocking(|| self.plan_uploads(request, marks));
+        if let Some((backlog, (_, any, _))) = unsaved.first().zip(marks.first()) {
             if request.catching_up.is_none() {
                 return Err(CutError::Failed(backlog.to_string()));
             }
-            others.iter().filter(|one| one.2 != Uploads::LeftToKeeper).for_each(|one| one.1.prioritize());
-            slow.iter().for_each(|one| one.mark.prioritize());
+            marks.iter().filter(|one| one.2 != Uploads::Postponed).for_each(|one| one.1.prioritize());
             any.log().archive.priorities_changed.notify_waiters();
+        }
+        let (mut slow, mut others) = (Vec::new(), Vec::new());
+        for (name, mark, uploads) in marks {
+            match uploads {
+                Uploads::PackedFrom(start) => slow.push(SlowPartition { name, mark, start }),
+                _ => others.push((name, mark, uploads)),
+            }
         }
         let save_slow = async {
             let chain = self.write_packs(request, &mut slow, now_ms, retention_ms).await?;
@@ -120,6 +113,25 @@ impl Packer {
         saved.damaged.extend(others.damaged);
         saved.unsaved.extend(others.unsaved.into_iter().chain(unsaved));
         Ok(saved)
+    }
+
+    /// Decides what to upload for each mark. Also returns the backlogs that are left out.
+    fn plan_uploads(
+        &mut self,
+        request: &Request,
+        marks: Vec<(String, Mark)>,
+    ) -> (Vec<(String, Mark, Uploads)>, Vec<Unsaved>) {
+        let (mut planned, mut unsaved) = (Vec::new(), Vec::new());
+        for (name, mut mark) in marks {
+            let uploads = mark.packed_start().map_or(Uploads::UpToDamage, Uploads::PackedFrom);
+            planned.push((name, mark, uploads));
+        }
+        for (folder, bytes) in
+            self.limit.apply(&mut planned, &request.catching_up.clone().unwrap_or_default())
+        {
+            Unsaved::add(&mut unsaved, folder.topic_id, Some(folder.partition), Cause::Backlog(bytes));
+        }
+        (planned, unsaved)
     }
 
     /// Uploads the records that the chain lacks, and returns the chain without its `tails`.

@@ -49,9 +49,13 @@ impl BacklogLimit {
         let marked_ends = std::mem::take(&mut self.marked_ends);
         for (_, mark, uploads) in marks.iter_mut().filter(|one| one.1.position.scope == Scope::Committed) {
             let folder = mark.log().folder;
-            let missing = mark.missing(marked_ends.get(&folder).copied(), self.due.contains(&folder));
             self.marked_ends.insert(folder, mark.tail.end);
             let is_catching_up = catching_up.contains(&folder.topic_id);
+            let was_packed = mark.log().pins.saved.lock().as_ref().is_some_and(|saved| saved.is_packed);
+            if matches!(uploads, Uploads::PackedFrom(_)) && (was_packed || !is_catching_up) {
+                continue;
+            }
+            let missing = mark.missing(marked_ends.get(&folder).copied(), self.due.contains(&folder));
             *due_by_topic.entry(folder.topic_id).or_default() +=
                 if is_catching_up { missing.due.min(missing.old) } else { missing.due };
             sized.push((missing, is_catching_up, mark, uploads));
@@ -63,11 +67,12 @@ impl BacklogLimit {
             let (cost, due_limit) = if is_catching_up { (missing.old, limit) } else { (0, quota_bytes) };
             let is_behind =
                 missing.due > MAX_BACKLOG_BYTES || due_by_topic.get(&folder.topic_id) > Some(&due_limit);
-            if missing.due > 0 && (is_behind || cost > budget) {
-                *uploads = Uploads::LeftToKeeper;
+            if (is_behind && missing.due > 0) || (cost > budget && (missing.due > 0 || budget == 0)) {
+                *uploads = Uploads::Postponed;
                 shortened.push((folder, missing.all));
             } else {
                 if cost > budget && mark.leave_out(cost - budget) {
+                    *uploads = Uploads::UpToDamage;
                     shortened.push((folder, cost - budget));
                 }
                 budget = budget.saturating_sub(cost);

@@ -63,6 +63,13 @@ def rebuild(cluster, broker, brokers):
         cluster.topics.wait_until_in_sync()
 
 
+def is_idle_load_linear(cluster):
+    with cluster.measured(f"{cluster.size} idle brokers") as load:
+        time.sleep(IDLE_SECONDS)
+    # A Lease renewal per second reaches only the operator. A slow machine only lowers these rates.
+    return max(load["requests"], load["watch events"]) < 2 * cluster.size * load["seconds"]
+
+
 def test_scale_out_spreads_every_topic(tmp_path):
     with large_cluster.running(tmp_path, 9) as cluster:
         cluster.topics.create(TOPICS, 9)
@@ -139,11 +146,8 @@ def test_idle_load_on_the_api_server_is_linear(tmp_path):
         for size in (12, 30, 100):
             with cluster.measured(f"grow to {size} brokers"):
                 cluster.grow(size)
-            with cluster.measured(f"{size} idle brokers") as load:
-                time.sleep(IDLE_SECONDS)
-            # A Lease renewal per second reaches only the operator. A slow machine only lowers these rates.
-            assert load["requests"] < 3 * size * load["seconds"]
-            assert load["watch events"] < 3 * size * load["seconds"]
+            # The watches may still be delivering the new brokers' registrations.
+            wait.until(lambda: is_idle_load_linear(cluster), "a linear load")
         cluster.topics.create(TOPICS[:3], 100)
         with cluster.measured("100 idle brokers with 300 partitions"):
             time.sleep(IDLE_SECONDS)

@@ -5,6 +5,8 @@
 //! topics/<topic id>/<partition>/<first offset>-<leader epoch>-<random>.segment
 //! topics/<topic id>/<partition>/restore-points.json
 //! topics/<topic id>/<partition>/<first offset>-<leader epoch>-<random>.tail
+//! topics/<topic id>/<partition>/<leader epoch>-<revision>-<random>.manifest-page
+//! topics/<topic id>/<partition>/<leader epoch>-<revision>-<random>.history-page
 //! ```
 
 use std::{fmt, str::FromStr};

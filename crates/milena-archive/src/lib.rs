@@ -2,6 +2,7 @@
 //!
 //! - [`bucket`]: the client for S3, Google Cloud Storage, Azure Blob Storage and local directories.
 //! - [`layout`] and [`manifest`]: the names of a partition's objects, and the index of its segments.
+//! - [`pages`]: the objects with the older entries of long manifests and restore point histories.
 //! - [`tier`]: uploads, retention, compaction and reads of tiered segments.
 //! - [`catalog`]: restore points, from which a new cluster can be created.
 //! - [`pack`]: the objects in which restore points save many slow partitions together.
@@ -22,5 +23,6 @@ mod deprecated;
 pub mod layout;
 pub mod manifest;
 pub mod pack;
+pub mod pages;
 pub mod threads;
 pub mod tier;

@@ -1,5 +1,9 @@
 //! A partition's manifest, which is the source of truth for the partition's records in the bucket. This
-//! module also defines the valid changes to a manifest. Only [`Manifest::read`] does I/O.
+//! module also defines the valid changes to a manifest. Only the `read` functions do I/O.
+
+mod head;
+
+use std::{collections::BTreeSet, sync::Arc};
 
 use milena_records::deletion;
 use serde::{Deserialize, Serialize};
@@ -8,10 +12,11 @@ use uuid::Uuid;
 use crate::{
     bucket::{Bucket, BucketError, Version},
     layout::{ObjectId, PartitionFolder},
-    tier::TierError,
+    pages::{PAGED_FORMAT, PageId, PageRef, is_default},
+    tier::{PageStore, TierError},
 };
 
-/// Format version of a manifest. A manifest with a higher version is neither read nor replaced.
+/// Format version of a manifest without pages. One above [`PAGED_FORMAT`] is neither read nor replaced.
 const FORMAT: u32 = 1;
 /// The leader epoch of all records that were restored or copied from another cluster, whose own epochs are
 /// meaningless here.
@@ -21,6 +26,10 @@ pub const BORROWED_EPOCH: i32 = 0;
 ///
 /// A *borrowed* segment is read in place from an *origin*: the cluster that this one was restored or copied
 /// from.
+///
+/// [`Manifest::read`] and [`Manifest::decode`] return every segment. A *head* for which [`Manifest::is_paged`]
+/// holds may have any segment but the first and the last in [pages](crate::pages). It is not meant to be edited
+/// outside this crate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Manifest {
@@ -56,7 +65,7 @@ pub struct Manifest {
     pub start: i64,
     /// The offset below which records have been compacted.
     pub cleaned_to: i64,
-    /// The segments in offset order. Gaps between them contain no records.
+    /// The segments in offset order. Gaps between them contain no records, except those in pages.
     pub segments: Vec<Segment>,
     /// Leader epochs, each with its first offset.
     pub epochs: Vec<(i32, i64)>,
@@ -68,6 +77,22 @@ pub struct Manifest {
     /// time in milliseconds (safety rule 19).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub retired: Vec<(ObjectId, i64)>,
+    /// The pages with the other segments, in offset order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) pages: Vec<PageRef>,
+    /// Like `retired`, for pages whose segments were all removed at once.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) retired_pages: Vec<(PageRef, i64)>,
+    /// In a paged manifest, the offset below which no segments are left to merge, and the upload time of the
+    /// next segment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) merged_to: Option<(i64, i64)>,
+    /// Whether the manifest must stay without pages, because a rollback is planned.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) keep_format: bool,
+    /// See [`Head::loaded`](crate::pages::Head::loaded).
+    #[serde(skip)]
+    pub(crate) loaded: BTreeSet<PageId>,
 }
 
 /// The leading records of a restored or copied partition. They age from the restore (safety rule 25).
@@ -144,20 +169,47 @@ impl Manifest {
             epochs: Vec::new(),
             origins: Vec::new(),
             retired: Vec::new(),
+            pages: Vec::new(),
+            retired_pages: Vec::new(),
+            merged_to: None,
+            keep_format: false,
+            loaded: BTreeSet::new(),
         }
     }
 
-    /// Reads the manifest of a partition, if it has one.
+    /// Reads the manifest of a partition, if it has one, and all its pages. The result has no pages.
+    ///
+    /// # Errors
+    /// A request failed, the manifest is invalid, or a page is missing.
+    pub async fn read(
+        bucket: &Bucket,
+        folder: PartitionFolder,
+    ) -> Result<Option<(Manifest, Version)>, TierError> {
+        let Some((head, version)) = Manifest::read_head(bucket, folder).await? else { return Ok(None) };
+        let (mut head, store) = (Arc::new(head), PageStore::uncached(bucket, folder));
+        store.load(&mut head, |_| true).await?;
+        store.load_retired(&mut head, usize::MAX, |_, _| true).await?;
+        let manifest = Manifest {
+            format: FORMAT,
+            merged_to: None,
+            loaded: BTreeSet::new(),
+            ..Arc::unwrap_or_clone(head)
+        };
+        manifest.validate().map_err(|reason| TierError::Damaged { name: folder.manifest(), reason })?;
+        Ok(Some((manifest, version)))
+    }
+
+    /// Reads the manifest of a partition, if it has one, without its pages.
     ///
     /// # Errors
     /// The request failed, or the manifest is invalid.
-    pub async fn read(
+    pub async fn read_head(
         bucket: &Bucket,
         folder: PartitionFolder,
     ) -> Result<Option<(Manifest, Version)>, TierError> {
         let name = folder.manifest();
         match bucket.get(&name).await {
-            Ok((bytes, version)) => match Manifest::decode(&bytes) {
+            Ok((bytes, version)) => match Manifest::decode_head(&bytes) {
                 Ok(manifest) => Ok(Some((manifest, version))),
                 Err(reason) => Err(TierError::Damaged { name, reason }),
             },
@@ -169,10 +221,20 @@ impl Manifest {
     /// Parses and validates the output of [`Manifest::encode`].
     ///
     /// # Errors
-    /// The reason why the bytes are not a valid manifest.
+    /// The reason why the bytes are not a valid and complete manifest.
     pub fn decode(bytes: &[u8]) -> Result<Manifest, String> {
+        let manifest = Manifest::decode_head(bytes)?;
+        let is_complete = manifest.pages.is_empty() && manifest.retired_pages.is_empty();
+        if is_complete { Ok(manifest) } else { Err("some of its entries are in pages".to_owned()) }
+    }
+
+    /// Like [`Manifest::decode`], but accepts references to pages.
+    ///
+    /// # Errors
+    /// The reason why the bytes are not a valid manifest.
+    pub fn decode_head(bytes: &[u8]) -> Result<Manifest, String> {
         let manifest: Manifest = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
-        if manifest.format > FORMAT {
+        if manifest.format > PAGED_FORMAT {
             return Err(format!("its format version {} needs a later release of Milena", manifest.format));
         }
         manifest.validate().map(|()| manifest)
@@ -181,12 +243,15 @@ impl Manifest {
     /// Checks the offsets and origins of a manifest that comes from the bucket.
     pub(crate) fn validate(&self) -> Result<(), String> {
         let mut end = 0;
-        for segment in &self.segments {
+        for segment in self.outline().iter() {
             let has_place = segment.origin.is_none_or(|origin| usize::from(origin) < self.origins.len());
             if segment.start < end || segment.end <= segment.start.max(self.start) || !has_place {
                 return Err(format!("segment {} has an invalid offset range or origin", segment.id));
             }
             end = segment.end;
+        }
+        if !self.has_valid_pages() {
+            return Err("its pages are out of order".to_owned());
         }
         if self.start < 0 {
             return Err(format!("its log start offset {} is negative", self.start));
@@ -235,7 +300,7 @@ impl Manifest {
 
     /// Returns the total size of all batches, in bytes.
     pub fn bytes(&self) -> u64 {
-        self.segments.iter().map(|segment| segment.bytes).fold(0, u64::saturating_add)
+        self.total(|segment| segment.bytes, |page| page.bytes)
     }
 
     /// Returns the segments that end above `offset`.
@@ -297,6 +362,7 @@ impl Manifest {
         }
         self.start = self.start.min(offset);
         self.cleaned_to = self.cleaned_to.min(offset);
+        self.merged_to = self.merged_to.map(|(merged_to, copied_ms)| (merged_to.min(offset), copied_ms));
         self.epochs.retain(|(_, first)| *first < offset);
     }
 
@@ -318,6 +384,8 @@ impl Manifest {
         let own = self.segments.iter().filter(|segment| segment.origin.is_none() && goes(segment));
         self.retired.extend(own.map(|segment| (segment.id, delete_at_ms)));
         self.segments.retain(|segment| !goes(segment));
+        let pages = self.pages.extract_if(.., |page| goes(&page.as_segment()));
+        self.retired_pages.extend(pages.map(|page| (page, delete_at_ms)));
     }
 
     /// Returns the initial manifest of a partition that is restored or copied from another cluster. `theirs`

@@ -118,7 +118,7 @@ async fn read_listed(
     folder: PartitionFolder,
     sequence: u64,
 ) -> Result<Option<Listed>, TierError> {
-    let history = match History::read(bucket, folder).await {
+    let history = match History::read_head(bucket, folder).await {
         Err(error @ TierError::Bucket(BucketError::Unavailable(_))) => return Err(error),
         Err(_) => return Ok(None),
         Ok((history, _)) => history,

@@ -3,19 +3,24 @@
 //!
 //! Consecutive restore points share most objects, so each entry applies to a range of sequence numbers. Only the partition's
 //! leader writes the file, by compare-and-swap. It deletes no object that the file names.
+//!
+//! If the manifest has [pages](crate::pages), so does the history. The methods that return segments cover only the
+//! pages that are loaded, and [`History::read`] loads all.
 
-use std::collections::BTreeSet;
+use std::{cmp::Reverse, collections::BTreeSet, ops::Range, sync::Arc};
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::{
     bucket::{Bucket, BucketError, Version},
     layout::{ObjectId, PartitionFolder},
     manifest::{Manifest, OriginLocation, Segment},
-    tier::TierError,
+    pages::{self, Head, PAGED_FORMAT, Page, PageId, PageKind, PageRef, PageSize, Splitter, is_default},
+    tier::{PageStore, TierError},
 };
 
-/// Format version of `restore-points.json`. A file with a higher version is neither read nor replaced.
+/// Format version of `restore-points.json` without pages. One above [`PAGED_FORMAT`] is neither read nor replaced.
 const FORMAT: u32 = 1;
 
 /// The contents of one partition at every retained restore point.
@@ -39,6 +44,18 @@ pub struct History {
     segments: Vec<Entry<Segment>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     origins: Vec<OriginLocation>,
+    /// The pages with the other entries of `segments`. Their offsets may overlap.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pages: Vec<PageRef>,
+    /// The manifest's end offset at the last change. It is set only in the paged format.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) tiered_end: Option<i64>,
+    /// Whether the history must stay without pages, because a rollback is planned.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) keep_format: bool,
+    /// See [`Head::loaded`].
+    #[serde(skip)]
+    loaded: BTreeSet<PageId>,
 }
 
 /// A value that applies to the restore points from `since` up to, but not including, `until`.
@@ -76,8 +93,11 @@ pub(crate) fn is_needed((since, until): (u64, u64), retained: &[u64]) -> bool {
 }
 
 impl History {
+    /// The range that overlaps every segment.
+    pub(crate) const ALL_OFFSETS: Range<i64> = i64::MIN..i64::MAX;
+
     /// Reads a partition's `restore-points.json` and the object's version, for a later conditional write. If the
-    /// object does not exist, returns an empty history and no version.
+    /// object does not exist, returns an empty history and no version. Loads all pages, so the result has none.
     ///
     /// # Errors
     /// The bucket does not respond, or the file is damaged.
@@ -85,9 +105,20 @@ impl History {
         bucket: &Bucket,
         folder: PartitionFolder,
     ) -> Result<(History, Option<Version>), TierError> {
+        let (mut history, version) = History::read_head(bucket, folder).await?;
+        PageStore::uncached(bucket, folder).load(&mut history, |_| true).await?;
+        let format = history.format.min(FORMAT);
+        Ok((History { format, tiered_end: None, loaded: BTreeSet::new(), ..history }, version))
+    }
+
+    /// Like [`History::read`], but loads no pages. The head always has the last segment of the newest entry.
+    pub(crate) async fn read_head(
+        bucket: &Bucket,
+        folder: PartitionFolder,
+    ) -> Result<(History, Option<Version>), TierError> {
         let name = folder.history();
         match bucket.get(&name).await {
-            Ok((bytes, version)) => match History::decode(&bytes) {
+            Ok((bytes, version)) => match History::decode_head(&bytes) {
                 Ok(history) => Ok((history, Some(version))),
                 Err(reason) => Err(TierError::Damaged { name, reason }),
             },
@@ -102,17 +133,30 @@ impl History {
         struct Header {
             format: u32,
         }
-        History::decode(bytes).is_err()
-            && !serde_json::from_slice::<Header>(bytes).is_ok_and(|header| header.format > FORMAT)
+        History::decode_head(bytes).is_err()
+            && !serde_json::from_slice::<Header>(bytes).is_ok_and(|header| header.format > PAGED_FORMAT)
     }
 
     /// Parses the output of [`History::encode`].
     ///
     /// # Errors
-    /// The reason why the bytes are not a valid history.
+    /// The reason why the bytes are not a valid and complete history.
     pub fn decode(bytes: &[u8]) -> Result<History, String> {
+        let history = History::decode_head(bytes)?;
+        if history.pages.is_empty() {
+            Ok(history)
+        } else {
+            Err("some of its entries are in pages".to_owned())
+        }
+    }
+
+    /// Like [`History::decode`], but accepts references to pages.
+    ///
+    /// # Errors
+    /// The reason why the bytes are not a valid history.
+    pub fn decode_head(bytes: &[u8]) -> Result<History, String> {
         let history: History = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
-        if history.format > FORMAT {
+        if history.format > PAGED_FORMAT {
             return Err(format!("its format version {} needs a later release of Milena", history.format));
         }
         Ok(history)
@@ -120,8 +164,50 @@ impl History {
 
     /// Serializes the history as it is stored in the bucket.
     pub fn encode(&self) -> Vec<u8> {
+        let format = if self.is_paged() { PAGED_FORMAT } else { FORMAT };
         // Serializing numbers, strings and lists cannot fail.
-        serde_json::to_vec(&History { format: FORMAT, ..self.clone() }).unwrap_or_default()
+        serde_json::to_vec(&History { format, ..self.clone() }).unwrap_or_default()
+    }
+
+    /// Returns whether the history is stored in the format with pages.
+    pub(crate) fn is_paged(&self) -> bool {
+        self.tiered_end.is_some() || !self.pages.is_empty()
+    }
+
+    /// Returns the empty history that replaces this one if a page is lost.
+    pub(crate) fn emptied(&self) -> History {
+        History { revision: self.revision, changed_at: self.changed_at, ..History::default() }
+    }
+
+    /// Moves entries of a paged history to new pages if its head is too long. Returns those pages.
+    pub(crate) fn split(&mut self, size: PageSize, retained: &[u64]) -> Vec<(PageId, Bytes)> {
+        let Some(tiered_end) = self.tiered_end else { return Vec::new() };
+        let head = (self.leader_epoch, self.revision);
+        let splitter = Splitter { size, kind: PageKind::History, head, tiered_end, retained };
+        let (segments, lifetimes) =
+            self.segments.iter().map(|entry| (entry.value, (entry.since, entry.until))).unzip();
+        let (kept, written) =
+            splitter.split(Page { segments, lifetimes, pages: std::mem::take(&mut self.pages) });
+        self.segments = entries_of(&kept).collect();
+        self.pages = kept.pages;
+        written
+    }
+
+    /// Returns the offsets that retention, uploads and restore points may have changed since the last entry,
+    /// given the offsets that are `tiered` now. They include the last segment, which keeps it in the head.
+    pub(crate) fn changes_at_ends(&self, tiered: Range<i64>) -> Vec<Range<i64>> {
+        match self.states.last().filter(|state| state.until.is_none()).zip(self.tiered_end) {
+            Some((state, end)) => {
+                vec![state.value.start..tiered.start, end.min(tiered.end).saturating_sub(1)..i64::MAX]
+            }
+            None => vec![History::ALL_OFFSETS],
+        }
+    }
+
+    /// Returns whether the newest restore point has exactly the segments of `contents`, including those in pages.
+    pub(crate) fn has_current(&self, contents: &Manifest) -> bool {
+        pages::entry_sum(self.current_segments(), &self.pages)
+            == pages::entry_sum(contents.segments.iter(), &contents.pages)
     }
 
     /// Returns the partition's contents at a restore point, without the records in packs. Returns `None` if they
@@ -148,13 +234,29 @@ impl History {
     /// # Errors
     /// The history already has a change at or after `sequence`. The error is that change's sequence number.
     pub fn record(&mut self, sequence: u64, contents: Option<&Manifest>) -> Result<(), u64> {
+        self.record_within(sequence, contents, &[History::ALL_OFFSETS])
+    }
+
+    /// Like [`History::record`], but only for the segments that overlap `changes`, whose pages must be loaded.
+    pub(crate) fn record_within(
+        &mut self,
+        sequence: u64,
+        contents: Option<&Manifest>,
+        changes: &[Range<i64>],
+    ) -> Result<(), u64> {
         if sequence <= self.changed_at {
             return Err(self.changed_at);
         }
         let key = |segment: &Segment| (segment.id, segment.start, segment.end);
         let state = contents.map(|contents| State { start: contents.start, cleaned_to: contents.cleaned_to });
-        let wanted: BTreeSet<_> = contents.iter().flat_map(|contents| &contents.segments).map(key).collect();
-        let current: BTreeSet<_> = self.current_segments().map(key).collect();
+        let is_compared = |segment: &&Segment| {
+            changes.iter().any(|offsets| {
+                !offsets.is_empty() && segment.start < offsets.end && offsets.start < segment.end
+            })
+        };
+        let wanted: BTreeSet<_> =
+            contents.iter().flat_map(|contents| &contents.segments).filter(is_compared).map(key).collect();
+        let current: BTreeSet<_> = self.current_segments().filter(is_compared).map(key).collect();
         let current_state = self.states.last_mut().filter(|entry| entry.until.is_none());
         if wanted == current && state == current_state.as_ref().map(|entry| entry.value) {
             return Ok(());
@@ -165,12 +267,16 @@ impl History {
         }
         self.states.extend(state.map(|value| Entry { since: sequence, until: None, value }));
         for entry in &mut self.segments {
-            if entry.until.is_none() && !wanted.contains(&key(&entry.value)) {
+            if entry.until.is_none() && is_compared(&&entry.value) && !wanted.contains(&key(&entry.value)) {
                 entry.until = Some(sequence);
             }
         }
         let Some(contents) = contents else { return Ok(()) };
-        for segment in contents.segments.iter().filter(|segment| !current.contains(&key(segment))) {
+        for segment in contents
+            .segments
+            .iter()
+            .filter(|segment| is_compared(segment) && !current.contains(&key(segment)))
+        {
             let place = segment.origin.and_then(|index| contents.origins.get(usize::from(index)));
             let value = Segment { origin: place.map(|place| self.origin_index(place)), ..*segment };
             self.segments.push(Entry { since: sequence, until: None, value });
@@ -186,7 +292,7 @@ impl History {
         u16::try_from(index).unwrap_or(u16::MAX)
     }
 
-    /// Returns the number of segment entries of all restore points.
+    /// Returns the number of loaded segment entries of all restore points.
     pub(crate) fn segment_count(&self) -> usize {
         self.segments.len()
     }
@@ -198,8 +304,10 @@ impl History {
 
     /// Returns this cluster's own objects that have `offset` in any restore point, newest first.
     pub(crate) fn objects_with(&self, offset: i64) -> Vec<Segment> {
-        let segments = self.segments.iter().rev().map(|entry| entry.value);
-        segments.filter(|one| one.origin.is_none() && (one.start..one.end).contains(&offset)).collect()
+        let has_offset = |one: &Segment| one.origin.is_none() && (one.start..one.end).contains(&offset);
+        let mut entries: Vec<_> = self.segments.iter().filter(|entry| has_offset(&entry.value)).collect();
+        entries.sort_by_key(|entry| Reverse(entry.since));
+        entries.into_iter().map(|entry| entry.value).collect()
     }
 
     /// Returns the IDs of the bucket objects that restore points refer to, and that must therefore not be
@@ -212,7 +320,8 @@ impl History {
     /// Returns the range of restore points to which each past segment belongs, as `(since, until)` sequence
     /// numbers. A past segment is one that the newest restore point no longer contains.
     pub(crate) fn past_ranges(&self) -> BTreeSet<(u64, u64)> {
-        self.segments.iter().filter_map(|entry| Some((entry.since, entry.until?))).collect()
+        let paged = self.pages.iter().flat_map(|page| page.summary.past.iter().copied());
+        self.segments.iter().filter_map(|entry| Some((entry.since, entry.until?))).chain(paged).collect()
     }
 
     /// Removes the entries that apply only to expired restore points. `retained` has the sequence numbers of
@@ -223,5 +332,24 @@ impl History {
         self.states.retain(|entry| entry.is_needed(retained));
         self.segments.retain(|entry| entry.is_needed(retained));
         before.difference(&self.pinned_objects()).copied().collect()
+    }
+}
+
+fn entries_of(page: &Page) -> impl Iterator<Item = Entry<Segment>> {
+    page.entries().map(|(value, (since, until))| Entry { since, until, value })
+}
+
+impl Head for History {
+    fn pages(&self) -> &[PageRef] {
+        &self.pages
+    }
+
+    fn loaded(&self) -> &BTreeSet<PageId> {
+        &self.loaded
+    }
+
+    fn insert(&mut self, pages: &[(PageId, Arc<Page>)]) {
+        pages::replace_references(&mut self.pages, &mut self.loaded, pages);
+        self.segments.extend(pages.iter().flat_map(|(_, page)| entries_of(page)));
     }
 }

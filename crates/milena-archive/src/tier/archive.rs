@@ -20,8 +20,10 @@ use super::{
     TierError,
     backup::NewestPoint,
     cache::{CachedChunk, Slots},
+    listing::MAX_LONG_LISTINGS,
     object::{self, Chunk, Index},
     origin::SharedSource,
+    page_store::Paging,
     quota::Quota,
     run_blocking, to_u64,
 };
@@ -99,6 +101,8 @@ pub struct Archive {
     pub(super) source: SharedSource,
     pub(super) newest: NewestPoint,
     pub(super) manifests: Semaphore,
+    pub(super) paging: Paging,
+    pub(super) long_listings: Arc<Semaphore>,
     pub(super) copiers: Semaphore,
     /// Further permits, which restore points use while a backlog occupies `copiers`.
     pub(super) reserved_copiers: Semaphore,
@@ -148,6 +152,8 @@ impl Archive {
             source: SharedSource::default(),
             newest: NewestPoint::default(),
             manifests: permits(MAX_MANIFEST_REQUESTS),
+            paging: Paging::new(),
+            long_listings: Arc::new(permits(MAX_LONG_LISTINGS)),
             copiers: permits(limits.copiers),
             reserved_copiers: permits(limits.copiers.div_ceil(2)),
             priorities_changed: Notify::new(),
@@ -232,6 +238,7 @@ impl Archive {
     pub fn close_idle(&self) {
         self.indexes.close_idle();
         self.chunks.close_idle();
+        self.paging.cache.close_idle();
         self.source.close_idle();
         self.newest.close_idle();
         crate::buffers::release_if_idle();
@@ -257,7 +264,7 @@ impl Archive {
         // not be able to take the prefix over afterward (safety rule 22).
         self.bucket.confirm_owner().await?;
         // Delete the manifests first, so that none lists a missing object.
-        found.sort_by_key(|entry| entry.name.ends_with(".segment"));
+        found.sort_by_key(|entry| !entry.name.ends_with(".json"));
         for entry in &found {
             self.delete(&entry.name).await?;
         }

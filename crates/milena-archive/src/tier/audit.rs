@@ -3,7 +3,10 @@
 
 use std::{
     ops::Range,
-    sync::atomic::{AtomicBool, AtomicI64, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicI64, Ordering},
+    },
     time::Duration,
 };
 
@@ -12,19 +15,27 @@ use tokio::time::Instant;
 use tracing::error;
 
 use super::{
-    Archive, ArchivedLog, Keeper, Policy, TierError, keeper::delete_at_ms, object::producers_range, plan,
-    to_u64,
+    Archive, ArchivedLog, Keeper, PageStore, Policy, TierError,
+    keeper::delete_at_ms,
+    listing::{Comparison, is_long},
+    object::producers_range,
+    plan, to_u64,
 };
 use crate::{
     bucket::{BucketError, Entry},
     layout::{ObjectId, PartitionFolder},
     manifest::{Manifest, Segment},
+    pages::PageKind,
 };
 
 /// The audit state of one partition.
 #[derive(Default)]
 pub(super) struct AuditState {
     is_requested: AtomicBool,
+    /// Whether something seems to be missing, so that the next audit lists even a long folder.
+    needs_listing: AtomicBool,
+    /// The last offset that could not be read. Audits read its pages, because a listing shows no corruption.
+    suspect_offset: AtomicI64,
     /// The offset after the last record that the last audit found neither in the bucket nor on disk, or 0.
     missing_end: AtomicI64,
 }
@@ -32,6 +43,21 @@ pub(super) struct AuditState {
 impl AuditState {
     pub(super) fn request(&self) {
         self.is_requested.store(true, Ordering::Release);
+    }
+
+    pub(super) fn request_listing(&self) {
+        self.needs_listing.store(true, Ordering::Release);
+        self.request();
+    }
+
+    /// Requests a full audit, because an object for `offset` could not be read.
+    pub(super) fn suspect(&self, offset: i64) {
+        self.suspect_offset.store(offset, Ordering::Release);
+        self.request_listing();
+    }
+
+    pub(super) fn suspect_offset(&self) -> i64 {
+        self.suspect_offset.load(Ordering::Acquire)
     }
 }
 
@@ -53,7 +79,8 @@ impl Archive {
 
 impl ArchivedLog {
     /// Makes the leader check that the partition's objects exist. If any is missing, the broker checks its
-    /// other partitions too.
+    /// other partitions too. Of more than 1,000 segments, only the oldest and the newest are checked, and the
+    /// others daily.
     pub fn request_audit(&self) {
         self.audit.request();
         self.wake_keeper();
@@ -71,7 +98,7 @@ fn object_bytes(segment: &Segment) -> u64 {
 }
 
 /// Returns an object's size from a listing that is sorted by name.
-fn listed_bytes(listed: &[Entry], name: &str) -> Option<u64> {
+pub(super) fn listed_bytes(listed: &[Entry], name: &str) -> Option<u64> {
     let index = listed.binary_search_by(|entry| entry.name.as_str().cmp(name)).ok()?;
     listed.get(index).map(|entry| entry.size)
 }
@@ -99,25 +126,54 @@ impl Keeper {
     /// last byte of each object, because a listing grows with the partition.
     pub(super) async fn find_missing_object(
         &self,
-        manifest: &Manifest,
+        manifest: &Arc<Manifest>,
         offsets: Range<i64>,
     ) -> Result<Option<String>, TierError> {
-        let ArchivedLog { archive, folder, .. } = &*self.log;
-        let overlaps = |segment: &&Segment| segment.start.max(offsets.start) < offsets.end;
-        let segments = manifest.segments_from(offsets.start).iter().take_while(overlaps);
-        let own: Vec<&Segment> = segments.filter(|segment| segment.origin.is_none()).collect();
-        for segment in own {
-            let (name, bytes) = (folder.segment(segment.id), object_bytes(segment));
-            let (last, _turn) = (bytes.saturating_sub(1), archive.manifests.acquire().await);
-            let found_bytes = match archive.bucket.get_range(&name, last..bytes).await {
-                Err(BucketError::NotFound) => None,
-                read => Some(last.saturating_add(to_u64(read?.len()))),
-            };
-            if !deletion::may_drop_uploaded(bytes, found_bytes) {
+        // The segments are of no use without their pages, which may only be in the cache.
+        let (mut manifest, store) =
+            (manifest.clone(), PageStore::uncached(&self.log.archive.bucket, self.log.folder));
+        store.load(&mut manifest, |page| page.overlaps(&offsets)).await?;
+        for segment in manifest.segments_from(offsets.start) {
+            if segment.start.max(offsets.start) >= offsets.end {
+                break;
+            }
+            let name = self.log.folder.segment(segment.id);
+            if segment.origin.is_none() && !self.has_object(&name, object_bytes(segment)).await? {
                 return Ok(Some(name));
             }
         }
         Ok(None)
+    }
+
+    /// Returns whether an object exists and has at least this size.
+    async fn has_object(&self, name: &str, bytes: u64) -> Result<bool, TierError> {
+        let (last, _turn) = (bytes.saturating_sub(1), self.log.archive.manifests.acquire().await);
+        let found_bytes = match self.log.archive.bucket.get_range(name, last..bytes).await {
+            Err(BucketError::NotFound) => None,
+            read => Some(last.saturating_add(to_u64(read?.len()))),
+        };
+        Ok(deletion::may_drop_uploaded(bytes, found_bytes))
+    }
+
+    /// Returns whether the oldest and the newest object of each kind exist. Lifecycle rules delete the oldest
+    /// objects first.
+    async fn has_sample(&self, manifest: &Manifest, tails: &[Segment], has_history: bool) -> bool {
+        let folder = self.log.folder;
+        let mut sample = vec![(folder.manifest(), 1)];
+        sample.extend(has_history.then(|| (folder.history(), 1)));
+        sample.extend(
+            manifest.pages.iter().min_by_key(|page| page.id).map(|page| (page.id.name(folder), page.size)),
+        );
+        for segment in [manifest.segments.first(), manifest.segments.last(), tails.first(), tails.last()] {
+            let own = segment.filter(|segment| segment.origin.is_none());
+            sample.extend(own.map(|segment| (folder.segment(segment.id), object_bytes(segment))));
+        }
+        for (name, bytes) in sample {
+            if !matches!(self.has_object(&name, bytes).await, Ok(true)) {
+                return false;
+            }
+        }
+        true
     }
 
     /// Compares the partition's folder with its manifest and its last restore point, if an audit is due.
@@ -131,17 +187,26 @@ impl Keeper {
         }
         // Read what should exist before the listing, because a restore point may upload more meanwhile.
         let (tails, has_history) = log.saved_objects(self.leader_epoch).unwrap_or_default();
-        let listed = {
-            let _turn = log.archive.manifests.acquire().await;
-            log.archive.bucket.list(&log.folder.to_string()).await?
-        };
-        let if_missing = |name: String| listed_bytes(&listed, &name).is_none().then_some(name);
-        let segments = missing_segments(log.folder, &self.manifest()?.segments, &listed);
-        let tail =
-            missing_segments(log.folder, &tails, &listed).pop().map(|tail| log.folder.segment(tail.id));
+        let (manifest, history_pages) = (self.manifest()?, log.pins.history_pages(self.leader_epoch));
+        let may_sample =
+            is_long(&manifest) && !is_follow_up && !log.audit.needs_listing.load(Ordering::Acquire);
+        if may_sample && self.has_sample(&manifest, &tails, has_history).await {
+            log.audit.is_requested.store(false, Ordering::Release);
+            return Ok(false);
+        }
+        let Some(listed) = self.list_folder().await? else { return Ok(false) };
+        if to_u64(listed.pages(PageKind::History).count()) < history_pages {
+            // The sweep finds out whether the history has lost a page.
+            self.sweep_at_ms = policy.now_ms;
+        }
+        let if_missing = |name: String| listed_bytes(&listed.entries, &name).is_none().then_some(name);
+        let compared = self.compare_listing(&listed).await?;
+        let tail = missing_segments(log.folder, &tails, &listed.entries)
+            .pop()
+            .map(|tail| log.folder.segment(tail.id));
         let of_restore_point = tail.or_else(|| if_missing(log.folder.history()).filter(|_| has_history));
         let lacks_manifest = self.has_stored_manifest() && if_missing(log.folder.manifest()).is_some();
-        if !segments.is_empty() || of_restore_point.is_some() || lacks_manifest {
+        if !compared.is_complete() || of_restore_point.is_some() || lacks_manifest {
             // An unmounted volume or a newer leader's deletions are no loss.
             log.archive.verify_prefix().await?;
             if !is_follow_up {
@@ -159,29 +224,49 @@ impl Keeper {
             log.archive.report_missing_object(&name);
             *log.pins.saved.lock() = None;
         }
-        let repaired = self.repair(&segments, policy).await?;
+        let repaired = self.repair(&compared, policy).await?;
         self.audited_round = round;
+        log.audit.needs_listing.store(false, Ordering::Release);
         log.audit.is_requested.store(false, Ordering::Release);
         Ok(repaired)
     }
 
-    /// Schedules the upload of the `missing` segments that are on disk, and records which are not.
-    async fn repair(&mut self, missing: &[Segment], policy: &Policy) -> Result<bool, TierError> {
+    /// Schedules the upload of the missing segments that are on disk, and records which are not.
+    async fn repair(&mut self, compared: &Comparison, policy: &Policy) -> Result<bool, TierError> {
         let reader = self.local.reader();
-        let local_start = reader.log_start_offset();
-        let last_lost = missing.iter().rfind(|segment| segment.start < local_start);
-        let missing_end = last_lost.map_or(0, |segment| segment.end.min(local_start));
+        let (folder, mut local_start) = (self.log.folder, reader.log_start_offset());
+        let mut missing: Vec<_> =
+            compared.missing.iter().map(|one| (one.start..one.end, folder.segment(one.id))).collect();
+        for page in &compared.lost_pages {
+            missing.push((page.summary.start..page.summary.end, page.id.name(folder)));
+            // A lost page can only be replaced as a whole.
+            if page.summary.start < local_start {
+                local_start = local_start.max(page.summary.end);
+            }
+        }
+        missing.sort_by_key(|(offsets, _)| offsets.start);
+        let last_lost = missing.iter().rfind(|(offsets, _)| offsets.start < local_start);
+        let missing_end = last_lost.map_or(0, |(offsets, _)| offsets.end.min(local_start));
         if self.log.audit.missing_end.swap(missing_end, Ordering::AcqRel) != missing_end {
             self.log.wake_readers();
         }
-        let Some(first) = missing.iter().find(|segment| segment.end > local_start) else { return Ok(false) };
-        self.log.archive.report_missing_object(&self.log.folder.segment(first.id));
+        let Some((first, name)) = missing.iter().find(|(offsets, _)| offsets.end > local_start) else {
+            return Ok(false);
+        };
+        self.log.archive.report_missing_object(name);
         if !policy.tier.copies() {
             return Ok(false);
         }
         // The disk and the bucket are compacted independently, so their segments must not be mixed.
         let from = if policy.log.cleanup_compact { local_start } else { first.start.max(local_start) };
-        self.change(|next| {
+        let mut loaded = Manifest::clone(&*self.manifest()?);
+        match self.log.pages().load_before(&mut loaded, from).await {
+            // The preceding page is reported as lost. The repair continues when it is back or its records are deleted.
+            Err(error) if error.is_unreadable() => return Ok(false),
+            result => result?,
+        }
+        self.rewrite_state.release_permit();
+        self.change_loaded(loaded.into(), |next| {
             plan::restart_upload(next, from, |offset| reader.epoch_at(offset), delete_at_ms(policy))
         })
         .await?;

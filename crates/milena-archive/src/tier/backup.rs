@@ -1,6 +1,6 @@
 //! Reads a partition's records from this cluster's newest restore point.
 
-use std::{sync::Arc, time::Instant};
+use std::{ops::Range, sync::Arc, time::Instant};
 
 use bytes::Bytes;
 use milena_records::Batches;
@@ -85,11 +85,11 @@ impl ArchivedLog {
         let since = Instant::now();
         let manifest = {
             let _turn = self.archive.manifests.acquire().await;
-            Manifest::read(&self.archive.bucket, self.folder).await?
+            Manifest::read_head(&self.archive.bucket, self.folder).await?
         };
         let manifest = manifest.map(|(manifest, _)| manifest).filter(|one| !one.segments.is_empty());
         let source = self.newest_point(since).await?;
-        let end = self.read_backup(&source).await?.map(|backup| backup.end);
+        let end = self.read_backup(&source, i64::MAX).await?.map(|backup| backup.end);
         Ok(BucketEnds {
             segments: manifest.as_ref().map(HistoryEnd::of_manifest),
             restore_point: source.point.as_ref().map(|point| point.time_ms).zip(end),
@@ -127,7 +127,9 @@ impl ArchivedLog {
         since: Instant,
     ) -> Result<Option<i64>, TierError> {
         let source = self.newest_point(since).await?;
-        let Some(end) = self.read_backup(&source).await?.map(|backup| backup.end) else { return Ok(None) };
+        let Some(end) = self.read_backup(&source, i64::MAX).await?.map(|backup| backup.end) else {
+            return Ok(None);
+        };
         let reader = local.reader();
         let epochs: Vec<(i32, i64)> = match end.offset > reader.log_start_offset() {
             true => reader.epochs().iter().map(|one| (one.epoch, one.start_offset)).collect(),
@@ -137,17 +139,22 @@ impl ArchivedLog {
         Ok(own.filter(|(epoch, _)| *epoch != end.last_epoch).map(|(_, start)| start))
     }
 
-    /// Returns `None` if the restore point has no readable record of this partition.
-    pub(super) async fn read_backup(&self, source: &Source) -> Result<Option<Backup<'_>>, TierError> {
+    /// Returns `None` if the restore point has no readable record of this partition. The result may lack objects
+    /// below offset `from`.
+    pub(super) async fn read_backup(
+        &self,
+        source: &Source,
+        from: i64,
+    ) -> Result<Option<Backup<'_>>, TierError> {
         let Some(point) = source.point.as_ref().filter(|point| point.end_of(self.folder) > 0) else {
             return Ok(None);
         };
-        let history = {
-            let _turn = self.archive.manifests.acquire().await;
-            History::read(&self.archive.bucket, self.folder).await
-        };
-        let history = self.skip_damage(history).await?;
-        let objects = history.and_then(|(history, _)| history.at(point.catalog.sequence?));
+        let own_end =
+            point.records.tail_of(self.folder).map_or(point.end_of(self.folder), |(_, tail)| tail.start);
+        let mut history = self
+            .skip_damage(self.read_history_within(from.min(own_end.saturating_sub(1))..own_end).await)
+            .await?;
+        let mut objects = history.as_ref().and_then(|history| history.at(point.catalog.sequence?));
         if objects.is_none() {
             self.archive.verify_prefix().await?;
         }
@@ -161,15 +168,32 @@ impl ArchivedLog {
             packed = (tail.start, batches);
         }
         let mut end = end_of(&packed.1);
-        if let Some(objects) = &objects {
-            let mut segments = objects.segments.iter();
-            while end.is_none()
-                && let Some(segment) = segments.next_back()
+        let mut below = i64::MAX;
+        while end.is_none()
+            && let Some(listed) = &objects
+        {
+            let Some(segment) = listed.segments.iter().rfind(|segment| segment.start < below).copied() else {
+                break;
+            };
+            (end, below) =
+                (self.skip_damage(self.read_end(listed, &segment).await).await?.flatten(), segment.start);
+            if end.is_none()
+                && let Some(mut history) = history.take()
             {
-                end = self.skip_damage(self.read_end(objects, segment).await).await?.flatten();
+                // The preceding objects may be in pages.
+                self.pages().load_readable(&mut history, |_| true).await?;
+                objects = point.catalog.sequence.and_then(|sequence| history.at(sequence));
             }
         }
         Ok(end.map(|end| Backup { objects, packed, end, _turn }))
+    }
+
+    /// Reads `restore-points.json` with the pages that overlap `offsets`. Any replica may call this.
+    pub(super) async fn read_history_within(&self, offsets: Range<i64>) -> Result<History, TierError> {
+        let _turn = self.archive.manifests.acquire().await;
+        let (mut history, _) = History::read_head(&self.archive.bucket, self.folder).await?;
+        self.pages().load(&mut history, |page| page.overlaps(&offsets)).await?;
+        Ok(history)
     }
 
     async fn read_end(&self, objects: &Manifest, segment: &Segment) -> Result<Option<HistoryEnd>, TierError> {

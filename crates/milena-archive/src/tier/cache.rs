@@ -117,6 +117,15 @@ impl<K: Copy + Eq + Hash, V> Slots<K, V> {
         }
     }
 
+    /// Returns the value of `key` if it is cached. Unlike [`Slots::find`], obliges the caller to nothing.
+    pub(super) fn get(&self, key: K) -> Option<Arc<V>> {
+        let state = &mut *self.state.lock();
+        let Slot::Loaded { value, used, .. } = state.slots.get_mut(&key)? else { return None };
+        state.clock += 1;
+        *used = (state.clock, Instant::now());
+        Some(value.clone())
+    }
+
     /// Records that a reader has read the cached value of `key` to its end, so that it may be evicted early.
     pub(super) fn note_read_to_end(&self, key: K) {
         if let Some(Slot::Loaded { progress, .. }) = self.state.lock().slots.get_mut(&key) {

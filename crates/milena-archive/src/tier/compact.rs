@@ -7,7 +7,7 @@
 //! A compaction reads the whole partition, so it advances by one step per round of the keeper. Uploads and
 //! retention run between the steps.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::collections::VecDeque;
 
 use milena_storage::Compaction;
 use tokio::sync::OwnedSemaphorePermit;
@@ -23,6 +23,8 @@ use crate::manifest::{Manifest, Segment};
 const PAUSE_AFTER_FAILURE_MS: i64 = 600_000;
 /// Maximum number of uploads between two steps of a compaction, so that it ends even if uploads never do.
 const MAX_UPLOADS_PER_STEP: u32 = 4;
+/// Number of segments of a paged manifest after which one round stops looking for segments to merge.
+const MERGE_CANDIDATES: usize = 2048;
 
 /// The progress of a partition's next compaction or merge. It is safe to reset between rounds.
 #[derive(Default)]
@@ -38,6 +40,9 @@ pub(super) enum RewriteState {
 
 impl RewriteState {
     /// Abandons a queued or running rewrite, so that a failing partition does not block the others.
+    ///
+    /// Every change of segments other than an append or an expiry must call this too. After a repair, for
+    /// example, the bucket may lack the records whose keys a compaction has collected.
     pub(super) fn release_permit(&mut self) {
         if !matches!(self, RewriteState::AwaitingUploads(_)) {
             *self = RewriteState::Idle;
@@ -56,18 +61,8 @@ pub(super) struct CompactionRun {
     /// Whether `sources` leave out restored records. Tombstones then stay and the manifest records no
     /// progress, so that a later run applies all newer keys to those records.
     skips_restored: bool,
-    /// The manifest after the last step.
-    manifest: Arc<Manifest>,
     uploads_since_step: u32,
     _permit: OwnedSemaphorePermit,
-}
-
-impl CompactionRun {
-    /// Returns whether segments were only appended or expired since the last step. After any other change,
-    /// such as a repair, the bucket may lack the records whose keys this run has collected.
-    fn applies_to(&self, manifest: &Manifest) -> bool {
-        manifest.segments.starts_with(self.manifest.segments_from(manifest.start))
-    }
 }
 
 impl Keeper {
@@ -121,12 +116,50 @@ impl Keeper {
 
     async fn merge(&mut self, state: RewriteState, policy: &Policy) -> Result<bool, TierError> {
         let manifest = self.manifest()?;
-        let Some(group) = plan::segments_to_merge(&manifest, policy) else { return Ok(false) };
-        let Some(_permit) = self.try_begin_rewrite(state, policy)? else { return Ok(false) };
-        let merged = self.rewrite_group(None, &manifest, &group).await?;
-        self.change(|next| merged.into_iter().for_each(|merged| next.replace(merged, delete_at_ms(policy))))
-            .await?;
-        Ok(true)
+        let (group, merged_to) = match manifest.is_paged() {
+            true => self.find_merge_in_pages(&manifest, policy).await?,
+            false => (plan::segments_to_merge(&manifest.segments, policy), None),
+        };
+        if let Some(group) = group {
+            let Some(_permit) = self.try_begin_rewrite(state, policy)? else { return Ok(false) };
+            let Some(merged) = self.rewrite_group(None, &manifest, &group).await? else { return Ok(false) };
+            let loaded = self.load_for_rewrite(merged.start..merged.end).await?;
+            self.change_loaded(loaded, |next| next.replace(merged, delete_at_ms(policy))).await?;
+            return Ok(true);
+        }
+        if merged_to.is_some() {
+            self.change(|next| next.merged_to = merged_to).await?;
+        }
+        Ok(merged_to.is_some())
+    }
+
+    /// Searches the segments that have become old enough to merge since the last search, about once a day.
+    /// Returns a group to merge, and the next [`Manifest::merged_to`] in case there is none.
+    async fn find_merge_in_pages(
+        &self,
+        manifest: &Manifest,
+        policy: &Policy,
+    ) -> Result<(Option<Vec<Segment>>, Option<(i64, i64)>), TierError> {
+        let (mut offset, mut copied_ms) = manifest.merged_to.unwrap_or_default();
+        if plan::merge_window(copied_ms, plan::DAY_MS, policy).is_none() {
+            return Ok((None, None));
+        }
+        let window = |segment: &Segment| plan::merge_window(segment.copied_ms, policy.log.segment_ms, policy);
+        let mut candidates: Vec<Segment> = Vec::new();
+        while let Some(segment) = self.log.segment_at(manifest, offset).await? {
+            copied_ms = segment.copied_ms;
+            let is_enough = candidates.len() >= MERGE_CANDIDATES
+                && candidates.last().and_then(window) != window(&segment);
+            if is_enough || window(&segment).is_none() {
+                break;
+            }
+            offset = segment.end;
+            candidates.push(segment);
+        }
+        Ok((
+            plan::segments_to_merge(&candidates, policy),
+            (!candidates.is_empty()).then_some((offset, copied_ms)),
+        ))
     }
 
     async fn compact(
@@ -136,8 +169,8 @@ impl Keeper {
         has_uploaded: bool,
     ) -> Result<bool, TierError> {
         let run = match state {
-            RewriteState::Compacting(run) if run.applies_to(&*self.manifest()?) => Some(run),
-            state => self.begin_compaction(state, policy)?.map(Box::new),
+            RewriteState::Compacting(run) => Some(run),
+            state => self.begin_compaction(state, policy).await?.map(Box::new),
         };
         let Some(mut run) = run else { return Ok(false) };
         run.uploads_since_step += u32::from(has_uploaded);
@@ -146,12 +179,13 @@ impl Keeper {
                 None => self.collect_next_keys(&mut run, policy).await?,
                 Some(_) => self.compact_next_group(&mut run, policy).await?,
             }
-            (run.manifest, run.uploads_since_step) = (self.manifest()?, 0);
+            run.uploads_since_step = 0;
         }
         if run.groups.as_ref().is_some_and(VecDeque::is_empty) {
             self.newer_cleaned_to = run.compaction.end();
+            let bytes_after = self.manifest()?.bytes();
             info!(
-                partition = %self.log.folder, end = run.compaction.end(), bytes_after = run.manifest.bytes(),
+                partition = %self.log.folder, end = run.compaction.end(), bytes_after,
                 "segments compacted in the bucket"
             );
         } else {
@@ -160,34 +194,39 @@ impl Keeper {
         Ok(true)
     }
 
-    fn begin_compaction(
+    async fn begin_compaction(
         &mut self,
         state: RewriteState,
         policy: &Policy,
     ) -> Result<Option<CompactionRun>, TierError> {
-        let manifest = self.manifest()?;
+        let Some(limits) = &policy.cleaner else { return Ok(None) };
+        let mut manifest = self.manifest()?;
         let hold = RestoreHold::on_compaction(&manifest, &policy.log, policy.now_ms);
-        let (segments, cleaned_to) = match hold {
-            Some(hold) => (hold.newer(&manifest), hold.end.max(self.newer_cleaned_to)),
-            None => (manifest.segments.as_slice(), manifest.cleaned_to),
-        };
-        let (Some(sources), Some(limits)) =
-            (plan::segments_to_clean(segments, cleaned_to, policy), &policy.cleaner)
-        else {
-            return Ok(None);
-        };
+        let cleaned_to = hold.map_or(manifest.cleaned_to, |hold| hold.end.max(self.newer_cleaned_to));
+        // With the segments at these boundaries loaded, the summaries of the other pages decide exactly.
+        let (pages, from) = (self.log.pages(), hold.map_or(0, |hold| hold.end));
+        pages.load_first(&mut manifest, |segment| segment.end > from).await?;
+        pages.load_first(&mut manifest, |segment| segment.end > cleaned_to).await?;
+        pages
+            .load_first(&mut manifest, |segment| segment.end > cleaned_to && plan::is_young(segment, policy))
+            .await?;
+        let outline = manifest.outline();
+        let due =
+            plan::segments_to_clean(hold.map_or(&*outline, |hold| hold.newer(&outline)), cleaned_to, policy);
+        let Some(end) = due.and_then(|due| due.last()).map(|last| last.end) else { return Ok(None) };
         let Some(permit) = self.try_begin_rewrite(state, policy)? else { return Ok(None) };
-        let dirty = cleaned_to.max(manifest.start)..sources.last().map_or(0, |last| last.end);
+        self.log.pages().load(&mut manifest, |page| page.overlaps(&(from..end))).await?;
+        let sources = manifest.segments.iter().filter(|segment| (from..end).contains(&segment.start));
+        let dirty = cleaned_to.max(manifest.start)..end;
         // Delete horizons are in wall-clock time. In trusted time, they would pass early once a jump is trusted.
         let now_ms = policy.now_ms.saturating_add(milena_storage::clock::doubted_ms());
         Ok(Some(CompactionRun {
             first_dirty: dirty.start,
             compaction: Compaction::new(limits, dirty, policy.log.delete_retention_ms, now_ms)
                 .keeping_tombstones(hold.is_some()),
-            sources: sources.to_vec(),
+            sources: sources.copied().collect(),
             groups: None,
             skips_restored: hold.is_some(),
-            manifest,
             uploads_since_step: 0,
             _permit: permit,
         }))
@@ -247,7 +286,9 @@ impl Keeper {
         group.retain(|segment| segment.end > manifest.start);
         let cleaned_to = (groups.is_empty() && !run.skips_restored).then(|| run.compaction.end());
         let cleaned = self.rewrite_group(Some(&mut run.compaction), &manifest, &group).await?;
-        self.change(|next| {
+        let loaded =
+            self.load_for_rewrite(cleaned.map_or(0..0, |cleaned| cleaned.start..cleaned.end)).await?;
+        self.change_loaded(loaded, |next| {
             cleaned.into_iter().for_each(|cleaned| next.replace(cleaned, delete_at_ms(policy)));
             next.cleaned_to = cleaned_to.unwrap_or(next.cleaned_to);
         })

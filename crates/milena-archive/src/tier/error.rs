@@ -51,6 +51,13 @@ pub enum TierError {
     Local(String),
 }
 
+impl TierError {
+    /// Returns whether an object is missing or damaged.
+    pub(crate) fn is_unreadable(&self) -> bool {
+        matches!(self, TierError::Missing(_) | TierError::Damaged { .. })
+    }
+}
+
 impl From<StorageError> for TierError {
     fn from(error: StorageError) -> TierError {
         match error {

@@ -51,7 +51,7 @@ impl RestoreHold {
         let hold = Self::lasting(manifest, "retention.bytes", DAY_MS, now_ms)?;
         let is_lowered = !(0..=log.retention_bytes).contains(&manifest.restored?.retention_bytes);
         let newer = hold
-            .newer(manifest)
+            .newer(&manifest.outline())
             .iter()
             .map(|segment| segment.bytes)
             .fold(uncopied_bytes, u64::saturating_add);
@@ -59,9 +59,9 @@ impl RestoreHold {
     }
 
     /// Returns the segments that the hold does not cover.
-    pub(super) fn newer(self, manifest: &Manifest) -> &[Segment] {
-        let first = manifest.segments.partition_point(|segment| segment.start < self.end);
-        manifest.segments.get(first..).unwrap_or_default()
+    pub(super) fn newer(self, segments: &[Segment]) -> &[Segment] {
+        let first = segments.partition_point(|segment| segment.start < self.end);
+        segments.get(first..).unwrap_or_default()
     }
 
     /// Returns a hold if the partition has records that were restored at most `period_ms` ago.

@@ -10,6 +10,7 @@
 //! keeper may still [adopt](super::adopt) and never treats as orphaned.
 
 use std::{
+    collections::BTreeMap,
     ops::Range,
     pin::pin,
     sync::{Arc, atomic::Ordering},
@@ -17,14 +18,12 @@ use std::{
 };
 
 use milena_crds::partition::{RemoteData, RemoteState};
-use milena_records::deletion;
 use milena_storage::{Log, LogReader, StorageError};
 use tracing::{debug, error, info, warn};
 
 use super::{
-    ArchivedLog, Policy, RemoteTracker, TierError,
+    ArchivedLog, Policy, RemoteTracker, RestoreHold, TierError,
     adopt::CopyStep,
-    audit::missing_segments,
     compact::RewriteState,
     lineage::{self, Lineage},
     plan::{self, DAY_MS},
@@ -35,13 +34,12 @@ use crate::{
     bucket::{BucketError, Version},
     layout::PartitionFolder,
     manifest::{Manifest, Segment},
+    pages::{PageId, PageRef, Step},
 };
 
 /// Time for which segment objects are kept in the bucket after their records were found to differ from the
 /// leader's log, in milliseconds. It lets an administrator inspect them before they are deleted.
-const OVERWRITTEN_RETENTION_MS: i64 = 7 * DAY_MS;
-/// Maximum number of objects deleted in one call of [`Keeper::run_round`], because uploads wait meanwhile.
-const MAX_DELETES_PER_ROUND: usize = 256;
+pub(super) const OVERWRITTEN_RETENTION_MS: i64 = 7 * DAY_MS;
 /// Number of consecutive compare-and-swap conflicts on the manifest at which the bucket is reported as
 /// unavailable. A normal leader change causes only 1 or 2 conflicts.
 const MAX_LOST_RACES: u32 = 5;
@@ -115,7 +113,10 @@ pub struct Keeper {
     held: Option<Held>,
     /// Time of the next search for orphaned objects.
     pub(super) sweep_at_ms: i64,
-    has_swept: bool,
+    pub(super) has_swept: bool,
+    /// The pages that have left their trees, each with its earliest deletion time. If this keeper ends first, a
+    /// later sweep finds them.
+    pub(super) unused_pages: BTreeMap<PageId, i64>,
     /// Number of manifest writes that lost a race since the last one that succeeded.
     lost_races: u32,
     /// Earliest time of the next compaction or merge.
@@ -155,6 +156,7 @@ impl Keeper {
             held: None,
             sweep_at_ms: 0,
             has_swept: false,
+            unused_pages: BTreeMap::new(),
             lost_races: 0,
             clean_at_ms: 0,
             rewrite_state: RewriteState::Idle,
@@ -196,10 +198,11 @@ impl Keeper {
         self.propose_remote_state(policy)?;
         self.drop_local(policy).await?;
         let copied = self.copy_next(policy).await?;
+        self.convert_to_pages().await?;
         let repaired = self.audit(policy).await?;
         self.release_pins(policy).await?;
         self.sweep(policy).await?;
-        let deleted = self.delete_retired(policy).await?;
+        let deleted = self.delete_retired(policy).await? | self.delete_unused_pages(policy).await?;
         self.refresh_origin_segments().await?;
         let cleaned = self.copy_borrowed(policy).await? || self.rewrite(policy, copied).await?;
         Ok(copied || repaired || deleted || cleaned)
@@ -217,7 +220,7 @@ impl Keeper {
     /// Checks that the bucket still has the cached manifest. If not, the next round starts by reading it.
     pub(super) async fn confirm_manifest(&mut self) -> Result<(), TierError> {
         let _turn = self.log.archive.manifests.acquire().await;
-        let stored = Manifest::read(&self.log.archive.bucket, self.log.folder).await?;
+        let stored = Manifest::read_head(&self.log.archive.bucket, self.log.folder).await?;
         self.held.take_if(|held| stored.is_none_or(|(stored, _)| stored != *held.manifest));
         self.manifest().map(drop)
     }
@@ -232,8 +235,10 @@ impl Keeper {
             // written by a clone of this cluster (safety rule 22). Do this after reading the manifest. A
             // clone takes ownership of the prefix before it writes any manifest, so if it wrote this one, the
             // check fails.
-            let verified = self.log.archive.bucket.verify_owner().await;
-            verified.inspect_err(|_| self.serve_shared_history(&found))?;
+            if let Err(error) = self.log.archive.bucket.verify_owner().await {
+                self.serve_shared_history(&found).await;
+                return Err(error.into());
+            }
         }
         if found.leader_epoch > self.leader_epoch {
             return Err(TierError::Fenced(found.leader_epoch));
@@ -264,6 +269,7 @@ impl Keeper {
             next.takeover = takeover.or(next.takeover);
         }
         if let Lineage::DiffersFrom(offset) = lineage {
+            self.log.pages().load_before(&mut next, offset).await?;
             next.cut(offset, policy.now_ms.saturating_add(OVERWRITTEN_RETENTION_MS));
             next.replaced_end = found.replaced_end.max(Some(found.end()));
             if next.segments != found.segments {
@@ -275,6 +281,7 @@ impl Keeper {
             }
         }
         if found.leader_epoch < self.leader_epoch && next.has_partial_baseline() {
+            self.log.pages().load_before(&mut next, log.start).await?;
             plan::restart_baseline(
                 &mut next,
                 log.clone(),
@@ -349,7 +356,7 @@ impl Keeper {
     /// the bucket prefix (safety rule 22). `theirs` is the manifest that the other cluster now maintains.
     /// Only its records below the local log start offset are served, and only if both clusters have those
     /// records in common.
-    fn serve_shared_history(&self, theirs: &Manifest) {
+    async fn serve_shared_history(&self, theirs: &Manifest) {
         let local_start = self.local.reader().log_start_offset();
         let is_shared = self.log.archive.bucket.fenced().is_some_and(|fenced| fenced.shares_history);
         // Serve nothing if the other cluster has compacted beyond the local log start offset. Its compaction
@@ -357,8 +364,10 @@ impl Keeper {
         // and consumers here would miss the key.
         if is_shared && theirs.cleaned_to <= local_start && theirs.end() >= local_start {
             let mut shared = theirs.clone();
-            shared.cut(local_start, i64::MAX);
-            self.log.publish_to_readers(self.leader_epoch, Arc::new(shared));
+            if self.log.pages().load_before(&mut shared, local_start).await.is_ok() {
+                shared.cut(local_start, i64::MAX);
+                self.log.publish_to_readers(self.leader_epoch, Arc::new(shared));
+            }
         }
     }
 
@@ -430,7 +439,7 @@ impl Keeper {
     async fn read_manifest(&self, policy: &Policy) -> Result<(Manifest, Option<Version>), TierError> {
         let ArchivedLog { archive, folder, origin, .. } = &*self.log;
         let _turn = archive.manifests.acquire().await;
-        if let Some((manifest, version)) = Manifest::read(&archive.bucket, *folder).await? {
+        if let Some((manifest, version)) = Manifest::read_head(&archive.bucket, *folder).await? {
             return Ok((manifest, Some(version)));
         }
         self.confirm_no_manifest(policy).await?;
@@ -462,6 +471,11 @@ impl Keeper {
             archive.verify_prefix().await?;
             next.takeover = archive.bucket.takeover();
         }
+        let replaced_pages = std::mem::take(&mut next.loaded);
+        if next.is_paged() || archive.paging.should_convert(&next) {
+            next.validate().map_err(|reason| TierError::Local(format!("cannot write {name}: {reason}")))?;
+            self.log.write_pages(next.split(archive.paging.size())).await?;
+        }
         let version = match archive.bucket.put_if(&name, next.encode().into(), held.version.as_ref()).await {
             Err(BucketError::LostRace | BucketError::NotFound) => {
                 self.lost_races = self.lost_races.saturating_add(1);
@@ -477,20 +491,86 @@ impl Keeper {
             written => written?,
         };
         self.lost_races = 0;
+        self.log.replaced_pages.lock().extend(replaced_pages);
         self.held = Some(Held { manifest: Arc::new(next), version: Some(version), ..held });
         Ok(())
     }
 
     /// Changes the manifest and publishes it to readers.
     pub(super) async fn change(&mut self, change: impl FnOnce(&mut Manifest)) -> Result<(), TierError> {
-        let before = self.manifest()?;
-        let mut next = Manifest::clone(&before);
+        self.change_loaded(self.manifest()?, change).await
+    }
+
+    /// Like [`Keeper::change`], given a copy of the manifest with the pages that `change` touches.
+    pub(super) async fn change_loaded(
+        &mut self,
+        loaded: Arc<Manifest>,
+        change: impl FnOnce(&mut Manifest),
+    ) -> Result<(), TierError> {
+        let mut next = Arc::unwrap_or_clone(loaded);
         change(&mut next);
-        if next != *before {
+        if next != *self.manifest()? {
             self.publish(next).await?;
             self.log.publish_to_readers(self.leader_epoch, self.manifest()?);
         }
         Ok(())
+    }
+
+    /// Returns a copy of the manifest in which the segments within `offsets` can be replaced, and tells the next
+    /// restore point to compare them.
+    pub(super) async fn load_for_rewrite(&self, offsets: Range<i64>) -> Result<Arc<Manifest>, TierError> {
+        let mut manifest = self.manifest()?;
+        if manifest.is_paged() && !offsets.is_empty() {
+            self.log.pages().load(&mut manifest, |page| page.overlaps(&offsets)).await?;
+            self.log.pins.note_rewrite(manifest.sequence.wrapping_add(1), offsets);
+        }
+        Ok(manifest)
+    }
+
+    /// Returns a copy of the manifest whose start can be raised to `start`. Returns `None` if the new first
+    /// segment is in a lost page, which must not stop uploads. Retention continues when that page has expired.
+    pub(super) async fn load_for_start(&self, start: i64) -> Result<Option<Arc<Manifest>>, TierError> {
+        let mut manifest = self.manifest()?;
+        match self.log.pages().load_first(&mut manifest, |segment| segment.end > start).await {
+            Err(error) if error.is_unreadable() => {
+                self.log.audit.suspect(start);
+                Ok(None)
+            }
+            loaded => loaded.map(|_| Some(manifest)),
+        }
+    }
+
+    /// Converts a long manifest even if nothing else changes it, to free its memory.
+    async fn convert_to_pages(&mut self) -> Result<(), TierError> {
+        let manifest = self.manifest()?;
+        if self.log.archive.paging.should_convert(&manifest) {
+            self.publish(Arc::unwrap_or_clone(manifest)).await?;
+            self.log.publish_to_readers(self.leader_epoch, self.manifest()?);
+        }
+        Ok(())
+    }
+
+    /// Returns the log start offset according to retention. Loads only the pages in which retention stops, or
+    /// in which the restored records end, because their summaries cannot decide.
+    async fn start_by_retention(&self, uncopied_bytes: u64, policy: &Policy) -> Result<i64, TierError> {
+        let mut manifest = self.manifest()?;
+        let restored_end = manifest.restored.map_or(0, |restored| restored.end);
+        loop {
+            let (start, loaded) =
+                (plan::start_by_retention(&manifest, uncopied_bytes, policy), manifest.loaded.len());
+            let is_held =
+                RestoreHold::on_size(&manifest, uncopied_bytes, &policy.log, policy.now_ms).is_some();
+            let next = Step::toward(start, &manifest.segments, &manifest.pages);
+            let is_undecided = |page: &PageRef| {
+                let is_mixed = page.summary.start < restored_end && restored_end < page.summary.end;
+                matches!(&next, Step::Descend(next) if next.id == page.id)
+                    || (is_mixed && (is_held || page.summary.end <= start))
+            };
+            self.log.pages().load_readable(&mut manifest, is_undecided).await?;
+            if manifest.loaded.len() == loaded {
+                return Ok(start);
+            }
+        }
     }
 
     /// Removes records from the manifest if clients have deleted them, retention no longer keeps them, or
@@ -498,13 +578,14 @@ impl Keeper {
     async fn expire(&mut self, policy: &Policy) -> Result<(), TierError> {
         let (reader, delete_at_ms) = (self.local.reader(), delete_at_ms(policy));
         if self.local.remote().has_discarded(&*self.manifest()?) {
+            self.rewrite_state.release_permit();
             self.change(|next| next.clear(reader.log_start_offset(), delete_at_ms)).await?;
         }
         let manifest = self.manifest()?;
         let mut start = manifest.start;
         if !manifest.segments.is_empty() {
             let uncopied = run_blocking(|| reader.bytes_from(manifest.end()));
-            start = plan::start_by_retention(&manifest, uncopied, policy);
+            start = self.start_by_retention(uncopied, policy).await?;
             if start > reader.log_start_offset() {
                 run_blocking(|| self.local.drop_below(self.leader_epoch, start));
             }
@@ -520,7 +601,8 @@ impl Keeper {
             // tiered storage is disabled.
         } else if start > manifest.start {
             let last_epoch = reader.epoch_at(start - 1);
-            self.change(|next| {
+            let Some(loaded) = self.load_for_start(start).await? else { return Ok(()) };
+            self.change_loaded(loaded, |next| {
                 next.raise_start(start, delete_at_ms);
                 // If no segment remains, keep the leader epoch of the last deleted record in the manifest. A
                 // future leader may still have records at the deleted offsets. It compares leader epochs to
@@ -565,7 +647,7 @@ impl Keeper {
         }
         // Audit after an error too, because object stores reject a read past the end of a truncated object.
         if !matches!(self.find_missing_object(&manifest, from..start).await, Ok(None)) {
-            self.log.audit.request();
+            self.log.audit.suspect(from);
             return Ok(());
         }
         if self.has_stored_manifest() {
@@ -698,71 +780,6 @@ impl Keeper {
         self.log.archive.proposals.notify_one();
     }
 
-    /// Finds the partition's objects that the manifest does not list, and schedules their deletion. Crashes
-    /// and failed manifest writes leave such objects behind. Runs when this broker becomes the leader, again
-    /// after the uploads of earlier leaders have ended, and then daily.
-    async fn sweep(&mut self, policy: &Policy) -> Result<(), TierError> {
-        if policy.now_ms < self.sweep_at_ms || !self.has_stored_manifest() {
-            return Ok(());
-        }
-        let listed = {
-            let _turn = self.log.archive.manifests.acquire().await;
-            self.log.archive.bucket.list(&self.log.folder.to_string()).await?
-        };
-        if !missing_segments(self.log.folder, &self.manifest()?.segments, &listed).is_empty() {
-            self.log.request_audit();
-        }
-        let Some(known) = self.sweep_tails(&listed).await? else { return Ok(()) };
-        let folder = self.log.folder;
-        let left =
-            listed.iter().filter_map(|entry| folder.segment_of(&entry.name)).filter(|id| !known.contains(id));
-        // A manifest that was only just created has never listed an object below its start offset. Such an
-        // object must come from a previous manifest that was lost. Delay its deletion, so that an
-        // administrator can inspect it.
-        let (manifest, keep_until_ms) =
-            (self.manifest()?, policy.now_ms.saturating_add(OVERWRITTEN_RETENTION_MS));
-        let lost_below = if manifest.sequence <= 2 { manifest.start } else { 0 };
-        let left: Vec<_> = left
-            .map(|id| (id, if id.first_offset < lost_below { keep_until_ms } else { delete_at_ms(policy) }))
-            .collect();
-        if left.iter().any(|(id, _)| id.first_offset < lost_below) {
-            error!(
-                partition = %folder, start = lost_below,
-                "found objects below the log start that no manifest lists; deleting them in a week"
-            );
-        }
-        self.change(|next| next.retired.extend(&left)).await?;
-        if !left.is_empty() {
-            info!(partition = %folder, objects = left.len(), "scheduled orphaned objects for deletion");
-        }
-        let pause_ms =
-            if std::mem::replace(&mut self.has_swept, true) { DAY_MS } else { policy.delete_delay_ms };
-        self.sweep_at_ms = policy.now_ms.saturating_add(pause_ms);
-        Ok(())
-    }
-
-    /// Deletes the unused objects whose deletion delay has passed, and returns whether there were any.
-    async fn delete_retired(&mut self, policy: &Policy) -> Result<bool, TierError> {
-        let manifest = self.manifest()?;
-        let due = manifest.retired.iter().filter(|(_, delete_at_ms)| *delete_at_ms <= policy.now_ms);
-        let due: Vec<_> = due.copied().take(MAX_DELETES_PER_ROUND).collect();
-        if due.is_empty() {
-            return Ok(false);
-        }
-        // Do not delete an object that a restore point needs. It is scheduled for deletion again when the
-        // last restore point that needs it expires (safety rule 23).
-        let Some(pinned) = self.pinned_objects().await? else { return Ok(false) };
-        for (id, delete_at_ms) in &due {
-            if !deletion::may_delete_object(*delete_at_ms, pinned.contains(id), policy.now_ms) {
-                continue;
-            }
-            let _turn = self.log.archive.manifests.acquire().await;
-            self.log.archive.delete(&self.log.folder.segment(*id)).await?;
-        }
-        self.change(|next| next.retired.retain(|(id, _)| due.iter().all(|(done, _)| done != id))).await?;
-        Ok(true)
-    }
-
     /// A restored or copied cluster reads old segments from the original cluster's bucket prefix. If a read
     /// has found such a segment missing, this reloads the original cluster's manifest and updates this
     /// partition's manifest to match it.
@@ -778,7 +795,15 @@ impl Keeper {
         for place in &self.manifest()?.origins {
             let folder = PartitionFolder { topic_id: place.topic_id, ..self.log.folder };
             match Manifest::read(&self.log.archive.bucket_at(place)?, folder).await? {
-                Some((theirs, _)) => self.change(|next| next.refresh_borrowed(&theirs, place)).await?,
+                Some((theirs, _)) => {
+                    let loaded = self.load_for_rewrite(0..i64::MAX).await?;
+                    let mut refreshed = Manifest::clone(&loaded);
+                    refreshed.refresh_borrowed(&theirs, place);
+                    if refreshed != *loaded {
+                        self.rewrite_state.release_permit();
+                        self.change(|next| *next = refreshed).await?;
+                    }
+                }
                 None => return Err(TierError::Missing(format!("{}/{}", place.url, folder.manifest()))),
             }
         }

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use uuid::Uuid;
 
 use super::{Archive, TierError, audit::AuditState, pins::Pins};
-use crate::{bucket::Bucket, layout::PartitionFolder, manifest::Manifest};
+use crate::{bucket::Bucket, layout::PartitionFolder, manifest::Manifest, pages::PageId};
 
 /// The topic in another cluster from which a restored or copied partition gets its first records.
 #[derive(Clone)]
@@ -46,6 +46,8 @@ pub struct ArchivedLog {
     pub(super) work: Notify,
     pub(super) pins: Pins,
     pub(super) audit: AuditState,
+    /// The pages that have left their trees since the keeper's last round.
+    pub(super) replaced_pages: Mutex<Vec<PageId>>,
     listener: OnceLock<Box<dyn Fn() + Send + Sync>>,
     trouble: Mutex<Option<Box<TierError>>>,
 }
@@ -63,6 +65,7 @@ impl ArchivedLog {
             work: Notify::new(),
             pins: Pins::default(),
             audit: AuditState::default(),
+            replaced_pages: Mutex::default(),
             listener: OnceLock::new(),
             trouble: Mutex::default(),
         })
@@ -92,6 +95,7 @@ impl ArchivedLog {
     }
 
     /// Returns the newest manifest that this broker has seen as leader, with its leader epoch at the time.
+    /// If it [is paged](Manifest::is_paged), use [`ArchivedLog::segment_at`] to find a segment.
     pub fn manifest(&self) -> Option<(i32, Arc<Manifest>)> {
         self.published.read().clone()
     }
@@ -157,10 +161,15 @@ impl ArchivedLog {
     /// A bucket request failed.
     pub async fn read_producers_before(&self, offset: i64) -> Result<Option<Bytes>, TierError> {
         let _turn = self.archive.manifests.acquire().await;
-        let Some((manifest, _)) = Manifest::read(&self.archive.bucket, self.folder).await? else {
+        let Some((manifest, _)) = Manifest::read_head(&self.archive.bucket, self.folder).await? else {
             return Ok(None);
         };
-        match manifest.segments_from(offset.saturating_sub(1)).first().or(manifest.segments.last()) {
+        match self
+            .segment_at(&manifest, offset.saturating_sub(1))
+            .await?
+            .as_ref()
+            .or(manifest.segments.last())
+        {
             Some(segment) => self
                 .archive
                 .read_producers(&self.archive.object(self.folder, &manifest, segment)?)

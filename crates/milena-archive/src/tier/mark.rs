@@ -9,6 +9,7 @@
 
 mod backlog;
 mod frozen;
+mod history;
 mod packing;
 
 use std::{
@@ -40,9 +41,6 @@ use crate::{
 
 /// Maximum bytes read from the log at a time.
 const READ_BYTES: usize = 512 << 10;
-/// Maximum attempts to write `restore-points.json`. An attempt can lose a race with the partition's tiering
-/// task, which prunes the same file.
-const WRITE_ATTEMPTS: usize = 4;
 
 /// The committed part of a leader's log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -370,35 +368,6 @@ impl Mark {
         Ok(objects)
     }
 
-    /// Lists the manifest's segments and `tails` in `restore-points.json`, which must still list the `reused`
-    /// objects. Returns the first sequence number of the entry, if the partition has anything to restore.
-    async fn record_history(
-        &self,
-        sequence: u64,
-        tails: &[Segment],
-        reused: &[Segment],
-    ) -> Result<Option<u64>, CutError> {
-        let (log, contents, leader_epoch) = (self.log(), self.contents(tails), self.position.leader_epoch);
-        for _ in 0..WRITE_ATTEMPTS {
-            let (found, version) = log.read_or_reset_history(leader_epoch).await?;
-            let listed: BTreeSet<_> = found.current_segments().map(|segment| segment.id).collect();
-            if !self.is_current() || reused.iter().any(|object| !listed.contains(&object.id)) {
-                break;
-            }
-            let mut history = found.clone();
-            history.record(sequence, contents.as_ref()).map_err(CutError::Superseded)?;
-            let since = history.unchanged_since(sequence);
-            if history != found || (version.is_some() && found.leader_epoch < leader_epoch) {
-                match log.write_history(history, version.as_ref(), leader_epoch).await {
-                    Err(TierError::Changed) => continue,
-                    written => written?,
-                }
-            }
-            return Ok(since);
-        }
-        Err(TierError::Changed.into())
-    }
-
     /// Returns the offset after `objects`, which follow the manifest.
     fn end_of(&self, objects: &[Segment]) -> i64 {
         objects.last().map_or(self.tail.start, |last| last.end)
@@ -545,6 +514,7 @@ impl Mark {
         let mut contents = Manifest::empty(start);
         contents.cleaned_to = self.manifest.cleaned_to;
         contents.origins.clone_from(&self.manifest.origins);
+        contents.pages.clone_from(&self.manifest.pages);
         contents.segments = [self.manifest.segments_from(start), tails].concat();
         Some(contents)
     }

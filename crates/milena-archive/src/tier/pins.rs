@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeSet,
+    ops::Range,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering},
@@ -14,10 +15,17 @@ use tokio::sync::Semaphore;
 
 use super::{Archive, ArchivedLog, Keeper, Policy, TierError, keeper::delete_at_ms, mark::Saved};
 use crate::{
-    bucket::{BucketError, Entry, Version},
+    bucket::{BucketError, Version},
     catalog::{History, is_needed},
     layout::ObjectId,
+    pages::{Head as _, PageRef},
 };
+
+/// Maximum number of rewritten offset ranges that are remembered separately.
+const MAX_REWRITES: usize = 16;
+/// Number of retired objects from which no more pages of a history are pruned, because each write of the
+/// manifest repeats their names.
+const MAX_RETIRED: usize = 1024;
 
 /// The state that keeps a partition's tiering task ([`Keeper`]) from deleting or compacting records that
 /// restore points need.
@@ -42,6 +50,9 @@ pub(super) struct Pins {
     pub(super) copying: Semaphore,
     /// Size in bytes from which a restore point uploads objects that the manifest can adopt, if it may.
     pub(super) busy_bytes: Mutex<Option<u64>>,
+    /// The offsets whose segments were replaced since the last restore point, each with the sequence number of
+    /// the manifest that replaced them.
+    rewrites: Mutex<Vec<(u64, Range<i64>)>>,
 }
 
 impl Default for Pins {
@@ -57,6 +68,7 @@ impl Default for Pins {
             frozen_end: Mutex::new(None),
             seen,
             copying: Semaphore::new(1),
+            rewrites: Mutex::default(),
             busy_bytes,
         }
     }
@@ -66,6 +78,34 @@ impl Pins {
     /// Returns the number of segment entries that `restore-points.json` was last seen with.
     pub(super) fn history_len(&self) -> usize {
         self.seen.lock().as_ref().map_or(0, |seen| seen.segment_count)
+    }
+
+    /// Returns the number of pages that `restore-points.json` was last seen with in `leader_epoch`.
+    pub(super) fn history_pages(&self, leader_epoch: i32) -> u64 {
+        self.seen
+            .lock()
+            .as_ref()
+            .filter(|seen| seen.version.0 == leader_epoch)
+            .map_or(0, |seen| seen.page_count)
+    }
+
+    pub(super) fn note_rewrite(&self, manifest_sequence: u64, mut offsets: Range<i64>) {
+        let mut rewrites = self.rewrites.lock();
+        if rewrites.len() >= MAX_REWRITES
+            && let Some((_, last)) = rewrites.pop()
+        {
+            offsets = offsets.start.min(last.start)..offsets.end.max(last.end);
+        }
+        rewrites.push((manifest_sequence, offsets));
+    }
+
+    pub(super) fn rewrites(&self) -> Vec<Range<i64>> {
+        self.rewrites.lock().iter().map(|(_, offsets)| offsets.clone()).collect()
+    }
+
+    /// Forgets the rewrites that a restore point of this manifest has recorded.
+    pub(super) fn forget_rewrites(&self, manifest_sequence: u64) {
+        self.rewrites.lock().retain(|(sequence, _)| *sequence > manifest_sequence);
     }
 }
 
@@ -77,6 +117,7 @@ struct SeenHistory {
     version: (i32, u64),
     past_ranges: BTreeSet<(u64, u64)>,
     segment_count: usize,
+    page_count: u64,
 }
 
 impl Archive {
@@ -121,7 +162,7 @@ impl ArchivedLog {
         leader_epoch: i32,
     ) -> Result<(History, Option<Version>), TierError> {
         let _turn = self.archive.manifests.acquire().await;
-        let read = History::read(&self.archive.bucket, self.folder).await;
+        let read = History::read_head(&self.archive.bucket, self.folder).await;
         if matches!(read, Err(TierError::Damaged { .. })) {
             // The next restore point must save the partition again, which replaces the file.
             *self.pins.saved.lock() = None;
@@ -152,6 +193,27 @@ impl ArchivedLog {
         read
     }
 
+    /// Passes on the result of reading pages of `history`. If one is missing or damaged, starts a new history and
+    /// fails with [`TierError::Changed`], because no later restore point could be restored either.
+    pub(super) async fn reset_history_if_unreadable(
+        &self,
+        read: Result<(), TierError>,
+        history: &History,
+        version: Option<&Version>,
+        leader_epoch: i32,
+    ) -> Result<(), TierError> {
+        let error = match read {
+            Err(error) if error.is_unreadable() => error,
+            read => return read,
+        };
+        self.archive.verify_prefix().await?;
+        *self.pins.saved.lock() = None;
+        // This loses the race if the page was deleted because a newer head replaced it.
+        self.write_history(history.emptied(), version, leader_epoch).await?;
+        tracing::error!(%error, "DAMAGE: replaced a partition's list of restore points; the earlier ones are incomplete");
+        Err(TierError::Changed)
+    }
+
     pub(super) async fn write_history(
         &self,
         mut history: History,
@@ -159,9 +221,12 @@ impl ArchivedLog {
         leader_epoch: i32,
     ) -> Result<(), TierError> {
         (history.leader_epoch, history.revision) = (leader_epoch, history.revision.saturating_add(1));
+        let retained = self.archive.retained.lock().clone();
+        self.write_pages(history.split(self.archive.paging.size(), &retained)).await?;
         let _turn = self.archive.manifests.acquire().await;
         match self.archive.bucket.put_if(&self.folder.history(), history.encode().into(), version).await {
             Ok(_) => {
+                self.replaced_pages.lock().extend(history.loaded());
                 self.note_history(&history, leader_epoch);
                 Ok(())
             }
@@ -172,26 +237,34 @@ impl ArchivedLog {
 
     fn note_history(&self, history: &History, leader_epoch: i32) {
         let (version, past_ranges) = ((leader_epoch, history.revision), history.past_ranges());
+        let page_count = history.pages().iter().map(|page| page.summary.pages).fold(0, u64::saturating_add);
         let mut seen = self.pins.seen.lock();
         if seen.as_ref().is_none_or(|seen| seen.version <= version) {
-            *seen =
-                Some(Box::new(SeenHistory { version, past_ranges, segment_count: history.segment_count() }));
+            *seen = Some(Box::new(SeenHistory {
+                version,
+                past_ranges,
+                segment_count: history.segment_count(),
+                page_count,
+            }));
         }
     }
 }
 
 impl Keeper {
-    /// Returns the bucket objects that existing restore points need. Returns `None` while a restore point is
-    /// in progress, because it may need more objects.
+    /// Returns objects that existing restore points need, including all such objects among the sorted
+    /// `candidates`. Returns `None` while a restore point is in progress, because it may need more objects.
     ///
-    /// No future restore point can need an object that was removed from the manifest before this call and is
+    /// No future restore point can need a candidate that was removed from the manifest before this call and is
     /// not in the result.
-    pub(super) async fn pinned_objects(&self) -> Result<Option<BTreeSet<ObjectId>>, TierError> {
+    pub(super) async fn pinned_objects(
+        &self,
+        candidates: &[ObjectId],
+    ) -> Result<Option<BTreeSet<ObjectId>>, TierError> {
         if self.log.waits_for_restore_point() {
             return Ok(None);
         }
         let (history, version) = self.log.read_history(self.leader_epoch).await?;
-        let pinned = history.pinned_objects();
+        let pinned = self.find_pins(history.clone(), version.as_ref(), candidates).await?;
         // Write `restore-points.json` with this leader's epoch, to fence an earlier leader that is still
         // saving a restore point.
         if version.is_none() || history.leader_epoch < self.leader_epoch {
@@ -200,27 +273,39 @@ impl Keeper {
         Ok(Some(pinned))
     }
 
-    /// Deletes leftover objects that were uploaded for a restore point but that no restore point needs.
-    /// `listed` is the listing of the partition's folder in the bucket.
-    ///
-    /// Returns the objects that the manifest or a restore point refers to. Returns `None` while a restore
-    /// point is in progress, because it may need more objects.
-    pub(super) async fn sweep_tails(
+    async fn find_pins(
         &self,
-        listed: &[Entry],
-    ) -> Result<Option<BTreeSet<ObjectId>>, TierError> {
-        let mut known: BTreeSet<ObjectId> = self.manifest()?.known_objects().into_iter().collect();
-        let mut unknown: Vec<ObjectId> =
-            listed.iter().filter_map(|entry| self.log.folder.object_of(&entry.name)).collect();
-        unknown.retain(|id| !known.contains(id));
-        if unknown.is_empty() {
-            return Ok(Some(known));
+        mut history: History,
+        version: Option<&Version>,
+        candidates: &[ObjectId],
+    ) -> Result<BTreeSet<ObjectId>, TierError> {
+        let loaded = self.log.pages().load(&mut history, |page| page.may_list(candidates)).await;
+        self.log.reset_history_if_unreadable(loaded, &history, version, self.leader_epoch).await?;
+        Ok(history.pinned_objects())
+    }
+
+    /// Loads the first pages with entries that only expired restore points need.
+    async fn load_expired(&self, history: &mut History, retained: &[u64]) -> Result<(), TierError> {
+        let is_expired = |page: &&PageRef| page.summary.past.iter().any(|range| !is_needed(*range, retained));
+        if self.manifest()?.retired.len() >= MAX_RETIRED {
+            return Ok(());
         }
-        let Some(pinned) = self.pinned_objects().await? else { return Ok(None) };
-        unknown.retain(|id| id.is_tail);
-        self.delete_tails(unknown, &pinned).await?;
-        known.extend(pinned);
-        Ok(Some(known))
+        let limit = history.segment_count() + MAX_RETIRED;
+        while history.segment_count() < limit {
+            let Some(id) = history.pages().iter().find(is_expired).map(|page| page.id) else { break };
+            self.log.pages().load_one(history, id).await?;
+        }
+        Ok(())
+    }
+
+    /// Removes the sorted `objects` that the manifest lists, or that one of its unreadable pages may list.
+    async fn retain_unlisted(&self, objects: &mut Vec<ObjectId>) -> Result<(), TierError> {
+        let (mut manifest, pages) = (self.manifest()?, self.log.pages());
+        let lost = pages.load_readable(&mut manifest, |page| page.may_list(objects)).await?;
+        pages.load_retired(&mut manifest, usize::MAX, |page, _| page.may_list(objects)).await?;
+        let known = manifest.known_objects();
+        objects.retain(|id| !known.contains(id) && !lost.iter().any(|(page, _)| page.may_list(&[*id])));
+        Ok(())
     }
 
     /// Deletes, at once or after a delay, the objects that were kept only for restore points that have
@@ -234,17 +319,19 @@ impl Keeper {
             return Ok(());
         }
         let retained = log.archive.retained.lock().clone();
-        let (found, version) = log.read_history(self.leader_epoch).await?;
+        let (mut found, version) = log.read_history(self.leader_epoch).await?;
+        let loaded = self.load_expired(&mut found, &retained).await;
+        log.reset_history_if_unreadable(loaded, &found, version.as_ref(), self.leader_epoch).await?;
         let mut history = found.clone();
-        let (tails, mut segments): (Vec<_>, Vec<_>) =
-            history.prune(&retained).into_iter().partition(|id| id.is_tail);
+        let released = history.prune(&retained);
         if history == found {
             return Ok(());
         }
-        let pinned = history.pinned_objects();
+        let pinned = self.find_pins(history.clone(), version.as_ref(), &released).await?;
+        let (tails, mut segments): (Vec<_>, Vec<_>) =
+            released.into_iter().filter(|id| !pinned.contains(id)).partition(|id| id.is_tail);
+        self.retain_unlisted(&mut segments).await?;
         log.write_history(history, version.as_ref(), self.leader_epoch).await?;
-        let known = self.manifest()?.known_objects();
-        segments.retain(|id| !known.contains(id));
         self.change(|next| next.retired.extend(segments.iter().map(|id| (*id, delete_at_ms(policy)))))
             .await?;
         // `tails` are objects that were uploaded only for restore points. Delete them without the usual delay
@@ -253,7 +340,7 @@ impl Keeper {
         self.delete_tails(tails, &pinned).await
     }
 
-    async fn delete_tails(
+    pub(super) async fn delete_tails(
         &self,
         mut tails: Vec<ObjectId>,
         pinned: &BTreeSet<ObjectId>,

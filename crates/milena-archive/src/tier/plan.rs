@@ -106,12 +106,13 @@ fn count_beyond_retention(
 }
 
 /// Returns the log start offset according to `retention.ms` and `retention.bytes`. The size includes the
-/// bucket and the bytes not yet uploaded.
+/// bucket and the bytes not yet uploaded. A page that is not loaded expires only as a whole.
 pub(super) fn start_by_retention(manifest: &Manifest, uncopied_bytes: u64, policy: &Policy) -> i64 {
     if !policy.log.cleanup_delete {
         return manifest.start;
     }
-    let segments = manifest.segments.iter().map(|segment| {
+    let outline = manifest.outline();
+    let segments = outline.iter().map(|segment| {
         let stored_ms = manifest.restored_ms(segment).unwrap_or(segment.copied_ms);
         (trusted_timestamp_ms(manifest.retention_start_ms(segment), stored_ms), segment.bytes)
     });
@@ -123,7 +124,7 @@ pub(super) fn start_by_retention(manifest: &Manifest, uncopied_bytes: u64, polic
         limits,
         policy.now_ms,
     );
-    manifest.segments.iter().take(gone).next_back().map_or(manifest.start, |last| last.end)
+    outline.iter().take(gone).next_back().map_or(manifest.start, |last| last.end)
 }
 
 /// Returns the offset below which local records may be deleted. It is never beyond the manifest's end, so
@@ -149,6 +150,13 @@ pub(super) fn local_start(
     by_retention.max(manifest.cleaned_to.min(manifest.end())).max(manifest.start)
 }
 
+/// Returns whether `min.compaction.lag.ms` protects a segment.
+pub(super) fn is_young(segment: &Segment, policy: &Policy) -> bool {
+    let lag_ms = policy.log.min_compaction_lag_ms;
+    lag_ms > 0
+        && trusted_timestamp_ms(segment.newest_ms, segment.copied_ms) > policy.now_ms.saturating_sub(lag_ms)
+}
+
 /// Returns the leading segments to compact, if compaction is due by the same criteria as for a local log.
 pub(super) fn segments_to_clean<'a>(
     segments: &'a [Segment],
@@ -157,12 +165,8 @@ pub(super) fn segments_to_clean<'a>(
 ) -> Option<&'a [Segment]> {
     let Policy { log, now_ms, .. } = policy;
     let is_dirty = |segment: &Segment| segment.end > cleaned_to;
-    let is_young = |segment: &Segment| {
-        log.min_compaction_lag_ms > 0
-            && trusted_timestamp_ms(segment.newest_ms, segment.copied_ms)
-                > now_ms.saturating_sub(log.min_compaction_lag_ms)
-    };
-    let count = segments.iter().take_while(|segment| !(is_dirty(segment) && is_young(segment))).count();
+    let count =
+        segments.iter().take_while(|segment| !(is_dirty(segment) && is_young(segment, policy))).count();
     let sources = segments.get(..count).filter(|_| log.cleanup_compact)?;
     let oldest = sources.iter().find(|segment| is_dirty(segment))?;
     let bytes = |segment: &Segment| u128::from(segment.bytes);
@@ -190,17 +194,22 @@ pub(super) fn group_to_clean(sources: &[Segment], segment_bytes: u64) -> Vec<Vec
     groups
 }
 
+/// Returns the number of the time window in which a segment was uploaded, if that window is old enough to merge.
+pub(super) fn merge_window(copied_ms: i64, span_ms: i64, policy: &Policy) -> Option<i64> {
+    let window = |time_ms: i64| time_ms.div_euclid(span_ms.clamp(1, DAY_MS));
+    let settled = window(policy.now_ms.saturating_sub(policy.moments_ms.max(DAY_MS)));
+    Some(window(copied_ms)).filter(|window| *window < settled)
+}
+
 /// Returns the oldest group of small adjacent segments that should be merged into one object. Without
 /// merging, the manifest of a low-traffic partition would grow without bound, because it gets a new segment
 /// every few minutes.
 ///
 /// Segments are grouped only if they were uploaded in the same time window. A window lasts `segment.ms`, but
 /// at most one day.
-pub(super) fn segments_to_merge(manifest: &Manifest, policy: &Policy) -> Option<Vec<Segment>> {
+pub(super) fn segments_to_merge(segments: &[Segment], policy: &Policy) -> Option<Vec<Segment>> {
     let Policy { log, now_ms, .. } = policy;
-    let span_ms = log.segment_ms.clamp(1, DAY_MS);
-    let period = |time_ms: i64| time_ms.div_euclid(span_ms);
-    let settled = period(now_ms.saturating_sub(policy.moments_ms.max(DAY_MS)));
+    let period = |copied_ms: i64| merge_window(copied_ms, log.segment_ms, policy);
     // Do not merge segments that retention will delete within 2 days. Also skip compacted topics, because
     // compaction merges their segments anyway.
     let expiring_ms = match log.cleanup_delete && log.retention_ms >= 0 {
@@ -210,13 +219,13 @@ pub(super) fn segments_to_merge(manifest: &Manifest, policy: &Policy) -> Option<
     let may_merge = |one: &Segment| {
         !log.cleanup_compact
             && one.origin.is_none()
-            && period(one.copied_ms) < settled
+            && period(one.copied_ms).is_some()
             && one.retained_from_ms() > expiring_ms
     };
     let is_alike = |one: &Segment, next: &Segment| {
         may_merge(one) && may_merge(next) && period(one.copied_ms) == period(next.copied_ms)
     };
-    let runs = manifest.segments.chunk_by(is_alike).filter(|run| run.len() >= MIN_SEGMENTS_TO_MERGE);
+    let runs = segments.chunk_by(is_alike).filter(|run| run.len() >= MIN_SEGMENTS_TO_MERGE);
     let mut groups = runs.flat_map(|run| group_to_clean(run, MERGED_BYTES.min(log.segment_bytes.into())));
     groups.find(|group| group.len() >= MIN_SEGMENTS_TO_MERGE)
 }

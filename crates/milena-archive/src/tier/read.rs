@@ -7,6 +7,7 @@ use std::{
         Arc, LazyLock,
         atomic::{AtomicU64, Ordering},
     },
+    task::Poll,
     time::Duration,
 };
 
@@ -24,6 +25,7 @@ use super::{
 use crate::{
     buffers,
     manifest::{Manifest, Segment},
+    pages::{PageRef, Step},
     threads,
 };
 
@@ -69,19 +71,21 @@ impl ArchivedLog {
     /// # Errors
     /// An object is missing or damaged, or the cache cannot be used.
     pub fn locate(self: &Arc<Self>, manifest: &Manifest, wanted: ReadRequest) -> Result<Located, TierError> {
-        let segments = manifest.segments_from(wanted.offset);
-        for (number, segment) in segments.iter().enumerate() {
+        let mut next = wanted.offset;
+        loop {
+            let Poll::Ready(found) = self.find_segment(manifest, next)? else { return Ok(Located::Later) };
+            let Some(segment) = &found else { return Ok(Located::Beyond) };
+            next = segment.end;
             if segment.start >= wanted.up_to {
                 return Ok(Located::Later);
             }
             let object = self.archive.object(self.folder, manifest, segment)?;
             let Some(index) = self.find_index(&object)? else { return Ok(Located::Later) };
             let Some((chunk, later)) = object.chunks(&index, wanted.offset).split_first() else { continue };
-            let next = segments.get(number + 1..).unwrap_or_default();
             let cached = match self.archive.chunks.find((segment.id, chunk.position), chunk.bytes.into()) {
                 Lookup::Here(cached, is_first_read) => {
                     if is_first_read {
-                        self.load_ahead(manifest, (&object, later), next);
+                        self.load_ahead(manifest, &object, later);
                     }
                     cached
                 }
@@ -123,7 +127,38 @@ impl ArchivedLog {
                 among.map(|one| (one.producer_id, one.first_offset)).collect(),
             ));
         }
-        Ok(Located::Beyond)
+    }
+
+    /// Returns the first segment that ends above `offset`, unless one of its pages is still being loaded.
+    fn find_segment(
+        self: &Arc<Self>,
+        manifest: &Manifest,
+        offset: i64,
+    ) -> Result<Poll<Option<Segment>>, TierError> {
+        let mut step = Step::toward(offset, &manifest.segments, &manifest.pages);
+        loop {
+            let page = match step {
+                Step::Done(segment) => return Ok(Poll::Ready(segment)),
+                Step::Descend(page) => page,
+            };
+            match self.archive.paging.cache.find(page.id, page.size) {
+                Lookup::Here(page, _) => step = Step::toward(offset, &page.segments, &page.pages),
+                Lookup::Failed(error) => return Err(error),
+                Lookup::Loading => return Ok(Poll::Pending),
+                Lookup::ToLoad => {
+                    self.load_page(page);
+                    return Ok(Poll::Pending);
+                }
+            }
+        }
+    }
+
+    fn load_page(self: &Arc<Self>, page: PageRef) {
+        let log = self.clone();
+        threads::spawn(async move {
+            let loaded = log.pages().download(&page).await.map(|page| (to_u64(page.memory()), page));
+            log.store_loaded(&log.archive.paging.cache, page.id, &page.as_segment(), loaded).await;
+        });
     }
 
     /// Returns the index of an object, or `None` while it is being loaded.
@@ -148,13 +183,8 @@ impl ArchivedLog {
     }
 
     /// Prefetches the data that a sequential reader needs next: first the remaining `chunks` of its current
-    /// `object`, then the chunks of the `next` segments.
-    fn load_ahead(
-        self: &Arc<Self>,
-        manifest: &Manifest,
-        (object, chunks): (&Object, &[Chunk]),
-        next: &[Segment],
-    ) {
+    /// `object`, then the chunks of the next segments.
+    fn load_ahead(self: &Arc<Self>, manifest: &Manifest, object: &Object, chunks: &[Chunk]) {
         let most_loading = self.archive.limits.readers.saturating_mul(2);
         let load = |object: &Object, chunks: &[Chunk], most: usize| {
             for chunk in chunks.iter().take(most) {
@@ -169,8 +199,10 @@ impl ArchivedLog {
         // Prefetch segment indexes further ahead than record data, because a segment's records can only be
         // prefetched once its index is loaded.
         let mut indexes = left + PREFETCH_CHUNKS / 2;
-        for segment in next {
-            let Ok(object) = self.archive.object(self.folder, manifest, segment) else { return };
+        let mut next = object.segment.end;
+        while let Ok(Poll::Ready(Some(segment))) = self.find_segment(manifest, next) {
+            next = segment.end;
+            let Ok(object) = self.archive.object(self.folder, manifest, &segment) else { return };
             if let Ok(Some(index)) = self.find_index(&object) {
                 left = load(&object, object.chunks(&index, 0), left);
             }
@@ -217,6 +249,9 @@ impl ArchivedLog {
             }
             Err(error) => {
                 error!(partition = %self.folder, %error, "DAMAGE: tiered records are unreadable and cannot be served");
+                if error.is_unreadable() {
+                    self.audit.suspect(segment.start);
+                }
                 slots.put_failure(key, error);
                 self.wake_readers();
                 sleep(DAMAGE_RETRY_DELAY).await;

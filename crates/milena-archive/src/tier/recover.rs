@@ -34,7 +34,9 @@ impl Keeper {
             // A clone of this cluster may have written the restore point (safety rule 22).
             log.archive.bucket.verify_owner().await?;
             let start = backup.objects.as_ref().map_or(0, |objects| objects.start);
-            self.change(|next| next.raise_start(start, delete_at_ms(policy))).await?;
+            if let Some(loaded) = self.load_for_start(start).await? {
+                self.change_loaded(loaded, |next| next.raise_start(start, delete_at_ms(policy))).await?;
+            }
             log.skip_damage(self.copy_backup(&backup, policy.now_ms).await).await?;
             self.note_own_truncations();
         }
@@ -69,7 +71,7 @@ impl Keeper {
         if !is_comparable || !is_better(HistoryEnd { last_epoch, offset: point.end_of(log.folder) }) {
             return Ok(None);
         }
-        let backup = log.read_backup(&source).await?;
+        let backup = log.read_backup(&source, from).await?;
         let is_discarded = |backup: &Backup<'_>| {
             self.local.remote().is_discarded()
                 && backup.objects.iter().flat_map(|objects| &objects.segments).any(|one| !one.id.is_tail)

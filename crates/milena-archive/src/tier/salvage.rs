@@ -7,7 +7,7 @@ use milena_records::Batches;
 
 use super::{ArchivedLog, TierError, object::batches_within, unpack::ChainReader};
 use crate::{
-    catalog::{History, RestorePoint, list_restore_points},
+    catalog::{RestorePoint, list_restore_points},
     manifest::{Manifest, Segment},
 };
 
@@ -37,8 +37,9 @@ impl ArchivedLog {
         offsets: &Range<i64>,
         leader_epoch: i32,
     ) -> Result<Option<Bytes>, TierError> {
-        let history = if_readable(History::read(&self.archive.bucket, self.folder).await)?;
-        for segment in history.unwrap_or_default().0.objects_with(offsets.start) {
+        let history =
+            if_readable(self.read_history_within(offsets.start..offsets.start.saturating_add(1)).await)?;
+        for segment in history.unwrap_or_default().objects_with(offsets.start) {
             let batches = if_readable(self.read_object_from(&segment, offsets.start).await)?;
             if let Some(copy) = batches.and_then(|batches| exact_copy(&batches, offsets, leader_epoch)) {
                 return Ok(Some(copy));

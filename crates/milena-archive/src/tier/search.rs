@@ -1,7 +1,7 @@
 //! Timestamp lookups in tiered records (ListOffsets). The manifest and the index narrow a lookup to one
 //! chunk.
 
-use std::{cmp::Reverse, ops::ControlFlow, ops::Range};
+use std::{cmp::Reverse, ops::ControlFlow, ops::Range, sync::Arc};
 
 use milena_records::{Batches, MAX_LENGTH};
 use milena_storage::TimestampOffset;
@@ -25,8 +25,14 @@ impl ArchivedLog {
         offsets: Range<i64>,
         time_ms: i64,
     ) -> Result<Option<TimestampOffset>, TierError> {
-        for segment in within(manifest, &offsets).filter(|segment| segment.newest_ms >= time_ms) {
-            let (object, index) = self.open(manifest, segment).await?;
+        let (mut loaded, mut left) = (Arc::new(manifest.clone()), offsets.clone());
+        loop {
+            let may_match = |segment: &Segment| overlaps(segment, &left) && segment.newest_ms >= time_ms;
+            let Some(segment) = self.pages().load_first(&mut loaded, may_match).await? else {
+                return Ok(None);
+            };
+            left.start = segment.end;
+            let (object, index) = self.open(manifest, &segment).await?;
             for chunk in
                 object.chunks(&index, offsets.start).iter().filter(|chunk| chunk.newest_ms >= time_ms)
             {
@@ -41,7 +47,6 @@ impl ArchivedLog {
                 }
             }
         }
-        Ok(None)
     }
 
     /// Returns the first record with the largest timestamp within `offsets`, if that is at least `time_ms`
@@ -60,13 +65,14 @@ impl ArchivedLog {
             |best: &Option<TimestampOffset>| best.map_or(time_ms, |best| best.timestamp.saturating_add(1));
         // Search the segments, and the chunks within each segment, in descending order of their largest
         // timestamp. The first chunk searched then has the result, unless its newest record has been deleted.
-        let mut segments: Vec<&Segment> = within(manifest, &offsets).collect();
-        segments.sort_by_key(|segment| Reverse(segment.newest_ms));
-        for segment in segments {
-            if segment.newest_ms < floor(&best) {
-                break;
-            }
-            let (object, index) = self.open(manifest, segment).await?;
+        let mut left = Arc::new(manifest.clone());
+        loop {
+            let newest_ms = largest_timestamp(&left, &offsets);
+            let Some(newest_ms) = newest_ms.filter(|newest_ms| *newest_ms >= floor(&best)) else { break };
+            let is_newest = |segment: &Segment| overlaps(segment, &offsets) && segment.newest_ms >= newest_ms;
+            let Some(segment) = self.pages().load_first(&mut left, is_newest).await? else { continue };
+            Arc::make_mut(&mut left).segments.retain(|other| *other != segment);
+            let (object, index) = self.open(manifest, &segment).await?;
             let mut chunks = object.chunks(&index, offsets.start).to_vec();
             chunks.sort_by_key(|chunk| Reverse(chunk.newest_ms));
             for chunk in &chunks {
@@ -144,7 +150,11 @@ impl ArchivedLog {
     }
 }
 
-fn within<'a>(manifest: &'a Manifest, offsets: &Range<i64>) -> std::slice::Iter<'a, Segment> {
-    let segments = if offsets.is_empty() { &[] } else { manifest.segments_from(offsets.start) };
-    segments.get(..segments.partition_point(|segment| segment.start < offsets.end)).unwrap_or_default().iter()
+fn overlaps(segment: &Segment, offsets: &Range<i64>) -> bool {
+    segment.start.max(offsets.start) < segment.end.min(offsets.end)
+}
+
+fn largest_timestamp(manifest: &Manifest, offsets: &Range<i64>) -> Option<i64> {
+    let all = manifest.segments.iter().copied().chain(manifest.pages.iter().map(|page| page.as_segment()));
+    all.filter(|segment| overlaps(segment, offsets)).map(|segment| segment.newest_ms).max()
 }

@@ -70,8 +70,10 @@ impl Keeper {
     /// Returns the offset up to which the log and the bucket have the same batches, starting at `offsets.start`.
     async fn matching_end(&self, manifest: &Manifest, offsets: Range<i64>) -> Result<i64, TierError> {
         let (reader, mut next) = (self.local.reader(), offsets.start);
-        for segment in manifest.segments_from(next) {
-            let (object, index) = self.log.open(manifest, segment).await?;
+        let mut from = next;
+        while let Some(segment) = self.log.segment_at(manifest, from).await? {
+            from = segment.end;
+            let (object, index) = self.log.open(manifest, &segment).await?;
             for chunk in object.chunks(&index, next) {
                 let stored = self.log.archive.read_served(&object, chunk, next).await?;
                 next = run_blocking(|| match_batches(&reader, &stored, next..offsets.end))?;

@@ -8,6 +8,7 @@ mod deletions;
 mod mistakes;
 mod node;
 mod packs;
+mod pages;
 mod recovery;
 mod restores;
 mod simulation;

@@ -107,7 +107,7 @@ impl World {
     }
 
     fn empty_node(&self, bucket: &Bucket) -> Arc<Node> {
-        let node = Node::new(bucket, &self.policy.log);
+        let node = Node::new(bucket, &self.policy.log).with_pages(1);
         node.records_at_once.store(false, SeqCst);
         node.archived.archive.require_claim();
         node.remote.lock().observe(self.recorded);

@@ -14,11 +14,13 @@ use uuid::Uuid;
 
 use crate::{
     bucket::Bucket,
+    catalog::History,
     layout::PartitionFolder,
     manifest::Manifest,
+    pages::{Head as _, PageId, PageKind},
     tier::{
-        Archive, ArchivedLog, Keeper, Limits, LocalLog, Located, Policy, ReadRequest, RemoteTracker,
-        TierError,
+        Archive, ArchivedLog, Keeper, Limits, LocalLog, Located, PageStore, Policy, ReadRequest,
+        RemoteTracker, TierError,
     },
 };
 
@@ -96,6 +98,13 @@ impl Node {
             is_held: AtomicBool::new(false),
             _dir: dir,
         })
+    }
+
+    /// Enables pages of this many entries, unless it is 0. A head has 3 times as many.
+    pub fn with_pages(self: Arc<Self>, entries: usize) -> Arc<Node> {
+        self.archived.archive.set_paging(entries > 0);
+        self.archived.archive.paging.page_entries.store(entries.max(1), SeqCst);
+        self
     }
 
     /// Becomes the leader.
@@ -306,4 +315,26 @@ pub async fn settle(keeper: &mut Keeper, policy: &Policy) {
         }
     }
     panic!("the keeper never becomes idle");
+}
+
+/// Returns the argument of [`Node::with_pages`] for a simulation. Most seeds get pages that short runs fill.
+pub fn page_entries(seed: u64) -> usize {
+    [1, 1, 2, 1, 0][seed as usize % 5]
+}
+
+/// Checks that the folder has exactly the pages of its manifest and its history, besides those that were written
+/// for a head that may still come.
+pub async fn assert_no_orphaned_pages(bucket: &Bucket, folder: PartitionFolder) {
+    let Some((mut manifest, _)) = Manifest::read_head(bucket, folder).await.unwrap() else { return };
+    let (mut history, _) = History::read_head(bucket, folder).await.unwrap();
+    PageStore::uncached(bucket, folder).load(&mut manifest, |_| true).await.unwrap();
+    PageStore::uncached(bucket, folder).load(&mut history, |_| true).await.unwrap();
+    for entry in bucket.list(&folder.to_string()).await.unwrap() {
+        let Some(id) = PageId::from_name(folder, &entry.name) else { continue };
+        let (used, head) = match id.kind {
+            PageKind::Manifest => (manifest.loaded(), (manifest.leader_epoch, manifest.sequence)),
+            PageKind::History => (history.loaded(), (history.leader_epoch, history.revision)),
+        };
+        assert!(used.contains(&id) || id.head > head, "page {id} is orphaned");
+    }
 }

@@ -116,7 +116,7 @@ impl World {
     async fn new(seed: u64) -> World {
         let ((bucket, faults), mut policy) = (Bucket::faulty(seed, 0), policy());
         policy.tier.local_retention_bytes = if seed.is_multiple_of(2) { 0 } else { -1 };
-        let leader = Node::new(&bucket, &policy.log);
+        let leader = Node::new(&bucket, &policy.log).with_pages(1);
         let mut keeper = leader.lead(0);
         settle(&mut keeper, &policy).await;
         let (epoch, history, backed_up, stopped, deleted_to, mark, events) = Default::default();
@@ -178,7 +178,7 @@ impl World {
     }
 
     fn stop_follower(&mut self) {
-        let (node, reader) = (Node::new(&self.bucket, &self.policy.log), self.leader.reader());
+        let (node, reader) = (Node::new(&self.bucket, &self.policy.log).with_pages(1), self.leader.reader());
         let first = reader.read(reader.log_start_offset(), 1, i64::MAX, true).unwrap().bytes;
         // `Node::follow` cannot start in the middle of a batch.
         if first.is_empty() || first.starts_with(&reader.log_start_offset().to_be_bytes()) {
@@ -192,7 +192,7 @@ impl World {
         let remote = self.leader.remote();
         (self.leader, self.history) = match number < self.stopped.len() {
             true => self.stopped.remove(number),
-            false => (Node::new(&self.bucket, &self.policy.log), Vec::new()),
+            false => (Node::new(&self.bucket, &self.policy.log).with_pages(1), Vec::new()),
         };
         *self.leader.remote.lock() = remote;
         self.leader.is_held.store(true, SeqCst);

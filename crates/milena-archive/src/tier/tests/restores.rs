@@ -24,7 +24,7 @@ use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
 use tokio::sync::Mutex;
 use uuid::Uuid;
 
-use super::node::{FOLLOWS, Node, Record, batch, marker, policy, settle};
+use super::node::{FOLLOWS, Node, Record, assert_no_orphaned_pages, batch, marker, policy, settle};
 use crate::{
     bucket::{Bucket, Faults},
     catalog::{
@@ -33,6 +33,7 @@ use crate::{
         record_topic_deletion,
     },
     layout::{PartitionFolder, topic_folder},
+    manifest::Manifest,
     pack,
     tier::{ArchivedLog, Bounds, Keeper, LocalLog as _, Mark, Origin, Packer, Policy, Scope, plan::DAY_MS},
 };
@@ -64,7 +65,8 @@ fn topic_policy(topic: usize, now_ms: i64) -> Policy {
 }
 
 fn new_node(bucket: &Bucket, topic: usize) -> Arc<Node> {
-    let mut node = Node::new(bucket, &topic_policy(topic, 0).log);
+    // One topic has no pages, and the others have pages that a short run fills.
+    let mut node = Node::new(bucket, &topic_policy(topic, 0).log).with_pages(usize::from(topic != DOOMED));
     let archived = ArchivedLog::new(node.archived.archive.clone(), folder(topic));
     Arc::get_mut(&mut node).unwrap().archived = archived;
     node
@@ -706,8 +708,9 @@ impl Simulation {
             // deposed leaders uploaded may remain until the daily search for orphaned objects.
             for later_ms in [10, DAY_MS + 20] {
                 settle(&mut leader.keeper, &topic_policy(*topic, self.now_ms() + later_ms)).await;
-                let manifest = leader.node.manifest().unwrap();
-                let needed = kept.iter().chain([&*manifest]).flat_map(|manifest| &manifest.segments);
+                let manifest =
+                    Manifest::read(&bucket, folder(*topic)).await.unwrap().map(|(manifest, _)| manifest);
+                let needed = kept.iter().chain(&manifest).flat_map(|manifest| &manifest.segments);
                 let needed: BTreeSet<_> = needed.map(|segment| segment.id).collect();
                 let listed = bucket.list(&folder(*topic).to_string()).await.unwrap();
                 let found = listed.iter().filter_map(|entry| folder(*topic).object_of(&entry.name));
@@ -717,6 +720,7 @@ impl Simulation {
                 let wrong: Vec<_> = found.symmetric_difference(&needed).collect();
                 assert!(wrong.is_empty(), "{}: {wrong:?}", TOPICS[*topic]);
             }
+            assert_no_orphaned_pages(&bucket, folder(*topic)).await;
         }
     }
 }

@@ -16,11 +16,13 @@ use std::{
 use futures::{FutureExt as _, future::LocalBoxFuture, poll};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 
-use super::node::{FOLDER, FOLLOWS, Node, Record, batch, marker, policy, settle};
+use super::node::{
+    FOLDER, FOLLOWS, Node, Record, assert_no_orphaned_pages, batch, marker, page_entries, policy, settle,
+};
 use crate::{
     bucket::{Bucket, Faults},
     manifest::Manifest,
-    tier::{Keeper, LocalLog as _, Policy},
+    tier::{Keeper, LocalLog as _, Policy, plan::DAY_MS},
 };
 
 const STEPS: usize = 400;
@@ -42,6 +44,7 @@ struct World {
     bucket: Bucket,
     faults: Faults,
     policy: Policy,
+    page_entries: usize,
     brokers: Vec<Broker>,
     leader: usize,
     epoch: i32,
@@ -79,6 +82,7 @@ impl World {
             bucket,
             faults,
             policy,
+            page_entries: page_entries(seed),
             brokers: Vec::new(),
             leader: 0,
             epoch: -1,
@@ -94,8 +98,11 @@ impl World {
     }
 
     fn give_new_disks(&mut self) {
-        let broker =
-            || Broker { node: Node::new(&self.bucket, &self.policy.log), round: None, is_cut_off: false };
+        let broker = || Broker {
+            node: Node::new(&self.bucket, &self.policy.log).with_pages(self.page_entries),
+            round: None,
+            is_cut_off: false,
+        };
         self.brokers = vec![broker(), broker(), broker()];
     }
 
@@ -269,7 +276,11 @@ impl World {
         if let Some(published) = self.leader().manifest().filter(|published| published.sequence > 0) {
             self.deleted.1 = self.deleted.1.max(published.start.min(self.deleted.0));
         }
+        let (head, _) = Manifest::read_head(&self.bucket, FOLDER).await.unwrap().unwrap();
+        assert_eq!((head.end(), head.bytes()), (now.end(), now.bytes()));
         for (what, happened) in [
+            ("a page referred to pages", head.pages.iter().any(|page| page.summary.level > 1)),
+            ("a page was retired whole", !head.retired_pages.is_empty()),
             ("a segment was copied", now.end() > before.end()),
             ("the bucket was compacted", now.cleaned_to > before.cleaned_to),
             ("objects were deleted", now.retired.len() < before.retired.len()),
@@ -330,14 +341,16 @@ impl World {
         let leader = self.leader();
         leader.roll();
         let mut keeper = Keeper::new(leader.archived.clone(), leader.clone(), self.epoch);
+        self.policy.moments_ms = 10 * DAY_MS;
         for _ in 0..3 {
             settle(&mut keeper, &self.policy).await;
-            self.policy.now_ms += 100;
+            self.policy.now_ms += if self.page_entries > 0 { DAY_MS } else { 100 };
         }
         self.check_bucket().await;
         self.check_records().await;
         assert_eq!(self.seen.end().max(self.deleted.0), leader.reader().log_end_offset());
         assert_eq!(self.objects().await.len(), self.seen.segments.len(), "orphaned objects remain");
+        assert_no_orphaned_pages(&self.bucket, FOLDER).await;
     }
 }
 
@@ -360,5 +373,5 @@ async fn no_record_is_lost_whatever_leaders_and_the_bucket_do() {
         world.counts.into_iter().for_each(|(what, count)| *counts.entry(what).or_default() += count);
     }
     println!("{counts:#?}");
-    assert!(counts.len() == 6 || std::env::var_os("MILENA_SEEDS").is_some(), "some things never happened");
+    assert!(counts.len() == 8 || std::env::var_os("MILENA_SEEDS").is_some(), "some things never happened");
 }

@@ -253,7 +253,13 @@ impl<'a> Copies<'a> {
                 }
                 Ok(Located::Later) => return Err("the download has timed out".to_owned()),
                 Err(TierError::Damaged { .. } | TierError::Missing(_)) => {
-                    let object = manifest.segments_from(offsets.start).first();
+                    let search =
+                        async { timeout(TIMEOUT, archived.segment_at(&manifest, offsets.start)).await };
+                    let object =
+                        match Handle::current().block_on(search).map_err(|_| "the download has timed out")? {
+                            Err(TierError::Damaged { .. } | TierError::Missing(_)) => None,
+                            found => found.map_err(|error| error.to_string())?,
+                        };
                     return Ok(Chunk::new(None, object.map_or(end, |object| object.end.min(end))));
                 }
                 Err(error) => return Err(error.to_string()),

@@ -277,7 +277,7 @@ async fn restored_end(bucket: &Bucket, folder: Option<PartitionFolder>) -> Resul
     let Some(folder) = folder else { return Ok(0) };
     let deadline = Instant::now() + LEADERS_TIMEOUT;
     while Instant::now() < deadline {
-        let found = Manifest::read(bucket, folder).await.map_err(|error| error.to_string())?;
+        let found = Manifest::read_head(bucket, folder).await.map_err(|error| error.to_string())?;
         if let Some((manifest, _)) = found {
             return Ok(manifest.end());
         }

@@ -10,7 +10,7 @@ use std::{
 use backon::{BackoffBuilder as _, ExponentialBuilder};
 use milena_archive::tier::{Archive, ArchivedLog, Keeper, LocalLog, Policy, TierError};
 use milena_config::{BrokerConfig, TopicConfig};
-use milena_control::cluster::OBJECT_STORAGE;
+use milena_control::cluster::{ClusterImage, OBJECT_STORAGE};
 use milena_crds::partition::PartitionKey;
 use milena_node::{node::Node, retention};
 use milena_replicas::{Partition, ReplicaScanner, clock};
@@ -43,6 +43,8 @@ const INTERRUPTED_RETRY_WAITS: ExponentialBuilder =
 const AUDIT_INTERVAL: Duration = Duration::from_secs(10);
 /// The cache of reads from the bucket uses at most `1 / CACHE_DIVISOR` of a volume.
 const CACHE_DIVISOR: u64 = 10;
+/// The lowest level of the [`OBJECT_STORAGE`] feature at which a broker reads pages.
+const PAGES_FEATURE_LEVEL: i16 = 5;
 
 /// A task that is aborted when its handle is dropped.
 struct Task(JoinHandle<()>);
@@ -95,6 +97,7 @@ pub(super) async fn run(node: &Arc<Node>, storage: &Storage, archive: &Arc<Archi
         archive.set_rates(bytes(config.remote_copy_rate), bytes(config.remote_fetch_rate));
         archive.set_copiers(fit_to_memory(config.remote_copiers, COPY_BYTES));
         archive.set_cache_bytes(bytes(config.remote_cache_bytes).min(volume / CACHE_DIVISOR));
+        archive.set_paging(all_brokers_read_pages(&node.view().image));
         let checks_retention = is_tick && checked_at.elapsed() >= retention_check_interval(&config);
         if checks_retention || !is_tick {
             scanner.reset();
@@ -119,6 +122,14 @@ pub(super) async fn run(node: &Arc<Node>, storage: &Storage, archive: &Arc<Archi
         }
         sleep(MIN_LOOP_INTERVAL).await;
     }
+}
+
+/// Returns whether every broker is known to read pages. A manifest keeps its pages, so an image that may be
+/// outdated or that lacks a broker is not enough.
+fn all_brokers_read_pages(image: &ClusterImage) -> bool {
+    !image.from_memory
+        && image.brokers.len() >= usize::try_from(image.settings.brokers).unwrap_or(0)
+        && image.features().level(OBJECT_STORAGE) >= PAGES_FEATURE_LEVEL
 }
 
 /// Requests an audit of the next partition in `queue`. Refills the queue with the tiered partitions that this

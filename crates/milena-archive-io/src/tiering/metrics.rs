@@ -98,18 +98,16 @@ pub(crate) fn problems(node: &Node, scanner: &mut ReplicaScanner) -> Status {
 
 /// Computes the current status.
 pub fn status(node: &Node) -> Status {
-    let (mut status, count) = (Status::default(), |count: usize| u64::try_from(count).unwrap_or(u64::MAX));
+    let mut status = Status::default();
     for replica in node.view().hosted.replicas().filter(|replica| replica.is_leader()) {
         status.unavailable +=
             u64::from(replica.remote_failure().is_some() || missing_records_end(replica).is_some());
         status.add_problems(replica);
         if let Some(manifest) = replica.manifest() {
             status.bytes = status.bytes.saturating_add(manifest.bytes());
-            let borrowed = manifest.segments.iter().filter(|segment| segment.origin.is_some());
-            status.origin_bytes =
-                borrowed.map(|segment| segment.bytes).fold(status.origin_bytes, u64::saturating_add);
-            status.segments += count(manifest.segments.len());
-            status.retired += count(manifest.retired.len());
+            status.origin_bytes = status.origin_bytes.saturating_add(manifest.borrowed_bytes());
+            status.segments = status.segments.saturating_add(manifest.segment_count());
+            status.retired = status.retired.saturating_add(manifest.retired_count());
         }
     }
     status

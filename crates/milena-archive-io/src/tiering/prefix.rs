@@ -116,7 +116,7 @@ async fn find_unrecorded_partition(
                 continue;
             };
             let folder = PartitionFolder { topic_id: topic.id, partition };
-            if Manifest::read(bucket, folder)
+            if Manifest::read_head(bucket, folder)
                 .await?
                 .is_some_and(|(manifest, _)| !manifest.segments.is_empty())
             {

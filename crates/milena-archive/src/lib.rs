@@ -20,6 +20,7 @@ pub mod bucket;
 pub mod buffers;
 pub mod catalog;
 mod deprecated;
+pub mod downgrade;
 pub mod layout;
 pub mod manifest;
 pub mod pack;

@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, io::Write as _};
 use milena_archive::{
     bucket::{Bucket, Location, Options},
     catalog::{CheckedSummary, Claim, check_restore_points, delete_copy, list_restore_points},
+    downgrade,
 };
 
 use crate::{
@@ -50,6 +51,14 @@ enum Action {
         /// Do not prompt for confirmation
         #[arg(short, long)]
         yes: bool,
+    },
+    /// Convert the bucket to the format of Milena 0.2.1, for a rollback. Brokers may keep running
+    Downgrade {
+        #[command(flatten)]
+        place: BucketArgs,
+        /// Let brokers use the current format again, if you do not roll back after all
+        #[arg(long)]
+        undo: bool,
     },
 }
 
@@ -108,7 +117,36 @@ pub async fn run(args: Args, mut flags: Connect, out: &mut Out) -> CommandResult
             let objects = delete_copy(&bucket, None).await.map_err(CommandError::new)?;
             Ok(out.message(&format!("{url} deleted ({objects} objects)"))?)
         }
+        Action::Downgrade { place, undo } => Box::pin(convert(&place.open()?, undo, out)).await,
     }
+}
+
+async fn convert(bucket: &Bucket, undo: bool, out: &mut Out) -> CommandResult {
+    let url = bucket.location();
+    // A wrong URL has no partitions, so the conversion would succeed.
+    if Claim::read(bucket).await.map_err(|error| CommandError::new(error).context(url))?.is_none() {
+        return Err(CommandError::new_with_advice(
+            format!("{url} has no cluster.json"),
+            "Pass the cluster's objectStorage.url, including its prefix.",
+        ));
+    }
+    let results = if undo { downgrade::undo(bucket).await } else { downgrade::apply(bucket).await };
+    let results = results.map_err(|error| CommandError::new(error).context(url))?;
+    let (total, mut failed) = (results.len(), 0_usize);
+    for (folder, result) in results {
+        if let Err(error) = result {
+            eprintln!("warning: {folder}: {}", crate::output::escape::line(&error.to_string()));
+            failed += 1;
+        }
+    }
+    if failed > 0 {
+        return Err(CommandError::new_with_advice(
+            format!("{failed} of {total} partitions in {url} were not converted"),
+            "Fix the causes above, and run the command again.",
+        ));
+    }
+    let state = if undo { "may use the current format again" } else { "is ready for a rollback to 0.2.1" };
+    Ok(out.message(&format!("{url} {state} ({total} partitions)"))?)
 }
 
 async fn list(bucket: &Bucket, out: &mut Out) -> CommandResult {

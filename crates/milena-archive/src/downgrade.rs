@@ -1,0 +1,107 @@
+//! Rewrites manifests and `restore-points.json` files without pages, so that 0.2.1 and earlier can read them.
+//!
+//! Brokers may run meanwhile. Each write is a compare-and-swap that keeps the file's segments and leader epoch,
+//! so a leader only has to read the file again (safety rule 16). The write also sets `keepFormat`, which stops
+//! leaders from adding pages. Older releases drop that field, so the next upgrade needs no further step.
+
+use futures::{StreamExt as _, stream};
+
+use crate::{
+    bucket::{Bucket, BucketError},
+    catalog::History,
+    layout::{PartitionFolder, TOPICS, topic_folder},
+    manifest::Manifest,
+    tier::TierError,
+};
+
+/// Maximum number of partitions that are rewritten concurrently. It is low because a year of segments takes
+/// tens of MB, and the command may share a broker's memory limit.
+const CONCURRENCY: usize = 4;
+/// Maximum number of attempts to rewrite a partition whose leader writes the same files.
+const MAX_ATTEMPTS: usize = 50;
+
+/// The result for each partition under a bucket prefix, including those of deleted topics.
+pub type PartitionResults = Vec<(PartitionFolder, Result<(), TierError>)>;
+
+/// Converts all partitions to format 1, and makes their leaders keep that format.
+///
+/// # Errors
+/// The partitions cannot be listed.
+pub async fn apply(bucket: &Bucket) -> Result<PartitionResults, BucketError> {
+    rewrite_all(bucket, true).await
+}
+
+/// Lets leaders use pages again.
+///
+/// # Errors
+/// The partitions cannot be listed.
+pub async fn undo(bucket: &Bucket) -> Result<PartitionResults, BucketError> {
+    rewrite_all(bucket, false).await
+}
+
+async fn rewrite_all(bucket: &Bucket, keep_format: bool) -> Result<PartitionResults, BucketError> {
+    let rewrites = stream::iter(list_partitions(bucket).await?)
+        .map(|folder| async move { (folder, rewrite_partition(bucket, folder, keep_format).await) });
+    Ok(rewrites.buffer_unordered(CONCURRENCY).collect().await)
+}
+
+async fn list_partitions(bucket: &Bucket) -> Result<Vec<PartitionFolder>, BucketError> {
+    let mut folders = Vec::new();
+    for name in bucket.folders(TOPICS).await? {
+        let Ok(topic_id) = name.parse() else { continue };
+        let names = bucket.folders(&topic_folder(topic_id)).await?;
+        let partitions = names.iter().filter_map(|name| name.parse().ok());
+        folders.extend(partitions.map(|partition| PartitionFolder { topic_id, partition }));
+    }
+    Ok(folders)
+}
+
+async fn rewrite_partition(
+    bucket: &Bucket,
+    folder: PartitionFolder,
+    keep_format: bool,
+) -> Result<(), TierError> {
+    for _ in 0..MAX_ATTEMPTS {
+        // The history comes first, because it may have pages only while the manifest has format 2.
+        let rewrite = async {
+            rewrite_history(bucket, folder, keep_format).await?;
+            rewrite_manifest(bucket, folder, keep_format).await?;
+            // The leader may have started a new history in between.
+            rewrite_history(bucket, folder, keep_format).await
+        };
+        match rewrite.await {
+            Err(TierError::Bucket(BucketError::LostRace | BucketError::NotFound)) => {}
+            result => return result,
+        }
+    }
+    let reason = "the leader changed the files during every attempt; raise milena.backup.interval.ms, or pause \
+                  the partition's producers";
+    Err(TierError::Local(reason.to_owned()))
+}
+
+async fn rewrite_history(
+    bucket: &Bucket,
+    folder: PartitionFolder,
+    keep_format: bool,
+) -> Result<(), TierError> {
+    let (mut history, version) = History::read(bucket, folder).await?;
+    if version.is_some() && history.keep_format != keep_format {
+        (history.keep_format, history.revision) = (keep_format, history.revision.saturating_add(1));
+        bucket.put_if(&folder.history(), history.encode().into(), version.as_ref()).await?;
+    }
+    Ok(())
+}
+
+async fn rewrite_manifest(
+    bucket: &Bucket,
+    folder: PartitionFolder,
+    keep_format: bool,
+) -> Result<(), TierError> {
+    if let Some((mut manifest, version)) = Manifest::read(bucket, folder).await?
+        && manifest.keep_format != keep_format
+    {
+        (manifest.keep_format, manifest.sequence) = (keep_format, manifest.sequence.wrapping_add(1));
+        bucket.put_if(&folder.manifest(), manifest.encode().into(), Some(&version)).await?;
+    }
+    Ok(())
+}

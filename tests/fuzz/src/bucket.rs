@@ -11,6 +11,7 @@ use milena_archive::{
     layout::{ObjectId, PartitionFolder},
     manifest::{Manifest, OriginLocation, Segment},
     pack::Directory,
+    pages::check_page,
 };
 use uuid::Uuid;
 
@@ -50,6 +51,44 @@ pub fn history(input: &[u8]) {
     }
     history.prune(&[2, 4]);
     History::decode(&history.encode()).expect("a history that was written cannot be read");
+}
+
+/// Reads the input as a page, and as each kind of file that refers to pages.
+pub fn page(input: &[u8]) {
+    let _ = check_page(input);
+    let folder = PartitionFolder { topic_id: Uuid::nil(), partition: 0 };
+    if let Ok(head) = Manifest::decode_head(input) {
+        assert_eq!(Manifest::decode_head(&head.encode()).as_ref(), Ok(&head));
+        let _ = (head.bytes(), head.segment_count(), head.borrowed_bytes(), head.retired_count());
+        with_object(&folder.manifest(), input, async |bucket| drop(Manifest::read(&bucket, folder).await));
+    }
+    if let Ok(head) = History::decode_head(input) {
+        History::decode_head(&head.encode()).expect("a history that was written cannot be read");
+        with_object(&folder.history(), input, async |bucket| drop(History::read(&bucket, folder).await));
+    }
+}
+
+/// Returns a page, a manifest and a history that each refer to a page.
+pub fn pages() -> Vec<Vec<u8>> {
+    let [first, last] = [(0, 10), (20, 30)].map(|(start, end)| {
+        format!(
+            r#"{{"id":"{start}-1-7.segment","start":{start},"end":{end},"bytes":700,"indexBytes":48,
+            "producerBytes":10,"newestMs":5,"copiedMs":5}}"#
+        )
+    });
+    let pages = r#""pages":[{"id":"1-2-7.manifest-page","size":200,"crc":7,"summary":{"level":1,"pages":1,
+        "start":10,"end":20,"count":1,"bytes":700,"newestMs":5,"copiedMs":5,"objects":[10,10],"objectSum":7,
+        "entrySum":7,"past":[[1,2]]}}]"#;
+    let page = format!(r#"{{"segments":[{first},{last}],"lifetimes":[[1,2],[1,null]],{pages}}}"#);
+    let manifest = format!(
+        r#"{{"format":2,"leaderEpoch":1,"sequence":2,"start":0,"cleanedTo":0,"segments":[{first},{last}],
+        "epochs":[[1,0]],{pages}}}"#
+    );
+    let history = format!(
+        r#"{{"format":2,"leaderEpoch":1,"revision":2,"changedAt":1,"states":[],"tieredEnd":30,
+        "segments":[{{"since":1,"until":null,"value":{last}}}],{pages}}}"#
+    );
+    vec![page.into(), manifest.into(), history.into()]
 }
 
 /// Checks that the directory at the end of a pack round-trips.

@@ -77,6 +77,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "remembered", longest: 8192, run: logs::remembered, seeds: samples::remembered },
     Target { name: "manifest", longest: 4096, run: bucket::manifest, seeds: bucket::manifests },
     Target { name: "history", longest: 4096, run: bucket::history, seeds: bucket::histories },
+    Target { name: "page", longest: 4096, run: bucket::page, seeds: bucket::pages },
     Target { name: "pack", longest: 4096, run: bucket::pack, seeds: bucket::packs },
     Target { name: "ownership", longest: 4096, run: bucket::ownership, seeds: bucket::ownership_files },
     Target { name: "catalog", longest: 4096, run: bucket::catalog, seeds: bucket::catalogs },

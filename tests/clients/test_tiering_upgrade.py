@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from harness import control_plane, messages, shares, wait, wire
-from harness.backups import next_restore_point
+from harness.backups import milena, next_restore_point
 from harness.broker import BINARY, REPOSITORY
 
 RELEASED = os.environ.get("MILENA_RELEASED_BIN")
@@ -49,7 +49,7 @@ spec:
   cluster: demo
   partitions: 3
   replicas: 3
-  config: {remote.storage.enable: true, local.retention.bytes: 0, retention.ms: -1}
+  config: {remote.storage.enable: true, local.retention.bytes: 0, retention.ms: -1, segment.ms: 60000}
 """
 
 
@@ -135,6 +135,17 @@ class Cluster:
 
         self.at_leader(partition, has_left_the_disk, "the upload")
 
+    def add_history(self, partition):
+        """Writes enough segments for pages. The timestamps give each record its own segment."""
+        for hours in range(70, 0, -1):
+            batch = wire.batch([b"old"], age_ms=hours * 3_600_000)
+            _, offset = self.at_leader(partition, lambda to, data=batch: to.produce("orders", partition, data), "a write")
+            if hours % 10 == 0:
+                self.acknowledged[partition][offset] = b"old"
+
+    def manifest_formats(self):
+        return {json.loads(path.read_text())["format"] for path in self.plane.root.glob("bucket/**/manifest.json")}
+
     def read(self, partition, offset):
         wanted = {"Partition": partition, "FetchOffset": offset, "PartitionMaxBytes": 1}
         topics = [{"Topic": "orders", "Partitions": [wanted]}]
@@ -167,14 +178,20 @@ def test_brokers_of_two_releases_tier_side_by_side(tmp_path):
         wait.until(lambda: plane.kubectl("get", "statefulset/demo"), "the operator", every=0.3)
         for number in range(3):
             cluster.run_broker(number, old_broker)
+        cluster.lead_by_preferred_replicas()
+        for partition in PARTITIONS:
+            cluster.add_history(partition)
         cluster.check("before the upgrade")
 
         cluster.run_operator(OPERATOR)
         for number in (2, 1, 0):
+            assert cluster.manifest_formats() == {1}
             cluster.run_broker(number, BINARY)
             cluster.check(f"after the upgrade of broker {number}")
         remote = json.loads(plane.kubectl("get", "kafkapartitions/demo-0", "-ojsonpath={.spec.remote}"))
         assert sum("data=present" in state for state in remote.values()) == len(PARTITIONS)
+        assert cluster.manifest_formats() == {2}
 
+        milena("backup", "downgrade", f"file://{plane.root}/bucket")
         cluster.run_broker(2, old_broker)
         cluster.check("after the rollback of broker 2")

@@ -1,0 +1,186 @@
+"""Partitions with many segments in the bucket: the cost of a step, upgrades, and the rollback of the paged format."""
+
+import json
+import os
+import re
+import time
+from pathlib import Path
+
+import pytest
+
+from harness import wait, wire
+from harness.backups import OPEN_SEGMENTS, TIERED, metric, milena, next_restore_point, wait_in_bucket
+from harness.broker import BINARY, REPOSITORY
+
+pytestmark = pytest.mark.own_broker
+RELEASED = Path(os.environ.get("MILENA_RELEASED_BIN", "")) / "milena-broker"
+# Enough segments for several pages.
+SEGMENTS = 100
+DAY_MS = 86_400_000
+CONFIG = {**TIERED, "milena.remote.delete.delay.ms": 0}
+
+
+class History:
+    """A broker with one tiered partition, in which each record has its own segment."""
+
+    def __init__(self, start_broker, admin_of, folder, config):
+        self.start_broker, self.admin_of, self.values = start_broker, admin_of, []
+        self.bucket, self.url, self.http = folder / "bucket", f"file://{folder}/bucket", wait.free_ports()
+        arguments = [f"--object-storage={self.url}", f"--http-listen=127.0.0.1:{self.http}"]
+        self.broker = start_broker(config=config, arguments=arguments)
+        self.admin = admin_of(self.broker)
+        config = {"segment.ms": str(DAY_MS // 2), "retention.ms": "-1", "max.message.bytes": "2000000"}
+        self.admin.call("create_topic", topic="orders", partitions=1, replicas=1, config=config)
+
+    def age_ms(self, offset):
+        return (2000 - offset) * DAY_MS
+
+    def produce(self, count):
+        with wire.Connection(self.broker.bootstrap) as connection:
+            for offset in range(len(self.values), len(self.values) + count):
+                self.values.append(b"%d" % offset)
+                assert connection.produce("orders", 0, wire.batch(self.values[-1:], age_ms=self.age_ms(offset)))[0] == 0
+
+    def tier(self, count):
+        """Adds segments, waits until only the bucket has them, and returns a restore point with them."""
+        self.produce(count)
+        wait_in_bucket(self.broker, "orders", len(self.values))
+        return next_restore_point(self.url)
+
+    def formats(self):
+        paths = [*self.bucket.glob("topics/*/0/manifest.json"), *self.bucket.glob("topics/*/0/restore-points.json")]
+        return {json.loads(path.read_text())["format"] for path in paths}
+
+    def objects(self):
+        return {path: path.read_bytes() for path in self.bucket.glob("topics/**/*") if path.is_file()}
+
+    def read(self):
+        return [record.value for record in self.admin.read_all("orders")]
+
+    def restore(self, point):
+        """Returns the values in a new cluster that is restored from `point`."""
+        own = f"--object-storage={self.url}-{time.monotonic_ns()}"
+        broker = self.start_broker(arguments=[own, f"--restore-from={self.url}", f"--restore-point={point['moment']}"])
+        values = [record.value for record in self.admin_of(broker).read_all("orders")]
+        broker.kill()
+        return values
+
+    def downgrade(self, *flags):
+        """Runs the command of the upgrade guide, with the environment of a broker pod."""
+        guide = (REPOSITORY / "docs/guides/upgrades.md").read_text()
+        (command,) = re.findall(r"^kubectl exec demo-0 -- milena (.*)$", guide, re.MULTILINE)
+        return milena(*command.split(), *flags, env={"MILENA_OBJECT_STORAGE": self.url}, check=False)
+
+
+@pytest.fixture
+def history(start_broker, admin_of, tmp_path):
+    return History(start_broker, admin_of, tmp_path, CONFIG)
+
+
+@pytest.fixture
+def use(monkeypatch):
+    """Selects the program for brokers that start from now on."""
+    return lambda program: monkeypatch.setattr("harness.broker.BINARY", program)
+
+
+@pytest.mark.long
+def test_cost_of_a_restore_point_does_not_grow_with_the_history(start_broker, admin_of, tmp_path):
+    history = History(start_broker, admin_of, tmp_path, {**OPEN_SEGMENTS, "milena.backup.interval.ms": 1000})
+
+    def moved_bytes():
+        return sum(metric(history.http, f"milena_bucket_{kind}_bytes_total") for kind in ("read", "written"))
+
+    def overhead(segments):
+        history.produce(segments - len(history.values))
+        wait.until(lambda: metric(history.http, "milena_remote_log_metadata_count") >= segments - 1, "the uploads", 0.5)
+        batch, samples = wire.batch([b"x" * 1_100_000], age_ms=history.age_ms(segments - 1)), []
+        for _ in range(5):
+            with wire.Connection(history.broker.bootstrap) as connection:
+                assert connection.produce("orders", 0, batch)[0] == 0
+            next_restore_point(history.url)
+            samples.append(moved_bytes())
+        return (samples[-1] - samples[0]) / 4 - len(batch)
+
+    short, long = overhead(100), overhead(1000)
+    print(f"bytes per restore point beyond the records: {short:.0f} with 100 segments, {long:.0f} with 1,000")
+    assert long <= 2 * max(short, 30_000)
+
+
+def test_downgrade_lasts_until_it_is_undone(history):
+    paged = history.tier(SEGMENTS)
+    assert history.formats() == {2}
+    assert history.downgrade().returncode == 0
+    history.tier(1)
+    history.broker.restart()
+    history.tier(1)
+    assert history.formats() == {1}
+    assert history.restore(paged) == history.values[:SEGMENTS]
+
+    assert history.downgrade("--undo").returncode == 0
+    wait.until(lambda: history.tier(1) and history.formats() == {2}, "pages")
+    assert history.read() == history.values
+
+
+@pytest.mark.long
+def test_downgrade_names_a_missing_page(history):
+    history.tier(SEGMENTS)
+    history.broker.stop()
+    for page in history.bucket.rglob("*-page"):
+        page.unlink()
+    before, done = history.objects(), history.downgrade()
+    assert done.returncode != 0 and "-page" in done.stderr, done
+    assert history.objects() == before
+
+
+def test_downgrade_rejects_a_wrong_url(tmp_path):
+    done = milena("backup", "downgrade", f"file://{tmp_path}", check=False)
+    assert done.returncode != 0 and "cluster.json" in done.stderr, done
+
+
+@pytest.mark.upgrade(release="previous")
+@pytest.mark.upgrade(release="b974200c")
+def test_upgrade_rollback_and_second_upgrade(start_broker, admin_of, tmp_path, use):
+    use(RELEASED)
+    history = History(start_broker, admin_of, tmp_path, CONFIG)
+    first = history.tier(SEGMENTS)
+
+    use(BINARY)
+    history.broker.restart()
+    assert history.read() == history.values
+    history.tier(1)
+    assert history.formats() == {2}
+    assert history.downgrade().returncode == 0
+    history.tier(1)
+
+    use(RELEASED)
+    history.broker.restart()
+    rolled_back = history.tier(1)
+    assert history.read() == history.restore(rolled_back) == history.values
+
+    use(BINARY)
+    history.broker.restart()
+    history.tier(1)
+    assert history.formats() == {2}
+    assert history.read() == history.values
+    assert history.restore(first) == history.values[:SEGMENTS]
+
+
+@pytest.mark.upgrade(release="previous")
+def test_rollback_without_downgrade_changes_nothing(history, use):
+    paged = history.tier(SEGMENTS)
+    history.broker.stop()
+    before = history.objects()
+
+    use(RELEASED)
+    history.broker.start()
+    history.broker.wait_for_output("needs a later release")
+    history.produce(2)
+    assert metric(history.http, "milena_remote_unavailable_partitions") == 1
+    requests = metric(history.http, "milena_bucket_requests_total")
+    wait.until(lambda: metric(history.http, "milena_bucket_requests_total") > requests + 5, "retries", every=0.3)
+    assert history.objects() == before
+
+    assert history.downgrade().returncode == 0
+    history.tier(1)
+    assert history.read() == history.values
+    assert history.restore(paged) == history.values[:SEGMENTS]

@@ -47,6 +47,10 @@ pub struct History {
     /// The pages with the other entries of `segments`. Their offsets may overlap.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pages: Vec<PageRef>,
+    /// Copies of the last pages that were written, newest first. A replica of the bucket can get this file before
+    /// those pages, and would then have no complete restore point at all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    recent_pages: Vec<(PageId, Page)>,
     /// The manifest's end offset at the last change. It is set only in the paged format.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) tiered_end: Option<i64>,
@@ -106,6 +110,11 @@ impl History {
         folder: PartitionFolder,
     ) -> Result<(History, Option<Version>), TierError> {
         let (mut history, version) = History::read_head(bucket, folder).await?;
+        for (id, page) in std::mem::take(&mut history.recent_pages) {
+            if history.pages.iter().any(|reference| reference.id == id) {
+                history.insert(&[(id, Arc::new(page))]);
+            }
+        }
         PageStore::uncached(bucket, folder).load(&mut history, |_| true).await?;
         let format = history.format.min(FORMAT);
         Ok((History { format, tiered_end: None, loaded: BTreeSet::new(), ..history }, version))
@@ -181,6 +190,7 @@ impl History {
 
     /// Moves entries of a paged history to new pages if its head is too long. Returns those pages.
     pub(crate) fn split(&mut self, size: PageSize, retained: &[u64]) -> Vec<(PageId, Bytes)> {
+        let mut recent = std::mem::take(&mut self.recent_pages);
         let Some(tiered_end) = self.tiered_end else { return Vec::new() };
         let head = (self.leader_epoch, self.revision);
         let splitter = Splitter { size, kind: PageKind::History, head, tiered_end, retained };
@@ -190,6 +200,15 @@ impl History {
             splitter.split(Page { segments, lifetimes, pages: std::mem::take(&mut self.pages) });
         self.segments = entries_of(&kept).collect();
         self.pages = kept.pages;
+        recent.retain(|(id, _)| !self.loaded.contains(id));
+        let new =
+            written.iter().rev().filter_map(|(id, bytes)| Some((*id, serde_json::from_slice(bytes).ok()?)));
+        let mut entries = 0;
+        let fits = |(_, page): &(PageId, Page)| {
+            entries += page.segments.len() + page.pages.len();
+            entries <= size.max_head_entries()
+        };
+        self.recent_pages = new.chain(recent).take_while(fits).collect();
         written
     }
 

@@ -182,7 +182,9 @@ impl Keeper {
         let log = self.log.clone();
         let round = log.archive.audit_round.load(Ordering::Acquire);
         let is_follow_up = round != self.audited_round || log.missing_records_end().is_some();
-        if !is_follow_up && !log.audit.is_requested.load(Ordering::Acquire) {
+        // A long folder with a known loss is listed again only on request, and not in every round.
+        let is_due = round != self.audited_round || (is_follow_up && !is_long(&*self.manifest()?));
+        if !is_due && !log.audit.is_requested.load(Ordering::Acquire) {
             return Ok(false);
         }
         // Read what should exist before the listing, because a restore point may upload more meanwhile.

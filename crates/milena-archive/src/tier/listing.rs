@@ -61,9 +61,10 @@ impl FolderListing {
 
 /// The result of comparing a listing with the manifest.
 pub(super) struct Comparison {
-    /// A copy of the manifest. Each page that is not loaded is either lost, or a leaf that matches the listing.
+    /// A copy of the manifest. Each page that is not loaded is either lost, or a leaf whose range has no
+    /// unknown segment in the listing.
     pub(super) manifest: Arc<Manifest>,
-    /// The segments whose objects are missing or truncated, in offset order.
+    /// The segments whose objects are missing or truncated. One may stand for a whole page.
     pub(super) missing: Vec<Segment>,
     /// The pages that are missing or damaged, in offset order.
     pub(super) lost_pages: Vec<PageRef>,
@@ -90,10 +91,17 @@ impl Keeper {
 
     pub(super) async fn compare_listing(&self, listed: &FolderListing) -> Result<Comparison, TierError> {
         let (mut manifest, suspect) = (self.manifest()?, self.log.audit.suspect_offset());
+        // A lifecycle rule can empty thousands of leaves, and reading them would add nothing.
+        let local_start = self.local.reader().log_start_offset();
+        let is_emptied = |page: &PageRef| {
+            page.summary.borrowed_count == 0
+                && page.summary.end <= local_start
+                && listed.segments_within(page).next().is_none()
+        };
         let must_read = |page: &PageRef| {
             page.summary.level > 1
                 || (page.summary.start..page.summary.end).contains(&suspect)
-                || !listed.matches(page)
+                || !(listed.matches(page) || is_emptied(page))
         };
         let unreadable = self
             .log
@@ -103,7 +111,8 @@ impl Keeper {
         let is_lost =
             |page: &&PageRef| !listed.has_page(page) || unreadable.iter().any(|(one, _)| one.id == page.id);
         let lost_pages = manifest.pages.iter().filter(is_lost).cloned().collect();
-        let missing = missing_segments(self.log.folder, &manifest.segments, &listed.entries);
+        let mut missing = missing_segments(self.log.folder, &manifest.segments, &listed.entries);
+        missing.extend(manifest.pages.iter().filter(|page| is_emptied(page)).map(PageRef::as_segment));
         Ok(Comparison { manifest, missing, lost_pages })
     }
 }

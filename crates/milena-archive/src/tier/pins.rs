@@ -23,7 +23,7 @@ use crate::{
 
 /// Maximum number of rewritten offset ranges that are remembered separately.
 const MAX_REWRITES: usize = 16;
-/// Number of retired objects from which no more pages of a history are pruned, because each write of the
+/// Number of retired objects from which a round prunes only 1 page of a history, because each write of the
 /// manifest repeats their names.
 const MAX_RETIRED: usize = 1024;
 
@@ -287,10 +287,8 @@ impl Keeper {
     /// Loads the first pages with entries that only expired restore points need.
     async fn load_expired(&self, history: &mut History, retained: &[u64]) -> Result<(), TierError> {
         let is_expired = |page: &&PageRef| page.summary.past.iter().any(|range| !is_needed(*range, retained));
-        if self.manifest()?.retired.len() >= MAX_RETIRED {
-            return Ok(());
-        }
-        let limit = history.segment_count() + MAX_RETIRED;
+        let limit =
+            history.segment_count() + MAX_RETIRED.saturating_sub(self.manifest()?.retired.len()).max(1);
         while history.segment_count() < limit {
             let Some(id) = history.pages().iter().find(is_expired).map(|page| page.id) else { break };
             self.log.pages().load_one(history, id).await?;

@@ -284,7 +284,7 @@ async fn damage_at_any_byte_of_an_object_serves_no_wrong_record() {
 #[tokio::test]
 async fn a_manifest_that_cannot_be_read_is_never_replaced() {
     let later =
-        String::from_utf8(Manifest::empty(0).encode()).unwrap().replace("\"format\":1", "\"format\":2");
+        String::from_utf8(Manifest::empty(0).encode()).unwrap().replace("\"format\":1", "\"format\":3");
     for content in ["", "{}", later.as_str()] {
         let bucket = Bucket::in_memory();
         bucket.put(&FOLDER.manifest(), content.to_owned().into()).await.unwrap();

@@ -69,7 +69,9 @@ impl Leader {
         for segment in (0..count).map(synthetic_segment) {
             leader.bucket.put(&FOLDER.segment(segment.id), "x".into()).await.unwrap();
             manifest.push(segment, &[(0, 0)]);
-            if !is_converted {
+            if !is_converted
+                && manifest.segments.len() + manifest.pages.len() > PageSize::DEFAULT.max_head_entries()
+            {
                 leader.node.archived.write_pages(manifest.split(PageSize::DEFAULT)).await.unwrap();
             }
         }
@@ -408,4 +410,29 @@ async fn long_history_finds_its_oldest_object_missing_at_once_and_others_daily()
     leader.pass_days(1).await;
     assert_eq!(leader.node.archived.missing_records_end(), Some(501));
     assert_eq!(leader.objects().await.len(), 1098);
+    for id in &objects[..900] {
+        leader.bucket.delete(&FOLDER.segment(*id)).await.unwrap();
+    }
+    let before = usage(&leader.bucket)[1];
+    leader.audit().await;
+    leader.settle().await;
+    assert_eq!(leader.node.archived.missing_records_end(), Some(900));
+    assert!(usage(&leader.bucket)[1] - before <= 4);
+}
+
+#[tokio::test]
+async fn replica_of_the_bucket_can_be_restored_before_the_newest_pages_arrive() {
+    let mut leader = Leader::with_records(70, PageSize::DEFAULT.0).await;
+    let replicated = leader.bucket.list("").await.unwrap();
+    for _ in 0..32 {
+        leader.upload().await;
+        leader.take_restore_point().await;
+    }
+    let mut late = leader.bucket.list("").await.unwrap();
+    late.retain(|entry| entry.name.ends_with("-page") && !replicated.contains(entry));
+    assert!(late.len() >= 4);
+    for entry in late {
+        leader.bucket.delete(&entry.name).await.unwrap();
+    }
+    assert_eq!(leader.restore().await.offsets().await, Vec::from_iter(0..102));
 }

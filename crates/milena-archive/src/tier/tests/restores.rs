@@ -1,7 +1,8 @@
 //! Simulates restore points under load (safety rule 23). Three exactly-once pipelines read one topic and
 //! write three others, while leaders and coordinators move, the bucket fails, logs are compacted, and records
 //! and topics are deleted. These events also happen between the steps of taking a restore point. Brokers
-//! restart, and switch between releases with and without packs. One topic at a time has no leader, a backlog
+//! restart, and switch between releases with and without packs, and the bucket is downgraded.
+//! One topic at a time has no leader, a backlog
 //! or overdue markers. The simulation also restores from the retained restore points.
 //!
 //! The logs, the tiered storage tasks and the restore point protocol are the real code; the coordinators are
@@ -32,6 +33,7 @@ use crate::{
         History, RestorePlan, RestorePoint, RestorePoints, forget_topic_deletion, list_restore_points,
         record_topic_deletion,
     },
+    downgrade,
     layout::{PartitionFolder, topic_folder},
     manifest::Manifest,
     pack,
@@ -280,7 +282,13 @@ impl World {
             790..810 => self.compact_on_disk(now_ms),
             810..820 => self.delete_input(),
             820 => self.delete_topic().await,
-            821..850 => {
+            821..823 => {
+                let _ = downgrade::apply(&self.bucket).await;
+            }
+            823..829 => {
+                let _ = downgrade::undo(&self.bucket).await;
+            }
+            829..850 => {
                 self.zombies
                     .pop()
                     .into_iter()

@@ -91,8 +91,10 @@ def test_cost_of_a_restore_point_does_not_grow_with_the_history(start_broker, ad
         return sum(metric(history.http, f"milena_bucket_{kind}_bytes_total") for kind in ("read", "written"))
 
     def overhead(segments):
-        history.produce(segments - len(history.values))
-        wait.until(lambda: metric(history.http, "milena_remote_log_metadata_count") >= segments - 1, "the uploads", 0.5)
+        while len(history.values) < segments:
+            history.produce(100)
+            wait.until(lambda: metric(history.http, "milena_remote_copy_lag_segments") == 0, "the uploads", every=0.5)
+        assert metric(history.http, "milena_remote_log_metadata_count") >= segments - 1
         batch, samples = wire.batch([b"x" * 1_100_000], age_ms=history.age_ms(segments - 1)), []
         for _ in range(5):
             with wire.Connection(history.broker.bootstrap) as connection:
@@ -166,12 +168,15 @@ def test_upgrade_rollback_and_second_upgrade(start_broker, admin_of, tmp_path, u
 
 
 @pytest.mark.upgrade(release="previous")
-def test_rollback_without_downgrade_changes_nothing(history, use):
+def test_rollback_without_downgrade_changes_nothing(history, use, start_broker):
     paged = history.tier(SEGMENTS)
     history.broker.stop()
     before = history.objects()
 
     use(RELEASED)
+    restored = start_broker(arguments=[f"--object-storage={history.url}-new", f"--restore-from={history.url}"])
+    restored.wait_for_output("needs a later release")
+    restored.kill()
     history.broker.start()
     history.broker.wait_for_output("needs a later release")
     history.produce(2)

@@ -2,7 +2,7 @@
 //! 23).
 //!
 //! Consecutive restore points share most objects, so each entry applies to a range of sequence numbers. Only the partition's
-//! leader writes the file, by compare-and-swap. It deletes no object that the file names.
+//! leader changes the entries, by compare-and-swap. It deletes no object that the file names.
 //!
 //! If the manifest has [pages](crate::pages), so does the history. The methods that return segments cover only the
 //! pages that are loaded, and [`History::read`] loads all.

@@ -1,5 +1,5 @@
 //! The keeper: a partition leader's task that uploads, expires and compacts segments in the bucket. Each call
-//! of [`Keeper::run_round`] does the work that is due. The keeper is the only writer of the manifest, the
+//! of [`Keeper::run_round`] does the work that is due. Only the keeper changes the contents of the manifest, the
 //! object that lists the partition's segments in the bucket.
 //!
 //! Every manifest change is a compare-and-swap on the version that the keeper last read or wrote. If a change

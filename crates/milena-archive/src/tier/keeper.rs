@@ -542,8 +542,9 @@ impl Keeper {
 
     /// Converts a long manifest even if nothing else changes it, to free its memory.
     async fn convert_to_pages(&mut self) -> Result<(), TierError> {
-        let manifest = self.manifest()?;
-        if self.log.archive.paging.should_convert(&manifest) {
+        let (manifest, archive) = (self.manifest()?, self.log.archive.clone());
+        if archive.paging.should_convert(&manifest) {
+            let _turn = archive.paging.conversions.acquire().await;
             self.publish(Arc::unwrap_or_clone(manifest)).await?;
             self.log.publish_to_readers(self.leader_epoch, self.manifest()?);
         }

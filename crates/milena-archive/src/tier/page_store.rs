@@ -24,6 +24,8 @@ use crate::{
 const CACHE_LIMITS: (u64, usize) = (32 << 20, 8192);
 /// Maximum number of concurrent page requests of one operation.
 const CONCURRENCY: usize = 8;
+/// Maximum number of idle partitions that are converted at a time, because each needs copies of its manifest.
+const MAX_CONVERSIONS: usize = 4;
 
 /// The paging state that all partitions of a broker share.
 pub(super) struct Paging {
@@ -32,6 +34,7 @@ pub(super) struct Paging {
     pub(super) page_entries: AtomicUsize,
     pub(super) cache: Slots<PageId, Page>,
     requests: Semaphore,
+    pub(super) conversions: Semaphore,
 }
 
 impl Paging {
@@ -41,6 +44,7 @@ impl Paging {
             page_entries: AtomicUsize::new(PageSize::DEFAULT.0),
             cache: Slots::new(CACHE_LIMITS.0, CACHE_LIMITS.1),
             requests: Semaphore::new(MAX_MANIFEST_REQUESTS),
+            conversions: Semaphore::new(MAX_CONVERSIONS),
         }
     }
 

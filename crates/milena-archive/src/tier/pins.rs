@@ -193,7 +193,7 @@ impl ArchivedLog {
         read
     }
 
-    /// Passes on the result of reading pages of `history`. If one is missing or damaged, starts a new history and
+    /// Returns the result of reading pages of `history`. If one is missing or damaged, starts a new history and
     /// fails with [`TierError::Changed`], because no later restore point could be restored either.
     pub(super) async fn reset_history_if_unreadable(
         &self,

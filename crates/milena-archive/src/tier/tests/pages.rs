@@ -142,6 +142,7 @@ impl Leader {
             sequence: Some(self.sequence),
         });
         restored.policy.copies_borrowed = true;
+        restored.policy.log.cleanup_compact = self.policy.log.cleanup_compact;
         restored.settle().await;
         assert_eq!(restored.head().borrowed_count(), 0);
         restored
@@ -212,6 +213,33 @@ async fn first_upload_and_restore_are_linear() {
     }
     println!("bytes per segment: {costs:?}");
     assert!(costs[1][0] < 2 * costs[0][0] && costs[1][1] <= costs[0][1]);
+}
+
+#[tokio::test]
+async fn restore_of_a_compacted_topic_is_linear() {
+    let mut costs = Vec::new();
+    for count in [60, 300] {
+        let mut leader = Leader::with_records(count, PageSize::DEFAULT.0).await;
+        leader.policy.log.cleanup_compact = true;
+        let (before, mut restored) = (usage(&leader.bucket)[0], leader.restore().await);
+        // Include the first compaction after the restore's hold.
+        restored.policy.log.segment_bytes = 1000;
+        restored.pass_days(2).await;
+        assert_eq!(restored.head().cleaned_to, count as i64);
+        costs.push((usage(&leader.bucket)[0] - before + usage(&restored.bucket)[0]) / count as u64);
+        assert_eq!(restored.offsets().await, Vec::from_iter(0..count as i64));
+    }
+    println!("bytes per segment: {costs:?}");
+    assert!(2 * costs[1] <= 3 * costs[0]);
+}
+
+#[tokio::test]
+async fn idle_partition_is_converted_when_paging_is_enabled() {
+    let mut leader = Leader::with_records(30, 0).await;
+    leader.node.archived.archive.set_paging(true);
+    leader.settle().await;
+    assert!(leader.head().is_paged() && leader.head().segments.capacity() <= 4);
+    assert!(!mark(&leader.node).is_saved(), "the next restore point converts the history");
 }
 
 #[tokio::test]

@@ -64,7 +64,13 @@ impl Controller {
             (None, None) => return,
             (None, Some(id)) => match self.create(id, &object, &found, writes) {
                 Created::Some => return,
-                Created::Unfinished => return self.dirty.extend([name.to_owned()]),
+                Created::Unfinished => {
+                    let Some(stuck) = stuck else { return self.dirty.extend([name.to_owned()]) };
+                    // The new partitions wait for the blocked replication factor. An immediate retry would
+                    // spend every plan's batch on that change again, and starve the other topics.
+                    self.waiting.insert(name.to_owned());
+                    stuck
+                }
                 Created::Nothing if found.is_empty() && is_paused(&object) => status::of_paused(),
                 Created::Nothing => {
                     if !is_paused(&object) {

@@ -1,6 +1,6 @@
-//! Elections do not wait for the placement of a large topic.
+//! Elections and other topics do not wait for the placement of a large topic.
 
-use super::cluster::Simulation;
+use super::cluster::{GIB, Simulation};
 
 /// Checks that a broker's failure is handled while topic `large` is being placed, and then finishes that.
 fn fail_over_meanwhile(sim: &mut Simulation, broker: i32) {
@@ -28,4 +28,28 @@ fn election_waits_for_neither_a_new_topic_nor_a_new_replication_factor() {
     sim.world.change("large", |topic| topic.spec.replicas = Some(3));
     fail_over_meanwhile(&mut sim, 1);
     assert!(sim.states().all(|(_, state)| state.replicas.len() == 3));
+}
+
+#[test]
+fn blocked_replication_factor_with_new_partitions_does_not_starve_other_topics() {
+    let mut sim = Simulation::new(100, "abc");
+    sim.volume = 100 * GIB;
+    sim.create("large", 400, 2, 8 * GIB);
+    sim.wait(2);
+    sim.world.change("large", |topic| (topic.spec.replicas, topic.spec.partitions) = (Some(3), 410));
+    let stops_planning = (0..10).any(|_| {
+        sim.world.controller.plan(sim.world.now);
+        !sim.world.is_planning()
+    });
+    assert!(stops_planning);
+
+    sim.world.change("large", |topic| topic.spec.partitions = 420);
+    sim.create("z", 1, 3, 0);
+    assert_eq!(sim.wait(1), 0);
+    assert!(sim.world.condition("large").message.contains("do not fit"));
+    assert_eq!(sim.world.reason("z"), "Ready");
+
+    sim.volume *= 4;
+    sim.wait(1);
+    assert_eq!(sim.states().filter(|(_, state)| state.replicas.len() == 3).count(), 421);
 }

@@ -231,6 +231,7 @@ impl Scope {
     /// Returns whether a partition's preferred leader may change for the sake of its topic's spread.
     fn includes_leader(&self, partition: &Partition) -> bool {
         self.rebalance
+            || !self.repair.is_empty() && partition.mobility == Mobility::Free
             || partition.replicas.first() != partition.stored.first()
             || partition.replicas.iter().any(|id| self.joining.contains(id))
     }

@@ -435,6 +435,8 @@ fn only_partitions_created_during_an_outage_are_spread_after_it() {
         assert_eq!((&replicas(&sim.world, "old")[..4], sim.wait(2)), (&old[..], 0));
         if is_balanced {
             sim.assert_spread();
+            let new = replicas(&sim.world, "new");
+            assert!((0..6).all(|id| new.iter().any(|replicas| replicas[0] == id)), "{new:?}");
         }
     }
 }

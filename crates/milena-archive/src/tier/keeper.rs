@@ -43,6 +43,9 @@ pub(super) const OVERWRITTEN_RETENTION_MS: i64 = 7 * DAY_MS;
 /// Number of consecutive compare-and-swap conflicts on the manifest at which the bucket is reported as
 /// unavailable. A normal leader change causes only 1 or 2 conflicts.
 const MAX_LOST_RACES: u32 = 5;
+/// Number of consecutive failed rounds at which a compaction is abandoned. It may have run for hours, but it
+/// blocks the compaction of other partitions.
+const MAX_FAILED_ROUNDS: u32 = 5;
 
 /// The local replica that a [`Keeper`] works on.
 pub trait LocalLog: Send + Sync {
@@ -119,6 +122,8 @@ pub struct Keeper {
     pub(super) unused_pages: BTreeMap<PageId, i64>,
     /// Number of manifest writes that lost a race since the last one that succeeded.
     lost_races: u32,
+    /// Number of rounds that failed since the last one that succeeded.
+    failed_rounds: u32,
     /// Earliest time of the next compaction or merge.
     pub(super) clean_at_ms: i64,
     pub(super) rewrite_state: RewriteState,
@@ -158,6 +163,7 @@ impl Keeper {
             has_swept: false,
             unused_pages: BTreeMap::new(),
             lost_races: 0,
+            failed_rounds: 0,
             clean_at_ms: 0,
             rewrite_state: RewriteState::Idle,
             newer_cleaned_to: 0,
@@ -175,8 +181,11 @@ impl Keeper {
         let done = self.work(policy).await;
         let is_trouble = |error: &&TierError| !matches!(error, TierError::Changed);
         self.log.set_last_error(done.as_ref().err().filter(is_trouble));
-        if done.is_err() {
+        self.failed_rounds = if done.is_err() { self.failed_rounds.saturating_add(1) } else { 0 };
+        if self.failed_rounds >= MAX_FAILED_ROUNDS {
             self.rewrite_state.release_permit();
+        }
+        if done.is_err() {
             // The failure may have left an uploaded object that no manifest lists, so schedule a search for
             // such objects.
             self.sweep_at_ms = self.sweep_at_ms.min(policy.now_ms.saturating_add(policy.delete_delay_ms));

@@ -6,7 +6,7 @@ use tokio::time::timeout;
 
 use super::node::{FOLDER, Node, batch, policy, settle};
 use crate::{
-    bucket::Bucket,
+    bucket::{Bucket, Faults},
     manifest::Manifest,
     tier::{Keeper, Policy},
 };
@@ -16,6 +16,7 @@ const VALUE_BYTES: u32 = 100_000;
 /// The leader of a partition with one record per segment, whose compaction is always overdue.
 struct Leader {
     bucket: Bucket,
+    faults: Faults,
     node: Arc<Node>,
     keeper: Keeper,
     policy: Policy,
@@ -23,12 +24,12 @@ struct Leader {
 
 impl Leader {
     fn new(keys: impl IntoIterator<Item = u8>) -> Leader {
-        let (bucket, mut policy) = (Bucket::in_memory(), policy());
+        let ((bucket, faults), mut policy) = (Bucket::faulty(0, 0), policy());
         let node = Node::new(&bucket, &policy.log);
         (policy.log.cleanup_compact, policy.log.cleanup_delete) = (true, false);
         (policy.log.max_compaction_lag_ms, policy.log.segment_bytes) = (1, VALUE_BYTES);
         policy.tier.local_retention_bytes = -1;
-        let leader = Leader { keeper: node.lead(0), bucket, node, policy };
+        let leader = Leader { keeper: node.lead(0), bucket, faults, node, policy };
         keys.into_iter().for_each(|key| leader.produce(key));
         leader
     }
@@ -135,13 +136,15 @@ async fn compaction_starts_again_after_a_repair() {
     }
 }
 
-#[tokio::test]
-async fn failing_partition_lets_others_compact() {
+#[tokio::test(start_paused = true)]
+async fn only_repeated_upload_failures_abandon_a_compaction() {
     let mut leader = Leader::compacting([0; 3], 1).await;
     let cleaner = leader.node.archived.archive.cleaner.clone();
-    assert_eq!(cleaner.available_permits(), 0);
-    leader.bucket.delete(&FOLDER.manifest()).await.unwrap();
+    leader.faults.set_down(true);
     leader.produce(0);
-    leader.keeper.run_round(&leader.policy).await.unwrap_err();
+    for _ in 0..5 {
+        assert_eq!(cleaner.available_permits(), 0);
+        leader.keeper.run_round(&leader.policy).await.unwrap_err();
+    }
     assert_eq!(cleaner.available_permits(), 1);
 }

@@ -18,7 +18,7 @@ use crate::{
     layout::{ObjectId, PartitionFolder},
     manifest::{Manifest, OriginLocation},
     pack::{self, Listing},
-    tier::{TierError, is_listed_in_full},
+    tier::{LoadLimit, PageStore, TierError, is_listed_in_full},
 };
 
 /// Maximum number of partitions that are checked concurrently.
@@ -96,8 +96,10 @@ impl<'a> Check<'a> {
     /// Returns the gaps of the incomplete restore points.
     pub(super) async fn run(self) -> BTreeMap<u64, Gaps> {
         let Check { bucket, names, partitions, mut gaps, .. } = self;
-        let checks = stream::iter(partitions)
-            .map(|(folder, points)| async move { (folder, check_partition(bucket, folder, points).await) });
+        let limit = &LoadLimit::new();
+        let checks = stream::iter(partitions).map(|(folder, points)| async move {
+            (folder, check_partition(bucket, folder, points, limit).await)
+        });
         let mut checks = checks.buffer_unordered(CONCURRENCY);
         while let Some((folder, failed)) = checks.next().await {
             for (sequence, cause) in failed {
@@ -116,12 +118,18 @@ async fn check_partition(
     bucket: &Bucket,
     folder: PartitionFolder,
     points: Vec<(u64, Expected)>,
+    limit: &LoadLimit,
 ) -> Vec<(u64, Result<Shortfall, BucketError>)> {
-    let history = match History::read(bucket, folder).await {
+    let read = async {
+        let (mut history, _) = History::read_head(bucket, folder).await?;
+        let ticket = limit.admit(history.loaded_len()).await;
+        history.load_surviving(PageStore::uncached(bucket, folder)).await.map(|()| (history, Some(ticket)))
+    };
+    let (history, _ticket) = match read.await {
         Err(TierError::Bucket(error)) => {
             return points.iter().map(|(sequence, _)| (*sequence, Err(error.clone()))).collect();
         }
-        read => read.unwrap_or_default().0,
+        read => read.unwrap_or_default(),
     };
     let (mut objects, mut failed) = (Objects::new(bucket, folder), Vec::new());
     for (sequence, expected) in points {

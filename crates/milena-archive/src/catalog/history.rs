@@ -110,11 +110,7 @@ impl History {
         folder: PartitionFolder,
     ) -> Result<(History, Option<Version>), TierError> {
         let (mut history, version) = History::read_head(bucket, folder).await?;
-        for (id, page) in std::mem::take(&mut history.recent_pages) {
-            if history.pages.iter().any(|reference| reference.id == id) {
-                history.insert(&[(id, Arc::new(page))]);
-            }
-        }
+        history.insert_recent_pages();
         PageStore::uncached(bucket, folder).load(&mut history, |_| true).await?;
         let format = history.format.min(FORMAT);
         Ok((History { format, tiered_end: None, loaded: BTreeSet::new(), ..history }, version))
@@ -183,9 +179,53 @@ impl History {
         self.tiered_end.is_some() || !self.pages.is_empty()
     }
 
-    /// Returns the empty history that replaces this one if a page is lost.
-    pub(crate) fn emptied(&self) -> History {
-        History { revision: self.revision, changed_at: self.changed_at, ..History::default() }
+    /// Returns about how many entries the history has when all its pages are loaded.
+    pub(crate) fn loaded_len(&self) -> u64 {
+        self.pages.iter().map(|page| page.summary.count).fold(self.segments.len() as u64, u64::saturating_add)
+    }
+
+    fn insert_recent_pages(&mut self) {
+        for (id, page) in std::mem::take(&mut self.recent_pages) {
+            if self.pages.iter().any(|reference| reference.id == id) {
+                self.insert(&[(id, Arc::new(page))]);
+            }
+        }
+    }
+
+    /// Loads all pages that are not lost. See [`History::replace_lost_pages`] for the others.
+    pub(crate) async fn load_surviving(&mut self, store: PageStore<'_>) -> Result<(), TierError> {
+        self.insert_recent_pages();
+        if !store.load_readable(self, |_| true).await?.is_empty() {
+            self.replace_lost_pages();
+        }
+        Ok(())
+    }
+
+    /// Removes the pages that are not loaded. Each gap that they may leave in a restore point becomes a segment
+    /// whose object is missing. A restore point that may have ended in such a page is removed.
+    fn replace_lost_pages(&mut self) {
+        let (lost, mut stand_ins) = (std::mem::take(&mut self.pages), Vec::<Entry<Segment>>::new());
+        self.loaded.extend(lost.iter().map(|page| page.id));
+        self.segments.sort_by_key(|entry| entry.value.start);
+        self.states.retain(|&Entry { since, until, value: State { mut start, .. } }| {
+            for next in self.segments.iter().filter(|entry| entry.applies_to(since)) {
+                let end = next.value.start;
+                if start < end
+                    && let Some(page) = lost.iter().rfind(|page| page.overlaps(&(start..end)))
+                {
+                    let id = ObjectId { first_offset: start, ..page.as_segment().id };
+                    stand_ins.push(Entry {
+                        since,
+                        until,
+                        value: Segment { id, start, end, ..page.as_segment() },
+                    });
+                }
+                start = next.value.end;
+            }
+            until.is_none()
+                || !lost.iter().any(|page| (page.summary.start..page.summary.end).contains(&start))
+        });
+        self.segments.extend(stand_ins);
     }
 
     /// Moves entries of a paged history to new pages if its head is too long. Returns those pages.

@@ -16,7 +16,7 @@ use crate::{
     bucket::{Bucket, BucketError},
     layout::PartitionFolder,
     manifest::Manifest,
-    tier::TierError,
+    tier::{LoadLimit, PageStore, TierError},
 };
 
 /// Number of earlier restore points that are checked together in the search for a complete one.
@@ -188,8 +188,9 @@ impl RestorePlan {
                     .map(|partition| (name.clone(), PartitionFolder { topic_id: topic.id, partition })),
             );
         }
+        let limit = &LoadLimit::new();
         let checks = stream::iter(partitions).map(|(name, folder)| async move {
-            match check_manifest(origin, folder, self.until_ms).await {
+            match check_manifest(origin, folder, self.until_ms, limit).await {
                 Ok(Some(Shortfall::NoManifest)) if earlier.tail_of(folder).is_some() => Ok((name, None)),
                 Err(TierError::Bucket(error)) => Err(error),
                 checked => Ok((name, checked.unwrap_or(Some(Shortfall::MissingObjects)))),
@@ -265,10 +266,13 @@ async fn check_manifest(
     origin: &Bucket,
     folder: PartitionFolder,
     until_ms: Option<i64>,
+    limit: &LoadLimit,
 ) -> Result<Option<Shortfall>, TierError> {
-    let Some((manifest, _)) = Manifest::read(origin, folder).await? else {
+    let Some((mut manifest, _)) = Manifest::read_head(origin, folder).await? else {
         return Ok(Some(Shortfall::NoManifest));
     };
+    let _ticket = limit.admit(manifest.segment_count()).await;
+    PageStore::uncached(origin, folder).load_surviving(&mut manifest).await?;
     let time_ms = until_ms.unwrap_or(i64::MAX);
     let copied = manifest.segments.iter().take_while(|segment| segment.copied_ms <= time_ms);
     let copied_end = copied.last().map_or(manifest.start, |last| last.end);

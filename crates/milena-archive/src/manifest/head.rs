@@ -78,6 +78,13 @@ impl Manifest {
         written
     }
 
+    /// Replaces each of the `lost` pages with a segment whose object is missing.
+    pub(crate) fn replace_lost<'a>(&mut self, lost: impl Iterator<Item = &'a PageRef>) {
+        let stand_in =
+            |page: &PageRef| Arc::new(Page { segments: vec![page.as_segment()], ..Page::default() });
+        self.insert(&lost.map(|page| (page.id, stand_in(page))).collect::<Vec<_>>());
+    }
+
     /// Replaces a retired page with its contents, which get the page's deletion time.
     pub(crate) fn insert_retired(&mut self, id: PageId, page: &Page, delete_at_ms: i64) {
         self.retired_pages.retain(|(retired, _)| retired.id != id);

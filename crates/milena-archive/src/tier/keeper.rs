@@ -22,10 +22,11 @@ use milena_storage::{Log, LogReader, StorageError};
 use tracing::{debug, error, info, warn};
 
 use super::{
-    ArchivedLog, Policy, RemoteTracker, RestoreHold, TierError,
+    ArchivedLog, PageStore, Policy, RemoteTracker, RestoreHold, TierError,
     adopt::CopyStep,
     compact::RewriteState,
     lineage::{self, Lineage},
+    load_limit::LoadTicket,
     plan::{self, DAY_MS},
     run_blocking,
     upload::{epochs_within, upload_segment},
@@ -238,7 +239,12 @@ impl Keeper {
     /// earlier leaders of the partition, and completes a held log (safety rules 16 and 20).
     async fn take_over(&mut self, policy: &Policy) -> Result<(), TierError> {
         let began = Instant::now();
-        let (found, version) = self.read_manifest(policy).await?;
+        let mut ticket = self.log.archive.paging.loads.ticket();
+        let mut read = self.read_manifest(policy, &mut ticket).await;
+        if ticket.wait_if_refused().await {
+            read = self.read_manifest(policy, &mut ticket).await;
+        }
+        let (found, version) = read?;
         if version.is_some() {
             // Verify that this cluster still owns the bucket prefix, to make sure that the manifest was not
             // written by a clone of this cluster (safety rule 22). Do this after reading the manifest. A
@@ -307,6 +313,7 @@ impl Keeper {
             self.sweep_at_ms = 0;
         }
         let must_write = next != found
+            || self.log.archive.paging.should_convert(&found)
             || if is_new {
                 found.end() > log.start
                     || (log.end == 0 && self.log.has_origin())
@@ -444,17 +451,26 @@ impl Keeper {
 
     /// Reads the partition's manifest and its object version from the bucket. If there is none, returns an
     /// initial manifest without a version. The initial manifest is empty unless the partition is restored or
-    /// copied from another cluster.
-    async fn read_manifest(&self, policy: &Policy) -> Result<(Manifest, Option<Version>), TierError> {
+    /// copied from another cluster. Fails if `ticket` is refused for a manifest that is about to be paged.
+    async fn read_manifest(
+        &self,
+        policy: &Policy,
+        ticket: &mut LoadTicket,
+    ) -> Result<(Manifest, Option<Version>), TierError> {
         let ArchivedLog { archive, folder, origin, .. } = &*self.log;
         let _turn = archive.manifests.acquire().await;
         if let Some((manifest, version)) = Manifest::read_head(&archive.bucket, *folder).await? {
+            // A held partition serves nobody, so it does not wait for others.
+            let may_wait = archive.paging.should_convert(&manifest) && !self.local.is_held();
+            if may_wait && !ticket.try_admit(manifest.segment_count()) {
+                return Err(TierError::Changed);
+            }
             return Ok((manifest, Some(version)));
         }
         self.confirm_no_manifest(policy).await?;
         let reader = self.local.reader();
         if let Some(origin) = origin.get().filter(|_| reader.log_end_offset() == 0)
-            && let Some(manifest) = Box::pin(self.first_manifest(origin)).await?
+            && let Some(manifest) = Box::pin(self.first_manifest(origin, ticket)).await?
         {
             return Ok((manifest, None));
         }
@@ -553,7 +569,7 @@ impl Keeper {
     async fn convert_to_pages(&mut self) -> Result<(), TierError> {
         let (manifest, archive) = (self.manifest()?, self.log.archive.clone());
         if archive.paging.should_convert(&manifest) {
-            let _turn = archive.paging.conversions.acquire().await;
+            let _ticket = archive.paging.loads.admit(manifest.segment_count()).await;
             self.publish(Arc::unwrap_or_clone(manifest)).await?;
             self.log.publish_to_readers(self.leader_epoch, self.manifest()?);
         }
@@ -804,8 +820,11 @@ impl Keeper {
         );
         for place in &self.manifest()?.origins {
             let folder = PartitionFolder { topic_id: place.topic_id, ..self.log.folder };
-            match Manifest::read(&self.log.archive.bucket_at(place)?, folder).await? {
-                Some((theirs, _)) => {
+            let bucket = self.log.archive.bucket_at(place)?;
+            match Manifest::read_head(&bucket, folder).await? {
+                Some((mut theirs, _)) => {
+                    let _ticket = self.log.archive.paging.loads.admit(theirs.segment_count()).await;
+                    PageStore::uncached(&bucket, folder).load_surviving(&mut theirs).await?;
                     let loaded = self.load_for_rewrite(0..i64::MAX).await?;
                     let mut refreshed = Manifest::clone(&loaded);
                     refreshed.refresh_borrowed(&theirs, place);

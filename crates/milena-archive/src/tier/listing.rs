@@ -7,6 +7,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::{
     Keeper, TierError,
     audit::{listed_bytes, missing_segments},
+    load_limit::LONG_HISTORY,
 };
 use crate::{
     bucket::Entry,
@@ -15,14 +16,12 @@ use crate::{
     pages::{PageId, PageKind, PageRef, object_hash},
 };
 
-/// Number of objects that object stores list in one response.
-const OBJECTS_PER_REQUEST: u64 = 1000;
 /// Maximum number of long listings that a broker has in memory.
 pub(super) const MAX_LONG_LISTINGS: usize = 2;
 
 /// Returns whether a partition's folder is too large to list often.
 pub(super) fn is_long(manifest: &Manifest) -> bool {
-    manifest.segment_count() > OBJECTS_PER_REQUEST
+    manifest.segment_count() > LONG_HISTORY
 }
 
 /// The objects in a partition's folder.

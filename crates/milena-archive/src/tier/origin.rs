@@ -9,7 +9,8 @@ use milena_internal::packs::{Chain, ChainId};
 use tokio::sync::{Mutex, OnceCell, Semaphore};
 
 use super::{
-    Archive, Keeper, Origin, TierError, object::with_leader_epoch, unpack::ChainReader, upload::Writer,
+    Archive, Keeper, Origin, PageStore, TierError, load_limit::LoadTicket, object::with_leader_epoch,
+    unpack::ChainReader, upload::Writer,
 };
 use crate::{
     bucket::Bucket,
@@ -85,15 +86,24 @@ impl SharedSource {
 
 impl Keeper {
     /// Returns the first manifest, or `None` if the origin has nothing of this partition.
-    pub(super) async fn first_manifest(&self, origin: &Origin) -> Result<Option<Manifest>, TierError> {
+    pub(super) async fn first_manifest(
+        &self,
+        origin: &Origin,
+        ticket: &mut LoadTicket,
+    ) -> Result<Option<Manifest>, TierError> {
         let archive = &self.log.archive;
         let place = OriginLocation { url: archive.add_origin(&origin.bucket), topic_id: origin.topic_id };
         let folder = PartitionFolder { topic_id: origin.topic_id, ..self.log.folder };
         let source = archive.source.get(origin).await?;
         let tail =
             source.point.as_ref().and_then(|point| point.records.tail_of(folder)).map(|(_, tail)| tail);
+        let store = PageStore::uncached(&origin.bucket, folder);
         let mut manifest = if let Some(sequence) = origin.sequence {
-            let (history, _) = History::read(&origin.bucket, folder).await?;
+            let (mut history, _) = History::read_head(&origin.bucket, folder).await?;
+            if !ticket.try_admit(history.loaded_len()) {
+                return Err(TierError::Changed);
+            }
+            history.load_surviving(store).await?;
             let found = source.point.as_ref().and_then(|point| point.catalog.sequence);
             let is_listed = (found == Some(sequence) || (origin.moment_ms.is_none() && tail.is_none()))
                 && tail.is_none_or(|tail| history.unchanged_since(sequence) == Some(tail.since));
@@ -108,10 +118,14 @@ impl Keeper {
             Manifest::borrowed(&contents, &place, contents.end())
         } else {
             // Without a consistent cut, restore as much as the current manifest and the last packs have.
-            let theirs = Manifest::read(&origin.bucket, folder).await?.map(|(theirs, _)| theirs);
-            let Some(theirs) = theirs.or(tail.map(|tail| Manifest::empty(tail.start))) else {
+            let theirs = Manifest::read_head(&origin.bucket, folder).await?.map(|(theirs, _)| theirs);
+            let Some(mut theirs) = theirs.or(tail.map(|tail| Manifest::empty(tail.start))) else {
                 return Ok(None);
             };
+            if !ticket.try_admit(theirs.segment_count()) {
+                return Err(TierError::Changed);
+            }
+            store.load_surviving(&mut theirs).await?;
             Manifest::borrowed(&theirs, &place, theirs.end_at(origin.moment_ms.unwrap_or(i64::MAX)))
         };
         if let Some(segment) = self.copy_packed(origin, &source, folder, manifest.end()).await? {

@@ -12,7 +12,9 @@ use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::sync::Semaphore;
 
-use super::{Archive, ArchivedLog, TierError, archive::MAX_MANIFEST_REQUESTS, cache::Slots, to_u64};
+use super::{
+    Archive, ArchivedLog, LoadLimit, TierError, archive::MAX_MANIFEST_REQUESTS, cache::Slots, to_u64,
+};
 use crate::{
     bucket::{Bucket, BucketError},
     layout::PartitionFolder,
@@ -23,9 +25,7 @@ use crate::{
 /// Limits of the page cache: its size in bytes and its number of entries.
 const CACHE_LIMITS: (u64, usize) = (32 << 20, 8192);
 /// Maximum number of concurrent page requests of one operation.
-const CONCURRENCY: usize = 8;
-/// Maximum number of idle partitions that are converted at a time, because each needs copies of its manifest.
-const MAX_CONVERSIONS: usize = 4;
+const CONCURRENCY: usize = 16;
 
 /// The paging state that all partitions of a broker share.
 pub(super) struct Paging {
@@ -34,7 +34,7 @@ pub(super) struct Paging {
     pub(super) page_entries: AtomicUsize,
     pub(super) cache: Slots<PageId, Page>,
     requests: Semaphore,
-    pub(super) conversions: Semaphore,
+    pub(super) loads: LoadLimit,
 }
 
 impl Paging {
@@ -44,7 +44,7 @@ impl Paging {
             page_entries: AtomicUsize::new(PageSize::DEFAULT.0),
             cache: Slots::new(CACHE_LIMITS.0, CACHE_LIMITS.1),
             requests: Semaphore::new(MAX_MANIFEST_REQUESTS),
-            conversions: Semaphore::new(MAX_CONVERSIONS),
+            loads: LoadLimit::new(),
         }
     }
 
@@ -150,7 +150,7 @@ impl<'a> PageStore<'a> {
     }
 
     /// Like [`PageStore::load`], but skips missing and damaged pages, and returns them.
-    pub(super) async fn load_readable(
+    pub(crate) async fn load_readable(
         self,
         head: &mut impl Head,
         is_wanted: impl Fn(&PageRef) -> bool + Send,
@@ -181,6 +181,13 @@ impl<'a> PageStore<'a> {
             }
             head.insert(&loaded);
         }
+    }
+
+    /// Loads all segments of a manifest for a restore. A lost page becomes one missing segment.
+    pub(crate) async fn load_surviving(self, manifest: &mut Manifest) -> Result<(), TierError> {
+        let lost = self.load_readable(manifest, |_| true).await?;
+        manifest.replace_lost(lost.iter().map(|(page, _)| page));
+        manifest.validate().map_err(|reason| TierError::Damaged { name: self.folder.manifest(), reason })
     }
 
     pub(super) async fn load_one(self, head: &mut impl Head, id: PageId) -> Result<(), TierError> {

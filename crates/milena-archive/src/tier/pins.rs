@@ -13,7 +13,7 @@ use milena_records::deletion;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-use super::{Archive, ArchivedLog, Keeper, Policy, TierError, keeper::delete_at_ms, mark::Saved};
+use super::{Archive, ArchivedLog, Keeper, PageStore, Policy, TierError, keeper::delete_at_ms, mark::Saved};
 use crate::{
     bucket::{BucketError, Version},
     catalog::{History, is_needed},
@@ -193,9 +193,9 @@ impl ArchivedLog {
         read
     }
 
-    /// Returns the result of reading pages of `history`. If one is missing or damaged, starts a new history and
-    /// fails with [`TierError::Changed`], because no later restore point could be restored either.
-    pub(super) async fn reset_history_if_unreadable(
+    /// Returns the result of reading pages of `history`. If one is missing or damaged, rewrites the history without it and
+    /// fails with [`TierError::Changed`]. The next restore point takes the lost entries from the manifest.
+    pub(super) async fn repair_history_if_unreadable(
         &self,
         read: Result<(), TierError>,
         history: &History,
@@ -208,9 +208,12 @@ impl ArchivedLog {
         };
         self.archive.verify_prefix().await?;
         *self.pins.saved.lock() = None;
+        let mut repaired = history.clone();
+        repaired.load_surviving(PageStore::uncached(&self.archive.bucket, self.folder)).await?;
         // This loses the race if the page was deleted because a newer head replaced it.
-        self.write_history(history.emptied(), version, leader_epoch).await?;
-        tracing::error!(%error, "DAMAGE: replaced a partition's list of restore points; the earlier ones are incomplete");
+        self.write_history(repaired, version, leader_epoch).await?;
+        *self.pins.saved.lock() = None;
+        tracing::error!(%error, "DAMAGE: a partition's list of restore points has lost entries; earlier restore points may be incomplete");
         Err(TierError::Changed)
     }
 
@@ -280,7 +283,7 @@ impl Keeper {
         candidates: &[ObjectId],
     ) -> Result<BTreeSet<ObjectId>, TierError> {
         let loaded = self.log.pages().load(&mut history, |page| page.may_list(candidates)).await;
-        self.log.reset_history_if_unreadable(loaded, &history, version, self.leader_epoch).await?;
+        self.log.repair_history_if_unreadable(loaded, &history, version, self.leader_epoch).await?;
         Ok(history.pinned_objects())
     }
 
@@ -319,7 +322,7 @@ impl Keeper {
         let retained = log.archive.retained.lock().clone();
         let (mut found, version) = log.read_history(self.leader_epoch).await?;
         let loaded = self.load_expired(&mut found, &retained).await;
-        log.reset_history_if_unreadable(loaded, &found, version.as_ref(), self.leader_epoch).await?;
+        log.repair_history_if_unreadable(loaded, &found, version.as_ref(), self.leader_epoch).await?;
         let mut history = found.clone();
         let released = history.prune(&retained);
         if history == found {

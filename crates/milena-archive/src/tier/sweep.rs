@@ -132,14 +132,14 @@ impl Keeper {
         Ok(true)
     }
 
-    /// Finds the orphaned pages of `restore-points.json`, and replaces the file if it has lost a page.
+    /// Finds the orphaned pages of `restore-points.json`, and repairs the file if it has lost a page.
     async fn sweep_history_pages(&self, listed: &FolderListing) -> Result<(), TierError> {
         if !self.manifest()?.is_paged() && listed.pages(PageKind::History).next().is_none() {
             return Ok(());
         }
         let (mut history, version) = self.log.read_history(self.leader_epoch).await?;
         let checked = self.check_history_pages(&mut history, listed).await;
-        self.log.reset_history_if_unreadable(checked, &history, version.as_ref(), self.leader_epoch).await?;
+        self.log.repair_history_if_unreadable(checked, &history, version.as_ref(), self.leader_epoch).await?;
         self.note_orphaned_pages(
             listed.pages(PageKind::History),
             &history,

@@ -3,20 +3,20 @@
 //! If the manifest has pages, only the offsets at which it should have changed are compared with the history. A
 //! checksum over both trees then shows whether that was enough.
 
-use std::{collections::BTreeSet, ops::Range, sync::Arc};
+use std::{collections::BTreeSet, ops::Range};
 
 use super::Mark;
 use crate::{
     bucket::Version,
     catalog::{CutError, History},
     manifest::{Manifest, Segment},
-    pages::{Head as _, Page, PageRef},
+    pages::PageRef,
     tier::TierError,
 };
 
 /// Maximum attempts to write `restore-points.json`. An attempt can lose a race with the partition's tiering
-/// task, which prunes the same file.
-const WRITE_ATTEMPTS: usize = 4;
+/// task, which prunes the same file, or find that it must compare more.
+const WRITE_ATTEMPTS: usize = 6;
 
 impl Mark {
     /// Lists the manifest's segments and `tails` in `restore-points.json`, which must still list the `reused`
@@ -29,8 +29,9 @@ impl Mark {
     ) -> Result<Option<u64>, CutError> {
         let (log, mut contents, leader_epoch) =
             (self.log(), self.contents(tails), self.position.leader_epoch);
-        let mut compares_all = false;
+        let (mut compares_all, mut ticket) = (false, log.archive.paging.loads.ticket());
         for _ in 0..WRITE_ATTEMPTS {
+            ticket.wait_if_refused().await;
             let (mut found, version) = log.read_or_reset_history(leader_epoch).await?;
             let tiered_end = (self.manifest.is_paged() && !found.keep_format).then(|| self.manifest.end());
             let changes = match contents.as_ref().zip(tiered_end).filter(|_| !compares_all) {
@@ -39,6 +40,10 @@ impl Mark {
                 }
                 None => vec![History::ALL_OFFSETS],
             };
+            let loads_all = tiered_end.is_some() && changes.contains(&History::ALL_OFFSETS);
+            if loads_all && !ticket.try_admit(self.manifest.segment_count()) {
+                continue;
+            }
             match self.load_changes(&mut found, version.as_ref(), contents.as_mut(), &changes).await {
                 Err(TierError::Changed) => continue,
                 loaded => loaded?,
@@ -79,7 +84,7 @@ impl Mark {
         let (log, leader_epoch) = (self.log(), self.position.leader_epoch);
         let is_changed = |page: &PageRef| changes.iter().any(|offsets| page.overlaps(offsets));
         let loaded = log.pages().load(history, is_changed).await;
-        log.reset_history_if_unreadable(loaded, history, version, leader_epoch).await?;
+        log.repair_history_if_unreadable(loaded, history, version, leader_epoch).await?;
         let Some(contents) = contents else { return Ok(()) };
         let start = contents.start;
         let is_wanted =
@@ -92,12 +97,7 @@ impl Mark {
             log.audit.request_listing();
         }
         // Restore points continue, and show the records of a lost page as a missing segment.
-        for (page, _) in lost {
-            contents.insert(&[(
-                page.id,
-                Arc::new(Page { segments: vec![page.as_segment()], ..Page::default() }),
-            )]);
-        }
+        contents.replace_lost(lost.iter().map(|(page, _)| page));
         contents.segments.retain(|segment| segment.end > start);
         contents.pages.retain(|page| page.summary.end > start);
         Ok(())

@@ -411,14 +411,16 @@ async fn lost_page_is_replaced_if_its_records_are_on_disk() {
 }
 
 #[tokio::test]
-async fn history_that_lost_a_page_is_replaced() {
-    let mut leader = Leader::with_records(40, 2).await;
+async fn history_that_lost_a_page_keeps_its_other_entries() {
+    let mut leader = Leader::with_records(120, PageSize::DEFAULT.0).await;
     let (history, _) = History::read_head(&leader.bucket, FOLDER).await.unwrap();
     leader.bucket.delete(&history.pages()[0].id.name(FOLDER)).await.unwrap();
     leader.audit().await;
     assert!(!mark(&leader.node).is_saved());
+    let earlier = History::read(&leader.bucket, FOLDER).await.unwrap().0.at(1).unwrap();
+    assert_eq!((earlier.end(), earlier.segment_count()), (120, 121 - history.pages()[0].summary.count));
     leader.take_restore_point().await;
-    assert_eq!(leader.restore().await.offsets().await.len(), 40);
+    assert_eq!(leader.restore().await.offsets().await.len(), 120);
     assert_no_orphaned_pages(&leader.bucket, FOLDER).await;
 }
 
@@ -463,4 +465,48 @@ async fn replica_of_the_bucket_can_be_restored_before_the_newest_pages_arrive() 
         leader.bucket.delete(&entry.name).await.unwrap();
     }
     assert_eq!(leader.restore().await.offsets().await, Vec::from_iter(0..102));
+}
+
+#[tokio::test]
+async fn restore_serves_the_records_that_survive_lost_pages() {
+    let leader = Leader::with_records(120, PageSize::DEFAULT.0).await;
+    let (history, _) = History::read_head(&leader.bucket, FOLDER).await.unwrap();
+    for (page, sequence) in [(history.pages()[0].clone(), Some(1)), (leader.head().pages[0].clone(), None)] {
+        leader.bucket.delete(&page.id.name(FOLDER)).await.unwrap();
+        let (mut restored, bucket) = (Leader::new(2), leader.bucket.clone());
+        restored.node.archived.set_origin(Origin {
+            bucket,
+            topic_id: FOLDER.topic_id,
+            moment_ms: None,
+            sequence,
+        });
+        restored.settle().await;
+        assert_eq!(restored.head().segment_count(), 121 - page.summary.count);
+        restored.node.delete_records(page.summary.end);
+        restored.settle().await;
+        assert_eq!(restored.offsets().await, Vec::from_iter(page.summary.end..120));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_conversions_and_restores_wait_for_each_other_without_their_segments() {
+    let source = Leader::with_synthetic(1001, false).await;
+    for is_restore in [false, true] {
+        let mut leader = Leader::new(PageSize::DEFAULT.0);
+        let (log, bucket) = (leader.node.archived.clone(), source.bucket.clone());
+        if is_restore {
+            log.set_origin(Origin { bucket, topic_id: FOLDER.topic_id, moment_ms: None, sequence: Some(1) });
+        } else {
+            let (manifest, _) = Manifest::read(&bucket, FOLDER).await.unwrap().unwrap();
+            leader.bucket.put(&FOLDER.manifest(), manifest.encode().into()).await.unwrap();
+        }
+        let others = futures::future::join_all((0..4).map(|_| log.archive.paging.loads.admit(1001))).await;
+        let finish_others = async {
+            tokio::time::sleep(std::time::Duration::from_secs(60)).await;
+            assert!(log.manifest().is_none());
+            drop(others);
+        };
+        tokio::join!(leader.settle(), finish_others);
+        assert!(leader.head().is_paged());
+    }
 }

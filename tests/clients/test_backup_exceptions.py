@@ -18,6 +18,7 @@ from test_hanging_transactions import OFFSETS, STATE, advice, lose_power
 pytestmark = pytest.mark.own_broker
 CONFIG = {**COORDINATORS, "milena.backup.interval.ms": 200}
 TIERED = {"remote.storage.enable": "true"}
+COPY_DISABLE = "remote.log.copy.disable"
 QUOTA = "remote.log.manager.copy.max.bytes.per.second"
 TOPIC, BROKER = 2, 4
 
@@ -51,15 +52,19 @@ def wait_for_exceptions(url, topics):
     wait.until(is_listed, f"a restore point that excepts {topics}")
 
 
-@pytest.mark.parametrize("partitions", [1, pytest.param(8, marks=pytest.mark.long)])
-def test_first_upload_shows_its_progress_while_other_topics_are_saved(start_broker, admin_of, url, restore, partitions):
+@pytest.mark.parametrize(
+    ("partitions", "before"),
+    [(1, {}), pytest.param(8, {**TIERED, COPY_DISABLE: "true"}, marks=pytest.mark.long)],
+    ids=["untiered", "disabled"],
+)
+def test_first_upload_shows_progress_beside_other_topics(start_broker, admin_of, url, restore, partitions, before):
     config = {**CONFIG, QUOTA: 500_000, "remote.log.manager.copier.thread.pool.size": 1}
     server = start_broker(config=config, arguments=[f"--object-storage={url}"])
     admin, payment = admin_of(server), os.urandom(400_000)
     admin.create("payments", **TIERED)
-    admin.create("clicks", partitions=partitions, segment_bytes=1 << 20)
+    admin.create("clicks", partitions=partitions, segment_bytes=1 << 20, **before)
     admin.produce("clicks", [Record(bytes(500_000), partition=number % partitions) for number in range(136)])
-    alter(server, TOPIC, "clicks", TIERED)
+    alter(server, TOPIC, "clicks", {**TIERED, COPY_DISABLE: "false"})
     message = wait_for_advice(server, "except clicks")
     assert "% done" in message and "broker that is down" not in message
     admin.produce("payments", [Record(payment)])
@@ -134,3 +139,18 @@ def test_offline_topic_is_restored_after_its_last_restore_point_expired(
     new = restore()
     wait_for_advice(new, "lacks records of these topics: orders")
     assert [values(admin_of(new), topic) for topic in ("payments", "orders")] == [[b"before", b"during"], [b"before"]]
+
+
+@pytest.mark.long
+def test_exception_ends_before_the_next_interval(start_broker, admin_of, url):
+    config = {**CONFIG, "milena.backup.interval.ms": 3_600_000}
+    server = start_broker(config=config, arguments=[f"--object-storage={url}", "--brokers", "3"])
+    admin = admin_of(server)
+    admin.call("create_topic", topic="orders", partitions=1, assignment=[[2]], config=TIERED)
+    admin.produce("orders", [Record(b"before")])
+    subprocess.run([broker_module.BINARY, "stop", "2", "--data-dir", server.data_dir], check=True)
+    # A new topic makes a restore point due.
+    admin.call("create_topic", topic="payments", partitions=1, assignment=[[0]], config={})
+    wait_for_advice(server, "except orders")
+    subprocess.run([broker_module.BINARY, "start", "2", "--data-dir", server.data_dir], check=True)
+    wait_healthy(server)

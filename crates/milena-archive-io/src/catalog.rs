@@ -42,6 +42,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const FALLBACK_DELAY: Duration = Duration::from_secs(10 * 60);
 /// Time for which a fault of one topic fails all attempts before restore points except it, in milliseconds.
 const EXCEPTION_DELAY_MS: u64 = 5000;
+/// Maximum interval between restore points while a topic is excepted, so that its backups resume soon.
+const EXCEPTION_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum number of excepted topics that the `ObjectStorage` condition describes.
 const MAX_DESCRIBED_EXCEPTIONS: usize = 2;
 /// Timeout for a broker to respond while a restore point is taken, for steps that do not access the bucket.
@@ -67,7 +69,9 @@ pub(super) async fn maintain_restore_points(storage: &Storage, broker: &Services
         let has_changed =
             |written: &Catalog| !Arc::ptr_eq(&image, &looked_at) && *written != describe(&image, &config);
         let is_due = |(at, written): &(Instant, Catalog)| {
-            at.elapsed() >= config.backup_interval || has_changed(written)
+            at.elapsed() >= config.backup_interval
+                || (at.elapsed() >= EXCEPTION_INTERVAL && storage.exceptions.lock().is_some())
+                || has_changed(written)
         };
         let mut expires = storage.has_deleted_topics.swap(false, Ordering::AcqRel);
         if !runs_cluster_tasks(node) {

@@ -11,7 +11,7 @@ use milena_internal::packs::{Cause, Chain, ChainId, Tail, Unsaved};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::{Catalog, CutError, History, RestorePoint, complete::CONCURRENCY, show_time};
+use super::{Catalog, CatalogTopic, CutError, History, RestorePoint, complete::CONCURRENCY, show_time};
 use crate::{
     bucket::{Bucket, BucketError},
     layout::PartitionFolder,
@@ -100,10 +100,15 @@ fn by_topic<'a>(catalog: &Catalog, unsaved: &'a [Unsaved]) -> Vec<(String, Vec<&
 /// Returns the tiered topics that the `previous` restore point does not have in full.
 pub(super) fn catching_up(catalog: &Catalog, previous: Option<&RestorePoint>) -> BTreeSet<Uuid> {
     let with_records = catalog.topics.iter().filter(|(_, topic)| topic.ends.iter().any(|end| *end > 0));
-    let is_complete = |name: &str, id: Uuid| {
-        previous.is_some_and(|one| one.has_tiered(name, id) && !one.records.exceptions.contains_key(name))
+    let is_complete = |name: &str, topic: &CatalogTopic| {
+        previous.is_some_and(|one| {
+            // A mirrored topic stays inconsistent, whereas a topic whose uploads were disabled has a backlog now.
+            let resumes =
+                !topic.inconsistent && one.catalog.topics.get(name).is_some_and(|then| then.inconsistent);
+            one.has_tiered(name, topic.id) && !one.records.damaged.contains(name) && !resumes
+        })
     };
-    with_records.filter(|(name, topic)| !is_complete(name, topic.id)).map(|(_, topic)| topic.id).collect()
+    with_records.filter(|(name, topic)| !is_complete(name, topic)).map(|(_, topic)| topic.id).collect()
 }
 
 /// The current entry of a partition's `restore-points.json`.

@@ -31,13 +31,17 @@ struct Missing {
     all: u64,
     /// The part that the last attempt had already marked.
     old: u64,
+    /// The part that no restore point of this leader has saved.
+    unsaved: u64,
+    /// The unsaved part without the records of earlier leaders, which earlier restore points mostly have.
+    own: u64,
     /// The part that the keeper is about to upload.
     due: u64,
 }
 
 impl BacklogLimit {
     /// Shortens the marks that exceed the limit, and returns the bytes that each of them leaves out. A topic that
-    /// is not `catching_up` is limited only if its keepers have fallen behind.
+    /// is not `catching_up` is limited only if its keepers have fallen behind, or its new records exceed the quota.
     pub(in crate::tier) fn apply(
         &mut self,
         marks: &mut [(String, Mark, Uploads)],
@@ -46,25 +50,39 @@ impl BacklogLimit {
         let quota_bytes = self.quota_bytes.unwrap_or(u64::MAX);
         let limit = quota_bytes.min(MAX_BACKLOG_BYTES);
         let (mut sized, mut due_by_topic) = (Vec::new(), HashMap::<Uuid, u64>::new());
+        let mut new_by_topic = HashMap::<Uuid, u64>::new();
         let marked_ends = std::mem::take(&mut self.marked_ends);
         for (_, mark, uploads) in marks.iter_mut().filter(|one| one.1.position.scope == Scope::Committed) {
             let folder = mark.log().folder;
             self.marked_ends.insert(folder, mark.tail.end);
             let is_catching_up = catching_up.contains(&folder.topic_id);
-            let was_packed = mark.log().pins.saved.lock().as_ref().is_some_and(|saved| saved.is_packed);
-            if matches!(uploads, Uploads::PackedFrom(_)) && (was_packed || !is_catching_up) {
+            let (was_packed, ended_at_damage) = mark
+                .log()
+                .pins
+                .saved
+                .lock()
+                .as_ref()
+                .map_or((false, false), |saved| (saved.is_packed, saved.is_damaged));
+            let is_slow = matches!(uploads, Uploads::PackedFrom(_)) && (was_packed || !is_catching_up);
+            if is_slow || (ended_at_damage && mark.local.reader().is_damaged()) {
                 continue;
             }
             let missing = mark.missing(marked_ends.get(&folder).copied(), self.due.contains(&folder));
             *due_by_topic.entry(folder.topic_id).or_default() +=
                 if is_catching_up { missing.due.min(missing.old) } else { missing.due };
+            *new_by_topic.entry(folder.topic_id).or_default() +=
+                if is_catching_up { missing.unsaved - missing.old } else { missing.own };
             sized.push((missing, is_catching_up, mark, uploads));
         }
-        sized.sort_by_key(|(missing, ..)| missing.old);
+        sized.sort_by_key(|(missing, ..)| missing.unsaved);
         let (mut budget, mut shortened) = (limit, Vec::new());
         for (missing, is_catching_up, mark, uploads) in sized {
             let folder = mark.log().folder;
-            let (cost, due_limit) = if is_catching_up { (missing.old, limit) } else { (0, quota_bytes) };
+            let (cost, due_limit) = match new_by_topic.get(&folder.topic_id) > Some(&quota_bytes) {
+                true => (missing.unsaved, limit),
+                false if is_catching_up => (missing.old, limit),
+                false => (0, quota_bytes),
+            };
             let is_behind =
                 missing.due > MAX_BACKLOG_BYTES || due_by_topic.get(&folder.topic_id) > Some(&due_limit);
             if (is_behind && missing.due > 0) || (cost > budget && (missing.due > 0 || budget == 0)) {
@@ -100,7 +118,11 @@ impl Mark {
             let last = sealed.iter().rfind(|one| one.end <= stable_end);
             due = last.map_or(0, |last| all.saturating_sub(self.bytes_from(last.end)));
         }
-        Missing { all, old: self.bytes_from(self.saved_end()).saturating_sub(new), due }
+        let unsaved = self.bytes_from(self.saved_end());
+        let own_epoch =
+            self.local.reader().latest_epoch().filter(|one| one.epoch == self.position.leader_epoch);
+        let own = own_epoch.map_or(0, |one| self.bytes_from(one.start_offset)).min(unsaved);
+        Missing { all, old: unsaved.saturating_sub(new), unsaved, own, due }
     }
 
     /// Drops whole batches of about `bytes` from the end of the marked records. Returns whether it dropped any.

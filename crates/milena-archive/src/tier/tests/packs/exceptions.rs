@@ -103,16 +103,31 @@ async fn restore_point_does_not_wait_for_the_uploads_of_a_backlog() {
 }
 
 #[tokio::test]
-async fn backlog_in_an_open_segment_ends_although_new_records_exceed_the_limit() {
+async fn backlog_in_an_open_segment_ends_although_new_records_use_most_of_the_quota() {
     let mut broker = Broker::new(1).await;
-    broker.packer.lock().await.limit_backlog(2 * LARGE as u64, [].into());
+    broker.packer.lock().await.limit_backlog(9 * LARGE as u64 / 2, [].into());
     let mut behind = Vec::new();
-    for records in [8, 3, 3, 3, 3, 3] {
+    for records in [18, 3, 3, 3, 3, 3] {
         (0..records).for_each(|_| broker.produce(0, &vec![7; LARGE], None));
         let end = broker.take().await[0];
         assert_eq!(broker.restore(None).await.1[0].len() as i64, end);
         behind.push(broker.nodes[0].reader().log_end_offset() - end);
     }
     assert!(behind[0] >= 5 && behind.iter().rev().is_sorted(), "{behind:?}");
+    broker.assert_restorable().await;
+}
+
+#[tokio::test]
+async fn bulk_load_into_a_tiered_topic_is_spread_over_restore_points() {
+    let mut broker = Broker::new(2).await;
+    broker.packer.lock().await.limit_backlog(3 * LARGE as u64, [].into());
+    broker.trickle(MINUTE_MS).await;
+    (0..12).for_each(|number| broker.produce(number % 2, &vec![7; LARGE], None));
+    let ends = broker.take().await;
+    assert!(ends.iter().sum::<i64>() < 10 && ends.iter().all(|end| *end >= 2), "{ends:?}");
+    assert!(broker.reason().await.is_some());
+    for _ in 0..4 {
+        broker.take().await;
+    }
     broker.assert_restorable().await;
 }

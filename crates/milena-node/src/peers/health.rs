@@ -11,7 +11,7 @@ use std::{
 };
 
 use milena_control::cluster::ClusterImage;
-use milena_crds::partition::{Offline, PartitionKey};
+use milena_crds::partition::{Offline, PartitionKey, PartitionState};
 use milena_replication::PeerHealth;
 use tokio::time::Instant;
 
@@ -253,6 +253,17 @@ impl Health {
             (Lease::Renewed(offline), None) if !offline.contains(key) => self.health_from_activity(record),
             (_, Some(IsrRemoval::LeftToOperator(_))) => PeerHealth::Well,
             _ => PeerHealth::Dead,
+        }
+    }
+
+    /// Like [`Health::peer_health`], but the operator's grace period covers only members of the ISR in `state`.
+    /// Otherwise, the leader of an idle partition would add back a dead broker that the operator has just removed.
+    pub fn health_for_isr(&self, broker: i32, key: &PartitionKey, state: &PartitionState) -> PeerHealth {
+        let is_dead = self.brokers.get(&broker).is_some_and(|record| record.death.is_some());
+        if is_dead && state.in_isr(broker).is_none() {
+            PeerHealth::Dead
+        } else {
+            self.peer_health(broker, key)
         }
     }
 

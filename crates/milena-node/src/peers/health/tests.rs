@@ -181,6 +181,22 @@ fn operator_gets_time_to_remove_dead_brokers() {
 }
 
 #[test]
+fn dead_broker_cannot_rejoin_an_isr_during_the_grace_period() {
+    let now = Instant::now();
+    let mut health = health(&[0, 1, 2], now);
+    let inside_and_outside = |health: &Health| {
+        ["1.00000002-0,2.00000003-0", "2.00000003-0"].map(|isr| {
+            let state = format!("replicas=1,2 leader=2 leaderEpoch=5 partitionEpoch=7 isr={isr} elr=");
+            health.health_for_isr(1, &key(0), &state.parse().unwrap())
+        })
+    };
+    health.on_no_process(1, &led_by(2, &[0, 1, 2]), now);
+    assert_eq!(inside_and_outside(&health), [PeerHealth::Well, PeerHealth::Dead]);
+    health.on_follower_connected(1, now);
+    assert_eq!(inside_and_outside(&health), [PeerHealth::Well; 2]);
+}
+
+#[test]
 fn dead_broker_removed_from_cluster_gets_no_grace_period() {
     let now = Instant::now();
     let mut health = health(&[1, 2], now);

@@ -500,7 +500,7 @@ async fn long_conversions_and_restores_wait_for_each_other_without_their_segment
             let (manifest, _) = Manifest::read(&bucket, FOLDER).await.unwrap().unwrap();
             leader.bucket.put(&FOLDER.manifest(), manifest.encode().into()).await.unwrap();
         }
-        let others = futures::future::join_all((0..4).map(|_| log.archive.paging.loads.admit(1001))).await;
+        let others = log.archive.paging.loads.admit(u64::MAX).await;
         let finish_others = async {
             tokio::time::sleep(std::time::Duration::from_secs(60)).await;
             assert!(log.manifest().is_none());

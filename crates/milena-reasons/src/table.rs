@@ -109,7 +109,7 @@ reasons! {
         ObjectsMissing => "Something deleted objects, which are uploaded again.",
         PartitionFailing => "Tiering of one partition keeps failing.",
         Behind => "A closed segment has waited 15 minutes for its upload.",
-        NoMoment => "No consistent restore point was written for a minute.",
+        NoMoment => "No consistent restore point was written for a minute, or the latest one excepts a topic.",
         TransportFallback => "The bucket was too slow for `object-storage` topics, or an object was missing or damaged. They are replicated directly.",
         NotConfigured => "Partitions have records in a bucket, but `spec.objectStorage` was removed.",
         RemoteDataUnavailable => "A partition's manifest is missing or outdated, or lists missing objects.",

@@ -333,22 +333,27 @@ impl Step {
 
 /// A head, or a copy of one into which some pages have been loaded.
 pub(crate) trait Head: Send {
-    /// Returns the references to the pages that are not loaded.
-    fn pages(&self) -> &[PageRef];
-    /// Returns the pages that are loaded. Writing this copy removes them from the tree.
-    fn loaded(&self) -> &BTreeSet<PageId>;
+    /// Returns [`Head::pages`] and [`Head::loaded`].
+    fn page_state(&self) -> (&[PageRef], &BTreeSet<PageId>);
+
     /// Replaces the references to these pages with their contents.
     fn insert(&mut self, pages: &[(PageId, Arc<Page>)]);
+
+    /// Returns the references to the pages that are not loaded.
+    fn pages(&self) -> &[PageRef] {
+        self.page_state().0
+    }
+
+    /// Returns the pages that are loaded. Writing this copy removes them from the tree.
+    fn loaded(&self) -> &BTreeSet<PageId> {
+        self.page_state().1
+    }
 }
 
 /// A shared head is copied only if a page is loaded into it.
 impl<H: Head + Clone + Sync> Head for Arc<H> {
-    fn pages(&self) -> &[PageRef] {
-        H::pages(self)
-    }
-
-    fn loaded(&self) -> &BTreeSet<PageId> {
-        H::loaded(self)
+    fn page_state(&self) -> (&[PageRef], &BTreeSet<PageId>) {
+        H::page_state(self)
     }
 
     fn insert(&mut self, pages: &[(PageId, Arc<Page>)]) {

@@ -399,12 +399,8 @@ fn entries_of(page: &Page) -> impl Iterator<Item = Entry<Segment>> {
 }
 
 impl Head for History {
-    fn pages(&self) -> &[PageRef] {
-        &self.pages
-    }
-
-    fn loaded(&self) -> &BTreeSet<PageId> {
-        &self.loaded
+    fn page_state(&self) -> (&[PageRef], &BTreeSet<PageId>) {
+        (&self.pages, &self.loaded)
     }
 
     fn insert(&mut self, pages: &[(PageId, Arc<Page>)]) {

@@ -97,12 +97,8 @@ impl Manifest {
 }
 
 impl Head for Manifest {
-    fn pages(&self) -> &[PageRef] {
-        &self.pages
-    }
-
-    fn loaded(&self) -> &BTreeSet<PageId> {
-        &self.loaded
+    fn page_state(&self) -> (&[PageRef], &BTreeSet<PageId>) {
+        (&self.pages, &self.loaded)
     }
 
     fn insert(&mut self, pages: &[(PageId, Arc<Page>)]) {

@@ -42,9 +42,6 @@ use summary::PublishedSummary;
 
 /// Delay after a write conflict.
 const CONFLICT_RETRY_DELAY: Duration = Duration::from_millis(20);
-/// Number of times that the live brokers are asked to confirm again because a write failed. After that, the
-/// leaders remove the dead broker from their ISRs themselves.
-const MAX_CONFIRM_RETRIES: u32 = 3;
 /// Delay after a failed write.
 const PARTITIONS_WRITE_RETRY_DELAY: Duration = Duration::from_millis(250);
 /// Back-off between writes while the cluster's namespace is being deleted. Each object that Kubernetes
@@ -79,7 +76,6 @@ pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
         events,
         broker_client,
         last_brokers: Brokers::new(),
-        confirm_retries: 0,
         summary: PublishedSummary::default(),
         terminating_waits: TERMINATING_NAMESPACE_BACKOFF.build(),
     };
@@ -122,8 +118,6 @@ struct Task {
     events: Events,
     /// The state of the brokers, such as their liveness, that was last passed to the controller.
     last_brokers: Brokers,
-    /// Number of consecutive plans that had confirmations and a failed write.
-    confirm_retries: u32,
     /// The summary of the cluster's partitions that was last passed to the KafkaCluster reconciler.
     summary: PublishedSummary,
     /// The growing delays between write attempts while the cluster's namespace is being deleted.
@@ -155,11 +149,8 @@ impl Task {
             let state = self.handle.state();
             (state.brokers.processes(), state.brokers.evaluate(self.clock.now()))
         };
-        // A confirmation is valid for one plan, so a retry treats the dead brokers as newly dead.
-        let retries = std::mem::take(&mut self.confirm_retries);
-        let before = if retries == 0 { &self.last_brokers } else { &Brokers::new() };
-        let confirmed = self.broker_client.confirm_live_brokers(processes, before, &brokers).await;
-        let may_confirm_again = !confirmed.is_empty() && retries < MAX_CONFIRM_RETRIES;
+        let confirmed =
+            self.broker_client.confirm_live_brokers(processes, &self.last_brokers, &brokers).await;
         let Some((plan, PlanBasis { cluster, versions })) = self.plan(confirmed) else { return true };
         let is_idle = plan.chunks.is_empty() && plan.answers.is_empty();
         self.count(&plan);
@@ -183,9 +174,6 @@ impl Task {
         context.metrics.record_reconcile("partitions", errors.peek().is_none(), begun.elapsed());
         if !plan.elections.is_empty() && errors.peek().is_none() {
             context.metrics.election_time.observe(begun.elapsed());
-        }
-        if may_confirm_again && errors.peek().is_some() {
-            self.confirm_retries = retries + 1;
         }
         for error in errors {
             match error {

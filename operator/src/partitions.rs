@@ -59,7 +59,7 @@ const EXIT_QUEUE_CAPACITY: usize = 1024;
 
 /// Reconciles one cluster's topics and partitions until the cluster is gone or the operator stops.
 pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
-    let (exits, mut gone) = mpsc::channel(EXIT_QUEUE_CAPACITY);
+    let (report_exit, exits) = mpsc::channel(EXIT_QUEUE_CAPACITY);
     let (events, write_events) = Events::new(context.clone());
     let statuses = Arc::new(Statuses::default());
     // The tasks that write statuses and events are aborted when this task ends.
@@ -68,7 +68,8 @@ pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
     others.spawn(write_events);
     let broker_client = BrokerClient::new(context.identity.clone());
     let mut task = Task {
-        liveness: Liveness::new(Arc::clone(&handle), context.clone(), clock, exits),
+        liveness: Liveness::new(Arc::clone(&handle), context.clone(), clock, report_exit),
+        exits,
         handle,
         context,
         clock,
@@ -103,7 +104,7 @@ pub async fn run(handle: Arc<Handle>, context: Context, clock: Clock) {
         task.liveness.connect();
         task.broker_client.send(&task.handle);
         if is_idle {
-            task.wait(&mut gone).await;
+            task.wait().await;
         }
     }
 }
@@ -113,6 +114,7 @@ struct Task {
     context: Context,
     clock: Clock,
     liveness: Liveness,
+    exits: mpsc::Receiver<ExitedProcess>,
     broker_client: BrokerClient,
     statuses: Arc<Statuses>,
     events: Events,
@@ -145,12 +147,17 @@ impl Task {
     /// responses back to the controller. Returns false if another reconcile is needed immediately.
     async fn reconcile(&mut self) -> bool {
         let begun = std::time::Instant::now();
+        self.apply_queued_exits();
         let (processes, brokers) = {
             let state = self.handle.state();
             (state.brokers.processes(), state.brokers.evaluate(self.clock.now()))
         };
         let confirmed =
             self.broker_client.confirm_live_brokers(processes, &self.last_brokers, &brokers).await;
+        // Brokers that exited during the confirmations can share the same write.
+        if !confirmed.is_empty() {
+            self.apply_queued_exits();
+        }
         let Some((plan, PlanBasis { cluster, versions })) = self.plan(confirmed) else { return true };
         let is_idle = plan.chunks.is_empty() && plan.answers.is_empty();
         self.count(&plan);
@@ -201,6 +208,21 @@ impl Task {
         }
         sleep(wait).await;
         is_idle && all_marked
+    }
+
+    /// Applies all reported exits, so that one write handles the brokers that fail together, such as a zone.
+    fn apply_queued_exits(&mut self) {
+        while let Ok(exit) = self.exits.try_recv() {
+            self.apply_exit(exit);
+            // With fewer live brokers, the expired Leases may now be the majority. The next pass probes them.
+            self.handle.wake_partitions.notify_one();
+        }
+    }
+
+    fn apply_exit(&self, (broker, epoch): ExitedProcess) {
+        let (namespace, name) = &self.handle.name;
+        tracing::info!(namespace, name, broker, epoch, "connection refused; the broker process has exited");
+        self.handle.state().brokers.apply_exit(broker, epoch, self.clock.now());
     }
 
     /// Removes the annotations of handled one-time requests, such as reassignments. Returns the delay before
@@ -281,18 +303,13 @@ impl Task {
 
     /// Waits until a watched object changes, a broker process exits, or a deadline passes. The renewal of a
     /// broker's Lease does not end the wait; it only postpones that Lease's expiry.
-    async fn wait(&mut self, gone: &mut mpsc::Receiver<ExitedProcess>) {
+    async fn wait(&mut self) {
         loop {
             let (wait, is_due) = self.until_next_check();
             tokio::select! {
                 () = self.handle.wake_partitions.notified() => return,
                 () = self.context.wait_until_standby() => return,
-                Some((broker, epoch)) = gone.recv() => {
-                    let (namespace, name) = &self.handle.name;
-                    tracing::info!(namespace, name, broker, epoch, "connection refused; the broker process has exited");
-                    self.handle.state().brokers.apply_exit(broker, epoch, self.clock.now());
-                    return;
-                }
+                Some(exit) = self.exits.recv() => return self.apply_exit(exit),
                 () = sleep(wait) => {
                     let brokers = self.handle.state().brokers.evaluate(self.clock.now());
                     if is_due || brokers != self.last_brokers {

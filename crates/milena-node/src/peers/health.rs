@@ -229,21 +229,23 @@ impl Health {
     /// Stops waiting for the operator to remove dead brokers from the ISRs if its deadline has passed at
     /// `now`. This broker must then remove them itself.
     pub fn expire_operator_grace(&mut self, now: Instant) {
-        for record in self.brokers.values_mut() {
-            if matches!(record.death, Some(IsrRemoval::LeftToOperator(until)) if until <= now) {
-                record.death = Some(IsrRemoval::LeftToThisBroker);
+        if self.next_due().is_some_and(|due| due <= now) {
+            for removal in self.brokers.values_mut().filter_map(|record| record.death.as_mut()) {
+                *removal = IsrRemoval::LeftToThisBroker;
             }
         }
     }
 
-    /// Returns the earliest deadline at which this broker stops waiting for the operator and removes a dead
-    /// broker from the ISRs itself.
+    /// Returns when this broker stops waiting for the operator and removes the dead brokers from the ISRs itself.
+    ///
+    /// Brokers that fail together share the latest of their deadlines. Otherwise each leader would write once per
+    /// dead broker, and each of these writes would make the operator's pending elections conflict.
     pub fn next_due(&self) -> Option<Instant> {
         let until = |record: &BrokerHealth| match record.death {
             Some(IsrRemoval::LeftToOperator(until)) => Some(until),
             _ => None,
         };
-        self.brokers.values().filter_map(until).min()
+        self.brokers.values().filter_map(until).max()
     }
 
     /// Returns the health of a broker as a follower of the partition `key`.

@@ -260,3 +260,19 @@ fn grace_period_restarts_only_while_elections_make_progress() {
     health.on_image(&many_led_by(5, 1, &all), progress + OPERATOR_GRACE / 2);
     assert_eq!(health.next_due(), Some(progress + OPERATOR_GRACE));
 }
+
+#[test]
+fn brokers_that_fail_together_are_removed_together_without_an_operator() {
+    let (begun, image) = (Instant::now(), led_by(1, &[0, 1, 2]));
+    let mut health = health(&[0, 1, 2], begun);
+    health.on_no_process(1, &image, begun);
+    health.on_no_process(2, &image, begun);
+    let after = |mut health: Health, time: Duration| {
+        health.expire_operator_grace(begun + time);
+        [1, 2].map(|id| health.peer_health(id, &key(0)))
+    };
+    assert_eq!(after(health.clone(), POST_ELECTION_GRACE), [PeerHealth::Well; 2], "1 needs a successor");
+    assert_eq!(after(health.clone(), OPERATOR_GRACE), [PeerHealth::Dead; 2]);
+    health.on_follower_connected(1, begun);
+    assert_eq!(after(health, POST_ELECTION_GRACE), [PeerHealth::Well, PeerHealth::Dead]);
+}

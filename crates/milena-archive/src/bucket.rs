@@ -38,8 +38,8 @@ pub use health::{BucketFailure, Counters, Request};
 pub use location::{Location, Scheme};
 pub(crate) use ownership::OWNER_OBJECT;
 pub use ownership::{Fenced, Ownership, Renewal, Standing, Token, TokenStore};
-use requests::Requests;
-use store::{Condition, Store};
+use requests::{LARGE_OBJECT_BYTES, Requests};
+use store::{Condition, Download, Store};
 pub use token_file::{DataDirectory, TokenFile};
 pub use upload::Upload;
 
@@ -261,6 +261,29 @@ impl Bucket {
         let got = self.requests.send(Request::Get, 0, &|| self.store.get(&key)).await?;
         self.counters().count_read(got.0.len());
         Ok(got)
+    }
+
+    /// Reads and parses an object that is usually small. A large one, such as a year's manifest without pages,
+    /// waits for memory and takes a second request, so that the wait does not count toward a timeout.
+    pub(crate) async fn get_parsed<T>(
+        &self,
+        name: &str,
+        parse: fn(&[u8]) -> T,
+    ) -> Result<(T, Version), BucketError> {
+        let key = self.location.key(name);
+        let attempt = || self.store.get_if_small(&key, LARGE_OBJECT_BYTES);
+        let download = self.requests.send(Request::Get, 0, &attempt).await?;
+        match download {
+            Download::Done(bytes, version) => {
+                self.counters().count_read(bytes.len());
+                Ok((parse(&bytes), version))
+            }
+            Download::Skipped(size) => {
+                let _memory = self.requests.reserve_memory(size).await;
+                let (bytes, version) = self.get(name).await?;
+                Ok((parse(&bytes), version))
+            }
+        }
     }
 
     /// Reads a range that starts within the object. The result is shorter if the object ends first.

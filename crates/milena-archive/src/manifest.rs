@@ -208,11 +208,9 @@ impl Manifest {
         folder: PartitionFolder,
     ) -> Result<Option<(Manifest, Version)>, TierError> {
         let name = folder.manifest();
-        match bucket.get(&name).await {
-            Ok((bytes, version)) => match Manifest::decode_head(&bytes) {
-                Ok(manifest) => Ok(Some((manifest, version))),
-                Err(reason) => Err(TierError::Damaged { name, reason }),
-            },
+        match bucket.get_parsed(&name, Manifest::decode_head).await {
+            Ok((Ok(manifest), version)) => Ok(Some((manifest, version))),
+            Ok((Err(reason), _)) => Err(TierError::Damaged { name, reason }),
             Err(BucketError::NotFound) => Ok(None),
             Err(error) => Err(error.into()),
         }

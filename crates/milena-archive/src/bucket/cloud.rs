@@ -15,7 +15,8 @@ use bytes::Bytes;
 use futures::TryStreamExt as _;
 use milena_http::aws::{CredentialChain, CredentialError};
 use object_store::{
-    Error, GetOptions, ObjectStore, ObjectStoreExt as _, PutMode, PutPayload, RetryConfig, UpdateVersion,
+    Error, GetOptions, GetResult, ObjectStore, ObjectStoreExt as _, PutMode, PutPayload, RetryConfig,
+    UpdateVersion,
     aws::{AmazonS3Builder, AmazonS3ConfigKey},
     azure::{AzureConfigKey, MicrosoftAzureBuilder},
     gcp::GoogleCloudStorageBuilder,
@@ -30,7 +31,7 @@ use super::{
     connection_string::Connection,
     emulator::Emulator,
     http::http_client,
-    store::{Condition, Page, Part, Store, StoreFuture},
+    store::{Condition, Download, Page, Part, Store, StoreFuture},
 };
 
 /// The file in the credentials directory with the CA certificates that verify the server.
@@ -390,12 +391,26 @@ fn payload(pieces: &[Bytes]) -> PutPayload {
     pieces.iter().cloned().collect()
 }
 
+async fn read_body(got: GetResult) -> object_store::Result<(Bytes, Version)> {
+    let version = Version { e_tag: got.meta.e_tag.clone(), generation: got.meta.version.clone() };
+    Ok((got.bytes().await?, version))
+}
+
 impl Store for Cloud {
     fn get<'a>(&'a self, key: &'a str) -> StoreFuture<'a, (Bytes, Version)> {
         self.request(key, |client, path| async move {
             let got = client.get_opts(&path, GetOptions::default()).await?;
-            let version = Version { e_tag: got.meta.e_tag.clone(), generation: got.meta.version.clone() };
-            Ok((got.bytes().await?, version))
+            read_body(got).await
+        })
+    }
+
+    fn get_if_small<'a>(&'a self, key: &'a str, max_bytes: u64) -> StoreFuture<'a, Download> {
+        self.request(key, move |client, path| async move {
+            let got = client.get_opts(&path, GetOptions::default()).await?;
+            if got.meta.size > max_bytes {
+                return Ok(Download::Skipped(got.meta.size));
+            }
+            read_body(got).await.map(|(bytes, version)| Download::Done(bytes, version))
         })
     }
 

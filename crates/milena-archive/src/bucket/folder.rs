@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use super::{
     BucketError, Entry, Version, millis,
-    store::{Condition, Page, Part, Store, StoreFuture},
+    store::{Condition, Download, Page, Part, Store, StoreFuture},
     upload::PART,
 };
 
@@ -72,6 +72,12 @@ fn classify_error(root: &Path, path: &Path, error: &io::Error) -> BucketError {
 /// Derives the version from the content, as S3 does.
 fn version_of(bytes: &[u8]) -> Version {
     Version::tagged(digest(&SHA256, bytes).as_ref().iter().map(|byte| format!("{byte:02x}")).collect())
+}
+
+fn read_object(path: &Path) -> io::Result<(Bytes, Version)> {
+    let bytes = fs::read(path)?;
+    let version = version_of(&bytes);
+    Ok((bytes.into(), version))
 }
 
 fn unfinished(path: &Path, id: &str) -> PathBuf {
@@ -158,10 +164,13 @@ fn remove_abandoned(folder: &Path) {
 
 impl Store for Folder {
     fn get<'a>(&'a self, key: &'a str) -> StoreFuture<'a, (Bytes, Version)> {
-        self.run_blocking(key, |_, path| {
-            let bytes = fs::read(path)?;
-            let version = version_of(&bytes);
-            Ok((bytes.into(), version))
+        self.run_blocking(key, |_, path| read_object(path))
+    }
+
+    fn get_if_small<'a>(&'a self, key: &'a str, max_bytes: u64) -> StoreFuture<'a, Download> {
+        self.run_blocking(key, move |_, path| match fs::metadata(path)?.len() {
+            size if size > max_bytes => Ok(Download::Skipped(size)),
+            _ => read_object(path).map(|(bytes, version)| Download::Done(bytes, version)),
         })
     }
 

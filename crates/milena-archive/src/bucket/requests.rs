@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::{
-    sync::Semaphore,
+    sync::{Semaphore, SemaphorePermit},
     time::{Instant, sleep_until, timeout},
 };
 use tracing::debug;
@@ -25,6 +25,10 @@ const MAX_RETRY_WAIT: Duration = Duration::from_secs(5);
 /// Maximum number of concurrent reads, and separately of other requests, so that hanging uploads do not block
 /// consumers.
 const MAX_CONCURRENT_REQUESTS: usize = 32;
+/// Size in bytes above which an object that is read for parsing counts toward [`MAX_LARGE_BYTES`].
+pub(super) const LARGE_OBJECT_BYTES: u64 = 1 << 20;
+/// Maximum total size of the large objects that are being read and parsed, in bytes. A larger one is read alone.
+const MAX_LARGE_BYTES: u32 = 48 << 20;
 
 /// The state that all bucket requests of a process share.
 pub(super) struct Requests {
@@ -32,6 +36,7 @@ pub(super) struct Requests {
     pub health: Health,
     reads: Semaphore,
     others: Semaphore,
+    large_bytes: Semaphore,
     last_retry: Mutex<Option<Instant>>,
 }
 
@@ -42,12 +47,19 @@ impl Default for Requests {
             health: Health::default(),
             reads: Semaphore::new(MAX_CONCURRENT_REQUESTS),
             others: Semaphore::new(MAX_CONCURRENT_REQUESTS),
+            large_bytes: Semaphore::new(MAX_LARGE_BYTES as usize),
             last_retry: Mutex::default(),
         }
     }
 }
 
 impl Requests {
+    /// Waits until a large object of `size` bytes may be in memory.
+    pub(super) async fn reserve_memory(&self, size: u64) -> Option<SemaphorePermit<'_>> {
+        let permits = u32::try_from(size).unwrap_or(u32::MAX).min(MAX_LARGE_BYTES);
+        self.large_bytes.acquire_many(permits).await.ok()
+    }
+
     /// Sends a request that transfers `size` bytes, and retries transient failures.
     pub(super) async fn send<'a, T>(
         &self,

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::{TryFutureExt as _, future::BoxFuture};
 
 use super::{BucketError, Entry, Version};
 
@@ -50,8 +50,20 @@ pub(super) struct Page {
     pub next: Option<String>,
 }
 
+/// The result of [`Store::get_if_small`].
+pub(super) enum Download {
+    Done(Bytes, Version),
+    /// The size of an object that was not downloaded, in bytes.
+    Skipped(u64),
+}
+
 pub(super) trait Store: Send + Sync {
     fn get<'a>(&'a self, key: &'a str) -> StoreFuture<'a, (Bytes, Version)>;
+
+    /// Like [`Store::get`], but skips an object above `max_bytes`. The backends for tests never skip.
+    fn get_if_small<'a>(&'a self, key: &'a str, _max_bytes: u64) -> StoreFuture<'a, Download> {
+        Box::pin(self.get(key).map_ok(|(bytes, version)| Download::Done(bytes, version)))
+    }
 
     fn get_range<'a>(&'a self, key: &'a str, range: Range<u64>) -> StoreFuture<'a, Bytes>;
 

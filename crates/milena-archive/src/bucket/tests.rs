@@ -54,6 +54,25 @@ async fn memory_and_folders_behave_as_buckets() {
     behaves_as_a_bucket(folder(tempfile::tempdir().unwrap().path())).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn only_large_objects_wait_for_memory_before_they_are_read() {
+    let root = tempfile::tempdir().unwrap();
+    let bucket = folder(root.path());
+    bucket.put("small", "x".into()).await.unwrap();
+    let version = bucket.put_if("large", vec![0_u8; 2 << 20].into(), None).await.unwrap();
+    let others = bucket.requests.reserve_memory(u64::MAX).await;
+    let finish_others = async {
+        assert_eq!(bucket.get_parsed("small", <[u8]>::len).await.unwrap().0, 1);
+        tokio::time::sleep(Duration::from_secs(600)).await;
+        assert_eq!(bucket.counters().bytes_read(), 1);
+        drop(others);
+    };
+    let (read, ()) = tokio::join!(bucket.get_parsed("large", <[u8]>::len), finish_others);
+    assert_eq!(read, Ok((2 << 20, version)));
+    assert_eq!(bucket.counters().requests(Request::Get), 3);
+    assert_eq!(bucket.get_parsed("none", <[u8]>::len).await, Err(BucketError::NotFound));
+}
+
 #[tokio::test]
 async fn only_one_concurrent_conditional_write_succeeds() {
     let root = tempfile::tempdir().unwrap();

@@ -122,11 +122,9 @@ impl History {
         folder: PartitionFolder,
     ) -> Result<(History, Option<Version>), TierError> {
         let name = folder.history();
-        match bucket.get(&name).await {
-            Ok((bytes, version)) => match History::decode_head(&bytes) {
-                Ok(history) => Ok((history, Some(version))),
-                Err(reason) => Err(TierError::Damaged { name, reason }),
-            },
+        match bucket.get_parsed(&name, History::decode_head).await {
+            Ok((Ok(history), version)) => Ok((history, Some(version))),
+            Ok((Err(reason), _)) => Err(TierError::Damaged { name, reason }),
             Err(BucketError::NotFound) => Ok((History::default(), None)),
             Err(error) => Err(error.into()),
         }

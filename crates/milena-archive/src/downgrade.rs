@@ -61,6 +61,7 @@ async fn rewrite_partition(
     folder: PartitionFolder,
     keep_format: bool,
 ) -> Result<(), TierError> {
+    let mut missing_page = None;
     for _ in 0..MAX_ATTEMPTS {
         // The history comes first, because it may have pages only while the manifest has format 2.
         let rewrite = async {
@@ -71,6 +72,11 @@ async fn rewrite_partition(
         };
         match rewrite.await {
             Err(TierError::Bucket(BucketError::LostRace | BucketError::NotFound)) => {}
+            // The leader may have replaced and deleted the page after its head was read. A replaced page never
+            // returns to the tree, so a page that is missing twice is lost.
+            Err(TierError::Missing(name)) if missing_page.as_ref() != Some(&name) => {
+                missing_page = Some(name)
+            }
             result => return result,
         }
     }

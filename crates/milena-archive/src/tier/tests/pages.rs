@@ -12,10 +12,11 @@ use super::{
 use crate::{
     bucket::{Bucket, Request},
     catalog::History,
+    downgrade,
     layout::ObjectId,
     manifest::{Manifest, Segment},
     pages::{Head as _, PageRef, PageSize},
-    tier::{Keeper, LocalLog as _, Located, Origin, Policy, ReadRequest, plan::DAY_MS},
+    tier::{Keeper, LocalLog as _, Located, Origin, Policy, ReadRequest, TierError, plan::DAY_MS},
 };
 
 /// Interval between segments, in milliseconds. Segment `n` has one record, with offset `n`.
@@ -56,7 +57,11 @@ struct Leader {
 
 impl Leader {
     fn new(page_entries: usize) -> Leader {
-        let bucket = Bucket::in_memory().at(&"s3://memory/main".parse().unwrap()).unwrap();
+        Leader::with_bucket(&Bucket::in_memory(), page_entries)
+    }
+
+    fn with_bucket(bucket: &Bucket, page_entries: usize) -> Leader {
+        let bucket = bucket.at(&"s3://memory/main".parse().unwrap()).unwrap();
         let node = Node::new(&bucket, &policy().log).with_pages(page_entries);
         Leader { keeper: node.lead(1), bucket, node, policy: policy(), sequence: 0 }
     }
@@ -170,7 +175,8 @@ impl Leader {
                 match step {
                     0 => self.upload().await,
                     1 => {
-                        self.policy.log.retention_bytes = self.head().bytes() as i64 - 1;
+                        self.policy.log.retention_bytes =
+                            (self.head().bytes() - self.head().segments[0].bytes) as i64;
                         self.settle().await;
                         self.policy.log.retention_bytes = -1;
                     }
@@ -199,6 +205,23 @@ async fn steps_cost_at_most_twice_as_much_with_100_times_the_segments() {
         }
         assert!(long[3].iter().all(|used| *used <= 32 * 7), "an audit reads 1 byte of a few objects");
         assert_eq!(leader.bucket.counters().requests(Request::List), listings);
+    }
+}
+
+/// A head lists up to 48 entries, so the cost of a step grows with the segments until the head is full. A shorter
+/// head would need more pages, and each page is a request.
+#[tokio::test]
+async fn steps_cost_more_only_until_the_head_is_full() {
+    let mut costs = Vec::new();
+    for count in [10, 40, 1000] {
+        costs.push(Leader::with_synthetic(count, false).await.measure_steps().await);
+    }
+    println!("upload, retention, restore point, audit, leader change: {costs:?}");
+    let [short, nearly_full, long] = costs[..] else { panic!() };
+    for (step, factor) in [(0, 3), (1, 9), (2, 7), (4, 2)] {
+        assert!(long[step][0] <= factor * short[step][0], "bytes of step {step}");
+        assert!(long[step][0] <= 3 * nearly_full[step][0], "bytes of step {step}");
+        assert!(long[step][1] <= 2 * short[step][1], "requests of step {step}");
     }
 }
 
@@ -300,12 +323,50 @@ async fn slow_partition_keeps_its_format_while_short_and_then_moves_fewer_bytes(
                 page_entries > 0
             );
         }
-        costs.push((short[1], usage(&leader.bucket)));
+        let (used, listed) = (usage(&leader.bucket), leader.bucket.list("").await.unwrap());
+        let pages = listed.iter().filter(|entry| entry.name.ends_with("-page")).count() as u64;
+        costs.push((short[1], used, pages));
     }
     println!("{costs:?}");
-    let [(plain_short, plain), (paged_short, paged)] = costs[..] else { panic!() };
+    let [(plain_short, plain, _), (paged_short, paged, pages)] = costs[..] else { panic!() };
     assert_eq!(plain_short, paged_short);
     assert!(paged[0] < plain[0] && paged[1] * 100 <= plain[1] * 102);
+    assert_eq!(paged[1] - plain[1], pages + 1, "each page is written once, and the conversion reads 1");
+}
+
+#[tokio::test(start_paused = true)]
+async fn downgrade_retries_if_the_leader_replaces_a_page() {
+    for seed in 0..4 {
+        let (bucket, faults) = Bucket::faulty(seed, 0);
+        let mut leader = Leader::with_bucket(&bucket, 2);
+        for _ in 0..40 {
+            leader.upload().await;
+        }
+        leader.take_restore_point().await;
+        // The downgrade pauses at a failed request, and the leader deletes the pages meanwhile.
+        faults.set_percent(10);
+        let bucket = leader.bucket.clone();
+        let replace_pages = async {
+            faults.set_percent(0);
+            leader.node.delete_records(38);
+            for _ in 0..3 {
+                leader.take_restore_point().await;
+            }
+        };
+        let (results, ()) = tokio::join!(downgrade::apply(&bucket), replace_pages);
+        assert!(matches!(results.as_deref(), Ok([(_, Ok(()))])), "seed {seed}: {results:?}");
+        let manifest = Manifest::decode(&bucket.get(&FOLDER.manifest()).await.unwrap().0).unwrap();
+        assert_eq!((manifest.is_paged(), manifest.start, manifest.end()), (false, 38, 40));
+    }
+}
+
+#[tokio::test]
+async fn downgrade_reports_a_lost_page() {
+    let leader = Leader::with_records(20, 2).await;
+    let name = leader.head().pages[0].id.name(FOLDER);
+    leader.bucket.delete(&name).await.unwrap();
+    let results = downgrade::apply(&leader.bucket).await.unwrap();
+    assert!(matches!(&results[..], [(_, Err(TierError::Missing(page)))] if *page == name), "{results:?}");
 }
 
 #[tokio::test]

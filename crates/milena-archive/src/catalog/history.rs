@@ -51,6 +51,10 @@ pub struct History {
     /// those pages, and would then have no complete restore point at all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     recent_pages: Vec<(PageId, Page)>,
+    /// The pages that were found missing or damaged, each with the restore points that may need it. Their objects
+    /// stay until those restore points expire, because a page can be put back.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    lost_pages: Vec<Entry<PageRef>>,
     /// The manifest's end offset at the last change. It is set only in the paged format.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) tiered_end: Option<i64>,
@@ -84,6 +88,10 @@ impl<T> Entry<T> {
         self.since <= sequence && self.until.is_none_or(|until| sequence < until)
     }
 
+    fn past_range(&self) -> Option<(u64, u64)> {
+        Some((self.since, self.until?))
+    }
+
     fn is_needed(&self, retained: &[u64]) -> bool {
         self.until.is_none_or(|until| is_needed((self.since, until), retained))
     }
@@ -111,7 +119,9 @@ impl History {
     ) -> Result<(History, Option<Version>), TierError> {
         let (mut history, version) = History::read_head(bucket, folder).await?;
         history.insert_recent_pages();
-        PageStore::uncached(bucket, folder).load(&mut history, |_| true).await?;
+        let store = PageStore::uncached(bucket, folder);
+        store.load(&mut history, |_| true).await?;
+        history.load_lost_pages(store).await?;
         let format = history.format.min(FORMAT);
         Ok((History { format, tiered_end: None, loaded: BTreeSet::new(), ..history }, version))
     }
@@ -174,7 +184,7 @@ impl History {
 
     /// Returns whether the history is stored in the format with pages.
     pub(crate) fn is_paged(&self) -> bool {
-        self.tiered_end.is_some() || !self.pages.is_empty()
+        self.tiered_end.is_some() || !self.pages.is_empty() || !self.lost_pages.is_empty()
     }
 
     /// Returns about how many entries the history has when all its pages are loaded.
@@ -190,22 +200,52 @@ impl History {
         }
     }
 
-    /// Loads all pages that are not lost. See [`History::replace_lost_pages`] for the others.
-    pub(crate) async fn load_surviving(&mut self, store: PageStore<'_>) -> Result<(), TierError> {
+    /// Loads all readable pages, and moves the others to `lost_pages`.
+    pub(crate) async fn set_aside_lost_pages(&mut self, store: PageStore<'_>) -> Result<(), TierError> {
         self.insert_recent_pages();
-        if !store.load_readable(self, |_| true).await?.is_empty() {
-            self.replace_lost_pages();
+        store.load_readable(self, |_| true).await?;
+        for page in std::mem::take(&mut self.pages) {
+            // Current entries apply until the next restore point takes them from the manifest again.
+            let until = (page.summary.count == 0).then_some(self.changed_at);
+            self.lost_pages.push(Entry { since: 0, until, value: page });
         }
         Ok(())
     }
 
-    /// Removes the pages that are not loaded. Each gap that they may leave in a restore point becomes a segment
-    /// whose object is missing. A restore point that may have ended in such a page is removed.
-    fn replace_lost_pages(&mut self) {
-        let (lost, mut stand_ins) = (std::mem::take(&mut self.pages), Vec::<Entry<Segment>>::new());
-        self.loaded.extend(lost.iter().map(|page| page.id));
+    pub(crate) fn lost_pages(&self) -> impl Iterator<Item = &PageRef> {
+        self.lost_pages.iter().map(|entry| &entry.value)
+    }
+
+    /// Loads all readable pages for a reader. A leader must not write the result, which has no record of lost pages.
+    pub(crate) async fn load_surviving(&mut self, store: PageStore<'_>) -> Result<(), TierError> {
+        self.set_aside_lost_pages(store).await?;
+        self.load_lost_pages(store).await
+    }
+
+    /// Loads the lost pages that were put back, and replaces the others. All other pages must be loaded.
+    async fn load_lost_pages(&mut self, store: PageStore<'_>) -> Result<(), TierError> {
+        let mut lost = Vec::new();
+        for Entry { since, until, value } in std::mem::take(&mut self.lost_pages) {
+            let mut tree = History { pages: vec![value], ..History::default() };
+            store.load_readable(&mut tree, |_| true).await?;
+            let entries = tree.segments.into_iter();
+            self.segments.extend(entries.map(|entry| Entry { until: entry.until.or(until), ..entry }));
+            lost.extend(tree.pages.into_iter().map(|value| Entry { since, until, value }));
+        }
+        if !lost.is_empty() {
+            self.replace_lost_pages(&lost);
+        }
+        Ok(())
+    }
+
+    /// Fills each gap that the `lost` pages may leave in a restore point with a segment whose object is missing.
+    /// Removes the restore points that may have ended in such a page.
+    fn replace_lost_pages(&mut self, lost: &[Entry<PageRef>]) {
+        let mut stand_ins = Vec::<Entry<Segment>>::new();
         self.segments.sort_by_key(|entry| entry.value.start);
         self.states.retain(|&Entry { since, until, value: State { mut start, .. } }| {
+            let lost: Vec<_> =
+                lost.iter().filter(|page| page.applies_to(since)).map(|page| &page.value).collect();
             for next in self.segments.iter().filter(|entry| entry.applies_to(since)) {
                 let end = next.value.start;
                 if start < end
@@ -315,10 +355,14 @@ impl History {
             contents.iter().flat_map(|contents| &contents.segments).filter(is_compared).map(key).collect();
         let current: BTreeSet<_> = self.current_segments().filter(is_compared).map(key).collect();
         let current_state = self.states.last_mut().filter(|entry| entry.until.is_none());
-        if wanted == current && state == current_state.as_ref().map(|entry| entry.value) {
+        let is_complete = self.lost_pages.iter().all(|page| page.until.is_some());
+        if is_complete && wanted == current && state == current_state.as_ref().map(|entry| entry.value) {
             return Ok(());
         }
         self.changed_at = sequence;
+        for page in &mut self.lost_pages {
+            page.until.get_or_insert(sequence);
+        }
         if let Some(entry) = current_state {
             entry.until = Some(sequence);
         }
@@ -378,7 +422,8 @@ impl History {
     /// numbers. A past segment is one that the newest restore point no longer contains.
     pub(crate) fn past_ranges(&self) -> BTreeSet<(u64, u64)> {
         let paged = self.pages.iter().flat_map(|page| page.summary.past.iter().copied());
-        self.segments.iter().filter_map(|entry| Some((entry.since, entry.until?))).chain(paged).collect()
+        let lost = self.lost_pages.iter().filter_map(Entry::past_range);
+        self.segments.iter().filter_map(Entry::past_range).chain(paged).chain(lost).collect()
     }
 
     /// Removes the entries that apply only to expired restore points. `retained` has the sequence numbers of
@@ -388,6 +433,7 @@ impl History {
         let before = self.pinned_objects();
         self.states.retain(|entry| entry.is_needed(retained));
         self.segments.retain(|entry| entry.is_needed(retained));
+        self.lost_pages.retain(|entry| entry.is_needed(retained));
         before.difference(&self.pinned_objects()).copied().collect()
     }
 }

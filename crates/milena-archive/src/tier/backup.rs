@@ -193,6 +193,9 @@ impl ArchivedLog {
         let _turn = self.archive.manifests.acquire().await;
         let (mut history, _) = History::read_head(&self.archive.bucket, self.folder).await?;
         self.pages().load(&mut history, |page| page.overlaps(&offsets)).await?;
+        if history.lost_pages().any(|page| page.overlaps(&offsets)) {
+            Box::pin(history.load_surviving(self.pages())).await?;
+        }
         Ok(history)
     }
 

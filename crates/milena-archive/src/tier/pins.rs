@@ -193,7 +193,7 @@ impl ArchivedLog {
         read
     }
 
-    /// Returns the result of reading pages of `history`. If one is missing or damaged, rewrites the history without it and
+    /// Returns the result of reading pages of `history`. If one is missing or damaged, records it as lost and
     /// fails with [`TierError::Changed`]. The next restore point takes the lost entries from the manifest.
     pub(super) async fn repair_history_if_unreadable(
         &self,
@@ -209,11 +209,11 @@ impl ArchivedLog {
         self.archive.verify_prefix().await?;
         *self.pins.saved.lock() = None;
         let mut repaired = history.clone();
-        repaired.load_surviving(PageStore::uncached(&self.archive.bucket, self.folder)).await?;
+        repaired.set_aside_lost_pages(PageStore::uncached(&self.archive.bucket, self.folder)).await?;
         // This loses the race if the page was deleted because a newer head replaced it.
         self.write_history(repaired, version, leader_epoch).await?;
         *self.pins.saved.lock() = None;
-        tracing::error!(%error, "DAMAGE: a partition's list of restore points has lost entries; earlier restore points may be incomplete");
+        tracing::error!(%error, "DAMAGE: a partition's list of restore points has lost a page; earlier restore points may be incomplete until it is put back");
         Err(TierError::Changed)
     }
 
@@ -284,7 +284,9 @@ impl Keeper {
     ) -> Result<BTreeSet<ObjectId>, TierError> {
         let loaded = self.log.pages().load(&mut history, |page| page.may_list(candidates)).await;
         self.log.repair_history_if_unreadable(loaded, &history, version, self.leader_epoch).await?;
-        Ok(history.pinned_objects())
+        let mut pinned = history.pinned_objects();
+        pinned.extend(candidates.iter().filter(|id| history.lost_pages().any(|page| page.may_list(&[**id]))));
+        Ok(pinned)
     }
 
     /// Loads the first pages with entries that only expired restore points need.
@@ -327,6 +329,10 @@ impl Keeper {
         let released = history.prune(&retained);
         if history == found {
             return Ok(());
+        }
+        if history.lost_pages().count() < found.lost_pages().count() {
+            // Only a listing finds the objects that a lost page has kept.
+            self.sweep_at_ms = self.sweep_at_ms.min(delete_at_ms(policy));
         }
         let pinned = self.find_pins(history.clone(), version.as_ref(), &released).await?;
         let (tails, mut segments): (Vec<_>, Vec<_>) =

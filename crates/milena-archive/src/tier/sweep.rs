@@ -140,8 +140,10 @@ impl Keeper {
         let (mut history, version) = self.log.read_history(self.leader_epoch).await?;
         let checked = self.check_history_pages(&mut history, listed).await;
         self.log.repair_history_if_unreadable(checked, &history, version.as_ref(), self.leader_epoch).await?;
+        // A lost page may refer to any page that is not newer.
+        let newest_lost = history.lost_pages().map(|page| page.id.head).max();
         self.note_orphaned_pages(
-            listed.pages(PageKind::History),
+            listed.pages(PageKind::History).filter(|id| Some(id.head) > newest_lost),
             &history,
             (history.leader_epoch, history.revision),
         );

@@ -1,5 +1,7 @@
 //! Long histories: what their steps cost in bytes, requests and memory, and what happens if a page is lost.
 
+mod lost_history;
+
 use std::{
     collections::BTreeSet,
     sync::{Arc, atomic::Ordering::SeqCst},

@@ -45,10 +45,10 @@ const DRAIN_POLL: Duration = Duration::from_millis(1);
 const MARK_LIFETIME: Duration = Duration::from_secs(15);
 /// Maximum number of partitions whose records are uploaded concurrently for a restore point.
 const CONCURRENCY: usize = 16;
-/// Minimum time that a restore point's uploads may take. Otherwise they get two intervals.
+/// Minimum time that a restore point's uploads may take. Otherwise they get one interval.
 const MIN_UPLOAD_TIME: Duration = Duration::from_secs(10);
-/// Maximum size of a topic's new records after a save that took too long, in bytes. While some broker does not
-/// support packs, no topic can be excepted, and no restore point is taken if a partition has a larger backlog.
+/// Maximum backlog of a partition in bytes while some broker does not support packs. No topic can be excepted
+/// then, so a larger backlog stops restore points.
 const MAX_BACKLOG_BYTES: u64 = 2 << 30;
 
 /// This broker's state in the latest attempt to take a restore point.
@@ -63,8 +63,6 @@ pub(super) struct Attempt {
     uses_packs: bool,
     /// The topics that lack commit markers, and the partitions that could not be marked.
     unsaved: Vec<Unsaved>,
-    /// Whether the last save took too long, which shows that the bandwidth is exhausted.
-    was_slow: bool,
 }
 
 /// Handles a request from the broker that coordinates a restore point. Each request is one step of taking the
@@ -148,7 +146,7 @@ async fn pause(storage: &Storage, broker: &Services, sequence: u64) -> Result<Ve
         if sequence <= attempt.sequence {
             return Err(CutError::Superseded(attempt.sequence));
         }
-        *attempt = Attempt { sequence, was_slow: attempt.was_slow, ..Attempt::default() };
+        *attempt = Attempt { sequence, ..Attempt::default() };
     }
     let (partitions, mut unmarked) = (coordinator_partitions(coordinators)?, BTreeMap::new());
     coordinators.transactions.act_on_each(&mut |coordinator, now_ms, effects| {
@@ -316,28 +314,19 @@ pub async fn save_packed(node: &Node, request: packs::Request) -> packs::Respons
     }
     storage.attempt.lock().uses_packs = true;
     let (packer, retention_ms) = (storage.packer.clone(), node.config().backup_retention_ms);
-    let upload_time = node.config().backup_interval.saturating_mul(2).max(MIN_UPLOAD_TIME);
-    let (view, quota_bytes, began) = (node.view(), quota_bytes(storage, node, upload_time), Instant::now());
+    let upload_time = node.config().backup_interval.max(MIN_UPLOAD_TIME);
+    let view = node.view();
     let due = block_in_place(|| due_partitions(&view));
     let save = async move {
         let epoch_ends = epoch_ends(view, &request).await?;
         let mut packer = packer.lock().await;
-        packer.limit_backlog(quota_bytes, due);
+        packer.limit_backlog(upload_time, due);
         let mut saved = packer.save(&request, marks, now_ms(), retention_ms).await?;
         saved.epoch_ends = epoch_ends;
         saved.unsaved.extend(unsaved);
         Ok(saved)
     };
-    let saved = spawn_save(save).await;
-    storage.attempt.lock().was_slow = began.elapsed() > upload_time;
-    saved.map_or_else(Into::into, packs::Response::Done)
-}
-
-/// Returns the bytes that the upload quota and the bandwidth allow for one restore point.
-fn quota_bytes(storage: &Storage, node: &Node, upload_time: Duration) -> u64 {
-    let rate = u64::try_from(node.config().remote_copy_rate).unwrap_or(u64::MAX);
-    let bytes = rate.saturating_mul(upload_time.as_secs());
-    if storage.attempt.lock().was_slow { bytes.min(MAX_BACKLOG_BYTES) } else { bytes }
+    spawn_save(save).await.map_or_else(Into::into, packs::Response::Done)
 }
 
 /// Returns the partitions whose keepers have sealed segments to upload. A damaged log waits for its repair instead.

@@ -10,6 +10,7 @@ mod audit;
 mod backup;
 mod cache;
 mod compact;
+mod cutoff;
 mod error;
 mod holds;
 mod keeper;

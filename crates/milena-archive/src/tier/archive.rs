@@ -106,8 +106,6 @@ pub struct Archive {
     pub(super) copiers: Semaphore,
     /// Further permits, which restore points use while a backlog occupies `copiers`.
     pub(super) reserved_copiers: Semaphore,
-    /// Notified when partitions have gained the right to use `reserved_copiers`.
-    pub(super) priorities_changed: Notify,
     /// Total number of permits in `copiers`.
     pub(super) copier_count: Mutex<usize>,
     pub(super) readers: Semaphore,
@@ -156,7 +154,6 @@ impl Archive {
             long_listings: Arc::new(permits(MAX_LONG_LISTINGS)),
             copiers: permits(limits.copiers),
             reserved_copiers: permits(limits.copiers.div_ceil(2)),
-            priorities_changed: Notify::new(),
             copier_count: Mutex::new(limits.copiers.clamp(1, Semaphore::MAX_PERMITS)),
             readers: permits(limits.readers),
             cleaner: Arc::new(permits(1)),

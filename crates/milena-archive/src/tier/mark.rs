@@ -31,8 +31,10 @@ pub use packing::MAX_PACKED_BYTES;
 pub(super) use packing::Packed;
 
 use super::{
-    ArchivedLog, LocalLog, TierError, run_blocking,
-    upload::{Writer, damaged_records, upload_segment},
+    ArchivedLog, LocalLog, TierError,
+    cutoff::Cutoff,
+    run_blocking,
+    upload::{Writer, damaged_records, write_segment},
 };
 use crate::{
     catalog::CutError,
@@ -195,6 +197,9 @@ pub struct Mark {
     open: OpenTransactions,
     /// Whether `tail` was shortened to end before a damaged record.
     is_damaged: bool,
+    cutoff: Cutoff,
+    /// The size of the marked records that were left out as a backlog, in bytes.
+    pub(super) backlog_bytes: Option<u64>,
 }
 
 impl Mark {
@@ -239,6 +244,8 @@ impl Mark {
             aborted: Vec::new(),
             open: BTreeSet::new(),
             is_damaged: false,
+            cutoff: Cutoff::default(),
+            backlog_bytes: None,
         })
     }
 
@@ -293,12 +300,13 @@ impl Mark {
         sequence: u64,
         now_ms: i64,
     ) -> Result<Option<Tail>, CutError> {
-        if uploads == Uploads::Postponed {
-            return self.save_manifest(sequence).await.map(|()| None);
-        }
         let log = self.hold.log.clone();
         // Wait for the keeper's current upload. It starts no other while this mark exists.
-        drop(log.pins.copying.acquire().await);
+        if uploads == Uploads::Postponed || self.wait_until_cutoff(log.pins.copying.acquire()).await.is_none()
+        {
+            self.backlog_bytes = Some(run_blocking(|| self.bytes_from(self.saved_end())));
+            return self.save_manifest(sequence).await.map(|()| None);
+        }
         // Clear the cached result of the previous save until this save succeeds. After a failure it may be
         // unknown whether `restore-points.json` was changed, so the next restore point must not reuse any
         // uploaded object.
@@ -356,13 +364,25 @@ impl Mark {
             }
             uploaded => uploaded?,
         };
+        let end = uploaded.last().map_or(from, |last| last.end);
+        if end < self.tail.end {
+            self.backlog_bytes = Some(run_blocking(|| self.bytes_from(end)));
+            (self.tail.end, self.position.bounds.offsets.end) = (end, end);
+        }
         Ok((reused, uploaded))
     }
 
+    /// Uploads the marked records that begin at `from`, until the cutoff.
     async fn upload(&self, from: i64, now_ms: i64) -> Result<Vec<Segment>, TierError> {
+        if from >= self.tail.end {
+            return Ok(Vec::new());
+        }
+        let Some(_turn) = self.wait_until_cutoff(self.log().acquire_copier()).await else {
+            return Ok(Vec::new());
+        };
         let mut objects = self.upload_segments(from..self.decided_end(), now_ms).await?;
         let from = objects.last().map_or(from, |last| last.end);
-        if from < self.tail.end {
+        if from < self.tail.end && !self.cutoff.is_reached() {
             objects.push(self.upload_tail(from, now_ms).await?);
         }
         Ok(objects)
@@ -431,7 +451,12 @@ impl Mark {
         ends.push(end);
         let mut segments = Vec::new();
         for end in ends {
-            segments.push(upload_segment(log, &*self.local, start..end, leader_epoch, now_ms).await?);
+            segments.push(
+                write_segment(log, &*self.local, start..end, leader_epoch, now_ms, &self.cutoff).await?,
+            );
+            if self.cutoff.is_reached() {
+                break;
+            }
             start = end;
         }
         Ok(segments)
@@ -490,18 +515,21 @@ impl Mark {
     }
 
     async fn upload_tail(&self, from: i64, now_ms: i64) -> Result<Segment, TierError> {
-        let (log, reader, end) = (&*self.hold.log, self.local.reader(), self.tail.end);
-        let _turn = log.acquire_copier().await;
+        let (log, reader, mut end) = (&*self.hold.log, self.local.reader(), self.tail.end);
         let mut writer = Writer::for_tail(log, from, self.position.leader_epoch);
-        let mut offset = self.decided_end().max(from);
-        writer.add_from(&reader, from..offset).await?;
+        let mut offset = writer.add_from(&reader, from..self.decided_end().max(from), &self.cutoff).await?;
         while offset < end {
+            if offset > from && self.cutoff.is_reached() {
+                end = offset;
+                break;
+            }
             let read = run_blocking(|| reader.read(offset, READ_BYTES, end, true))?;
             let Some((batches, next)) = empty_open_batches(&read.bytes, &self.open)? else { break };
             writer.add(batches).await?;
             offset = next;
         }
         writer.index.aborted = self.aborted_from(from);
+        writer.index.aborted.retain(|one| one.first_offset < end);
         writer.finish(end, &[], now_ms).await
     }
 

@@ -8,6 +8,7 @@
 use std::{
     collections::{HashMap, HashSet},
     sync::Arc,
+    time::Duration,
 };
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -63,10 +64,10 @@ impl Packer {
         Packer { broker, last_sequence: 0, open: None, limit: BacklogLimit::default() }
     }
 
-    /// Sets the bytes that the upload quota allows for one restore point, and the partitions that have sealed
-    /// segments due for upload.
-    pub fn limit_backlog(&mut self, quota_bytes: u64, due: HashSet<PartitionFolder>) {
-        (self.limit.quota_bytes, self.limit.due) = (Some(quota_bytes), due);
+    /// Sets the time after which a restore point stops uploading the topics that exceed the bandwidth, and the
+    /// partitions that have sealed segments due for upload.
+    pub fn limit_backlog(&mut self, upload_time: Duration, due: HashSet<PartitionFolder>) {
+        (self.limit.upload_time, self.limit.due) = (Some(upload_time), due);
     }
 
     /// Saves the `marks`, which must include every mark that is not [saved](Mark::is_saved), each with its
@@ -87,13 +88,14 @@ impl Packer {
             return Err(CutError::Superseded(self.last_sequence));
         }
         self.last_sequence = sequence;
-        let (marks, unsaved) = run_blocking(|| self.plan_uploads(request, marks));
-        if let Some((backlog, (_, any, _))) = unsaved.first().zip(marks.first()) {
-            if request.catching_up.is_none() {
-                return Err(CutError::Failed(backlog.to_string()));
-            }
-            marks.iter().filter(|one| one.2 != Uploads::Postponed).for_each(|one| one.1.prioritize());
-            any.log().archive.priorities_changed.notify_waiters();
+        let mut marks = run_blocking(|| choose_uploads(marks));
+        let plan = run_blocking(|| self.limit.apply(&mut marks, request.catching_up.as_ref()));
+        if request.catching_up.is_none()
+            && let Some((name, ..)) = marks.iter().find(|one| one.2 == Uploads::Postponed)
+        {
+            return Err(CutError::Failed(format!(
+                "partition {name} has too large a backlog of segments to upload"
+            )));
         }
         let (mut slow, mut others) = (Vec::new(), Vec::new());
         for (name, mark, uploads) in marks {
@@ -111,27 +113,9 @@ impl Packer {
         let (slow, others) = tokio::join!(save_slow, save_own_objects(others, None, request, now_ms));
         let (mut saved, others) = (slow?, others?);
         saved.damaged.extend(others.damaged);
-        saved.unsaved.extend(others.unsaved.into_iter().chain(unsaved));
+        saved.unsaved.extend(others.unsaved);
+        self.limit.finish(&plan, &saved.unsaved);
         Ok(saved)
-    }
-
-    /// Decides what to upload for each mark. Also returns the backlogs that are left out.
-    fn plan_uploads(
-        &mut self,
-        request: &Request,
-        marks: Vec<(String, Mark)>,
-    ) -> (Vec<(String, Mark, Uploads)>, Vec<Unsaved>) {
-        let (mut planned, mut unsaved) = (Vec::new(), Vec::new());
-        for (name, mut mark) in marks {
-            let uploads = mark.packed_start().map_or(Uploads::UpToDamage, Uploads::PackedFrom);
-            planned.push((name, mark, uploads));
-        }
-        for (folder, bytes) in
-            self.limit.apply(&mut planned, &request.catching_up.clone().unwrap_or_default())
-        {
-            Unsaved::add(&mut unsaved, folder.topic_id, Some(folder.partition), Cause::Backlog(bytes));
-        }
-        (planned, unsaved)
     }
 
     /// Uploads the records that the chain lacks, and returns the chain without its `tails`.
@@ -167,6 +151,15 @@ impl Packer {
             slow.iter().map(|one| (one.mark.log().folder, one.mark.packed(one.start))).collect();
         Ok(Some(self.open.insert(open).chain.clone()))
     }
+}
+
+/// Decides for each mark whether its records go into packs or into objects of its own.
+fn choose_uploads(marks: Vec<(String, Mark)>) -> Vec<(String, Mark, Uploads)> {
+    let choose = |(name, mut mark): (String, Mark)| {
+        let uploads = mark.packed_start().map_or(Uploads::UpToDamage, Uploads::PackedFrom);
+        (name, mark, uploads)
+    };
+    marks.into_iter().map(choose).collect()
 }
 
 /// The partitions of one pack, each with the first offset to upload.
@@ -250,11 +243,18 @@ async fn save_own_objects(
     let sequence = request.sequence;
     let saves = stream::iter(marks).map(move |(name, mut mark, uploads)| async move {
         let tail = Box::pin(mark.save_own_objects(uploads, sequence, now_ms)).await;
-        (mark.log().folder, tail.map_err(|error| error.of_partition(&name)), mark.damaged_at())
+        (
+            mark.log().folder,
+            tail.map_err(|error| error.of_partition(&name)),
+            mark.damaged_at(),
+            mark.backlog_bytes,
+        )
     });
     let (mut saves, mut saved) = (saves.buffer_unordered(MAX_MANIFEST_REQUESTS).boxed(), Saved::default());
     saved.chain = chain;
-    while let Some((PartitionFolder { topic_id, partition }, tail, damaged_at)) = saves.next().await {
+    while let Some((PartitionFolder { topic_id, partition }, tail, damaged_at, backlog_bytes)) =
+        saves.next().await
+    {
         let tail = match tail {
             Err(CutError::Failed(error)) if request.catching_up.is_some() => {
                 Unsaved::add(&mut saved.unsaved, topic_id, Some(partition), Cause::Failed(error));
@@ -262,6 +262,9 @@ async fn save_own_objects(
             }
             tail => tail?,
         };
+        if let Some(bytes) = backlog_bytes {
+            Unsaved::add(&mut saved.unsaved, topic_id, Some(partition), Cause::Backlog(bytes));
+        }
         saved.damaged.extend(damaged_at.map(|end| (topic_id, partition, end)));
         if let Some((chain, tail)) = saved.chain.as_mut().zip(tail) {
             chain.tails.entry(topic_id).or_default().insert(partition, tail);

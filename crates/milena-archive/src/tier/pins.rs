@@ -11,7 +11,7 @@ use std::{
 
 use milena_records::deletion;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 
 use super::{Archive, ArchivedLog, Keeper, PageStore, Policy, TierError, keeper::delete_at_ms, mark::Saved};
 use crate::{
@@ -40,6 +40,8 @@ pub(super) struct Pins {
     pub(super) has_orphans: AtomicBool,
     /// Whether the partition may use the reserved copiers, because a restore point waits for it.
     pub(super) has_priority: AtomicBool,
+    /// Notified when `has_priority` is set.
+    pub(super) prioritized: Notify,
     pub(super) saved: Mutex<Option<Arc<Saved>>>,
     /// The end offset at the last attempt to take a restore point. Later records count as new.
     pub(super) marked_end: AtomicI64,
@@ -63,6 +65,7 @@ impl Default for Pins {
             keeper_waits,
             has_orphans,
             has_priority: AtomicBool::new(false),
+            prioritized: Notify::new(),
             saved,
             marked_end,
             frozen_end: Mutex::new(None),

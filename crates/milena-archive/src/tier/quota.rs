@@ -1,6 +1,9 @@
 //! Rate limits for uploads to and reads from the bucket (KIP-956).
 
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicU64, Ordering},
+    time::Duration,
+};
 
 use milena_storage::Throttle;
 use parking_lot::Mutex;
@@ -18,12 +21,18 @@ pub(super) struct Quota {
     origin: Instant,
     /// Serves waiters in FIFO order.
     turn: tokio::sync::Mutex<()>,
+    charged: AtomicU64,
 }
 
 impl Quota {
     pub(super) fn unlimited() -> Quota {
         let state = Mutex::new((u64::MAX, Throttle::new(None)));
-        Quota { state, origin: Instant::now(), turn: tokio::sync::Mutex::new(()) }
+        Quota { state, origin: Instant::now(), turn: tokio::sync::Mutex::new(()), charged: AtomicU64::new(0) }
+    }
+
+    /// Returns the total bytes that were charged, even without a limit.
+    pub(super) fn charged(&self) -> u64 {
+        self.charged.load(Ordering::Relaxed)
     }
 
     pub(super) fn set_rate(&self, rate: u64) {
@@ -51,6 +60,7 @@ impl Quota {
             return Some(pause);
         }
         state.1.charge(now, bytes);
+        self.charged.fetch_add(bytes, Ordering::Relaxed);
         None
     }
 }

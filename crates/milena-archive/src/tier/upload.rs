@@ -5,9 +5,11 @@ use std::{ops::Range, sync::Arc};
 use bytes::Bytes;
 use milena_records::RecordsError;
 use milena_storage::{EpochEntry, LogReader};
+use tokio::time::Instant;
 
 use super::{
     ArchivedLog, LocalLog, TierError,
+    cutoff::Cutoff,
     object::{CHUNK_BYTES, Index},
     run_blocking, to_u64,
 };
@@ -26,13 +28,28 @@ pub(super) async fn upload_segment(
     leader_epoch: i32,
     now_ms: i64,
 ) -> Result<Segment, TierError> {
-    let (began, end) = (tokio::time::Instant::now(), offsets.end);
+    let began = Instant::now();
     let _turn = log.acquire_copier().await;
-    let mut writer = Writer::new(log, offsets.start, leader_epoch);
-    writer.add_from(&local.reader(), offsets).await?;
+    write_segment(log, local, offsets, leader_epoch, add_elapsed(now_ms, began), &Cutoff::default()).await
+}
+
+/// Like [`upload_segment`], but ends the segment early at the `cutoff`. The caller must hold a copier.
+pub(super) async fn write_segment(
+    log: &ArchivedLog,
+    local: &dyn LocalLog,
+    offsets: Range<i64>,
+    leader_epoch: i32,
+    now_ms: i64,
+    cutoff: &Cutoff,
+) -> Result<Segment, TierError> {
+    let (began, mut writer) = (Instant::now(), Writer::new(log, offsets.start, leader_epoch));
+    let end = writer.add_from(&local.reader(), offsets, cutoff).await?;
     let producers = run_blocking(|| local.producers_at(end));
-    let took_ms = i64::try_from(began.elapsed().as_millis()).unwrap_or(0);
-    writer.finish(end, &producers, now_ms.saturating_add(took_ms)).await
+    writer.finish(end, &producers, add_elapsed(now_ms, began)).await
+}
+
+fn add_elapsed(time_ms: i64, began: Instant) -> i64 {
+    time_ms.saturating_add(i64::try_from(began.elapsed().as_millis()).unwrap_or(0))
 }
 
 /// Returns the leader epochs of the records within `offsets`, each with its first offset there.
@@ -112,12 +129,14 @@ impl<'a> Writer<'a> {
         Ok(Some(piece))
     }
 
-    /// Uploads the local log's batches within `offsets` as part of this segment object.
+    /// Uploads the local log's batches within `offsets` as part of this segment object. Returns the end of
+    /// `offsets`, or the offset at which the `cutoff` has stopped the upload.
     pub(super) async fn add_from(
         &mut self,
         reader: &Arc<LogReader>,
         mut offsets: Range<i64>,
-    ) -> Result<(), TierError> {
+        cutoff: &Cutoff,
+    ) -> Result<i64, TierError> {
         // Read the list of aborted transactions before the batches. A concurrent compaction may remove an
         // aborted transaction's records and its list entry. In the other order, the object could contain
         // those records without marking them as aborted.
@@ -125,8 +144,13 @@ impl<'a> Writer<'a> {
         self.index.epochs = epochs_within(&reader.epochs(), offsets.clone());
         while let Some(piece) = milena_isolation::yielding(|| self.read_piece(reader, &mut offsets)).await? {
             self.send(piece).await?;
+            if !offsets.is_empty() && cutoff.is_reached() {
+                self.index.aborted.retain(|one| one.first_offset < offsets.start);
+                self.index.epochs.retain(|(_, start)| *start < offsets.start);
+                return Ok(offsets.start);
+            }
         }
-        Ok(())
+        Ok(offsets.end)
     }
 
     /// Completes the object, which covers the offsets up to `end`.

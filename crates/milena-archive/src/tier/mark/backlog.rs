@@ -1,151 +1,166 @@
-//! Limits how much of a backlog one restore point uploads, because all other topics wait for it (safety rule 23).
+//! Limits how long a restore point uploads a backlog, because all other topics wait for it (safety rule 23).
+//!
+//! The bytes that the broker has uploaded by the deadline measure its bandwidth. The smallest topics that fit in
+//! those bytes together are saved in full. The others keep what they have uploaded, and are excepted.
 
 use std::{
-    collections::{BTreeSet, HashMap, HashSet},
-    sync::atomic::Ordering,
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    future::pending,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
 };
 
-use milena_records::Batches;
+use milena_internal::packs::{Cause, Unsaved};
 use tokio::sync::SemaphorePermit;
 use uuid::Uuid;
 
-use super::{Mark, Scope, Uploads};
-use crate::{catalog::CutError, layout::PartitionFolder, tier::ArchivedLog};
+use super::{Mark, Scope, Uploads, packing::MAX_NEW_BYTES};
+use crate::{
+    catalog::CutError,
+    layout::PartitionFolder,
+    tier::{
+        ArchivedLog,
+        cutoff::{Cutoff, UploadWindow},
+    },
+};
 
-/// Maximum size of the backlog that a broker uploads for one restore point, in bytes.
-const MAX_BACKLOG_BYTES: u64 = 2 << 30;
+/// Size in bytes above which a restore point does not even try to upload a partition's sealed segments.
+const MAX_DUE_BYTES: u64 = 2 << 30;
 
 /// Decides which of a broker's partitions a restore point saves only in part.
 #[derive(Default)]
 pub(in crate::tier) struct BacklogLimit {
-    /// The bytes that the upload quota allows for one restore point.
-    pub quota_bytes: Option<u64>,
+    /// The time that a restore point's uploads may take.
+    pub upload_time: Option<Duration>,
     /// The partitions whose keepers have sealed segments to upload.
     pub due: HashSet<PartitionFolder>,
-    /// The end offsets of the last attempt. Later records are no backlog, or a busy topic could never catch up.
+    /// The partitions that the last restore point left with a backlog, each with its marked end offset.
+    behind: HashMap<PartitionFolder, i64>,
+    /// The bytes that were uploaded by the last deadline that passed.
+    capacity: u64,
+}
+
+/// The part of a restore point's plan that [`BacklogLimit::finish`] needs.
+pub(in crate::tier) struct Plan {
+    window: Option<Arc<UploadWindow>>,
     marked_ends: HashMap<PartitionFolder, i64>,
 }
 
-/// The size of a partition's records that the bucket lacks, in bytes.
-struct Missing {
-    all: u64,
-    /// The part that the last attempt had already marked.
-    old: u64,
-    /// The part that no restore point of this leader has saved.
-    unsaved: u64,
-    /// The unsaved part without the records of earlier leaders, which earlier restore points mostly have.
-    own: u64,
-    /// The part that the keeper is about to upload.
-    due: u64,
-}
-
 impl BacklogLimit {
-    /// Shortens the marks that exceed the limit, and returns the bytes that each of them leaves out. A topic that
-    /// is not `catching_up` is limited only if its keepers have fallen behind, or its new records exceed the quota.
+    /// Postpones the known backlogs, gives the other marks their cutoffs, and sorts the smallest topics first.
+    /// `catching_up` has the topics that the last restore point lacks in part. If it is `None`, no topic can be
+    /// excepted, so there is no deadline.
     pub(in crate::tier) fn apply(
-        &mut self,
+        &self,
         marks: &mut [(String, Mark, Uploads)],
-        catching_up: &BTreeSet<Uuid>,
-    ) -> Vec<(PartitionFolder, u64)> {
-        let quota_bytes = self.quota_bytes.unwrap_or(u64::MAX);
-        let limit = quota_bytes.min(MAX_BACKLOG_BYTES);
-        let (mut sized, mut due_by_topic) = (Vec::new(), HashMap::<Uuid, u64>::new());
-        let mut new_by_topic = HashMap::<Uuid, u64>::new();
-        let marked_ends = std::mem::take(&mut self.marked_ends);
-        for (_, mark, uploads) in marks.iter_mut().filter(|one| one.1.position.scope == Scope::Committed) {
-            let folder = mark.log().folder;
-            self.marked_ends.insert(folder, mark.tail.end);
-            let is_catching_up = catching_up.contains(&folder.topic_id);
-            let (was_packed, ended_at_damage) = mark
-                .log()
-                .pins
-                .saved
-                .lock()
-                .as_ref()
-                .map_or((false, false), |saved| (saved.is_packed, saved.is_damaged));
-            let is_slow = matches!(uploads, Uploads::PackedFrom(_)) && (was_packed || !is_catching_up);
-            if is_slow || (ended_at_damage && mark.local.reader().is_damaged()) {
-                continue;
-            }
-            let missing = mark.missing(marked_ends.get(&folder).copied(), self.due.contains(&folder));
-            *due_by_topic.entry(folder.topic_id).or_default() +=
-                if is_catching_up { missing.due.min(missing.old) } else { missing.due };
-            *new_by_topic.entry(folder.topic_id).or_default() +=
-                if is_catching_up { missing.unsaved - missing.old } else { missing.own };
-            sized.push((missing, is_catching_up, mark, uploads));
+        catching_up: Option<&BTreeSet<Uuid>>,
+    ) -> Plan {
+        let (mut by_topic, mut sizes) = (BTreeMap::<Uuid, u64>::new(), Vec::new());
+        for (_, mark, uploads) in marks.iter_mut() {
+            let topic_id = mark.log().folder.topic_id;
+            let bytes =
+                self.plan_partition(mark, uploads, catching_up.is_some_and(|all| all.contains(&topic_id)));
+            *by_topic.entry(topic_id).or_default() += bytes;
+            sizes.push(bytes);
         }
-        sized.sort_by_key(|(missing, ..)| missing.unsaved);
-        let (mut budget, mut shortened) = (limit, Vec::new());
-        for (missing, is_catching_up, mark, uploads) in sized {
+        let (mut ascending, mut total) = (Vec::from_iter(by_topic.values_mut()), 0);
+        ascending.sort();
+        for bytes in ascending {
+            total += *bytes;
+            *bytes = total;
+        }
+        let window = (catching_up.and(self.upload_time).zip(marks.first()))
+            .and_then(|(time, (_, any, _))| UploadWindow::open(&any.log().archive, time));
+        let has_backlog = !self.behind.is_empty() || marks.iter().any(|one| one.2 == Uploads::Postponed);
+        for ((_, mark, uploads), bytes) in marks.iter_mut().zip(sizes) {
             let folder = mark.log().folder;
-            let (cost, due_limit) = match new_by_topic.get(&folder.topic_id) > Some(&quota_bytes) {
-                true => (missing.unsaved, limit),
-                false if is_catching_up => (missing.old, limit),
-                false => (0, quota_bytes),
-            };
-            let is_behind =
-                missing.due > MAX_BACKLOG_BYTES || due_by_topic.get(&folder.topic_id) > Some(&due_limit);
-            if (is_behind && missing.due > 0) || (cost > budget && (missing.due > 0 || budget == 0)) {
-                *uploads = Uploads::Postponed;
-                shortened.push((folder, missing.all));
-            } else {
-                if cost > budget && mark.leave_out(cost - budget) {
-                    *uploads = Uploads::UpToDamage;
-                    shortened.push((folder, cost - budget));
-                }
-                budget = budget.saturating_sub(cost);
+            let needed = by_topic.get(&folder.topic_id).copied().filter(|_| bytes > 0).unwrap_or(0);
+            mark.cutoff = Cutoff { window: window.clone(), needed };
+            // A keeper's upload has no cutoff, so a large one must not get a reserved copier.
+            let is_bounded = needed <= self.capacity || !self.due.contains(&folder);
+            if has_backlog && is_bounded && *uploads != Uploads::Postponed {
+                mark.log().prioritize();
             }
         }
-        shortened
+        marks.sort_by_key(|(_, mark, _)| mark.cutoff.needed);
+        Plan {
+            window,
+            marked_ends: marks.iter().map(|(_, mark, _)| (mark.log().folder, mark.tail.end)).collect(),
+        }
+    }
+
+    /// Adjusts a partition's `uploads`, and returns the bytes that count toward the size of its topic.
+    fn plan_partition(&self, mark: &Mark, uploads: &mut Uploads, is_catching_up: bool) -> u64 {
+        let (folder, saved) = (mark.log().folder, mark.log().pins.saved.lock().clone());
+        let (was_packed, was_damaged) = saved.map_or((false, false), |one| (one.is_packed, one.is_damaged));
+        let (reader, marked_end) = (mark.local.reader(), self.behind.get(&folder).copied());
+        if mark.position.scope != Scope::Committed || (was_damaged && reader.is_damaged()) {
+            return 0;
+        }
+        let from = mark.saved_end();
+        if matches!(uploads, Uploads::PackedFrom(_)) {
+            // A pack cannot stop at the deadline, so it takes no backlog.
+            let may_be_backlog = marked_end.is_some() || (is_catching_up && !was_packed);
+            if !may_be_backlog || mark.bytes_from(from) <= MAX_NEW_BYTES {
+                return 0;
+            }
+            *uploads = Uploads::UpToDamage;
+        }
+        if self.due.contains(&folder) && mark.keeper_is_behind(from, marked_end) {
+            *uploads = Uploads::Postponed;
+            return 0;
+        }
+        // A new leader uploads the records of earlier leaders again, which does not make the topic a bulk load.
+        let own_epoch = reader.latest_epoch().filter(|one| one.epoch == mark.position.leader_epoch);
+        let first_own = own_epoch.map_or(mark.tail.end, |one| one.start_offset);
+        mark.bytes_from(if is_catching_up { from } else { from.max(first_own) })
+    }
+
+    /// Notes the backlogs that a restore point has left, and the bandwidth that it has measured.
+    pub(in crate::tier) fn finish(&mut self, plan: &Plan, unsaved: &[Unsaved]) {
+        self.capacity = plan.window.as_ref().and_then(|window| window.capacity()).unwrap_or(self.capacity);
+        self.behind.clear();
+        for backlog in unsaved.iter().filter(|one| matches!(one.cause, Cause::Backlog(_))) {
+            for &partition in &backlog.partitions {
+                let folder = PartitionFolder { topic_id: backlog.topic_id, partition };
+                self.behind.extend(plan.marked_ends.get(&folder).map(|end| (folder, *end)));
+            }
+        }
     }
 }
 
 impl Mark {
-    /// Returns the offset up to which the manifest and the last restore point's objects reach.
-    fn saved_end(&self) -> i64 {
-        let saved = self.log().pins.saved.lock();
-        let saved = saved.as_ref().filter(|saved| saved.position.is_same_log(&self.position));
-        saved.map_or(0, |saved| self.end_of(&saved.tails)).max(self.tail.start)
-    }
-
-    fn missing(&self, marked_end: Option<i64>, is_due: bool) -> Missing {
+    /// Returns the offset up to which the manifest and the reusable objects of the last restore point reach.
+    pub(super) fn saved_end(&self) -> i64 {
         let saved = self.log().pins.saved.lock().clone();
-        let all = self.bytes_from(self.end_of(&self.reusable_objects(saved.as_deref())));
-        let new = marked_end.map_or(0, |end| self.bytes_from(end));
-        let mut due = 0;
-        if is_due && let Ok(sealed) = self.local.reader().sealed_segments(self.tail.start, i64::MIN) {
-            let stable_end = self.local.stable_end();
-            let last = sealed.iter().rfind(|one| one.end <= stable_end);
-            due = last.map_or(0, |last| all.saturating_sub(self.bytes_from(last.end)));
-        }
-        let unsaved = self.bytes_from(self.saved_end());
-        let own_epoch =
-            self.local.reader().latest_epoch().filter(|one| one.epoch == self.position.leader_epoch);
-        let own = own_epoch.map_or(0, |one| self.bytes_from(one.start_offset)).min(unsaved);
-        Missing { all, old: unsaved.saturating_sub(new), unsaved, own, due }
+        self.end_of(&self.reusable_objects(saved.as_deref()))
     }
 
-    /// Drops whole batches of about `bytes` from the end of the marked records. Returns whether it dropped any.
-    fn leave_out(&mut self, bytes: u64) -> bool {
-        let mut range = self.saved_end()..self.tail.end;
-        let mut end = range.start;
-        while !range.is_empty() {
-            let middle = range.start.midpoint(range.end);
-            range = if self.bytes_from(middle) > bytes { middle + 1..range.end } else { range.start..middle };
+    /// Returns whether the keeper's segments after `from` are too large, or include one that the last restore point
+    /// left out. Records after its `marked_end` do not count, or a busy partition could never catch up.
+    fn keeper_is_behind(&self, from: i64, marked_end: Option<i64>) -> bool {
+        let sealed = self.local.reader().sealed_segments(from, i64::MIN).unwrap_or_default();
+        let (bytes, stable_end) = (self.bytes_from(from), self.local.stable_end());
+        let mut ends = sealed.iter().map(|one| one.end).filter(|end| from < *end && *end <= stable_end);
+        ends.clone().any(|end| Some(end) <= marked_end)
+            || ends.next_back().is_some_and(|end| bytes.saturating_sub(self.bytes_from(end)) > MAX_DUE_BYTES)
+    }
+
+    /// Waits for `turn`, or returns `None` at the cutoff. If the partition must finish, it gets priority from the
+    /// deadline on.
+    pub(super) async fn wait_until_cutoff<T>(&self, turn: impl Future<Output = T>) -> Option<T> {
+        let cutoff = async {
+            self.cutoff.until_deadline().await;
+            if !self.cutoff.is_reached() {
+                self.log().prioritize();
+                pending::<()>().await;
+            }
+        };
+        tokio::select! {
+            biased;
+            turn = turn => (!self.cutoff.is_reached()).then_some(turn),
+            () = cutoff => None,
         }
-        if range.start > end {
-            // If this read fails, the upload stops at the damage.
-            let Ok(read) = self.local.reader().read(range.start - 1, 1, self.tail.end, true) else {
-                return false;
-            };
-            let Some(Ok(last)) = Batches::new(&read.bytes).next() else { return false };
-            end = last.header.next_offset();
-        }
-        let is_shorter = end < self.tail.end;
-        if is_shorter {
-            (self.tail.end, self.position.bounds.offsets.end) = (end, end);
-        }
-        is_shorter
     }
 
     /// Lists the manifest's segments in `restore-points.json`, unless that file has more records.
@@ -157,20 +172,21 @@ impl Mark {
         }
         Ok(())
     }
-
-    /// Lets the partition's uploads pass those of a backlog until this mark is dropped. That includes the
-    /// keeper's upload, for which the restore point waits.
-    pub(in crate::tier) fn prioritize(&self) {
-        self.log().pins.has_priority.store(true, Ordering::SeqCst);
-    }
 }
 
 impl ArchivedLog {
+    /// Lets the partition's uploads pass those of a backlog until its mark is dropped. That includes the
+    /// keeper's upload, for which the restore point waits.
+    fn prioritize(&self) {
+        self.pins.has_priority.store(true, Ordering::SeqCst);
+        self.pins.prioritized.notify_waiters();
+    }
+
     /// Waits until this partition may upload an object.
     pub(in crate::tier) async fn acquire_copier(&self) -> Option<SemaphorePermit<'_>> {
         let reserved = async {
             loop {
-                let changed = self.archive.priorities_changed.notified();
+                let changed = self.pins.prioritized.notified();
                 if self.pins.has_priority.load(Ordering::SeqCst) {
                     return self.archive.reserved_copiers.acquire().await;
                 }

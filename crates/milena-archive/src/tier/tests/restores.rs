@@ -475,9 +475,11 @@ impl Cluster for Simulation {
             .collect();
         let restarts = world.random.random_ratio(1, 15);
         let mut packer = world.packers.remove(&broker).filter(|_| !restarts).unwrap_or(Packer::new(broker));
+        // Time passes only while a failed request waits for its retry.
+        let short = std::time::Duration::from_millis(u64::from(request.sequence.is_multiple_of(3)));
         match world.fault {
-            Some((topic, Fault::Backlog)) => packer.limit_backlog(100, [folder(topic)].into()),
-            _ => packer.limit_backlog(u64::MAX, [].into()),
+            Some((topic, Fault::Backlog)) => packer.limit_backlog(short, [folder(topic)].into()),
+            _ => packer.limit_backlog(std::time::Duration::MAX, [].into()),
         }
         let (mut saved, ()) =
             tokio::join!(packer.save(request, marks, self.now_ms(), self.retention_ms), world.run(8));

@@ -2,13 +2,26 @@
 
 use std::time::Duration;
 
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::*;
+use crate::tier::tests::node::marker;
+
+const INTERVAL: Duration = Duration::from_secs(60);
 
 impl Broker {
     async fn reason(&self) -> Option<String> {
         self.points.lock().await.exceptions().next().map(|(_, exception)| exception.reason.clone())
+    }
+
+    /// Slows the uploads down to about 14 large records per interval. The packer does not know the rate.
+    async fn limit_bandwidth(&self) {
+        self.nodes[0].archived.archive.set_rates(70_000, u64::MAX);
+        self.packer.lock().await.limit_backlog(INTERVAL, [].into());
+    }
+
+    fn produce_large(&self, partition: usize, count: usize, producer: Option<i64>) {
+        (0..count).for_each(|_| self.produce(partition, &vec![7; LARGE], producer));
     }
 
     /// Takes a restore point without running the keepers, and returns its end offsets.
@@ -85,49 +98,117 @@ async fn restore_point_does_not_wait_for_the_uploads_of_a_backlog() {
         broker.produce(0, &vec![7; LARGE], None);
         broker.nodes[0].roll();
     }
-    broker.produce(1, &vec![7; LARGE], None);
-    broker.packer.lock().await.limit_backlog(3 * LARGE as u64 / 2, [FOLDER].into());
+    broker.produce_large(1, 1, None);
+    broker.packer.lock().await.limit_backlog(INTERVAL, [FOLDER].into());
     let log = broker.nodes[0].archived.clone();
     let uploading = (log.pins.copying.acquire().await, log.archive.copiers.acquire().await);
-    assert_eq!(broker.take().await, [0, 1]);
+    assert_eq!(broker.take().await[0], 0);
+    broker.produce_large(1, 1, None);
+    let began = Instant::now();
+    assert_eq!(broker.take().await, [0, 2]);
+    assert!(began.elapsed() < INTERVAL, "a known backlog takes no time");
     drop(uploading);
     while broker.nodes[0].manifest().unwrap().end() < 1 {
         broker.keepers[0].run_round(&policy()).await.unwrap();
     }
-    assert_eq!(broker.take().await, [1, 1]);
-    assert!(broker.reason().await.unwrap().contains("25% done"));
+    assert_eq!(broker.take().await, [1, 2]);
+    assert!(broker.reason().await.unwrap().contains("40% done"));
     assert_eq!(broker.restore(None).await.1[0].len(), 1);
     broker.settle().await;
-    assert_eq!(broker.take().await, [4, 1]);
+    assert_eq!(broker.take().await, [4, 2]);
     broker.assert_restorable().await;
 }
 
-#[tokio::test]
-async fn backlog_in_an_open_segment_ends_although_new_records_use_most_of_the_quota() {
+#[tokio::test(start_paused = true)]
+async fn backlog_in_an_open_segment_ends_although_new_records_use_most_of_the_bandwidth() {
     let mut broker = Broker::new(1).await;
-    broker.packer.lock().await.limit_backlog(9 * LARGE as u64 / 2, [].into());
+    broker.limit_bandwidth().await;
     let mut behind = Vec::new();
-    for records in [18, 3, 3, 3, 3, 3] {
-        (0..records).for_each(|_| broker.produce(0, &vec![7; LARGE], None));
+    for records in [40, 10, 10, 10, 10] {
+        broker.produce_large(0, records, None);
         let end = broker.take().await[0];
         assert_eq!(broker.restore(None).await.1[0].len() as i64, end);
         behind.push(broker.nodes[0].reader().log_end_offset() - end);
     }
-    assert!(behind[0] >= 5 && behind.iter().rev().is_sorted(), "{behind:?}");
+    assert!(behind[0] >= 10 && behind.iter().rev().is_sorted(), "{behind:?}");
     broker.assert_restorable().await;
 }
 
-#[tokio::test]
-async fn bulk_load_into_a_tiered_topic_is_spread_over_restore_points() {
-    let mut broker = Broker::new(2).await;
-    broker.packer.lock().await.limit_backlog(3 * LARGE as u64, [].into());
+#[tokio::test(start_paused = true)]
+async fn bulk_load_into_small_partitions_is_spread_over_restore_points() {
+    let mut broker = Broker::new(8).await;
+    broker.limit_bandwidth().await;
     broker.trickle(MINUTE_MS).await;
-    (0..12).for_each(|number| broker.produce(number % 2, &vec![7; LARGE], None));
-    let ends = broker.take().await;
-    assert!(ends.iter().sum::<i64>() < 10 && ends.iter().all(|end| *end >= 2), "{ends:?}");
-    assert!(broker.reason().await.is_some());
+    (0..8).for_each(|partition| broker.produce_large(partition, 10, None));
+    for _ in 0..2 {
+        assert!(broker.take().await.iter().all(|end| *end >= 2));
+        assert!(broker.reason().await.is_some());
+    }
     for _ in 0..4 {
         broker.take().await;
     }
     broker.assert_restorable().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn upload_that_stops_within_an_aborted_transaction_never_shows_its_records() {
+    for is_adopted in [false, true] {
+        let mut broker = Broker::new(1).await;
+        broker.produce_large(0, 1, None);
+        broker.produce_large(0, 30, Some(7));
+        broker.nodes[0].append(&marker(broker.now_ms, 7, false));
+        broker.produce_large(0, 1, None);
+        if is_adopted {
+            // The keeper begins tiering, so that restore points upload segment objects instead of tails.
+            broker.settle().await;
+        }
+        broker.limit_bandwidth().await;
+        assert!((2..31).contains(&broker.take().await[0]));
+        assert_eq!(broker.restore(None).await.1[0].len(), 1);
+        assert_eq!(broker.take().await, [33]);
+        broker.assert_restorable().await;
+        let cost = broker.cost_of(async |broker| broker.tier().await).await;
+        assert_eq!(cost.bytes < LARGE as u64, is_adopted);
+        assert_eq!(consume(&broker.nodes).await[0].len(), 2);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn busy_topic_is_not_excepted_after_a_leader_change() {
+    let mut broker = Broker::new(1).await;
+    broker.produce_large(0, 40, None);
+    broker.take().await;
+    broker.keepers[0] = broker.nodes[0].lead(1);
+    broker.settle().await;
+    broker.limit_bandwidth().await;
+    broker.produce_large(0, 10, None);
+    assert_eq!(broker.take().await, [50]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn busy_topic_is_saved_although_a_bulk_load_takes_all_copiers_until_the_deadline() {
+    let mut broker = Broker::new(1).await;
+    let (mut busy, archive) =
+        (Node::new(&broker.bucket, &policy().log), broker.nodes[0].archived.archive.clone());
+    let folder = PartitionFolder { topic_id: uuid::Uuid::from_u128(34), partition: 0 };
+    Arc::get_mut(&mut busy).unwrap().archived = ArchivedLog::new(archive, folder);
+    settle(&mut busy.lead(0), &policy()).await;
+    broker.nodes.push(busy);
+    broker.produce_large(0, 100, None);
+    broker.produce_large(1, 10, None);
+    broker.nodes[0].roll();
+    broker.limit_bandwidth().await;
+    let mut request = packs::Request::default();
+    (request.sequence, request.catching_up) = (1, Some([].into()));
+    let (mut keeper, policy) = (broker.keepers.remove(0), policy());
+    let save = async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let marks = broker.nodes.iter().map(|node| (String::new(), mark(node))).collect();
+        broker.packer.lock().await.save(&request, marks, 0, WEEK_MS).await.unwrap()
+    };
+    tokio::select! {
+        () = settle(&mut keeper, &policy) => panic!("the restore point has waited for the bulk load"),
+        saved = save => assert_eq!(Vec::from_iter(saved.unsaved.iter().map(|one| one.topic_id)), [FOLDER.topic_id]),
+    }
+    assert!(mark(&broker.nodes[1]).is_saved());
 }

@@ -1,0 +1,64 @@
+//! The deadline for a restore point's uploads, and the bandwidth that was measured until then.
+
+use std::{
+    future::pending,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use tokio::time::{Instant, sleep_until};
+
+use super::Archive;
+
+/// Minimum capacity of a window in bytes, so that a stalled request does not except small topics.
+const MIN_CAPACITY: u64 = if cfg!(test) { 100 } else { 8 << 20 };
+
+/// The time that one restore point has for its uploads on this broker.
+pub(super) struct UploadWindow {
+    archive: Arc<Archive>,
+    deadline: Instant,
+    /// The bytes that the broker had uploaded when the window opened.
+    uploaded_before: u64,
+    capacity: OnceLock<u64>,
+}
+
+impl UploadWindow {
+    /// Opens a window now. Returns `None` if it would never end.
+    pub(super) fn open(archive: &Arc<Archive>, length: Duration) -> Option<Arc<UploadWindow>> {
+        Some(Arc::new(UploadWindow {
+            archive: archive.clone(),
+            deadline: Instant::now().checked_add(length)?,
+            uploaded_before: archive.copy_quota.charged(),
+            capacity: OnceLock::new(),
+        }))
+    }
+
+    /// Returns the bytes that all partitions have uploaded in the window, once it has ended.
+    pub(super) fn capacity(&self) -> Option<u64> {
+        let measure =
+            || self.archive.copy_quota.charged().wrapping_sub(self.uploaded_before).max(MIN_CAPACITY);
+        (Instant::now() >= self.deadline).then(|| *self.capacity.get_or_init(measure))
+    }
+}
+
+/// Decides whether a partition's uploads stop at the end of a window. By default they never stop.
+#[derive(Default)]
+pub(super) struct Cutoff {
+    pub window: Option<Arc<UploadWindow>>,
+    /// The bytes that the partition's topic and all smaller topics have to upload.
+    pub needed: u64,
+}
+
+impl Cutoff {
+    /// Returns whether the uploads must stop. Once it is true, it stays true.
+    pub(super) fn is_reached(&self) -> bool {
+        self.window.as_ref().and_then(|window| window.capacity()).is_some_and(|bytes| self.needed > bytes)
+    }
+
+    pub(super) async fn until_deadline(&self) {
+        match &self.window {
+            Some(window) => sleep_until(window.deadline).await,
+            None => pending().await,
+        }
+    }
+}

@@ -47,6 +47,8 @@ const MARK_LIFETIME: Duration = Duration::from_secs(15);
 const CONCURRENCY: usize = 16;
 /// Minimum time that a restore point's uploads may take. Otherwise they get one interval.
 const MIN_UPLOAD_TIME: Duration = Duration::from_secs(10);
+/// Maximum time that a restore point's uploads get, which is well below the timeout of the request to save.
+const MAX_UPLOAD_TIME: Duration = Duration::from_secs(10 * 60);
 /// Maximum backlog of a partition in bytes while some broker does not support packs. No topic can be excepted
 /// then, so a larger backlog stops restore points.
 const MAX_BACKLOG_BYTES: u64 = 2 << 30;
@@ -314,7 +316,7 @@ pub async fn save_packed(node: &Node, request: packs::Request) -> packs::Respons
     }
     storage.attempt.lock().uses_packs = true;
     let (packer, retention_ms) = (storage.packer.clone(), node.config().backup_retention_ms);
-    let upload_time = node.config().backup_interval.max(MIN_UPLOAD_TIME);
+    let upload_time = node.config().backup_interval.clamp(MIN_UPLOAD_TIME, MAX_UPLOAD_TIME);
     let view = node.view();
     let due = block_in_place(|| due_partitions(&view));
     let save = async move {

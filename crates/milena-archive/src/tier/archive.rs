@@ -6,7 +6,7 @@ use std::{
     path::PathBuf,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -106,6 +106,10 @@ pub struct Archive {
     pub(super) copiers: Semaphore,
     /// Further permits, which restore points use while a backlog occupies `copiers`.
     pub(super) reserved_copiers: Semaphore,
+    /// Number of partitions that may use `reserved_copiers`.
+    pub(super) priority_count: AtomicUsize,
+    /// Has one permit, which all other uploads share while any partition has priority.
+    pub(super) backlog_turn: Semaphore,
     /// Total number of permits in `copiers`.
     pub(super) copier_count: Mutex<usize>,
     pub(super) readers: Semaphore,
@@ -154,6 +158,8 @@ impl Archive {
             long_listings: Arc::new(permits(MAX_LONG_LISTINGS)),
             copiers: permits(limits.copiers),
             reserved_copiers: permits(limits.copiers.div_ceil(2)),
+            priority_count: AtomicUsize::new(0),
+            backlog_turn: permits(1),
             copier_count: Mutex::new(limits.copiers.clamp(1, Semaphore::MAX_PERMITS)),
             readers: permits(limits.readers),
             cleaner: Arc::new(permits(1)),

@@ -47,12 +47,19 @@ pub(super) struct Cutoff {
     pub window: Option<Arc<UploadWindow>>,
     /// The bytes that the partition's topic and all smaller topics have to upload.
     pub needed: u64,
+    /// The offset below which a running upload does not stop.
+    pub floor: i64,
 }
 
 impl Cutoff {
     /// Returns whether the uploads must stop. Once it is true, it stays true.
     pub(super) fn is_reached(&self) -> bool {
         self.window.as_ref().and_then(|window| window.capacity()).is_some_and(|bytes| self.needed > bytes)
+    }
+
+    /// Returns whether an upload that has got to `offset` must stop there.
+    pub(super) fn stops_at(&self, offset: i64) -> bool {
+        offset >= self.floor && self.is_reached()
     }
 
     pub(super) async fn until_deadline(&self) {

@@ -14,6 +14,7 @@ mod packing;
 
 use std::{
     collections::BTreeSet,
+    future::pending,
     ops::Range,
     sync::{Arc, atomic::Ordering},
 };
@@ -174,7 +175,7 @@ impl Drop for Hold {
     fn drop(&mut self) {
         let pins = &self.log.pins;
         pins.has_orphans.fetch_or(self.may_leave_orphan, Ordering::SeqCst);
-        pins.has_priority.store(false, Ordering::SeqCst);
+        self.log.end_priority();
         pins.holds.fetch_sub(1, Ordering::SeqCst);
         if pins.keeper_waits.swap(false, Ordering::SeqCst) || self.may_leave_orphan {
             self.log.wake_keeper();
@@ -310,9 +311,15 @@ impl Mark {
         // Clear the cached result of the previous save until this save succeeds. After a failure it may be
         // unknown whether `restore-points.json` was changed, so the next restore point must not reuse any
         // uploaded object.
-        let previous = log.pins.saved.lock().take();
-        let (previous, remote) = (previous.as_deref(), self.local.remote().recorded());
+        let last_saved = log.pins.saved.lock().take();
+        let (previous, remote) = (last_saved.as_deref(), self.local.remote().recorded());
         let (reused, uploaded) = self.collect_objects(uploads, previous, now_ms).await?;
+        if self.backlog_bytes.is_some() && uploaded.is_empty() {
+            // The partition keeps its entry, and with it any packed records.
+            self.hold.may_leave_orphan = false;
+            *log.pins.saved.lock() = last_saved;
+            return self.save_manifest(sequence).await.map(|()| None);
+        }
         let tails = [reused.as_slice(), &uploaded].concat();
         let (start, is_damaged) = (self.end_of(&tails), self.is_damaged);
         let is_packed = start < self.tail.end;
@@ -356,7 +363,7 @@ impl Mark {
         let reused = self.reusable_objects(previous);
         let from = self.end_of(&reused);
         self.hold.may_leave_orphan = from < self.tail.end;
-        let uploaded = match self.upload(from, now_ms).await {
+        let mut uploaded = match self.upload(from, now_ms).await {
             Err(TierError::Local(_)) if tolerates_damage => {
                 self.hold.log.pins.has_orphans.store(true, Ordering::SeqCst);
                 run_blocking(|| self.stop_at_damage(from));
@@ -364,6 +371,15 @@ impl Mark {
             }
             uploaded => uploaded?,
         };
+        if let Some(end) = uploaded.last().map(|last| last.end).filter(|end| *end < self.tail.end) {
+            // An upload that could not reuse the earlier objects must not replace them with fewer records.
+            self.cutoff.floor = self.backed_up_end(previous).await?;
+            if end < self.cutoff.floor {
+                self.log().prioritize();
+                let _turn = self.log().acquire_copier().await;
+                uploaded.extend(self.upload_objects(end, now_ms).await?);
+            }
+        }
         let end = uploaded.last().map_or(from, |last| last.end);
         if end < self.tail.end {
             self.backlog_bytes = Some(run_blocking(|| self.bytes_from(end)));
@@ -380,9 +396,22 @@ impl Mark {
         let Some(_turn) = self.wait_until_cutoff(self.log().acquire_copier()).await else {
             return Ok(Vec::new());
         };
+        let prioritize_at_deadline = async {
+            self.until_cutoff().await;
+            pending().await
+        };
+        tokio::select! {
+            biased;
+            never = prioritize_at_deadline => never,
+            uploaded = self.upload_objects(from, now_ms) => uploaded,
+        }
+    }
+
+    /// Like [`Mark::upload`], for a caller that holds a copier.
+    async fn upload_objects(&self, from: i64, now_ms: i64) -> Result<Vec<Segment>, TierError> {
         let mut objects = self.upload_segments(from..self.decided_end(), now_ms).await?;
         let from = objects.last().map_or(from, |last| last.end);
-        if from < self.tail.end && !self.cutoff.is_reached() {
+        if from < self.tail.end && !self.cutoff.stops_at(from) {
             objects.push(self.upload_tail(from, now_ms).await?);
         }
         Ok(objects)
@@ -454,7 +483,7 @@ impl Mark {
             segments.push(
                 write_segment(log, &*self.local, start..end, leader_epoch, now_ms, &self.cutoff).await?,
             );
-            if self.cutoff.is_reached() {
+            if self.cutoff.stops_at(self.end_of(&segments)) {
                 break;
             }
             start = end;
@@ -519,7 +548,7 @@ impl Mark {
         let mut writer = Writer::for_tail(log, from, self.position.leader_epoch);
         let mut offset = writer.add_from(&reader, from..self.decided_end().max(from), &self.cutoff).await?;
         while offset < end {
-            if offset > from && self.cutoff.is_reached() {
+            if offset > from && self.cutoff.stops_at(offset) {
                 end = offset;
                 break;
             }

@@ -107,6 +107,7 @@ impl<'a> Writer<'a> {
 
     async fn send(&mut self, batches: Bytes) -> Result<(), TierError> {
         let (archive, bytes) = (&self.log.archive, batches.len());
+        let _turn = self.log.yield_to_priority().await;
         archive.counters.copy.count_wait(archive.copy_quota.take(to_u64(bytes)).await);
         let pool_bytes = archive.copier_count.lock().saturating_mul(BUFFER_BYTES);
         Ok(self.upload.write(buffers::give_back_on_drop(batches, pool_bytes)).await?)
@@ -144,7 +145,7 @@ impl<'a> Writer<'a> {
         self.index.epochs = epochs_within(&reader.epochs(), offsets.clone());
         while let Some(piece) = milena_isolation::yielding(|| self.read_piece(reader, &mut offsets)).await? {
             self.send(piece).await?;
-            if !offsets.is_empty() && cutoff.is_reached() {
+            if !offsets.is_empty() && cutoff.stops_at(offsets.start) {
                 self.index.aborted.retain(|one| one.first_offset < offsets.start);
                 self.index.epochs.retain(|(_, start)| *start < offsets.start);
                 return Ok(offsets.start);

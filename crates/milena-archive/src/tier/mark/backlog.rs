@@ -14,13 +14,14 @@ use milena_internal::packs::{Cause, Unsaved};
 use tokio::sync::SemaphorePermit;
 use uuid::Uuid;
 
-use super::{Mark, Scope, Uploads, packing::MAX_NEW_BYTES};
+use super::{MAX_PACKED_BYTES, Mark, Saved, Scope, Uploads, packing::MAX_NEW_BYTES};
 use crate::{
     catalog::CutError,
     layout::PartitionFolder,
     tier::{
-        ArchivedLog,
+        ArchivedLog, TierError,
         cutoff::{Cutoff, UploadWindow},
+        run_blocking,
     },
 };
 
@@ -75,7 +76,7 @@ impl BacklogLimit {
         for ((_, mark, uploads), bytes) in marks.iter_mut().zip(sizes) {
             let folder = mark.log().folder;
             let needed = by_topic.get(&folder.topic_id).copied().filter(|_| bytes > 0).unwrap_or(0);
-            mark.cutoff = Cutoff { window: window.clone(), needed };
+            mark.cutoff = Cutoff { window: window.clone(), needed, floor: 0 };
             // A keeper's upload has no cutoff, so a large one must not get a reserved copier.
             let is_bounded = needed <= self.capacity || !self.due.contains(&folder);
             if has_backlog && is_bounded && *uploads != Uploads::Postponed {
@@ -146,21 +147,45 @@ impl Mark {
             || ends.next_back().is_some_and(|end| bytes.saturating_sub(self.bytes_from(end)) > MAX_DUE_BYTES)
     }
 
-    /// Waits for `turn`, or returns `None` at the cutoff. If the partition must finish, it gets priority from the
-    /// deadline on.
+    /// Waits for the cutoff. If the partition must finish instead, gives it priority at the deadline and never returns.
+    pub(super) async fn until_cutoff(&self) {
+        self.cutoff.until_deadline().await;
+        if !self.cutoff.is_reached() {
+            self.log().prioritize();
+            pending::<()>().await;
+        }
+    }
+
+    /// Waits for `turn`, or returns `None` at the cutoff.
     pub(super) async fn wait_until_cutoff<T>(&self, turn: impl Future<Output = T>) -> Option<T> {
-        let cutoff = async {
-            self.cutoff.until_deadline().await;
-            if !self.cutoff.is_reached() {
-                self.log().prioritize();
-                pending::<()>().await;
-            }
-        };
         tokio::select! {
             biased;
             turn = turn => (!self.cutoff.is_reached()).then_some(turn),
-            () = cutoff => None,
+            () = self.until_cutoff() => None,
         }
+    }
+
+    /// Returns the offset that a partial save must reach, so that it has all records of the last restore point.
+    pub(super) async fn backed_up_end(&self, previous: Option<&Saved>) -> Result<i64, TierError> {
+        let (history, _) = self.log().read_or_reset_history(self.position.leader_epoch).await?;
+        let Some(listed) = history.at(u64::MAX).map(|listed| listed.end()) else { return Ok(0) };
+        if previous.is_some_and(|saved| saved.position.is_same_log(&self.position)) {
+            return Ok(listed);
+        }
+        // Packs of an earlier leader may follow the listed objects, and a new entry cannot keep them.
+        Ok(run_blocking(|| {
+            let mut range = listed.max(self.tail.start)..self.tail.end;
+            let unpacked = self.bytes_from(range.start).saturating_sub(MAX_PACKED_BYTES);
+            while !range.is_empty() {
+                let middle = range.start.midpoint(range.end);
+                range = if self.bytes_from(middle) >= unpacked {
+                    middle + 1..range.end
+                } else {
+                    range.start..middle
+                };
+            }
+            range.start
+        }))
     }
 
     /// Lists the manifest's segments in `restore-points.json`, unless that file has more records.
@@ -177,9 +202,28 @@ impl Mark {
 impl ArchivedLog {
     /// Lets the partition's uploads pass those of a backlog until its mark is dropped. That includes the
     /// keeper's upload, for which the restore point waits.
-    fn prioritize(&self) {
-        self.pins.has_priority.store(true, Ordering::SeqCst);
+    pub(super) fn prioritize(&self) {
+        if !self.pins.has_priority.swap(true, Ordering::SeqCst) {
+            self.archive.priority_count.fetch_add(1, Ordering::SeqCst);
+        }
         self.pins.prioritized.notify_waiters();
+    }
+
+    pub(super) fn end_priority(&self) {
+        if self.pins.has_priority.swap(false, Ordering::SeqCst) {
+            self.archive.priority_count.fetch_sub(1, Ordering::SeqCst);
+        }
+    }
+
+    /// Waits until this partition may send data. While other partitions have priority, the uploads without it take
+    /// turns, so that together they use the bandwidth of one upload.
+    pub(in crate::tier) async fn yield_to_priority(&self) -> Option<SemaphorePermit<'_>> {
+        if self.archive.priority_count.load(Ordering::SeqCst) == 0
+            || self.pins.has_priority.load(Ordering::SeqCst)
+        {
+            return None;
+        }
+        self.archive.backlog_turn.acquire().await.ok()
     }
 
     /// Waits until this partition may upload an object.

@@ -94,7 +94,7 @@ async fn last_backup_of_a_failing_partition_does_not_expire() {
 #[tokio::test(start_paused = true)]
 async fn restore_point_does_not_wait_for_the_uploads_of_a_backlog() {
     let mut broker = Broker::new(2).await;
-    for _ in 0..4 {
+    for _ in 0..9 {
         broker.produce(0, &vec![7; LARGE], None);
         broker.nodes[0].roll();
     }
@@ -112,10 +112,10 @@ async fn restore_point_does_not_wait_for_the_uploads_of_a_backlog() {
         broker.keepers[0].run_round(&policy()).await.unwrap();
     }
     assert_eq!(broker.take().await, [1, 2]);
-    assert!(broker.reason().await.unwrap().contains("40% done"));
+    assert!(broker.reason().await.unwrap().contains("20% done"));
     assert_eq!(broker.restore(None).await.1[0].len(), 1);
     broker.settle().await;
-    assert_eq!(broker.take().await, [4, 2]);
+    assert_eq!(broker.take().await, [9, 2]);
     broker.assert_restorable().await;
 }
 
@@ -176,39 +176,72 @@ async fn upload_that_stops_within_an_aborted_transaction_never_shows_its_records
 #[tokio::test(start_paused = true)]
 async fn busy_topic_is_not_excepted_after_a_leader_change() {
     let mut broker = Broker::new(1).await;
-    broker.produce_large(0, 40, None);
+    broker.produce_large(0, 60, None);
     broker.take().await;
     broker.keepers[0] = broker.nodes[0].lead(1);
     broker.settle().await;
     broker.limit_bandwidth().await;
-    broker.produce_large(0, 10, None);
-    assert_eq!(broker.take().await, [50]);
+    broker.nodes[0].archived.archive.set_rates(300_000, u64::MAX);
+    broker.produce_large(0, 45, None);
+    assert_eq!(broker.take().await, [105]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn busy_topic_is_saved_although_a_bulk_load_takes_all_copiers_until_the_deadline() {
+async fn partial_save_of_a_new_leader_has_all_records_of_the_last_restore_point() {
     let mut broker = Broker::new(1).await;
-    let (mut busy, archive) =
-        (Node::new(&broker.bucket, &policy().log), broker.nodes[0].archived.archive.clone());
-    let folder = PartitionFolder { topic_id: uuid::Uuid::from_u128(34), partition: 0 };
-    Arc::get_mut(&mut busy).unwrap().archived = ArchivedLog::new(archive, folder);
-    settle(&mut busy.lead(0), &policy()).await;
-    broker.nodes.push(busy);
-    broker.produce_large(0, 100, None);
-    broker.produce_large(1, 10, None);
-    broker.nodes[0].roll();
-    broker.limit_bandwidth().await;
-    let mut request = packs::Request::default();
-    (request.sequence, request.catching_up) = (1, Some([].into()));
-    let (mut keeper, policy) = (broker.keepers.remove(0), policy());
-    let save = async {
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        let marks = broker.nodes.iter().map(|node| (String::new(), mark(node))).collect();
-        broker.packer.lock().await.save(&request, marks, 0, WEEK_MS).await.unwrap()
-    };
-    tokio::select! {
-        () = settle(&mut keeper, &policy) => panic!("the restore point has waited for the bulk load"),
-        saved = save => assert_eq!(Vec::from_iter(saved.unsaved.iter().map(|one| one.topic_id)), [FOLDER.topic_id]),
+    broker.produce_large(0, 25, None);
+    broker.settle().await;
+    broker.take().await;
+    for _ in 0..12 {
+        broker.produce(0, &vec![7; 200_000], None);
+        broker.take().await;
     }
-    assert!(mark(&broker.nodes[1]).is_saved());
+    assert!(!broker.objects(pack::FOLDER).await.is_empty());
+    broker.keepers[0] = broker.nodes[0].lead(1);
+    broker.settle().await;
+    broker.limit_bandwidth().await;
+    broker.produce_large(0, 40, None);
+    let end = broker.take().await[0];
+    assert!((37..77).contains(&end), "{end}");
+    assert_eq!(broker.restore(None).await.1[0].len() as i64, end);
+}
+
+#[tokio::test(start_paused = true)]
+async fn busy_topic_is_saved_before_a_bulk_load_that_uses_the_copiers_and_the_bandwidth() {
+    for copiers in [6, 10] {
+        let mut broker = Broker::new(6).await;
+        let (mut busy, archive) =
+            (Node::new(&broker.bucket, &policy().log), broker.nodes[0].archived.archive.clone());
+        let folder = PartitionFolder { topic_id: uuid::Uuid::from_u128(34), partition: 0 };
+        Arc::get_mut(&mut busy).unwrap().archived = ArchivedLog::new(archive.clone(), folder);
+        settle(&mut busy.lead(0), &policy()).await;
+        for partition in 0..6 {
+            broker.produce_large(partition, 42, None);
+            broker.nodes[partition].roll();
+        }
+        broker.nodes.push(busy);
+        broker.produce_large(6, 48, None);
+        archive.set_copiers(copiers);
+        archive.set_rates(300_000, u64::MAX);
+        broker.packer.lock().await.limit_backlog(INTERVAL, [].into());
+        let mut request = packs::Request::default();
+        (request.sequence, request.catching_up) = (1, Some([].into()));
+        let (mut keepers, policy) = (std::mem::take(&mut broker.keepers), policy());
+        let save = async {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            let marks = broker.nodes.iter().map(|node| (String::new(), mark(node))).collect();
+            broker.packer.lock().await.save(&request, marks, 0, WEEK_MS).await.unwrap()
+        };
+        let bulk_load = futures::future::join_all(keepers.iter_mut().map(|keeper| settle(keeper, &policy)));
+        let saved = tokio::select! {
+            _ = bulk_load => panic!("the restore point has waited for the bulk load"),
+            saved = save => saved,
+        };
+        assert_eq!(Vec::from_iter(saved.unsaved.iter().map(|one| one.topic_id)), [FOLDER.topic_id]);
+        assert!(mark(&broker.nodes[6]).is_saved());
+        assert!(
+            broker.nodes[0].archived.yield_to_priority().await.is_none(),
+            "the priority ends with the save"
+        );
+    }
 }

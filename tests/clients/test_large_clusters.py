@@ -63,6 +63,20 @@ def rebuild(cluster, broker, brokers):
         cluster.topics.wait_until_in_sync()
 
 
+def lose_and_recover_zone(cluster, topics):
+    """Returns the API server's load from the failure until the zone's brokers have left all ISRs."""
+    lost = [broker for broker in range(cluster.size) if zone_of(broker) == "c"]
+    with cluster.measured("lose a zone") as load:
+        cluster.kill_brokers(lost)
+        cluster.topics.wait_until_in_sync(down=lost)
+    for topic in topics:
+        cluster.topics.fill(topic, 1, 100)
+    with cluster.measured("recover the zone"):
+        cluster.start_brokers(lost)
+        cluster.topics.wait_until_in_sync()
+    return load
+
+
 def is_idle_load_linear(cluster):
     with cluster.measured(f"{cluster.size} idle brokers") as load:
         time.sleep(IDLE_SECONDS)
@@ -127,18 +141,22 @@ def test_routine_operations_lose_no_record(tmp_path, subtests):
             with subtests.test("spread after the drain"):
                 assert_spread(cluster, remaining)
 
-            lost = [broker for broker in range(LARGE) if zone_of(broker) == "c"]
-            with cluster.measured("lose a zone"):
-                for broker in lost:
-                    cluster.plane.kill(f"demo-{broker}")
-                cluster.topics.wait_until_in_sync(down=lost)
-            for topic in topics:
-                cluster.topics.fill(topic, 1, 100)
-            with cluster.measured("recover the zone"):
-                cluster.start_brokers(lost)
-                cluster.topics.wait_until_in_sync()
-
+            lose_and_recover_zone(cluster, topics)
             rebuild(cluster, 2, remaining)
+
+
+def test_zone_loss_needs_no_write_per_dead_broker(tmp_path):
+    with large_cluster.running(tmp_path, LARGE) as cluster:
+        cluster.topics.create(TOPICS[:1], 3 * LARGE)
+        cluster.topics.create(["checked"], 2 * LARGE)
+        cluster.wait_for_moves(range(LARGE))
+        with cluster.checked_traffic("checked"):
+            load = lose_and_recover_zone(cluster, TOPICS[:1])
+    # The first write may have been planned before the last broker exited.
+    assert 1 <= load["operator writes"] <= 2
+    # If the operator is slow, a leader shrinks its own ISRs, and later the ones that it inherits.
+    survivors = LARGE - LARGE // len(ZONES)
+    assert load["broker writes"] <= 2 * survivors
 
 
 def test_idle_load_on_the_api_server_is_linear(tmp_path):

@@ -22,7 +22,10 @@ CLUSTER_PATH = f"apis/milena.dev/v1alpha1/namespaces/{operated.NAMESPACE}/kafkac
 API_METRICS = {
     "requests": "apiserver_request_total",
     "watch events": "apiserver_watch_events_total",
-    "partition writes": 'apiserver_request_total{code="200".*"kafkapartitions".*verb="(?:PATCH|PUT)".*',
+    # The operator replaces KafkaPartitions objects, and brokers patch them.
+    "operator writes": 'apiserver_request_total{code="200".*"kafkapartitions".*verb="PUT".*',
+    "operator conflicts": 'apiserver_request_total{code="409".*"kafkapartitions".*verb="PUT".*',
+    "broker writes": 'apiserver_request_total{code="200".*"kafkapartitions".*verb="PATCH".*',
     # Includes the attempts that the API server repeats because of a concurrent write.
     "etcd attempts": 'etcd_requests_total{.*operation="update".*kafkapartitions.*',
     "CPU seconds": "process_cpu_seconds_total",
@@ -124,6 +127,14 @@ class LargeCluster(operated.Cluster):
     def start_brokers(self, numbers):
         with ThreadPoolExecutor(PARALLEL_STARTS) as pool:
             list(pool.map(lambda number: self.run_broker(number, MILENA_RACK=zone_of(number)), numbers))
+
+    def kill_brokers(self, numbers):
+        """Kills the brokers at the same time."""
+        processes = [self.plane.processes.pop(f"demo-{number}") for number in numbers]
+        for process in processes:
+            process.kill()
+        for process in processes:
+            process.wait()
 
     def grow(self, size):
         self.change("kc/demo", brokers=size)

@@ -11,7 +11,7 @@ use crate::{
     catalog::History,
     layout::{PartitionFolder, TOPICS, topic_folder},
     manifest::Manifest,
-    tier::TierError,
+    tier::{PageStore, TierError},
 };
 
 /// Maximum number of partitions that are rewritten concurrently. It is low because a year of segments takes
@@ -21,7 +21,19 @@ const CONCURRENCY: usize = 4;
 const MAX_ATTEMPTS: usize = 50;
 
 /// The result for each partition under a bucket prefix, including those of deleted topics.
-pub type PartitionResults = Vec<(PartitionFolder, Result<(), TierError>)>;
+pub type PartitionResults = Vec<PartitionResult>;
+
+/// The outcome of rewriting one partition.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct PartitionResult {
+    /// The partition's folder.
+    pub folder: PartitionFolder,
+    /// The reason why the rewrite failed, if it did.
+    pub error: Option<TierError>,
+    /// The lost pages that `restore-points.json` no longer refers to, because format 1 cannot record them.
+    pub dropped_pages: Vec<String>,
+}
 
 /// Converts all partitions to format 1, and makes their leaders keep that format.
 ///
@@ -40,8 +52,11 @@ pub async fn undo(bucket: &Bucket) -> Result<PartitionResults, BucketError> {
 }
 
 async fn rewrite_all(bucket: &Bucket, keep_format: bool) -> Result<PartitionResults, BucketError> {
-    let rewrites = stream::iter(list_partitions(bucket).await?)
-        .map(|folder| async move { (folder, rewrite_partition(bucket, folder, keep_format).await) });
+    let rewrites = stream::iter(list_partitions(bucket).await?).map(|folder| async move {
+        let mut dropped_pages = Vec::new();
+        let error = rewrite_partition(bucket, folder, keep_format, &mut dropped_pages).await.err();
+        PartitionResult { folder, error, dropped_pages }
+    });
     Ok(rewrites.buffer_unordered(CONCURRENCY).collect().await)
 }
 
@@ -60,15 +75,16 @@ async fn rewrite_partition(
     bucket: &Bucket,
     folder: PartitionFolder,
     keep_format: bool,
+    dropped_pages: &mut Vec<String>,
 ) -> Result<(), TierError> {
     let mut missing_page = None;
     for _ in 0..MAX_ATTEMPTS {
         // The history comes first, because it may have pages only while the manifest has format 2.
         let rewrite = async {
-            rewrite_history(bucket, folder, keep_format).await?;
+            rewrite_history(bucket, folder, keep_format, dropped_pages).await?;
             rewrite_manifest(bucket, folder, keep_format).await?;
             // The leader may have started a new history in between.
-            rewrite_history(bucket, folder, keep_format).await
+            rewrite_history(bucket, folder, keep_format, dropped_pages).await
         };
         match rewrite.await {
             Err(TierError::Bucket(BucketError::LostRace | BucketError::NotFound)) => {}
@@ -89,11 +105,14 @@ async fn rewrite_history(
     bucket: &Bucket,
     folder: PartitionFolder,
     keep_format: bool,
+    dropped_pages: &mut Vec<String>,
 ) -> Result<(), TierError> {
-    let (mut history, version) = History::read(bucket, folder).await?;
+    let (mut history, version) = History::read_head(bucket, folder).await?;
+    let lost = history.flatten(PageStore::uncached(bucket, folder)).await?;
     if version.is_some() && history.keep_format != keep_format {
         (history.keep_format, history.revision) = (keep_format, history.revision.saturating_add(1));
         bucket.put_if(&folder.history(), history.encode().into(), version.as_ref()).await?;
+        dropped_pages.extend(lost.iter().map(|page| page.name(folder)));
     }
     Ok(())
 }

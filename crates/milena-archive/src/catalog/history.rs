@@ -118,12 +118,18 @@ impl History {
         folder: PartitionFolder,
     ) -> Result<(History, Option<Version>), TierError> {
         let (mut history, version) = History::read_head(bucket, folder).await?;
-        history.insert_recent_pages();
-        let store = PageStore::uncached(bucket, folder);
-        store.load(&mut history, |_| true).await?;
-        history.load_lost_pages(store).await?;
-        let format = history.format.min(FORMAT);
-        Ok((History { format, tiered_end: None, loaded: BTreeSet::new(), ..history }, version))
+        history.flatten(PageStore::uncached(bucket, folder)).await?;
+        Ok((history, version))
+    }
+
+    /// Loads all pages and switches to the format without them. Returns the pages that a leader has recorded as
+    /// lost and that are still unreadable.
+    pub(crate) async fn flatten(&mut self, store: PageStore<'_>) -> Result<Vec<PageId>, TierError> {
+        self.insert_recent_pages();
+        store.load(self, |_| true).await?;
+        let lost = self.load_lost_pages(store).await?;
+        (self.format, self.tiered_end, self.loaded) = (self.format.min(FORMAT), None, BTreeSet::new());
+        Ok(lost)
     }
 
     /// Like [`History::read`], but loads no pages. The head always has the last segment of the newest entry.
@@ -219,11 +225,11 @@ impl History {
     /// Loads all readable pages for a reader. A leader must not write the result, which has no record of lost pages.
     pub(crate) async fn load_surviving(&mut self, store: PageStore<'_>) -> Result<(), TierError> {
         self.set_aside_lost_pages(store).await?;
-        self.load_lost_pages(store).await
+        self.load_lost_pages(store).await.map(drop)
     }
 
-    /// Loads the lost pages that were put back, and replaces the others. All other pages must be loaded.
-    async fn load_lost_pages(&mut self, store: PageStore<'_>) -> Result<(), TierError> {
+    /// Loads the lost pages that were put back, and replaces and returns the others. All other pages must be loaded.
+    async fn load_lost_pages(&mut self, store: PageStore<'_>) -> Result<Vec<PageId>, TierError> {
         let mut lost = Vec::new();
         for Entry { since, until, value } in std::mem::take(&mut self.lost_pages) {
             let mut tree = History { pages: vec![value], ..History::default() };
@@ -235,7 +241,7 @@ impl History {
         if !lost.is_empty() {
             self.replace_lost_pages(&lost);
         }
-        Ok(())
+        Ok(lost.iter().map(|page| page.value.id).collect())
     }
 
     /// Fills each gap that the `lost` pages may leave in a restore point with a segment whose object is missing.

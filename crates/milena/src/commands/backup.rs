@@ -133,8 +133,14 @@ async fn convert(bucket: &Bucket, undo: bool, out: &mut Out) -> CommandResult {
     let results = if undo { downgrade::undo(bucket).await } else { downgrade::apply(bucket).await };
     let results = results.map_err(|error| CommandError::new(error).context(url))?;
     let (total, mut failed) = (results.len(), 0_usize);
-    for (folder, result) in results {
-        if let Err(error) = result {
+    for downgrade::PartitionResult { folder, error, dropped_pages, .. } in results {
+        for page in dropped_pages {
+            eprintln!(
+                "warning: page {page} is lost; the restore points that need it stay incomplete, and brokers will \
+                 delete the segments that only this page lists"
+            );
+        }
+        if let Some(error) = error {
             eprintln!("warning: {folder}: {}", crate::output::escape::line(&error.to_string()));
             failed += 1;
         }

@@ -356,7 +356,10 @@ async fn downgrade_retries_if_the_leader_replaces_a_page() {
             }
         };
         let (results, ()) = tokio::join!(downgrade::apply(&bucket), replace_pages);
-        assert!(matches!(results.as_deref(), Ok([(_, Ok(()))])), "seed {seed}: {results:?}");
+        assert!(
+            matches!(results.as_deref(), Ok([result]) if result.error.is_none()),
+            "seed {seed}: {results:?}"
+        );
         let manifest = Manifest::decode(&bucket.get(&FOLDER.manifest()).await.unwrap().0).unwrap();
         assert_eq!((manifest.is_paged(), manifest.start, manifest.end()), (false, 38, 40));
     }
@@ -368,7 +371,7 @@ async fn downgrade_reports_a_lost_page() {
     let name = leader.head().pages[0].id.name(FOLDER);
     leader.bucket.delete(&name).await.unwrap();
     let results = downgrade::apply(&leader.bucket).await.unwrap();
-    assert!(matches!(&results[..], [(_, Err(TierError::Missing(page)))] if *page == name), "{results:?}");
+    assert!(matches!(&results[0].error, Some(TierError::Missing(page)) if *page == name), "{results:?}");
 }
 
 #[tokio::test]

@@ -84,3 +84,13 @@ async fn objects_of_lost_pages_are_deleted_when_their_restore_points_expire() {
         assert_eq!(leader.restore().await.offsets().await, Vec::from_iter(40..60));
     }
 }
+
+#[tokio::test]
+async fn downgrade_names_the_lost_pages_that_it_drops() {
+    let (leader, mut lost) = leader_with_lost_pages(true, false).await;
+    let (name, bytes) = lost.pop().unwrap();
+    leader.bucket.put(&name, bytes).await.unwrap();
+    let result = downgrade::apply(&leader.bucket).await.unwrap().remove(0);
+    assert!(result.error.is_none() && !result.dropped_pages.is_empty(), "{result:?}");
+    assert!(result.dropped_pages.iter().all(|page| lost.iter().any(|(name, _)| name == page)), "{result:?}");
+}

@@ -4,6 +4,7 @@ import collections
 import contextlib
 import functools
 import json
+import os
 import re
 import ssl
 import time
@@ -18,6 +19,8 @@ ZONES = "abc"
 HOSTS = [f"127.0.0.{number + 2}" for number in range(100)]
 # More would starve the API server of a small machine.
 PARALLEL_STARTS = 18
+# A real control plane has its own CPUs. At equal priority, 100 busy brokers would leave it a few percent of one.
+BROKER_NICENESS = 10
 CLUSTER_PATH = f"apis/milena.dev/v1alpha1/namespaces/{operated.NAMESPACE}/kafkaclusters/demo"
 API_METRICS = {
     "requests": "apiserver_request_total",
@@ -125,7 +128,8 @@ class LargeCluster(operated.Cluster):
             return response.read().decode()
 
     def start_brokers(self, numbers):
-        with ThreadPoolExecutor(PARALLEL_STARTS) as pool:
+        # On Linux, a process inherits the niceness of the thread that starts it.
+        with ThreadPoolExecutor(PARALLEL_STARTS, initializer=os.nice, initargs=(BROKER_NICENESS,)) as pool:
             list(pool.map(lambda number: self.run_broker(number, MILENA_RACK=zone_of(number)), numbers))
 
     def kill_brokers(self, numbers):

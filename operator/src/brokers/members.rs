@@ -84,6 +84,11 @@ impl Brokers {
         self.parsed_leases().filter_map(missing_key).collect()
     }
 
+    /// Returns whether the broker's Lease has no internal endpoint, which means that it runs version 0.1.0.
+    pub fn runs_first_release(&self, broker: i32) -> bool {
+        self.parsed_leases().any(|(id, parsed)| id == broker && parsed.published.internal.is_none())
+    }
+
     /// Returns the process of each broker. A broker that has not registered in the membership object gets no
     /// address, because the address and key in its Lease could be an attacker's.
     pub fn processes(&self) -> BTreeMap<i32, Process> {

@@ -101,13 +101,16 @@ async fn annotate(
     context.may_write()?;
     let (namespace, cluster) = &handle.name;
     let api: Api<Lease> = Api::namespaced(context.client.clone(), namespace);
-    // Also remove the label `milena.dev/renewal`, which hides a Lease from the other brokers' watches. This
-    // matters after a downgrade: a broker of an earlier Milena release never removes the label that its newer
-    // predecessor left behind, so its Lease would stay hidden.
-    let patch = json!({ "metadata": {
-        "labels": { names::RENEWAL: null },
-        "annotations": { names::OPERATOR_KEY: operator_annotation(key, epoch) },
-    }});
+    let annotations = json!({ names::OPERATOR_KEY: operator_annotation(key, epoch) });
+    // The label `milena.dev/renewal` hides a Lease from the other brokers' watches. After a downgrade to 0.1.0, the
+    // broker never removes its predecessor's label. All other Leases keep it: a lagging watch makes the operator
+    // repeat this patch, and notifying every broker each time would increase the lag.
+    let metadata = if handle.state().brokers.runs_first_release(broker) {
+        json!({ "annotations": annotations, "labels": { names::RENEWAL: null } })
+    } else {
+        json!({ "annotations": annotations })
+    };
+    let patch = json!({ "metadata": metadata });
     let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
     with_timeout(api.patch(&names::lease(cluster, broker), &parameters, &Patch::Merge(patch))).await
 }

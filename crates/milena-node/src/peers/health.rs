@@ -39,7 +39,7 @@ const POST_ELECTION_GRACE: Duration = Duration::from_millis(50);
 
 /// Added to [`POST_ELECTION_GRACE`] for each leader after the second that has the dead broker in an ISR, up to
 /// [`OPERATOR_GRACE`]. Many leaders that write at once conflict with each other and with the operator, whose single
-/// write would have served them all.
+/// write would have served them all. Applies only if the broker led no partition, as after a clean shutdown.
 const GRACE_PER_LEADER: Duration = Duration::from_millis(100);
 
 /// Maximum time that a request waits for a new leader after the old leader has disconnected. When a broker
@@ -344,7 +344,7 @@ impl BrokerHealth {
     /// Adjusts the operator's deadline to the progress of its elections for a dead broker's partitions.
     ///
     /// The grace period restarts while elections continue, because ISR changes would conflict with the operator's
-    /// writes and delay both. After the last election, it ends sooner if few leaders must change an ISR.
+    /// writes and delay both. It ends soon after the last election, because the operator has then made its writes.
     fn follow_elections(&mut self, broker: i32, image: &ClusterImage, now: Instant) {
         let Some(IsrRemoval::LeftToOperator(until)) = &mut self.death else {
             self.pending_elections = None;
@@ -352,7 +352,9 @@ impl BrokerHealth {
         };
         let states = || image.topics.values().flat_map(|topic| topic.partitions.iter().flatten());
         let pending = states().filter(|state| state.leader == Some(broker)).count();
-        if pending == 0 {
+        if pending == 0 && self.pending_elections.is_some() {
+            *until = (now + POST_ELECTION_GRACE).min(*until);
+        } else if pending == 0 {
             let affected = states().filter(|state| state.in_isr(broker).is_some());
             let leaders: BTreeSet<i32> = affected.filter_map(|state| state.leader).collect();
             let further = u32::try_from(leaders.len().saturating_sub(2)).unwrap_or(u32::MAX);

@@ -231,7 +231,7 @@ fn elections_that_were_seen_before_the_death_count() {
 }
 
 #[test]
-fn many_leaders_wait_longer_for_the_operator() {
+fn many_leaders_wait_longer_unless_the_operator_has_written() {
     for (leaders, grace_ms) in [(2, 50), (4, 250), (66, 1_000)] {
         let mut image = led_by(2, &[0, 1, 2]).as_ref().clone();
         let mut topic = image.topics.values().next().unwrap().as_ref().clone();
@@ -246,6 +246,11 @@ fn many_leaders_wait_longer_for_the_operator() {
         health.on_no_process(1, &image, begun);
         health.on_image(&image, begun + POST_ELECTION_GRACE / 2);
         assert_eq!(health.next_due(), Some(begun + Duration::from_millis(grace_ms)));
+
+        health.on_follower_connected(1, begun);
+        health.on_no_process(1, &led_by(1, &[0, 1, 2]), begun);
+        health.on_image(&image, begun);
+        assert_eq!(health.next_due(), Some(begun + POST_ELECTION_GRACE));
     }
 }
 

@@ -8,6 +8,7 @@
 
 mod annotations;
 mod events;
+mod exits;
 mod statuses;
 mod summary;
 mod write;
@@ -147,7 +148,7 @@ impl Task {
     /// responses back to the controller. Returns false if another reconcile is needed immediately.
     async fn reconcile(&mut self) -> bool {
         let begun = std::time::Instant::now();
-        self.apply_queued_exits();
+        exits::apply_queued(&self.handle, &mut self.exits, self.clock.now());
         let (processes, brokers) = {
             let state = self.handle.state();
             (state.brokers.processes(), state.brokers.evaluate(self.clock.now()))
@@ -156,7 +157,7 @@ impl Task {
             self.broker_client.confirm_live_brokers(processes, &self.last_brokers, &brokers).await;
         // Brokers that exited during the confirmations can share the same write.
         if !confirmed.is_empty() {
-            self.apply_queued_exits();
+            exits::apply_queued(&self.handle, &mut self.exits, self.clock.now());
         }
         let Some((plan, PlanBasis { cluster, versions })) = self.plan(confirmed) else { return true };
         let is_idle = plan.chunks.is_empty() && plan.answers.is_empty();
@@ -208,21 +209,6 @@ impl Task {
         }
         sleep(wait).await;
         is_idle && all_marked
-    }
-
-    /// Applies all reported exits, so that one write handles the brokers that fail together, such as a zone.
-    fn apply_queued_exits(&mut self) {
-        while let Ok(exit) = self.exits.try_recv() {
-            self.apply_exit(exit);
-            // With fewer live brokers, the expired Leases may now be the majority. The next pass probes them.
-            self.handle.wake_partitions.notify_one();
-        }
-    }
-
-    fn apply_exit(&self, (broker, epoch): ExitedProcess) {
-        let (namespace, name) = &self.handle.name;
-        tracing::info!(namespace, name, broker, epoch, "connection refused; the broker process has exited");
-        self.handle.state().brokers.apply_exit(broker, epoch, self.clock.now());
     }
 
     /// Removes the annotations of handled one-time requests, such as reassignments. Returns the delay before
@@ -309,7 +295,7 @@ impl Task {
             tokio::select! {
                 () = self.handle.wake_partitions.notified() => return,
                 () = self.context.wait_until_standby() => return,
-                Some(exit) = self.exits.recv() => return self.apply_exit(exit),
+                Some(exit) = self.exits.recv() => return exits::apply(&self.handle, exit, self.clock.now()),
                 () = sleep(wait) => {
                     let brokers = self.handle.state().brokers.evaluate(self.clock.now());
                     if is_due || brokers != self.last_brokers {

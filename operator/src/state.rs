@@ -153,7 +153,8 @@ pub struct Handle {
 }
 
 impl Handle {
-    fn new(name: ObjectName) -> Self {
+    /// Creates the handle of a cluster without any cached state.
+    pub fn new(name: ObjectName) -> Self {
         let state = State {
             cluster: None,
             requested: None,

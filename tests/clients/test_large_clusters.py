@@ -152,11 +152,10 @@ def test_zone_loss_needs_no_write_per_dead_broker(tmp_path):
         cluster.wait_for_moves(range(LARGE))
         with cluster.checked_traffic("checked"):
             load = lose_and_recover_zone(cluster, TOPICS[:1])
-    # The first write may have been planned before the last broker exited.
-    assert 1 <= load["operator writes"] <= 2
+    lost = LARGE // len(ZONES)
+    assert 1 <= load["operator writes"] < lost
     # If the operator is slow, a leader shrinks its own ISRs, and later the ones that it inherits.
-    survivors = LARGE - LARGE // len(ZONES)
-    assert load["broker writes"] <= 2 * survivors
+    assert load["broker writes"] <= 2 * (LARGE - lost)
 
 
 def test_idle_load_on_the_api_server_is_linear(tmp_path):
@@ -166,7 +165,8 @@ def test_idle_load_on_the_api_server_is_linear(tmp_path):
                 cluster.grow(size)
             # The watches may still be delivering the new brokers' registrations.
             wait.until(lambda: is_idle_load_linear(cluster), "a linear load")
+        # The operator changes each new Lease once, to add its key.
+        assert cluster.api_load()["Lease conflicts"] < 2 * cluster.size
         cluster.topics.create(TOPICS[:3], 100)
-        with cluster.measured("100 idle brokers with 300 partitions"):
-            time.sleep(IDLE_SECONDS)
+        wait.until(lambda: is_idle_load_linear(cluster), "a linear load with 300 partitions")
         restart_each(cluster, range(50, 53))

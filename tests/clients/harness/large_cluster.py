@@ -31,6 +31,8 @@ API_METRICS = {
     "broker writes": 'apiserver_request_total{code="200".*"kafkapartitions".*verb="PATCH".*',
     # Includes the attempts that the API server repeats because of a concurrent write.
     "etcd attempts": 'etcd_requests_total{.*operation="update".*kafkapartitions.*',
+    # A renewal conflicts if the operator has changed the Lease.
+    "Lease conflicts": 'apiserver_request_total{code="409".*"leases".*verb="PUT".*',
     "CPU seconds": "process_cpu_seconds_total",
 }
 

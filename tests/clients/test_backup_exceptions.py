@@ -1,7 +1,9 @@
 """A topic that cannot be saved does not stop the restore points of other topics."""
 
+import contextlib
 import os
 import subprocess
+import threading
 from pathlib import Path
 
 import pytest
@@ -9,6 +11,7 @@ import pytest
 from harness import broker as broker_module
 from harness import messages, wait
 from harness.backups import list_restore_points, milena, next_restore_point, wait_for_advice, wait_healthy
+from harness.buckets import Minio, Proxy
 from harness.records import Record
 from harness.transactions import Transaction
 from test_damage import RELEASED
@@ -33,6 +36,22 @@ def restore(start_broker, url, tmp_path):
     return lambda: start_broker(arguments=[f"--object-storage=file://{tmp_path}/new", f"--restore-from={url}"])
 
 
+@pytest.fixture
+def slow_bucket():
+    """A bucket whose large uploads share 700 kB/s, until its `fault` is cleared."""
+    link = threading.Lock()
+
+    def throttle(request, forward):
+        for _ in range(len(request.body) // 70_000):
+            with link:
+                proxy.closed.wait(0.1 if proxy.fault else 0)
+        return forward(request)
+
+    with contextlib.closing(Minio()) as server, contextlib.closing(Proxy(server)) as proxy:
+        proxy.fault = throttle
+        yield proxy
+
+
 def values(admin, topic):
     return [record.value for record in admin.read_all(topic, [0])]
 
@@ -52,9 +71,10 @@ def wait_for_exceptions(url, topics):
     wait.until(is_listed, f"a restore point that excepts {topics}")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("partitions", "before"),
-    [(1, {}), pytest.param(8, {**TIERED, COPY_DISABLE: "true"}, marks=pytest.mark.long)],
+    [(1, {}), (8, {**TIERED, COPY_DISABLE: "true"})],
     ids=["untiered", "disabled"],
 )
 def test_first_upload_shows_progress_beside_other_topics(start_broker, admin_of, url, restore, partitions, before):
@@ -77,6 +97,33 @@ def test_first_upload_shows_progress_beside_other_topics(start_broker, admin_of,
     alter(server, BROKER, "", {QUOTA: 1 << 30})
     wait_for_exceptions(url, [])
     wait_healthy(server)
+
+
+@pytest.mark.long
+def test_bulk_load_does_not_hold_up_other_topics_with_default_configs(slow_bucket, start_broker, admin_of):
+    url, env = slow_bucket.url("main"), slow_bucket.env()
+    server = start_broker(arguments=[f"--object-storage={url}"], env=env)
+    admin, payment = admin_of(server), os.urandom(500_000)
+
+    def take_restore_point(name):
+        """Creates a topic, which makes a restore point due. Returns the next restore point."""
+        count = len(wait.until(lambda: list_restore_points(url, env), "the first restore point"))
+        admin.create(name, **TIERED)
+        return wait.until(lambda: list_restore_points(url, env)[count:], "a restore point", every=2)[0]
+
+    for topic in ("payments", "ledger", "clicks"):
+        take_restore_point(topic)
+    transaction = Transaction(server, "app").write("ledger", b"booked").write("payments", b"paid")
+    assert transaction.write("clicks", b"clicked").end(True) == 0
+    admin.produce("payments", [Record(payment)] * 20)
+    admin.produce("clicks", [Record(bytes(500_000))] * 160)
+    assert take_restore_point("during").get("damaged") == ["clicks"]
+
+    slow_bucket.fault = None
+    arguments = [f"--object-storage={slow_bucket.url('new')}", f"--restore-from={url}"]
+    restored = admin_of(start_broker(arguments=arguments, env=env))
+    assert [values(restored, topic) for topic in ("ledger", "payments")] == [[b"booked"], [b"paid"] + [payment] * 20]
+    wait.until(lambda: "damaged" not in list_restore_points(url, env)[-1], "a complete restore point", every=2)
 
 
 @pytest.mark.parametrize(

@@ -5,13 +5,14 @@ reads `output`. All timeouts have their defaults. Prints `TIME ROLE PARTITION VA
 committed or read. Errors and the library's debug log go to standard error.
 """
 
+import contextlib
 import itertools
 import os
 import sys
 import threading
 import time
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
 BOOTSTRAP, PARTITIONS = sys.argv[1], int(sys.argv[2])
 INTERVAL_SECONDS = 0.25
@@ -57,39 +58,71 @@ def poll(consumer):
             yield message.partition(), message.value().decode()
 
 
-def commit(producer, topic, records, consumer=None):
-    """Writes the records in one transaction. Returns False if it had to be aborted."""
-    producer.begin_transaction()
-    try:
-        for partition, value in records:
-            producer.produce(topic, value, partition=partition)
-        if consumer:
-            positions = consumer.position(consumer.assignment())
-            retry(producer.send_offsets_to_transaction, positions, consumer.consumer_group_metadata())
-        retry(producer.commit_transaction)
-    except KafkaException as error:
-        if error.args[0].fatal():
-            raise
-        retry(producer.abort_transaction)
-        return False
-    for record in records:
-        report(threading.current_thread().name, *record)
-    return True
+def is_committed(record):
+    """Returns whether a `read_committed` consumer sees a delivered record whose transaction has ended."""
+    config = {"group.id": "check", "enable.auto.commit": False, "enable.partition.eof": True}
+    with contextlib.closing(Consumer({"bootstrap.servers": BOOTSTRAP, **config})) as consumer:
+        consumer.assign([TopicPartition(record.topic(), record.partition(), record.offset())])
+        while True:
+            message = consumer.poll()
+            if not message.error():
+                return message.offset() == record.offset()
+            if message.error().code() == KafkaError._PARTITION_EOF and message.offset() > record.offset():
+                return False
+
+
+class Writer:
+    """A transactional producer that is re-created after a fatal abort."""
+
+    def __init__(self, name):
+        self.name, self.producer = name, create_producer(name)
+
+    def commit(self, topic, records, consumer=None):
+        """Writes the records in one transaction. Returns False if it had to be aborted."""
+        producer, sent = self.producer, []
+        producer.begin_transaction()
+        try:
+            for partition, value in records:
+                producer.produce(topic, value, partition=partition, on_delivery=lambda _, record: sent.append(record))
+            if consumer:
+                positions = consumer.position(consumer.assignment())
+                retry(producer.send_offsets_to_transaction, positions, consumer.consumer_group_metadata())
+            retry(producer.commit_transaction)
+        except KafkaException as error:
+            if error.args[0].fatal():
+                raise
+            if self.abort(sent):
+                return False
+        for record in records:
+            report(self.name, *record)
+        return True
+
+    def abort(self, sent):
+        """Aborts the transaction of the `sent` records. Returns False if it had already committed."""
+        try:
+            retry(self.producer.abort_transaction)
+        except KafkaException as error:
+            # As on Kafka, an abort is fatal if the coordinator has accepted the commit, or none of the partitions.
+            if error.args[0].code() != KafkaError.INVALID_TXN_STATE:
+                raise
+            self.producer = create_producer(self.name)
+            return not sent or any(record.error() for record in sent) or not is_committed(sent[0])
+        return True
 
 
 def write():
-    producer = create_producer("write")
+    writer = Writer("write")
     for number in itertools.count():
-        while not commit(producer, "input", [(partition, str(number)) for partition in range(PARTITIONS)]):
+        while not writer.commit("input", [(partition, str(number)) for partition in range(PARTITIONS)]):
             time.sleep(INTERVAL_SECONDS)
         time.sleep(INTERVAL_SECONDS)
 
 
 def copy():
-    producer, consumer = create_producer("copy"), create_consumer("copy", "input", auto_commit=False)
+    writer, consumer = Writer("copy"), create_consumer("copy", "input", auto_commit=False)
     while True:
         records = list(poll(consumer))
-        if records and not commit(producer, "output", records, consumer):
+        if records and not writer.commit("output", records, consumer):
             for position in retry(consumer.committed, consumer.assignment()):
                 position.offset = position.offset if position.offset >= 0 else OFFSET_BEGINNING
                 consumer.seek(position)

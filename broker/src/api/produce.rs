@@ -232,7 +232,12 @@ impl Appended {
                 pacer.record(produced.bytes, replica.reader().write_backlog_percent());
             }
         }
-        if pacer.pause().is_some() {
+        // A backlog also arises briefly while write-back speeds up. A faster disk would not prevent that.
+        let is_saturated = |outcome: &Outcome| match outcome {
+            Outcome::Appended(replica, _) => replica.reader().is_disk_saturated(),
+            _ => false,
+        };
+        if pacer.pause().is_some() && self.outcomes.0.iter().any(is_saturated) {
             let peer = self.call.peer();
             self.call.node.limits.overloads.report(Reason::HeavyWriters.as_str(), Instant::now().into_std(), || {
                 format!(

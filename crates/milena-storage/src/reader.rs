@@ -56,6 +56,11 @@ impl LogReader {
         self.shared.disk.get().map_or(0, |disk| disk.write_back().backlog_percent())
     }
 
+    /// Returns whether write-back has stopped gaining throughput from more writes in flight to the log's disk.
+    pub fn is_disk_saturated(&self) -> bool {
+        self.shared.disk.get().is_some_and(|disk| disk.write_back().is_saturated())
+    }
+
     /// Returns the truncation counter. If it changes, records read earlier may no longer be in the log.
     pub fn truncations(&self) -> u64 {
         self.shared.truncations()

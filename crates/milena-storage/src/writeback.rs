@@ -11,6 +11,7 @@
 
 mod backlog;
 mod state;
+mod window;
 
 use std::{
     collections::VecDeque,
@@ -18,9 +19,9 @@ use std::{
     io,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use parking_lot::{Condvar, Mutex};
@@ -29,10 +30,12 @@ use crate::{dir::Disk, error::StorageError, fs, log::Shared, segment::Segment};
 
 use backlog::Backlog;
 pub(crate) use state::WriteBackState;
+use window::Window;
 
 /// Interval between checks of growing segments.
 const INTERVAL: Duration = Duration::from_millis(50);
-/// Backlog from which the thread does not wait for the next interval, in percent of the limit on dirty pages.
+/// Backlog from which write-back is behind, in percent of the limit on dirty pages. The thread then adapts its
+/// window, and does not wait for the next interval.
 const URGENT_PERCENT: u32 = 5;
 /// Idle time after which the thread exits. The next append starts a new one.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -45,9 +48,8 @@ const MIN_REQUEST_BYTES: u64 = 256 << 10;
 const MAX_REQUEST_BYTES: u64 = 1 << 20;
 /// Alignment of write-back requests in bytes. Pages are 4 KiB, or up to 64 KiB on arm64.
 const PAGE: u64 = 64 << 10;
-/// Limit on write-back bytes in flight until the broker applies its config. It is small, because the file
-/// system journal waits for writes in flight, and appends wait for the journal.
-const DEFAULT_IN_FLIGHT: u64 = 1 << 20;
+/// Limit on write-back bytes in flight until the broker applies its config.
+const DEFAULT_IN_FLIGHT: u64 = 256 << 20;
 
 /// The write-back queue of one data directory.
 pub(crate) struct WriteBack {
@@ -57,6 +59,8 @@ pub(crate) struct WriteBack {
     /// to the kernel.
     in_flight: AtomicU64,
     backlog: Backlog,
+    /// The latest result of [`Window::is_saturated`].
+    is_saturated: AtomicBool,
 }
 
 #[derive(Default)]
@@ -83,18 +87,32 @@ struct StartedRange {
     file: Arc<File>,
     position: u64,
     len: u64,
+    began: Instant,
+    /// Bytes in flight at the start, including this range.
+    in_flight: u64,
 }
 
 impl WriteBack {
     /// Creates the queue of the directory `root`.
     pub(crate) fn new(root: &File) -> WriteBack {
         let in_flight = AtomicU64::new(DEFAULT_IN_FLIGHT);
-        WriteBack { queue: Mutex::default(), wake: Condvar::new(), in_flight, backlog: Backlog::new(root) }
+        WriteBack {
+            queue: Mutex::default(),
+            wake: Condvar::new(),
+            in_flight,
+            backlog: Backlog::new(root),
+            is_saturated: AtomicBool::new(false),
+        }
     }
 
     /// Returns the bytes that wait for write-back, in percent of the kernel's limit on dirty pages.
     pub(crate) fn backlog_percent(&self) -> u32 {
         self.backlog.percent()
+    }
+
+    /// Returns whether write-back has found that it cannot write faster.
+    pub(crate) fn is_saturated(&self) -> bool {
+        self.is_saturated.load(Ordering::Relaxed)
     }
 
     /// Sets the limit on bytes in flight. 0 leaves write-back to the kernel.
@@ -143,10 +161,11 @@ impl WriteBack {
 
     /// Waits for the next interval, or for work if `growing` is empty, and adds newly queued segments to it.
     /// Returns `false` when the thread should exit.
-    fn next(&self, growing: &mut Vec<GrowingSegment>) -> bool {
+    fn next(&self, growing: &mut Vec<GrowingSegment>, window: &mut Window) -> bool {
         if growing.is_empty() {
             self.backlog.set(0);
         } else if self.backlog.percent() < URGENT_PERCENT {
+            window.on_caught_up();
             std::thread::sleep(INTERVAL);
         }
         let mut queue = self.queue.lock();
@@ -175,13 +194,13 @@ fn needs_check(segment: &Segment) -> bool {
 
 fn work(disk: &Disk) {
     let (mut growing, mut started) = (Vec::new(), InFlight::default());
-    while disk.write_back().next(&mut growing) {
-        let limit = disk.write_back().in_flight.load(Ordering::Relaxed);
-        let backlog = &disk.write_back().backlog;
+    let write_back = disk.write_back();
+    while write_back.next(&mut growing, &mut started.window) {
+        let (limit, backlog) = (write_back.in_flight.load(Ordering::Relaxed), &write_back.backlog);
+        started.window.set_max_bytes(limit.min(backlog.max_in_flight()));
         backlog.set(growing.iter().map(GrowingSegment::due_bytes).sum());
-        growing.retain_mut(|entry| {
-            entry.send_due_pages(&mut started, limit, backlog) && !entry.dequeue_if_idle()
-        });
+        growing
+            .retain_mut(|entry| entry.send_due_pages(&mut started, write_back) && !entry.dequeue_if_idle());
         if growing.is_empty() {
             started.wait_until_below(0);
         }
@@ -196,10 +215,10 @@ impl GrowingSegment {
     }
 
     /// Starts write-back of the pages that are due. Returns `false` if write-back of this segment must stop.
-    fn send_due_pages(&mut self, started: &mut InFlight, limit: u64, backlog: &Backlog) -> bool {
+    fn send_due_pages(&mut self, started: &mut InFlight, write_back: &WriteBack) -> bool {
         let size = self.segment.size();
         let state = &self.segment.write_back;
-        if limit == 0 {
+        if started.window.bytes() == 0 {
             state.clear_queued();
             return false;
         }
@@ -215,8 +234,12 @@ impl GrowingSegment {
                     return false;
                 }
             }
-            backlog.subtract(len);
-            started.wait_until_below(limit);
+            write_back.backlog.subtract(len);
+            if write_back.backlog.percent() < URGENT_PERCENT {
+                started.window.on_caught_up();
+            }
+            started.wait_until_below(started.window.bytes());
+            write_back.is_saturated.store(started.window.is_saturated(), Ordering::Relaxed);
         }
         state.set_up_to(from);
         true
@@ -242,6 +265,7 @@ impl GrowingSegment {
 struct InFlight {
     started: VecDeque<StartedRange>,
     bytes: u64,
+    window: Window,
 }
 
 impl InFlight {
@@ -253,6 +277,7 @@ impl InFlight {
         len: u64,
     ) -> Result<(), StorageError> {
         let file = segment.file()?;
+        let began = Instant::now();
         let path = || segment.path();
         fs::start_write_back(&file, position, len)
             .map_err(|error| StorageError::not_synced("write back", path(), error))?;
@@ -263,6 +288,8 @@ impl InFlight {
             file,
             position,
             len,
+            began,
+            in_flight: self.bytes,
         });
         Ok(())
     }
@@ -279,6 +306,7 @@ impl InFlight {
                     &StorageError::not_synced("write back", range.segment.path(), error),
                 );
             }
+            self.window.on_completion(range.len, range.in_flight, range.began.elapsed());
         }
     }
 }

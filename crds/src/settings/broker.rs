@@ -790,9 +790,9 @@ pub const BROKER_SETTINGS: &[Setting] = &[
     setting(
         "milena.log.writeback.inflight.bytes",
         long(0),
-        "1048576",
+        "268435456",
         "Maximum bytes per disk that the broker has asked the kernel to write out early, before any fsync. \
-         Higher values increase throughput but delay other disk I/O; 0 leaves writeback to the kernel.",
+         The broker uses more than 1 MiB only if that raises the throughput. 0 leaves writeback to the kernel.",
     ),
     setting(
         "milena.login.max.connections",

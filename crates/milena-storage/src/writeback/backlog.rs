@@ -41,6 +41,12 @@ impl Backlog {
         let _ = self.bytes.fetch_update(Relaxed, Relaxed, |all| Some(all.saturating_sub(bytes)));
     }
 
+    /// Returns the most bytes that may be in flight. The kernel counts them as dirty, and stalls writers from 3/4
+    /// of its limit. Pacing lets the backlog reach about a third.
+    pub(super) fn max_in_flight(&self) -> u64 {
+        self.limit / 3
+    }
+
     /// Returns the backlog in percent of the limit.
     pub(super) fn percent(&self) -> u32 {
         let percent = self.bytes.load(Relaxed).saturating_mul(100).checked_div(self.limit);

@@ -144,11 +144,8 @@ fn failed_write_back_counts_as_data_loss() {
         mounted.disk(|disk| disk.plan(Plan { failure, ..Plan::default() }));
         let segment = log.shared.segments()[0].clone();
         let mut in_flight = InFlight::default();
-        GrowingSegment { log: log.shared.clone(), segment, seen: 0 }.send_due_pages(
-            &mut in_flight,
-            MAX_REQUEST_BYTES,
-            &log.shared.disk.get().unwrap().write_back().backlog,
-        );
+        GrowingSegment { log: log.shared.clone(), segment, seen: 0 }
+            .send_due_pages(&mut in_flight, log.shared.disk.get().unwrap().write_back());
         in_flight.wait_until_below(0);
         assert_eq!(mounted.disk(|disk| disk.failed().len()), 1, "{errno:?} after {after}");
         assert!(dir.failure().is_some(), "{errno:?} after {after}: the directory is still online");

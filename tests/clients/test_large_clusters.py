@@ -165,8 +165,8 @@ def test_idle_load_on_the_api_server_is_linear(tmp_path):
                 cluster.grow(size)
             # The watches may still be delivering the new brokers' registrations.
             wait.until(lambda: is_idle_load_linear(cluster), "a linear load")
-        # The operator changes each new Lease once, to add its key.
-        assert cluster.api_load()["Lease conflicts"] < 2 * cluster.size
+        # The operator changes each new Lease twice, to add its key and an owner.
+        assert cluster.api_load()["Lease conflicts"] < 3 * cluster.size
         cluster.topics.create(TOPICS[:3], 100)
         wait.until(lambda: is_idle_load_linear(cluster), "a linear load with 300 partitions")
         restart_each(cluster, range(50, 53))

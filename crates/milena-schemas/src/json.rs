@@ -285,7 +285,15 @@ pub fn parse_integer(digits: &str) -> Option<i128> {
     digits.parse().ok().or_else(|| Decimal::parse(digits)?.rescale(0)?.unscaled.try_into().ok())
 }
 
+#[cfg(test)]
+thread_local! {
+    /// Total number of members in the objects that [`find`] has searched.
+    pub static SEARCHED_MEMBERS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}
+
 pub fn find<'a>(members: &'a [(String, Json)], name: &str) -> Option<&'a Json> {
+    #[cfg(test)]
+    SEARCHED_MEMBERS.set(SEARCHED_MEMBERS.get() + members.len());
     members.iter().find(|(candidate, _)| candidate == name).map(|(_, value)| value)
 }
 

@@ -1,6 +1,6 @@
 //! Resolves `$ref`. Nothing is fetched: other documents come only from the schema's references.
 
-use std::collections::HashMap;
+use std::collections::hash_map::{Entry, HashMap};
 use std::rc::Rc;
 
 use crate::Error;
@@ -19,11 +19,28 @@ pub struct Index<'a> {
     id_keyword: &'static str,
     /// Documents by name and by `$id`, and anchors by `URL#anchor`.
     targets: HashMap<String, ScopedSchema<'a>>,
+    /// The values that a `$ref` has pointed into. Each is scanned once, however many `$ref`s point into it.
+    scopes: HashMap<*const Json, Scope<'a>>,
+}
+
+/// A JSON value that is indexed for lookups, such as the value of `$defs`.
+struct Scope<'a> {
+    /// The base URL that applies inside the value.
+    base: Rc<str>,
+    /// The members, sorted by name.
+    members: Vec<&'a (String, Json)>,
+}
+
+impl<'a> Scope<'a> {
+    fn get(&self, name: &str) -> Option<&'a Json> {
+        let index = self.members.binary_search_by(|member| member.0.as_str().cmp(name)).ok()?;
+        self.members.get(index).copied().map(|member| &member.1)
+    }
 }
 
 impl<'a> Index<'a> {
     pub fn new(id_keyword: &'static str) -> Self {
-        Self { id_keyword, targets: HashMap::new() }
+        Self { id_keyword, targets: HashMap::new(), scopes: HashMap::new() }
     }
 
     pub fn add_document(&mut self, url: &str, document: &'a Json, budget: &mut Budget) -> Result<(), Error> {
@@ -52,13 +69,28 @@ impl<'a> Index<'a> {
 
     /// Returns the base URL that applies inside `json`.
     pub fn enter(&self, json: &Json, outer: &Rc<str>) -> Result<Rc<str>, Error> {
-        let Some(id) = json.get_str(self.id_keyword) else { return Ok(outer.clone()) };
-        let base = join(outer, id);
-        check_name_length(&base)?;
-        Ok(base.into())
+        base_url(json.get_str(self.id_keyword), outer)
     }
 
-    pub fn find(&self, reference: &str, base: &str, budget: &mut Budget) -> Result<ScopedSchema<'a>, Error> {
+    /// Returns the index of `json`, and builds it on first use.
+    fn scope(&mut self, json: &'a Json, outer: &Rc<str>) -> Result<&Scope<'a>, Error> {
+        let scope = match self.scopes.entry(std::ptr::from_ref(json)) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => {
+                let mut members = Vec::from_iter(json.members());
+                members.sort_unstable_by(|a, b| a.0.cmp(&b.0));
+                entry.insert(Scope { base: base_url(json.get_str(self.id_keyword), outer)?, members })
+            }
+        };
+        Ok(scope)
+    }
+
+    pub fn find(
+        &mut self,
+        reference: &str,
+        base: &str,
+        budget: &mut Budget,
+    ) -> Result<ScopedSchema<'a>, Error> {
         let (written, fragment) = reference.split_once('#').unwrap_or((reference, ""));
         let url = join(base, written);
         let Some((mut json, mut base)) =
@@ -75,24 +107,32 @@ impl<'a> Index<'a> {
         let missing = || Error(format!("$ref points to {}, which does not exist", shorten(reference, 200)));
         let fragment = decode_percents(fragment);
         if !fragment.is_empty() && !fragment.starts_with('/') {
-            return self
-                .targets
-                .get(&format!("{}#{fragment}", self.enter(json, &base)?))
-                .cloned()
-                .ok_or_else(missing);
+            let anchor = format!("{}#{fragment}", self.scope(json, &base)?.base);
+            return self.targets.get(&anchor).cloned().ok_or_else(missing);
         }
         for step in fragment.split('/').skip(1) {
+            // The charge decides which schemas are accepted. If it were lower, a broker of release 0.2.1
+            // could not load every schema that this broker stores.
             budget.spend(1 + json.members().len() / 256)?;
-            base = self.enter(json, &base)?;
+            let scope = self.scope(json, &base)?;
+            base = scope.base.clone();
             let step = step.replace("~1", "/").replace("~0", "~");
-            let next = json.get(&step).or_else(|| json.items().get(step.parse::<usize>().ok()?));
+            let next = scope.get(&step).or_else(|| json.items().get(step.parse::<usize>().ok()?));
             // If the `$ref` path says `$defs` but the schema has only `definitions`, use that, as Confluent's
             // registry does.
             json =
-                next.or_else(|| json.get("definitions").filter(|_| step == "$defs")).ok_or_else(missing)?;
+                next.or_else(|| scope.get("definitions").filter(|_| step == "$defs")).ok_or_else(missing)?;
         }
         Ok((json, base))
     }
+}
+
+/// Returns the base URL of a schema that has this `$id`.
+fn base_url(id: Option<&str>, outer: &Rc<str>) -> Result<Rc<str>, Error> {
+    let Some(id) = id else { return Ok(outer.clone()) };
+    let base = join(outer, id);
+    check_name_length(&base)?;
+    Ok(base.into())
 }
 
 /// Resolves `relative` against `base` and removes the fragment.
@@ -130,4 +170,51 @@ fn decode_percents(text: &str) -> String {
         bytes.extend(rest.bytes());
     }
     String::from_utf8_lossy(&bytes).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::json::SEARCHED_MEMBERS;
+    use crate::json_schema::{Schema, bundle, compare};
+
+    /// Builds a schema from `outline`. Each `<member>` is repeated `count` times, with its number in place of
+    /// `THIS` and the following number in place of `NEXT`.
+    fn expand(outline: &str, count: usize) -> String {
+        let mut text = String::new();
+        for (index, part) in outline.split(['<', '>']).enumerate() {
+            let copies = if index.is_multiple_of(2) { 1 } else { count };
+            let copy = |n: usize| part.replace("THIS", &n.to_string()).replace("NEXT", &(n + 1).to_string());
+            text += &Vec::from_iter((0..copies).map(copy)).join(",");
+        }
+        text.replace("LAST", &count.to_string()).replace('\'', "\"")
+    }
+
+    const CHAIN: &str = "{'$ref':'#/d/0','d':{<'THIS':{'$ref':'#/d/NEXT'}>,'LAST':{}}}";
+
+    #[test]
+    fn resolving_references_takes_linear_work() {
+        for outline in [
+            CHAIN,
+            "{'$ref':'#/d/0','d':{<'THIS':{'$ref':'#/d/NEXT'}>,'LAST':{'$ref':'#'}}}",
+            "{'properties':{<'THIS':{'$ref':'#/d/0'}>},'d':{<'THIS':{'$ref':'#/d/NEXT'}>,'LAST':{}}}",
+            "{'properties':{<'THIS':{'$ref':'#/$defs/a'}>},<'THIS':0>,'definitions':{'a':{}}}",
+            "{'properties':{<'THIS':{'$ref':'#aTHIS'}>},<'THIS':{'$anchor':'aTHIS'}>}",
+        ] {
+            let [small, large] = [500, 1_000].map(|count| {
+                SEARCHED_MEMBERS.set(0);
+                let schema = Schema::parse(&expand(outline, count), &[]).unwrap();
+                schema.check_keywords().unwrap();
+                // Both reject a long chain as nested too deeply.
+                drop((compare(&schema, &schema, false), bundle::build(&schema)));
+                SEARCHED_MEMBERS.get()
+            });
+            assert!(small > 0 && large <= 2 * small + 100, "{outline}: {small} and {large} members");
+        }
+    }
+
+    #[test]
+    fn chain_length_limit_matches_earlier_releases() {
+        Schema::parse(&expand(CHAIN, 21_000), &[]).unwrap();
+        assert!(Schema::parse(&expand(CHAIN, 22_000), &[]).unwrap_err().0.contains("too complex"));
+    }
 }

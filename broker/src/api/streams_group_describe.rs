@@ -144,16 +144,15 @@ fn subtopology(part: streams::Subtopology) -> Subtopology {
 }
 
 /// Converts internal topics for the response, sorted by name.
-fn internal_topics(topics: Vec<InternalTopic>) -> Vec<TopicInfo> {
-    let mut infos: Vec<TopicInfo> = Vec::with_capacity(topics.len());
-    for InternalTopic { name, partitions, replication_factor, configs } in topics {
-        let place = infos.partition_point(|info| info.name.as_str() < name.as_str());
-        infos.insert(
-            place,
-            TopicInfo { name: text(name), partitions, replication_factor, topic_configs: pairs(configs) },
-        );
-    }
-    infos
+fn internal_topics(mut topics: Vec<InternalTopic>) -> Vec<TopicInfo> {
+    topics.sort_unstable_by(|one, other| one.name.cmp(&other.name));
+    let info = |InternalTopic { name, partitions, replication_factor, configs }| TopicInfo {
+        name: text(name),
+        partitions,
+        replication_factor,
+        topic_configs: pairs(configs),
+    };
+    topics.into_iter().map(info).collect()
 }
 
 fn pairs(pairs: Pairs) -> Vec<KeyValue> {

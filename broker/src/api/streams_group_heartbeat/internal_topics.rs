@@ -26,8 +26,6 @@ use crate::api::{Call, create_topics, strings::text};
 const WAIT: Duration = Duration::from_secs(1);
 /// Maximum number of topic creation errors that a heartbeat's status lists. Further errors are only counted.
 const NAMED_FAILURES: usize = 3;
-/// Maximum number of topics that are created at a time. Each takes kilobytes of memory meanwhile.
-const CONCURRENT_CREATIONS: usize = 256;
 
 /// Creates the topics that the heartbeat found missing, and adds any errors to its status.
 pub async fn create(call: &Call, mirrors: &Arc<Mirrors>, heartbeat: &mut Heartbeat) {
@@ -84,15 +82,12 @@ async fn create_all(
     topics: Vec<InternalTopic>,
     check_only: bool,
 ) -> Vec<String> {
-    let (topics, mut outcomes): (Vec<CreatableTopic>, _) =
-        (topics.into_iter().map(creatable).collect(), Vec::new());
-    for some in topics.chunks(CONCURRENT_CREATIONS) {
-        let mut jobs = Vec::new();
-        for topic in some {
-            jobs.push(create_topics::create(&call, &mirrors, topic, check_only, Duration::ZERO));
-        }
-        outcomes.extend(join_all(jobs).await);
+    let topics: Vec<CreatableTopic> = topics.into_iter().map(creatable).collect();
+    let mut jobs = Vec::new();
+    for topic in &topics {
+        jobs.push(create_topics::create(&call, &mirrors, topic, check_only, Duration::ZERO));
     }
+    let outcomes = join_all(jobs).await;
     // Two errors are harmless. A timeout is expected, because the creation does not wait for partition
     // leaders. A topic may already exist because another group member created it first.
     let harmless = [ResponseError::RequestTimedOut, ResponseError::TopicAlreadyExists];

@@ -487,3 +487,30 @@ fn topology_description_requests_back_off() {
     app.world.advance_to(300_000);
     assert_eq!(app.heartbeat_without_applying("b-1").unwrap().wants_description, Some(0));
 }
+
+#[test]
+fn many_internal_topics_are_created_in_batches_across_a_coordinator_move() {
+    let mut topology = counting();
+    topology.subtopologies[0].changelogs = (0..600).map(|n| internal(&format!("store-{n}"), 0)).collect();
+    let mut app = App { topology: Arc::new(topology), ..App::new(2, |_| {}) };
+    for size in [256, 256, 88] {
+        let heartbeat = app.heartbeat_without_applying("a-1").unwrap();
+        assert_eq!((heartbeat.missing_topics.len(), heartbeat.creates_topics), (size, true));
+        app.topics.0.extend(heartbeat.missing_topics.into_iter().map(|topic| (topic.name, topic.partitions)));
+        app.world.advance_to(app.world.now_ms + 5_000);
+        if app.topics.0.len() > 500 {
+            app.world.move_coordinator(0);
+        }
+    }
+    app.settle();
+    assert_eq!(app.has("a-1", Role::Active), [0, 1]);
+}
+
+#[test]
+fn repeated_source_topic_is_listed_once_per_endpoint() {
+    let mut topology = counting();
+    topology.subtopologies[0].source_topics = vec!["in".to_owned(); 3];
+    let mut app = App { topology: Arc::new(topology), ..App::new(2, |_| {}) };
+    let endpoints = app.heartbeat_without_applying("a-1").unwrap().endpoints.unwrap();
+    assert_eq!(endpoints[0].active, [("in".to_owned(), vec![0, 1])]);
+}

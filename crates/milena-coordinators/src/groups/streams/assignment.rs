@@ -196,7 +196,7 @@ impl<R> Group<R> {
 fn processed(layout: &Layout, offsets: &Offsets) -> TaskOffsets {
     let mut processed = TaskOffsets::new();
     for part in layout.topology.subtopologies.iter().filter(|part| !part.changelogs.is_empty()) {
-        for (partition, committed) in part.inputs().flat_map(|topic| offsets.of_topic(topic)) {
+        for (partition, committed) in part.distinct_inputs().flat_map(|topic| offsets.of_topic(topic)) {
             let sum = processed.entry(Task { subtopology: part.id.clone(), partition }).or_default();
             *sum = sum.saturating_add(committed.value.offset);
         }

@@ -2,7 +2,7 @@
 //!
 //! Kafka Streams shows the messages to users, so they match Kafka's.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::requests::{MAX_TASKS, Status, StatusCode};
@@ -23,6 +23,8 @@ pub(super) struct Layout {
     pub(super) hash: i64,
     /// The partition count of each existing topic of the topology.
     pub(super) partitions: BTreeMap<String, i32>,
+    /// The task count of each subtopology, which is valid once all topics exist.
+    task_counts: BTreeMap<Arc<str>, i32>,
     /// The reason why tasks cannot be assigned, if any.
     pub(super) problem: Option<Status>,
     /// Internal topics to create, with their partition counts.
@@ -64,7 +66,12 @@ impl Layout {
                 return Err(Refusal::new(Error::StreamsInvalidTopology, message));
             }
         };
-        Ok(Self { topology, topics_version: known.version, hash, partitions, problem, missing })
+        let mut task_counts = BTreeMap::new();
+        for part in &topology.subtopologies {
+            let count = part.inputs().filter_map(|topic| partitions.get(topic).copied()).max();
+            task_counts.insert(part.id.clone(), count.unwrap_or(0));
+        }
+        Ok(Self { topology, topics_version: known.version, hash, partitions, task_counts, problem, missing })
     }
 
     pub(super) fn is_ready(&self) -> bool {
@@ -80,16 +87,11 @@ impl Layout {
         self.missing.iter().any(is_short)
     }
 
-    /// Returns the task count of a subtopology, once all topics exist.
-    pub(super) fn task_count(&self, part: &Subtopology) -> i32 {
-        part.inputs().filter_map(|topic| self.partitions.get(topic).copied()).max().unwrap_or(0)
-    }
-
     /// Returns all tasks in sorted order, each with a flag that marks it as stateful.
     pub(super) fn tasks(&self) -> Vec<(Task, bool)> {
         let mut tasks = Vec::new();
         for part in &self.topology.subtopologies {
-            for partition in 0..self.task_count(part) {
+            for partition in 0..self.task_counts.get(&part.id).copied().unwrap_or(0) {
                 tasks.push((Task { subtopology: part.id.clone(), partition }, !part.changelogs.is_empty()));
             }
         }
@@ -99,7 +101,7 @@ impl Layout {
     /// Checks that the task exists in the topology.
     pub(super) fn check_task(&self, task: &Task) -> Result<(), Refusal> {
         let Task { subtopology: id, partition } = task;
-        let message = match self.topology.subtopology(id).map(|part| self.task_count(part)) {
+        let message = match self.task_counts.get(id).copied() {
             Some(count) if (0..count).contains(partition) => return Ok(()),
             Some(count) => format!(
                 "Task {partition} for subtopology {id} is invalid. Number of tasks for this subtopology: {count}"
@@ -189,33 +191,49 @@ fn repartition_counts(parts: &[Subtopology], existing: &Counts) -> Result<Counts
         }
         counts.insert(topic.name.clone(), topic.partitions);
     }
-    let mut open: Vec<&Subtopology> = parts.iter().collect();
-    // The partition counts can depend on the order of the subtopologies. Sort by numeric id, as Kafka Streams
-    // does when it creates repartition topics itself.
-    open.sort_unstable_by(|one, other| (one.id.len(), &one.id).cmp(&(other.id.len(), &other.id)));
-    while !open.is_empty() {
-        let before = open.len();
-        open.retain(|part| {
-            let fed = part.repartition_sources.iter().filter_map(|topic| counts.get(&topic.name));
-            let Some(widest) =
-                fed.chain(part.source_topics.iter().filter_map(|name| existing.get(name))).max()
-            else {
-                return part.repartition_sinks.iter().any(|name| !counts.contains_key(name));
-            };
-            let widest = *widest;
-            for name in &part.repartition_sinks {
-                counts.entry(name.clone()).or_insert(widest);
-            }
-            false
-        });
-        if open.len() == before {
-            return failed(". There may be loops in the topology that cannot be resolved.");
-        }
+    propagate_counts(parts, existing, &mut counts);
+    if parts.iter().flat_map(|part| &part.repartition_sinks).any(|name| !counts.contains_key(name)) {
+        return failed(". There may be loops in the topology that cannot be resolved.");
     }
     if read().any(|topic| !counts.contains_key(&topic.name)) {
         return failed(", because a repartition source topic is never used as a sink topic.");
     }
     Ok(counts)
+}
+
+/// Gives each repartition topic without a partition count the largest known count among its writer's inputs.
+///
+/// The result can depend on the order of the subtopologies. Kafka Streams passes over them repeatedly in the
+/// order of their numeric ids. This function keeps that order, but returns to a subtopology only when one of
+/// its inputs has received a count, so it visits each subtopology at most twice.
+fn propagate_counts(parts: &[Subtopology], existing: &Counts, counts: &mut Counts) {
+    let mut parts: Vec<&Subtopology> = parts.iter().collect();
+    parts.sort_unstable_by(|one, other| (one.id.len(), &one.id).cmp(&(other.id.len(), &other.id)));
+    // The remaining visits, as pairs of a pass number and an index into `parts`.
+    let mut visits: BTreeSet<(usize, usize)> = (0..parts.len()).map(|index| (0, index)).collect();
+    let mut waiting_readers: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
+    let mut rescheduled = BTreeSet::new();
+    while let Some((pass, index)) = visits.pop_first() {
+        #[cfg(test)]
+        tests::VISITS.set(tests::VISITS.get() + 1);
+        let Some(part) = parts.get(index) else { continue };
+        let fed = part.repartition_sources.iter().filter_map(|topic| counts.get(&topic.name));
+        let sources = part.source_topics.iter().filter_map(|name| existing.get(name));
+        let Some(widest) = fed.chain(sources).max().copied() else {
+            for topic in &part.repartition_sources {
+                waiting_readers.entry(topic.name.as_str()).or_default().push(index);
+            }
+            continue;
+        };
+        for name in &part.repartition_sinks {
+            counts.entry(name.clone()).or_insert(widest);
+            for reader in waiting_readers.remove(name.as_str()).unwrap_or_default() {
+                if rescheduled.insert(reader) {
+                    visits.insert((pass + usize::from(reader < index), reader));
+                }
+            }
+        }
+    }
 }
 
 /// Gives the repartition topics of a join the same partition count as its other topics.
@@ -281,3 +299,6 @@ fn summarize(mut names: Vec<&str>) -> String {
     let named = names.join(", ");
     if more == 0 { named } else { format!("{named} and {more} additional topics") }
 }
+
+#[cfg(test)]
+mod tests;

@@ -30,10 +30,10 @@ impl<R> Group<R> {
 
     /// Returns whether the member runs the tasks of these partitions and already ran them in `epoch`.
     fn has_run_since(&self, member: &Member, topic: &CommitTopic, epoch: i32) -> bool {
-        let part = self.state.topology.as_ref().and_then(|topology| topology.reader_of(&topic.name));
+        let reader = self.state.readers.get(&topic.name);
         topic.partitions.iter().all(|one| {
-            let Some(part) = part else { return false };
-            let task = (Role::Active, Task { subtopology: part.id.clone(), partition: one.partition });
+            let Some(reader) = reader else { return false };
+            let task = (Role::Active, Task { subtopology: reader.clone(), partition: one.partition });
             let since = member.current.assigned.get(&task).or(member.current.revoking.get(&task));
             since.is_some_and(|since| *since <= epoch)
         })
@@ -80,6 +80,6 @@ impl<R> Group<R> {
 
     /// Returns whether the group has members and its topology reads `topic`.
     pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
-        !self.is_empty() && self.state.topology.as_ref().is_some_and(|all| all.reader_of(topic).is_some())
+        !self.is_empty() && self.state.readers.contains_key(topic)
     }
 }

@@ -15,7 +15,7 @@ use crate::groups::log::streams::{
 pub const MAX_TASKS: usize = 50_000;
 const MAX_TOPOLOGY_BYTES: usize = 512 * 1024;
 const MAX_TAG_BYTES: usize = 32 * 1024;
-/// Maximum number of subtopologies, because resolving a topology can take quadratic time.
+/// Maximum number of subtopologies per group.
 const MAX_SUBTOPOLOGIES: usize = 2_000;
 /// Maximum size of a subtopology id, in bytes. The ids that Kafka Streams sends are short decimal numbers.
 const MAX_SUBTOPOLOGY_ID_BYTES: usize = 255;
@@ -203,7 +203,7 @@ pub struct Heartbeat {
     pub endpoints_epoch: i32,
     /// The partitions that each interactive query endpoint serves, or `None` if they are unchanged.
     pub endpoints: Option<Vec<EndpointPartitions>>,
-    /// Internal topics that do not exist.
+    /// The next batch of internal topics to create. Later heartbeats return the other missing topics.
     pub missing_topics: Vec<InternalTopic>,
     /// Whether the broker must create `missing_topics` now, using this member's permissions. To limit
     /// retries, it is false for half a heartbeat interval after each attempt.

@@ -20,6 +20,9 @@ use crate::groups::log::streams::{MemberMetadata, Role, StreamsRecord, Tasks, by
 /// Maximum time that a heartbeat waits for the assignor. The client's later requests are blocked during the
 /// wait.
 const MAX_WAIT_MS: i64 = 1_000;
+/// Maximum number of internal topics that one heartbeat authorizes, validates and creates. Every member's
+/// heartbeat repeats this work until the topics exist.
+const TOPICS_PER_HEARTBEAT: usize = 256;
 /// Initial and maximum delay before the topology description is requested again. The delay doubles each time,
 /// because an application may be configured not to send one.
 const DESCRIPTION_WAIT_MS: (i64, i64) = (30_000, 3_600_000);
@@ -126,7 +129,7 @@ impl<R> Group<R> {
             acceptable_lag: Some(config.acceptable_lag),
             status: self.status(&member.metadata, context.version, &layout, cx),
             tasks: needs_tasks.then(|| member.current.tasks()),
-            missing_topics: layout.missing.clone(),
+            missing_topics: layout.missing.iter().take(TOPICS_PER_HEARTBEAT).cloned().collect(),
             ..Heartbeat::default()
         });
         let is_current = member.metadata.topology_epoch == layout.topology.epoch;
@@ -250,9 +253,9 @@ fn missing_tags(member: &MemberMetadata, config: &GroupConfig) -> Option<Status>
 fn partitions(tasks: &Tasks, layout: &Layout) -> Vec<(String, Vec<i32>)> {
     let mut topics = Vec::new();
     for (id, indexes) in by_subtopology(tasks, Role::Active) {
-        for topic in layout.topology.subtopology(id).into_iter().flat_map(|part| part.inputs()) {
+        for topic in layout.topology.subtopology(id).into_iter().flat_map(|part| part.distinct_inputs()) {
             let count = layout.partitions.get(topic).copied().unwrap_or(0);
-            let partitions: Vec<i32> = indexes.iter().copied().filter(|index| *index < count).collect();
+            let partitions: Vec<i32> = indexes.iter().copied().take_while(|index| *index < count).collect();
             if !partitions.is_empty() {
                 topics.push((topic.to_owned(), partitions));
             }

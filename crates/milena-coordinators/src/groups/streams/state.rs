@@ -8,7 +8,7 @@ use crate::groups::log::TargetEpoch;
 use crate::groups::log::streams::{
     CurrentTasks, GroupEpoch, MemberMetadata, Role, StreamsRecord, Task, Tasks, Topology,
 };
-use crate::groups::memory::{ASSIGNED_BYTES, MEMBER_BYTES, SUBTOPOLOGY_BYTES};
+use crate::groups::memory::{ASSIGNED_BYTES, MEMBER_BYTES, SUBTOPOLOGY_BYTES, TOPIC_BYTES};
 
 /// The initial group epoch and target assignment epoch. Member epoch 0 means "joining", so starting at 1
 /// gives a member a nonzero epoch in its first response.
@@ -18,6 +18,8 @@ const FIRST_EPOCH: i32 = 1;
 pub(crate) struct State {
     pub(super) epoch: Option<GroupEpoch>,
     pub(super) topology: Option<Arc<Topology>>,
+    /// For each input topic of the topology, the id of the subtopology that reads it.
+    pub(super) readers: BTreeMap<String, Arc<str>>,
     pub(super) target_epoch: Option<TargetEpoch>,
     /// The members by id. They are boxed because a B-tree node allocates 11 entries, and many groups have
     /// only 1 or 2.
@@ -41,13 +43,17 @@ impl State {
         self.members.len() * MEMBER_BYTES
             + self.holders.len() * ASSIGNED_BYTES
             + subtopologies * SUBTOPOLOGY_BYTES
+            + self.readers.len() * TOPIC_BYTES
     }
 
     /// Applies a record.
     pub(crate) fn apply(&mut self, record: StreamsRecord) {
         match record {
             StreamsRecord::Epoch(epoch) => self.epoch = epoch,
-            StreamsRecord::Topology(topology) => self.topology = topology,
+            StreamsRecord::Topology(topology) => {
+                self.readers = topology.as_deref().map(Topology::readers).unwrap_or_default();
+                self.topology = topology;
+            }
             StreamsRecord::TargetEpoch(epoch) => self.target_epoch = epoch,
             StreamsRecord::Member(id, Some(metadata)) => {
                 self.members.entry(id).or_default().metadata = *metadata

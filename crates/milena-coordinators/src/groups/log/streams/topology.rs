@@ -1,3 +1,4 @@
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{
@@ -80,9 +81,15 @@ impl Topology {
         self.subtopologies.get(self.subtopologies.binary_search_by(|part| (*part.id).cmp(id)).ok()?)
     }
 
-    /// Returns the subtopology that reads `topic`.
-    pub(crate) fn reader_of(&self, topic: &str) -> Option<&Subtopology> {
-        self.subtopologies.iter().find(|part| part.inputs().any(|input| input == topic))
+    /// Returns each input topic with the id of the first subtopology that reads it.
+    pub(crate) fn readers(&self) -> BTreeMap<String, Arc<str>> {
+        let mut readers = BTreeMap::new();
+        for part in &self.subtopologies {
+            for topic in part.inputs() {
+                readers.entry(topic.to_owned()).or_insert_with(|| part.id.clone());
+            }
+        }
+        readers
     }
 
     pub(crate) fn encode(&self) -> Result<Vec<u8>, EncodeError> {
@@ -106,6 +113,12 @@ impl Subtopology {
     pub(crate) fn inputs(&self) -> impl Iterator<Item = &str> {
         let repartitioned = self.repartition_sources.iter().map(|topic| &topic.name);
         self.source_topics.iter().chain(repartitioned).map(String::as_str)
+    }
+
+    /// Returns [`Self::inputs`] without duplicates.
+    pub(crate) fn distinct_inputs(&self) -> impl Iterator<Item = &str> {
+        let mut seen = BTreeSet::new();
+        self.inputs().filter(move |topic| seen.insert(*topic))
     }
 }
 

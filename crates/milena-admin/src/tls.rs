@@ -2,8 +2,10 @@
 
 use std::{io, sync::Arc};
 
-use milena_certificates::{ServerVerifier, certified_key, read_certificates, read_private_key};
-use rustls::{ClientConfig, RootCertStore, crypto::ring::default_provider, pki_types::ServerName};
+use milena_certificates::{
+    ServerVerifier, certified_key, crypto_provider, read_certificates, read_private_key,
+};
+use rustls::{ClientConfig, RootCertStore, pki_types::ServerName};
 use tokio_rustls::TlsConnector;
 
 use crate::{Endpoint, Error, Result, Stream, config::Tls};
@@ -16,7 +18,7 @@ impl TlsClient {
     /// Parses the certificates and keys in `tls`.
     pub fn new(tls: &Tls) -> Result<TlsClient> {
         let setting = |error: &dyn std::fmt::Display| Error::Setting(format!("TLS: {error}"));
-        let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+        let builder = ClientConfig::builder_with_provider(Arc::new(crypto_provider()))
             .with_safe_default_protocol_versions()
             .map_err(|error| setting(&error))?;
         let builder = match server_verifier(tls)? {

@@ -4,14 +4,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustls::crypto::{WebPkiSupportedAlgorithms, ring::default_provider};
+use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{VerifierBuilderError, WebPkiClientVerifier};
 use rustls::{DistinguishedName, Error, RootCertStore};
+use webpki::KeyUsage;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use crate::trust::{check_client, clearer_error, is_authority, signature_checks};
+use crate::provider::crypto_provider;
+use crate::trust::{is_authority, signature_checks, verify_fallback};
 
 /// Verifies client certificates, during or after the handshake.
 #[derive(Debug)]
@@ -54,7 +56,7 @@ impl ClientVerifier {
         trusted: Vec<CertificateDer<'static>>,
         is_mandatory: bool,
     ) -> Result<Self, VerifierBuilderError> {
-        let provider = Arc::new(default_provider());
+        let provider = Arc::new(crypto_provider());
         let (names, algorithms) =
             (root_store(&trusted).subjects(), provider.signature_verification_algorithms);
         let webpki =
@@ -96,11 +98,8 @@ impl ClientCertVerifier for ClientVerifier {
             },
             None => None,
         };
-        let seconds = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-        match check_client(certificate, &self.trusted, seconds) {
-            Ok(()) => Ok(ClientCertVerified::assertion()),
-            Err(why) => Err(clearer_error(refused, why)),
-        }
+        verify_fallback(certificate, intermediates, &self.trusted, KeyUsage::client_auth(), now, refused)?;
+        Ok(ClientCertVerified::assertion())
     }
 
     signature_checks!(algorithms);
@@ -119,7 +118,7 @@ pub struct AnyClient(WebPkiSupportedAlgorithms);
 
 impl Default for AnyClient {
     fn default() -> Self {
-        Self(default_provider().signature_verification_algorithms)
+        Self(crypto_provider().signature_verification_algorithms)
     }
 }
 

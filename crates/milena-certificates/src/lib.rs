@@ -8,14 +8,18 @@
 //! The crate does no I/O apart from generating random numbers. Callers pass the time in seconds since the
 //! Unix epoch, and all text is PEM.
 
+mod algorithms;
 mod authority;
 mod chain;
 mod clients;
 mod deprecated;
 mod pem_text;
+mod provider;
+mod rejection;
 mod servers;
 mod trust;
 mod validation;
+mod version1;
 
 #[cfg(test)]
 mod tests;
@@ -24,6 +28,7 @@ pub use authority::{Authority, Issued};
 pub use clients::{AnyClient, ClientVerifier};
 pub use deprecated::*;
 pub use pem_text::{NotPem, read_certificates, read_private_key};
+pub use provider::crypto_provider;
 pub use servers::ServerVerifier;
 pub use trust::{
     certified_key, check_client, check_signature_12, check_signature_13, clearer_error, is_authority,

@@ -5,14 +5,16 @@ use std::sync::Arc;
 
 use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
 use rustls::client::{VerifierBuilderError, WebPkiServerVerifier, verify_server_name};
-use rustls::crypto::{WebPkiSupportedAlgorithms, ring::default_provider};
+use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, Error, RootCertStore};
+use webpki::KeyUsage;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use crate::trust::{check_client, clearer_error, signature_checks};
+use crate::provider::crypto_provider;
+use crate::trust::{signature_checks, verify_fallback};
 
 /// Verifies server certificates.
 #[derive(Debug)]
@@ -32,7 +34,7 @@ impl ServerVerifier {
     /// # Errors
     /// Fails if there is no usable certificate.
     pub fn new(trusted: Vec<CertificateDer<'static>>) -> Result<ServerVerifier, VerifierBuilderError> {
-        let provider = Arc::new(default_provider());
+        let provider = Arc::new(crypto_provider());
         let algorithms = provider.signature_verification_algorithms;
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(trusted.iter().cloned());
@@ -43,7 +45,7 @@ impl ServerVerifier {
     /// Creates a verifier that accepts exactly these certificates, whatever their issuer, names and validity period.
     #[must_use]
     pub fn pinned(trusted: Vec<CertificateDer<'static>>) -> ServerVerifier {
-        let algorithms = default_provider().signature_verification_algorithms;
+        let algorithms = crypto_provider().signature_verification_algorithms;
         ServerVerifier { webpki: None, trusted, any_host: true, algorithms }
     }
 
@@ -90,10 +92,8 @@ impl ServerCertVerifier for ServerVerifier {
         };
         // webpki checks the name last, so a name error means that all other checks passed.
         if !matches!(refused, Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. })) {
-            let seconds = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-            if let Err(why) = check_client(certificate, &self.trusted, seconds) {
-                return Err(clearer_error(Some(refused), why));
-            }
+            let usage = KeyUsage::server_auth();
+            verify_fallback(certificate, intermediates, &self.trusted, usage, now, Some(refused))?;
         }
         self.check_name(certificate, name).map(|()| ServerCertVerified::assertion())
     }

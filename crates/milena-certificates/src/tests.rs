@@ -220,7 +220,61 @@ fn v1_and_directly_trusted_client_certificates_are_accepted() {
     assert_eq!(check(&bob[0], &pem(newer.certificates()), NOW), Err(CertificateError::UnknownIssuer));
 }
 
+#[test]
+fn peer_without_the_key_of_its_p521_certificate_is_rejected() {
+    use p521::elliptic_curve::Generate as _;
+    use rustls::sign::{CertifiedKey, SingleCertAndKey};
+    use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection};
+
+    let other_key = p521::SecretKey::generate().to_sec1_der().unwrap().to_vec();
+    let other_key = crate::provider::signing_key(&other_key.try_into().unwrap()).unwrap();
+    let provider = Arc::new(crate::crypto_provider());
+    // The file has a v1 and a v3 certificate.
+    for certificate in crate::read_certificates(include_bytes!("tests/p521.pem")).unwrap() {
+        for &version in rustls::ALL_VERSIONS {
+            let pair = CertifiedKey::new(vec![certificate.clone()], other_key.clone());
+            let server = ServerConfig::builder_with_provider(provider.clone())
+                .with_protocol_versions(&[version])
+                .unwrap()
+                .with_no_client_auth()
+                .with_cert_resolver(Arc::new(SingleCertAndKey::from(pair)));
+            let verifier = Arc::new(crate::ServerVerifier::pinned(vec![certificate.clone()]));
+            let client = ClientConfig::builder_with_provider(provider.clone())
+                .with_protocol_versions(&[version])
+                .unwrap()
+                .dangerous()
+                .with_custom_certificate_verifier(verifier)
+                .with_no_client_auth();
+            let mut server = ServerConnection::new(Arc::new(server)).unwrap();
+            let mut client =
+                ClientConnection::new(Arc::new(client), "localhost".try_into().unwrap()).unwrap();
+            let (mut hello, mut response) = (Vec::<u8>::new(), Vec::<u8>::new());
+            client.write_tls(&mut hello).unwrap();
+            server.read_tls(&mut hello.as_slice()).unwrap();
+            server.process_new_packets().unwrap();
+            server.write_tls(&mut response).unwrap();
+            client.read_tls(&mut response.as_slice()).unwrap();
+            assert_eq!(client.process_new_packets().err(), Some(CertificateError::BadSignature.into()));
+        }
+    }
+}
+
 proptest! {
+    #[test]
+    fn damaged_v1_certificate_is_rejected(at: usize, mask in 1u8..) {
+        let [alice, authority, _]: [CertificateDer<'_>; 3] = crate::read_certificates(OF_VERSION_1.as_bytes()).unwrap().try_into().unwrap();
+        let anchors = [webpki::anchor_from_trusted_cert(&authority).unwrap()];
+        let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(NOW.unsigned_abs()));
+        let is_valid = |der: &[u8]| {
+            crate::version1::Version1Certificate::parse(der)
+                .is_some_and(|leaf| leaf.verify_chain(&[], &anchors, webpki::KeyUsage::client_auth(), now).is_ok())
+        };
+        let mut damaged = alice.to_vec();
+        // The first byte is the outer tag, which is not signed.
+        damaged[1 + at % (alice.len() - 1)] ^= mask;
+        prop_assert!(is_valid(&alice) && !is_valid(&damaged));
+    }
+
     #[test]
     fn damage_is_refused_without_a_panic(at in 0usize..2000, byte: u8, cut in 0usize..2000) {
         let authority = Authority::generate("demo", NOW).unwrap();

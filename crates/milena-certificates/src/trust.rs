@@ -2,17 +2,21 @@
 //! `openssl x509 -req`, and certificates that are trusted directly rather than through a CA.
 
 use rustls::client::danger::HandshakeSignatureValid;
-use rustls::crypto::ring::sign::any_supported_type;
 use rustls::crypto::{
     WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
     verify_tls13_signature_with_raw_key,
 };
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, SubjectPublicKeyInfoDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
 use rustls::{CertificateError, DigitallySignedStruct, Error, InconsistentKeys};
+use webpki::{KeyUsage, anchor_from_trusted_cert};
 use x509_parser::oid_registry::{OID_PKCS1_SHA1WITHRSA, OID_SHA1_WITH_RSA};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 use x509_parser::x509::X509Version;
+
+use crate::provider::signing_key;
+use crate::rejection::{explain, named_issuers, parse};
+use crate::version1::Version1Certificate;
 
 /// Returns a certificate's public key, or `None` if the certificate is malformed.
 fn public_key(certificate: &[u8]) -> Option<SubjectPublicKeyInfoDer<'static>> {
@@ -34,7 +38,7 @@ pub fn certified_key(
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 ) -> Result<SingleCertAndKey, Error> {
-    let key = any_supported_type(&key)?;
+    let key = signing_key(&key)?;
     if !chain.first().is_some_and(|own| is_key_of(&*key, own)) {
         return Err(InconsistentKeys::KeyMismatch.into());
     }
@@ -51,8 +55,7 @@ pub fn is_authority(certificate: &[u8]) -> bool {
 
 /// Returns whether `signer` issued and signed `signed`.
 pub(crate) fn has_signed(signer: &[u8], signed: &[u8]) -> bool {
-    let read = |der| X509Certificate::from_der(der).ok().map(|(_, certificate)| certificate);
-    let (Some(signer), Some(signed)) = (read(signer), read(signed)) else { return false };
+    let (Some(signer), Some(signed)) = (parse(signer), parse(signed)) else { return false };
     signer.subject().as_raw() == signed.issuer().as_raw()
         && signed.verify_signature(Some(signer.public_key())).is_ok()
 }
@@ -69,30 +72,56 @@ pub fn check_client(
 ) -> Result<(), CertificateError> {
     let unreadable = |_| CertificateError::BadEncoding;
     let (_, certificate) = X509Certificate::from_der(presented).map_err(unreadable)?;
-    let is_good = |certificate: &X509Certificate<'_>| {
-        let validity = certificate.validity();
-        if now < validity.not_before.timestamp() {
-            Err(CertificateError::NotValidYet)
-        } else if now > validity.not_after.timestamp() {
-            Err(CertificateError::Expired)
-        } else {
-            Ok(())
-        }
-    };
-    is_good(&certificate)?;
+    check_validity(&certificate, now)?;
     if trusted.contains(presented) {
         return Ok(());
     }
-    let is_signer = |one: &CertificateDer<'_>| {
-        let is_now = X509Certificate::from_der(one).is_ok_and(|(_, authority)| is_good(&authority).is_ok());
-        is_now && is_authority(one) && has_signed(one, presented)
-    };
+    let is_signer = |one: &CertificateDer<'_>| is_valid_authority(one, now) && has_signed(one, presented);
     let algorithm = &certificate.signature_algorithm.algorithm;
     let is_weak = *algorithm == OID_PKCS1_SHA1WITHRSA || *algorithm == OID_SHA1_WITH_RSA;
     if certificate.version() == X509Version::V1 && !is_weak && trusted.iter().any(is_signer) {
         return Ok(());
     }
     Err(CertificateError::UnknownIssuer)
+}
+
+fn check_validity(certificate: &X509Certificate<'_>, now: i64) -> Result<(), CertificateError> {
+    let validity = certificate.validity();
+    if now < validity.not_before.timestamp() {
+        Err(CertificateError::NotValidYet)
+    } else if now > validity.not_after.timestamp() {
+        Err(CertificateError::Expired)
+    } else {
+        Ok(())
+    }
+}
+
+fn is_valid_authority(der: &[u8], now: i64) -> bool {
+    is_authority(der) && parse(der).is_some_and(|ca| check_validity(&ca, now).is_ok())
+}
+
+/// Accepts a certificate that webpki has `refused`, if it is directly trusted or is X.509 v1 with a valid chain.
+/// Otherwise, returns the most helpful error.
+pub(crate) fn verify_fallback(
+    presented: &CertificateDer<'_>,
+    intermediates: &[CertificateDer<'_>],
+    trusted: &[CertificateDer<'_>],
+    usage: KeyUsage,
+    now: UnixTime,
+    mut refused: Option<Error>,
+) -> Result<(), Error> {
+    let seconds = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
+    let Err(reason) = check_client(presented, trusted, seconds) else { return Ok(()) };
+    if let (CertificateError::UnknownIssuer, Some(certificate)) =
+        (&reason, Version1Certificate::parse(presented))
+    {
+        let authorities = trusted.iter().filter(|ca| is_valid_authority(ca, seconds));
+        let anchors: Vec<_> = authorities.filter_map(|ca| anchor_from_trusted_cert(ca).ok()).collect();
+        let Err(error) = certificate.verify_chain(intermediates, &anchors, usage, now) else { return Ok(()) };
+        refused = Some(error);
+    }
+    let issuers = named_issuers(presented, intermediates, trusted);
+    Err(clearer_error(refused.map(|error| explain(error, &issuers)), reason))
 }
 
 /// Chooses the more helpful of webpki's verification error and this crate's. webpki's errors can mislead: for
@@ -142,7 +171,9 @@ pub fn check_signature_12(
     signature: &DigitallySignedStruct,
     algorithms: &WebPkiSupportedAlgorithms,
 ) -> Result<HandshakeSignatureValid, Error> {
-    verify_tls12_signature(message, certificate, signature, algorithms)
+    // `check_by_key` accepts only the schemes of TLS 1.3, so it is not enough for a v1 certificate.
+    let copy = Version1Certificate::parse(certificate).map(|certificate| certificate.copy);
+    verify_tls12_signature(message, copy.as_ref().unwrap_or(certificate), signature, algorithms)
         .or_else(|refused| check_by_key(message, certificate, signature, algorithms, refused))
 }
 
@@ -170,4 +201,5 @@ fn check_by_key(
 ) -> Result<HandshakeSignatureValid, Error> {
     let key = public_key(certificate).ok_or(refused)?;
     verify_tls13_signature_with_raw_key(message, &key, signature, algorithms)
+        .map_err(|error| explain(error, parse(certificate).as_slice()))
 }

@@ -5,13 +5,13 @@ mod tests;
 
 use pem::{EncodeConfig, LineEnding, Pem};
 use rcgen::{DistinguishedName, DnType, DnValue};
-use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::CertificateDer;
 use x509_parser::der_parser::asn1_rs::Tag;
 use x509_parser::extensions::{GeneralName, ParsedExtension};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use crate::pem_text::{certificates, read_private_key};
+use crate::provider::signing_key;
 use crate::trust::{has_signed, is_key_of};
 use crate::{Validity, day};
 
@@ -68,7 +68,7 @@ pub enum Unusable {
     Purpose,
     /// There is no usable private key.
     #[error(
-        "the private key cannot be parsed: expected an unencrypted RSA, ECDSA (P-256 or P-384) or Ed25519 key in PEM format"
+        "the private key cannot be parsed: expected an unencrypted RSA, ECDSA (P-256, P-384 or P-521) or Ed25519 key in PEM format"
     )]
     Key,
     /// The private key belongs to a different certificate.
@@ -95,7 +95,7 @@ pub fn validate_server_certificate(chain: &str, key: &str, now: i64) -> Result<C
         signers.iter().try_for_each(|one| one.check_time(now))?;
     }
     let key = read_private_key(key.as_bytes()).map_err(|_| Unusable::Key)?;
-    let key = any_supported_type(&key).map_err(|_| Unusable::Key)?;
+    let key = signing_key(&key).map_err(|_| Unusable::Key)?;
     if !is_key_of(&*key, &own.der) {
         return Err(Unusable::OtherKey);
     }

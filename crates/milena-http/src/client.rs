@@ -14,8 +14,8 @@ use hyper_util::{
     client::legacy::{self, connect::HttpConnector},
     rt::{TokioExecutor, TokioIo, TokioTimer},
 };
-use milena_certificates::{ServerVerifier, read_certificates};
-use rustls::{RootCertStore, crypto::ring};
+use milena_certificates::{ServerVerifier, crypto_provider, read_certificates};
+use rustls::RootCertStore;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     task::AbortHandle,
@@ -73,7 +73,7 @@ impl ClientConfig<'_> {
             Some(pem) => Some(ServerVerifier::new(read_certificates(pem.as_bytes())?)?),
             None => ServerVerifier::new(rustls_native_certs::load_native_certs().certs).ok(),
         };
-        let builder = rustls::ClientConfig::builder_with_provider(ring::default_provider().into())
+        let builder = rustls::ClientConfig::builder_with_provider(crypto_provider().into())
             .with_safe_default_protocol_versions()?;
         let builder = match verifier {
             Some(verifier) => builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)),

@@ -23,7 +23,9 @@ use kube::{
     client::{AuthError, Body, ConfigExt as _},
     config::{AuthInfo, Config, ExecInteractiveMode},
 };
-use milena_certificates::{ServerVerifier, certified_key, read_certificates, read_private_key};
+use milena_certificates::{
+    ServerVerifier, certified_key, crypto_provider, read_certificates, read_private_key,
+};
 use rustls::pki_types::ServerName;
 use secrecy::ExposeSecret as _;
 use tokio::time::timeout;
@@ -174,6 +176,8 @@ fn prepare_credentials(user: &mut AuthInfo) -> Result<(), Error> {
 }
 
 fn tls_config(access: &Access, config: &mut Config) -> Result<rustls::ClientConfig, Error> {
+    // kube always uses the default provider of rustls. Installing it fails only if one is installed already.
+    let _ = crypto_provider().install_default();
     // With an empty list of root certificates, kube does not load the system's trust store, which a container
     // may lack.
     config.root_cert = (!matches!(access.trust, Trust::System)).then(Vec::new);

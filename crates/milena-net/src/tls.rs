@@ -421,12 +421,16 @@ fn broken(error: rustls::Error) -> io::Error {
             "; the peer does not trust the certificate: add the CA certificate to its truststore (ssl.truststore.location, ssl.ca.location)"
         }
         rustls::Error::NoCertificatesPresented => {
-            "; this listener requires a client certificate (ssl.keystore.location)"
+            "; this listener requires a client certificate (ssl.keystore.location) with an RSA, ECDSA (P-256, P-384 or P-521) or Ed25519 key"
         }
         rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
             "; the peer's certificate is not signed by a trusted CA"
         }
         _ => "",
     };
-    io::Error::new(io::ErrorKind::InvalidData, format!("TLS: {error}{hint}"))
+    let message = match error {
+        rustls::Error::Other(reason) => format!("TLS: {reason}"),
+        error => format!("TLS: {error}{hint}"),
+    };
+    io::Error::new(io::ErrorKind::InvalidData, message)
 }

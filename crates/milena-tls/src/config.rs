@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use milena_certificates::{ClientVerifier, NotPem, certified_key, read_private_key};
+use milena_certificates::{ClientVerifier, NotPem, certified_key, crypto_provider, read_private_key};
 use rustls::{
-    ClientConfig, RootCertStore, ServerConfig, SupportedCipherSuite,
+    ClientConfig, NamedGroup, RootCertStore, ServerConfig, SupportedCipherSuite,
     crypto::{CryptoProvider, ring},
     pki_types::CertificateDer,
     server::{NoServerSessionStorage, VerifierBuilderError},
@@ -31,7 +31,7 @@ pub enum ConfigError {
 
 /// Returns the crypto provider for all sessions.
 pub fn provider() -> Arc<CryptoProvider> {
-    let mut provider = ring::default_provider();
+    let mut provider = crypto_provider();
     // Prefer AES-128-GCM, which is as secure in practice as longer keys and takes 25% less CPU per byte.
     let is_short = |suite: &SupportedCipherSuite| format!("{:?}", suite.suite()).contains("AES_128_GCM");
     provider.cipher_suites.sort_by_key(|suite| !is_short(suite));
@@ -71,7 +71,10 @@ fn build_server_config(
 ) -> Result<Arc<ServerConfig>, ConfigError> {
     let chain = read_certificates(certificates)?;
     let key = read_private_key(key)?;
-    let builder = ServerConfig::builder_with_provider(provider())
+    // A server uses the client's preferred group. It never needs P-521, which is by far the slowest.
+    let mut provider = Arc::unwrap_or_clone(provider());
+    provider.kx_groups.retain(|group| group.name() != NamedGroup::secp521r1);
+    let builder = ServerConfig::builder_with_provider(Arc::new(provider))
         .with_protocol_versions(&[&TLS13, &TLS12])
         .map_err(ConfigError::Pair)?;
     let builder = match client_authorities {

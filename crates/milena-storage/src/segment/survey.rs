@@ -59,7 +59,7 @@ impl Surveyor<'_> {
         let (mut holes, mut content, mut first_crc) = (Vec::new(), Digest::EMPTY, None);
         let walk =
             Walk { source: Arc::new(file), path: path.to_owned(), span, epochs: self.epochs, trusts_epochs };
-        walk.run(|step| match step {
+        walk.run_in_chunks(UncachedFile::CHUNK, |step| match step {
             Step::Hole(hole) => {
                 holes.push(hole);
                 index.mark_next();

@@ -35,6 +35,10 @@ pub(crate) struct UncachedFile {
 }
 
 impl UncachedFile {
+    /// Size of sequential reads in bytes. Direct I/O has no read-ahead, and this size reaches the default scrub rate
+    /// at a latency of 50 ms.
+    pub(crate) const CHUNK: u32 = 1 << 20;
+
     pub(crate) fn open(path: &Path) -> Result<UncachedFile, StorageError> {
         let file = match fs::open(path, Access::Read).map_err(failed("open", path)) {
             Err(error) if error.is_failed_disk() => return Ok(UncachedFile::default()),

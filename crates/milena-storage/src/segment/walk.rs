@@ -33,12 +33,21 @@ pub(crate) struct Walk<'a> {
 
 impl Walk<'_> {
     /// Calls `visit` for each batch and hole in order, until it breaks.
-    pub(crate) fn run(&self, mut visit: impl FnMut(Step) -> ControlFlow<()>) -> Result<(), StorageError> {
+    pub(crate) fn run(&self, visit: impl FnMut(Step) -> ControlFlow<()>) -> Result<(), StorageError> {
+        self.run_in_chunks(CHUNK, visit)
+    }
+
+    /// Like [`Walk::run`], but reads `chunk` bytes at a time until it finds damage.
+    pub(crate) fn run_in_chunks(
+        &self,
+        chunk: u32,
+        mut visit: impl FnMut(Step) -> ControlFlow<()>,
+    ) -> Result<(), StorageError> {
         let Span { offsets, bytes } = &self.span;
         // The end of the last intact batch.
         let (mut position, mut offset) = (bytes.start, offsets.start);
         let mut previous: Option<BatchHeader> = None;
-        let mut scan = self.scan(position);
+        let mut scan = self.scan(position).chunk(chunk);
         let mut upcoming = self.next_with_valid_crc(&mut scan)?;
         while let Some(batch) = upcoming {
             upcoming = self.next_with_valid_crc(&mut scan)?;

@@ -220,6 +220,10 @@ impl Segment {
         }
     }
 
+    pub(crate) fn is_local(&self) -> bool {
+        self.remote.is_none()
+    }
+
     /// Returns the open `.log` file for writes, syncs and `sendfile`. A remote segment has none.
     pub(crate) fn file(&self) -> Result<Arc<File>, StorageError> {
         self.used.store(true, Ordering::Relaxed);

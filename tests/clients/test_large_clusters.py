@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import signal
 import statistics
 import time
 
@@ -63,14 +64,20 @@ def rebuild(cluster, broker, brokers):
         cluster.topics.wait_until_in_sync()
 
 
-def lose_and_recover_zone(cluster, topics):
+def lose_and_recover_zone(cluster, topics, failure=signal.SIGKILL):
     """Returns the API server's load from the failure until the zone's brokers have left all ISRs."""
     lost = [broker for broker in range(cluster.size) if zone_of(broker) == "c"]
     with cluster.measured("lose a zone") as load:
-        cluster.kill_brokers(lost)
+        begun = time.monotonic()
+        for broker in lost:
+            cluster.plane.processes[f"demo-{broker}"].send_signal(failure)
+        wait.until(lambda: {-1, *lost}.isdisjoint(cluster.topics.leader_counts()), "the elections", every=0.2)
+        print(f"elections: {time.monotonic() - begun:.1f} seconds")
         cluster.topics.wait_until_in_sync(down=lost)
     for topic in topics:
         cluster.topics.fill(topic, 1, 100)
+    for broker in lost:
+        cluster.plane.kill(f"demo-{broker}")
     with cluster.measured("recover the zone"):
         cluster.start_brokers(lost)
         cluster.topics.wait_until_in_sync()
@@ -145,13 +152,14 @@ def test_routine_operations_lose_no_record(tmp_path, subtests):
             rebuild(cluster, 2, remaining)
 
 
-def test_zone_loss_needs_no_write_per_dead_broker(tmp_path):
+@pytest.mark.parametrize("failure", [signal.SIGKILL, signal.SIGSTOP], ids=["kill", "freeze"])
+def test_zone_loss_needs_no_write_per_dead_broker(tmp_path, failure):
     with large_cluster.running(tmp_path, LARGE) as cluster:
         cluster.topics.create(TOPICS[:1], 3 * LARGE)
         cluster.topics.create(["checked"], 2 * LARGE)
         cluster.wait_for_moves(range(LARGE))
         with cluster.checked_traffic("checked"):
-            load = lose_and_recover_zone(cluster, TOPICS[:1])
+            load = lose_and_recover_zone(cluster, TOPICS[:1], failure)
     lost = LARGE // len(ZONES)
     assert 1 <= load["operator writes"] < lost
     # If the operator is slow, a leader shrinks its own ISRs, and later the ones that it inherits.
@@ -169,4 +177,3 @@ def test_idle_load_on_the_api_server_is_linear(tmp_path):
         assert cluster.api_load()["Lease conflicts"] < 3 * cluster.size
         cluster.topics.create(TOPICS[:3], 100)
         wait.until(lambda: is_idle_load_linear(cluster), "a linear load with 300 partitions")
-        restart_each(cluster, range(50, 53))

@@ -134,14 +134,6 @@ class LargeCluster(operated.Cluster):
         with ThreadPoolExecutor(PARALLEL_STARTS, initializer=os.nice, initargs=(BROKER_NICENESS,)) as pool:
             list(pool.map(lambda number: self.run_broker(number, MILENA_RACK=zone_of(number)), numbers))
 
-    def kill_brokers(self, numbers):
-        """Kills the brokers at the same time."""
-        processes = [self.plane.processes.pop(f"demo-{number}") for number in numbers]
-        for process in processes:
-            process.kill()
-        for process in processes:
-            process.wait()
-
     def grow(self, size):
         self.change("kc/demo", brokers=size)
         wait.until(lambda: self.get("sts/demo")["spec"]["replicas"] == size, "the StatefulSet", every=2)

@@ -164,11 +164,9 @@ fn check_free(node: &Node, view: &View, name: &str) -> Result<(), Refusal> {
     }
     // Like Kafka, reject a topic name that differs from an existing name only in `.` and `_`. Kafka's metric
     // names replace `.` with `_`, so the two topics' metrics would collide.
-    let normalize = |byte: u8| if byte == b'.' { b'_' } else { byte };
-    let collides = |other: &str| {
-        other.len() == name.len() && other.bytes().map(normalize).eq(name.bytes().map(normalize))
-    };
-    match view.image.topics.keys().find(|other| collides(other)) {
+    let metric = names::metric_name(name);
+    let mut same_length = view.image.topics.keys().filter(|other| other.len() == name.len());
+    match same_length.find(|other| names::metric_name(other) == metric) {
         None => Ok(()),
         Some(other) => Err(Refusal::new(
             ResponseError::InvalidTopicException,

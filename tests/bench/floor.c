@@ -1,11 +1,12 @@
 /* floor: does only the socket and file work that no broker can avoid, and prints the server's CPU time in seconds.
  *
- *   floor produce FILE BYTES   reads each batch from a socket, appends it to FILE, and sends a short response
- *   floor consume FILE BYTES   reads a short request, and responds with the next batch of FILE by sendfile
- *   floor small FILE PARTITIONS   stores 200 records per second on 3 replicas, and sends each to 3 consumers whose
- *                                 fetches list PARTITIONS partitions; prints the time per record
+ *   floor produce FILE BYTES BATCH   reads each batch from a socket, appends it to FILE, and sends a short response
+ *   floor consume FILE BYTES BATCH   reads a short request, and responds with the next batch of FILE by sendfile
+ *   floor small FILE PARTITIONS      stores 200 records per second on 3 replicas, and sends each to 3 consumers whose
+ *                                    fetches list PARTITIONS partitions; prints the time per record
  *
  * The server does not parse, checksum, index or flush anything. The client is a child process on the loopback interface.
+ * FILE stays, so that the caller can measure its write-back.
  */
 #define _GNU_SOURCE
 #include <fcntl.h>
@@ -20,8 +21,8 @@
 #include <time.h>
 #include <unistd.h>
 
-#define BATCH 1000000L /* librdkafka's default batch.size; its fetches return one such batch */
-#define SHORT 64L      /* approximate size of a Produce response or a Fetch request */
+#define MAX_BATCH 1000000L
+#define SHORT 64L /* approximate size of a Produce response or a Fetch request */
 
 #define RECORD 1070L            /* a batch with one record of 1,000 bytes */
 #define RECORDS 1000
@@ -31,7 +32,8 @@
 #define REQUESTED_PARTITION 33L /* size of a partition in a Fetch request, version 16 */
 #define RETURNED_PARTITION 37L  /* size of an idle partition in the response */
 
-static char buffer[BATCH];
+static char buffer[MAX_BATCH];
+static long batch_bytes;
 
 static void check(int ok, const char *what) {
     if (ok) return;
@@ -57,29 +59,29 @@ static void disable_nagle(int socket) {
 static void run_producer(int socket, long batches) {
     long unread = batches * SHORT;
     for (long i = 0; i < batches; i++) {
-        put(socket, BATCH);
-        long got = recv(socket, buffer, BATCH, MSG_DONTWAIT);
+        put(socket, batch_bytes);
+        long got = recv(socket, buffer, sizeof buffer, MSG_DONTWAIT);
         if (got > 0) unread -= got;
     }
-    if (unread) receive(socket, unread);
+    for (; unread > 0; unread -= MAX_BATCH) receive(socket, unread < MAX_BATCH ? unread : MAX_BATCH);
 }
 
 static void run_consumer(int socket, long batches) {
     for (long i = 0; i < batches; i++) {
         put(socket, SHORT);
-        receive(socket, BATCH);
+        receive(socket, batch_bytes);
     }
 }
 
 static void serve_produce(int socket, int file) {
-    receive(socket, BATCH);
-    put(file, BATCH);
+    receive(socket, batch_bytes);
+    put(file, batch_bytes);
     put(socket, SHORT);
 }
 
 static void serve_fetch(int socket, int file) {
     receive(socket, SHORT);
-    check(sendfile(socket, file, NULL, BATCH) == BATCH, "sendfile");
+    check(sendfile(socket, file, NULL, batch_bytes) == batch_bytes, "sendfile");
 }
 
 static void run_small_clients(int socket, long partitions) {
@@ -123,27 +125,30 @@ static void connect_pair(int *client_end, int *server_end) {
 }
 
 int main(int argc, char **argv) {
-    const char *mode = argc == 4 ? argv[1] : "";
-    long amount = argc == 4 ? atol(argv[3]) : 0, batches = amount / BATCH;
+    const char *mode = argc >= 4 ? argv[1] : "";
+    long amount = argc >= 4 ? atol(argv[3]) : 0;
+    batch_bytes = argc == 5 ? atol(argv[4]) : 0;
+    long batches = batch_bytes >= RECORD && batch_bytes <= MAX_BATCH ? amount / batch_bytes : 0;
     int is_produce = !strcmp(mode, "produce"), is_consume = !strcmp(mode, "consume"), is_small = !strcmp(mode, "small");
     if (!(is_small ? amount > 0 && amount <= 20000 : (is_produce || is_consume) && batches > 0))
-        return fprintf(stderr, "usage: floor produce|consume FILE BYTES (at least %ld)\n"
-                               "       floor small FILE PARTITIONS (at most 20000)\n", BATCH), 2;
+        return fprintf(stderr, "usage: floor produce|consume FILE BYTES BATCH (%ld to %ld bytes)\n"
+                               "       floor small FILE PARTITIONS (at most 20000)\n", RECORD, MAX_BATCH), 2;
     int client, server, follower, leader;
     connect_pair(&client, &server);
     connect_pair(&follower, &leader);
 
     int file = open(argv[2], O_RDWR | O_CREAT | O_EXCL, 0600);
-    check(file >= 0 && !unlink(argv[2]), argv[2]);
+    check(file >= 0, argv[2]);
     if (is_consume) {
-        for (long i = 0; i < batches; i++) put(file, BATCH);
+        for (long i = 0; i < batches; i++) put(file, batch_bytes);
+        check(!fsync(file), "fsync");
         lseek(file, 0, SEEK_SET);
     }
 
     pid_t child = fork();
     check(child >= 0, "fork");
     close(child ? client : server);
-    memset(buffer, 'x', BATCH);
+    memset(buffer, 'x', sizeof buffer);
     if (!child) {
         if (is_small) run_small_clients(client, amount);
         else (is_produce ? run_producer : run_consumer)(client, batches);

@@ -81,11 +81,11 @@ def options(settings):
     return [part for name, value in (settings or {}).items() for part in ("-X", f"{name}={value}")]
 
 
-def produce(bootstrap, topic, size, total, acks=1, codec="none", linger=1000, security=None):
+def produce(bootstrap, topic, size, total, acks=1, codec="none", linger=1000, security=None, config=None):
     """Produces `total` bytes at full speed and returns MB/s. The last batch is rarely full and waits `linger` ms."""
     count = max(1, total // size)
     asked = ["-P", "-t", topic, "-b", bootstrap, "-s", size, "-c", count, "-a", acks, "-z", codec]
-    asked += options({"linger.ms": linger, **(security or {})})
+    asked += options({"linger.ms": linger, **(security or {}), **(config or {})})
     return performance(*asked, delivered=count)
 
 

@@ -4,7 +4,7 @@ import os
 import re
 import subprocess
 
-from . import client, machine
+from . import client, machine, write_back
 from .servers import KAFKA_TOOLS
 
 GB = 1e9
@@ -28,13 +28,13 @@ def producer(server, plan, codec="none"):
     total = plan.bytes_of(1000)
     topic = server.create()
     machine.touch_memory(server.home, total * 3 // 2)
-    before = server.cpu()
+    meter = write_back.Meter(server.cpu)
     printed = tool(
         *("producer-perf", "--topic", topic, "--num-records", total // 1000, "--record-size", 1000),
         *("--throughput", -1, "--producer-props", f"bootstrap.servers={server.bootstrap}", "acks=1"),
         *(f"compression.type={codec}", "batch.size=65536", "linger.ms=5") if codec != "none" else (),
     )
-    spent = server.cpu() - before
+    spent = meter.finish()
     server.delete(topic)
     rate = float(re.findall(r"\(([\d.]+) MB/sec\)", printed)[-1]) * 1024 * 1024 / 1e6
     return {"cpu": spent / total * GB, "rate": rate}
@@ -44,6 +44,7 @@ def consumer(server, plan):
     total = plan.bytes_of(1000)
     topic = server.create()
     client.produce(server.bootstrap, topic, 1000, total)
+    os.sync()
     before = server.cpu()
     printed = tool(
         *("consumer-perf", "--bootstrap-server", server.bootstrap, "--topic", topic),

@@ -4,7 +4,7 @@ At low load, latency counts from when the client library got the record, which i
 sustained load, it counts from when the record was scheduled to be sent.
 """
 
-from . import client
+from . import client, write_back
 
 STEADY_PARTITIONS = 4
 
@@ -25,7 +25,7 @@ def steady(server, plan, rate=100e6):
     Retention bounds disk usage, but keeps segments long enough for the kernel to write them to disk.
     """
     topic = server.create(STEADY_PARTITIONS, retention_bytes=2 << 30, segment_bytes=256 << 20)
-    before = server.cpu()
+    meter = write_back.Meter(server.cpu)
     found = client.at_rate(
         server.bootstrap,
         topic,
@@ -38,7 +38,7 @@ def steady(server, plan, rate=100e6):
         warm=5,
         partitions=STEADY_PARTITIONS,
     )
-    spent = server.cpu() - before
+    spent = meter.finish()
     server.delete(topic)
     return {
         **found["end_to_end"],

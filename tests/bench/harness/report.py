@@ -5,7 +5,7 @@ import json
 import re
 import statistics
 
-from . import comparison, machine, plot
+from . import comparison, machine, plot, write_back
 from .rows import HEADLINES, ROWS
 from .servers import KAFKA_RELEASE
 from .targets import TARGETS
@@ -24,7 +24,7 @@ def header(plan, home):
         f"1 KB records or {plan.small / 1e9:.1f} GB of 100 B records, and Kafka was warmed up with "
         f"{plan.warm / 1e9:.0f} GB. The load at 100 MB/s runs for {plan.steady_seconds} s. 1 GB is 10^9 bytes of "
         "uncompressed records. The floor is the CPU time of a program that does only the unavoidable socket and file "
-        "work, measured in the same rounds. "
+        f"work, measured in the same rounds. {write_back.describe()} "
         f"A ratio needs {comparison.MIN_ROUNDS} rounds in which neither server fell behind.",
         "",
         f"| | Milena | Apache Kafka {KAFKA_RELEASE} | Milena / Kafka | Floor | Milena / floor |",

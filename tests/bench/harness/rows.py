@@ -59,7 +59,7 @@ def produce(size, acks, codec="none", partitions=1):
     title += f", {codec}" if codec != "none" else ""
     title += f", {partitions:,} partitions" if partitions > 1 else ""
     options = {"size": size, "acks": acks, "codec": codec, "partitions": partitions}
-    floor = partial(floors.large_batches, "produce", size) if codec == "none" and partitions == 1 else None
+    floor = partial(floors.full_batches, "produce", size) if codec == "none" and partitions == 1 else None
     return Row("Produce", title, throughput.produce, [CPU, RATE], options=options, floor=floor)
 
 
@@ -98,6 +98,14 @@ ROWS = [
     produce(1000, -1),
     produce(100, 1),
     produce(100, -1),
+    Row(
+        "Produce",
+        "1 KB records, acks=1, 16 KiB batches",
+        throughput.produce,
+        [CPU, RATE],
+        options={"size": 1000, "acks": 1, "codec": "none", "partitions": 1, "config": throughput.JAVA_BATCHING},
+        floor=partial(floors.full_batches, "produce", 1000, batch_size=throughput.JAVA_BATCHING["batch.size"]),
+    ),
     produce(1000, 1, "lz4"),
     produce(100, 1, "lz4"),
     produce(1000, 1, partitions=1000),
@@ -108,7 +116,7 @@ ROWS = [
         throughput.catch_up,
         [CPU, RATE],
         options={"size": 1000},
-        floor=partial(floors.large_batches, "consume", 1000),
+        floor=partial(floors.full_batches, "consume", 1000),
     ),
     Row(
         "Consume",
@@ -116,7 +124,7 @@ ROWS = [
         throughput.catch_up,
         [CPU, RATE],
         options={"size": 100},
-        floor=partial(floors.large_batches, "consume", 100),
+        floor=partial(floors.full_batches, "consume", 100),
     ),
     Row(
         "Consume",
@@ -367,6 +375,7 @@ HEADLINES = [
     ("Idle partitions: tiered, 3 replicas", "usage", "Idle partitions: CPU of all brokers"),
     ("Produce: 1 KB records, acks=1", "cpu", "Produce: broker CPU"),
     ("Produce: 100 B records, acks=all", "cpu", "Produce 100 B records with acks=all: broker CPU"),
+    ("Produce: 1 KB records, acks=1, 16 KiB batches", "cpu", "Produce 16 KiB batches: broker CPU"),
     ("Produce: 1 KB records, acks=1, lz4", "cpu", "Produce with lz4: broker CPU"),
     ("TLS 1.3: produce, 1 KB records", "cpu", "Produce with TLS: broker CPU"),
     ("Tiering: produce and upload, 1 KB records", "on", "Produce with tiering: broker CPU"),

@@ -19,6 +19,11 @@ class Target:
 
 
 TARGETS = [
+    Target("Produce 1 MB batches: CPU / floor", "Produce: 1 KB records, acks=1", "cpu", 1.5, "floor"),
+    Target("Produce 100 B records: CPU / floor", "Produce: 100 B records, acks=all", "cpu", 1.7, "floor"),
+    Target("16 KiB batches: CPU / Kafka's", "Produce: 1 KB records, acks=1, 16 KiB batches", "cpu", 0.2, "Kafka"),
+    Target("Consume: CPU / floor", "Consume: catch-up, 1 KB records", "cpu", 1.3, "floor"),
+    Target("Small batches: CPU / floor", "Small batches: 300 partitions, librdkafka", "record_cpu", 4, "floor"),
     Target("Small batches: CPU / Kafka's", "Small batches: 300 partitions, librdkafka", "record_cpu", 0.15, "Kafka"),
     Target(
         "Small batches: CPU with 3,000 partitions / 300",

@@ -1,6 +1,7 @@
 """Broker CPU time per GB, and MB/s. A GB is 10^9 bytes of uncompressed records."""
 
 import contextlib
+import os
 import re
 import subprocess
 import time
@@ -8,23 +9,25 @@ from collections.abc import Callable
 
 from confluent_kafka import Producer
 
-from . import client, machine, tiering
+from . import client, machine, tiering, write_back
 from .plan import Plan
 
 GB = 1e9
 # The producer's `linger.ms`, which the last, partial batch waits in full. With 1 second, a third of a
 # measurement would be idle time.
 LINGER = 50
+# The Java producer's defaults.
+JAVA_BATCHING = {"batch.size": 16384, "max.in.flight.requests.per.connection": 5}
 
 
-def produce(server, plan, size, acks, codec, partitions, part=1):
+def produce(server, plan, size, acks, codec, partitions, part=1, config=None):
     """Produces at full speed with rdkafka_performance."""
     total = int(plan.bytes_of(size) * part)
     topic = server.create(partitions)
     machine.touch_memory(server.home, total * server.replicas * 3 // 2)
-    before = server.cpu()
-    rate = client.produce(server.bootstrap, topic, size, total, acks, codec, LINGER, server.security)
-    spent = server.cpu() - before
+    meter = write_back.Meter(server.cpu)
+    rate = client.produce(server.bootstrap, topic, size, total, acks, codec, LINGER, server.security, config)
+    spent = meter.finish()
     server.delete(topic)
     return {"cpu": spent / total * GB, "rate": rate}
 
@@ -42,6 +45,8 @@ def catch_up(server, plan, size):
     total = plan.bytes_of(size)
     topic = server.create()
     client.produce(server.bootstrap, topic, size, total, security=server.security)
+    # Write-back is a cost of producing.
+    os.sync()
     before = server.cpu()
     rate = client.consume(server.bootstrap, topic, size, total, server.security)
     spent = server.cpu() - before

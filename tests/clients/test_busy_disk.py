@@ -1,10 +1,13 @@
-"""A disk that falls behind slows the client that causes it, and no other."""
+"""A disk that falls behind slows the client that causes it, and no other. High latency is met with more I/O in flight."""
 
 import contextlib
 import os
 import subprocess
+import struct
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 
@@ -14,18 +17,66 @@ from harness.broker import REPOSITORY, Broker
 
 pytestmark = [pytest.mark.long, pytest.mark.own_broker]
 CLOUD_DISK = REPOSITORY / "tests/tools/cloud-disk/cloud-disk"
+FETCH = 1
 
 
-@pytest.fixture
-def slow_broker(tmp_path):
-    volume = tmp_path / "volume"
-    subprocess.run([CLOUD_DISK, "up", volume], env=os.environ | {"MBPS": "4", "DIRTY_MB": "64"}, check=True)
+@contextlib.contextmanager
+def broker_on(volume, **limits):
+    subprocess.run([CLOUD_DISK, "up", volume], env=os.environ | {"DIRTY_MB": "64"} | limits, check=True)
     try:
         with contextlib.closing(Broker(data_dir=volume / "data")) as broker:
             broker.start()
             yield broker
     finally:
         subprocess.run([CLOUD_DISK, "down", volume], check=True)
+
+
+@pytest.fixture
+def slow_broker(tmp_path):
+    with broker_on(tmp_path / "volume", MBPS="4") as broker:
+        yield broker
+
+
+@pytest.fixture
+def high_latency_broker(tmp_path):
+    with broker_on(tmp_path / "volume", MBPS="400", LATENCY_US="150000") as broker:
+        yield broker
+
+
+def peak_in_flight(volume, work):
+    """Runs `work`, and returns the most reads and the most writes that the volume had in flight."""
+    device, peaks = volume.stat().st_dev, (0, 0)
+    counters = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/inflight")
+    with ThreadPoolExecutor() as pool:
+        running = pool.submit(work)
+        while not running.done():
+            peaks = tuple(map(max, peaks, map(int, counters.read_text().split())))
+            time.sleep(0.01)
+    running.result()
+    return peaks
+
+
+def test_high_latency_volume_gets_many_requests_at_once(high_latency_broker, admin_of, tmp_path):
+    volume, batch = tmp_path / "volume", wire.batch([bytes(900_000)])
+    admin_of(high_latency_broker).create("events")
+
+    def write():
+        for _ in range(200):
+            assert connection.produce("events", 0, batch)[0] == 0
+
+    def read():
+        topic = struct.pack(">iiiibi", -1, 0, 1, 1 << 20, 0, 1) + wire.string("events")
+        for offset in range(10):
+            assert len(connection.ask(FETCH, 4, topic + struct.pack(">iiqi", 1, 0, offset, 1 << 20))) > len(batch)
+
+    with wire.Connection(high_latency_broker.bootstrap) as connection:
+        _, writes = peak_in_flight(volume, write)
+        with next(volume.glob("**/events-0/*.log")).open() as segment:
+            os.fdatasync(segment)
+            os.posix_fadvise(segment.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        reads, _ = peak_in_flight(volume, read)
+    # A request has up to 256 KiB. The initial write-back window reaches about 10, and default read-ahead 4.
+    assert writes >= 18 and reads >= 6, (writes, reads)
 
 
 def test_heavy_writer_is_slowed_and_named_until_it_stops(slow_broker, admin_of):

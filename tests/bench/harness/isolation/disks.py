@@ -27,8 +27,9 @@ OLD_MEGABYTES = 240
 
 
 @contextlib.contextmanager
-def cloud_disk(path: Path) -> Iterator[Path]:
-    subprocess.run([TOOL, "up", path], env=os.environ | {"MBPS": str(RATE)}, check=True)
+def cloud_disk(path: Path, rate: int = RATE, latency_ms: int = 1, **limits: str) -> Iterator[Path]:
+    limits |= {"MBPS": str(rate), "LATENCY_US": str(latency_ms * 1000)}
+    subprocess.run([TOOL, "up", path], env=os.environ | limits, check=True)
     try:
         yield path
     finally:

@@ -39,6 +39,8 @@ const INTERVAL: Duration = Duration::from_millis(50);
 const URGENT_PERCENT: u32 = 5;
 /// Idle time after which the thread exits. The next append starts a new one.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Age at which a request is awaited even if the window is not full, because it keeps its file open.
+const MAX_AGE: Duration = Duration::from_secs(2);
 /// Bytes at the end of a segment that are skipped, because the next append writes to the same pages. The
 /// kernel eventually writes them itself.
 const LAG: u64 = 256 << 10;
@@ -201,9 +203,7 @@ fn work(disk: &Disk) {
         backlog.set(growing.iter().map(GrowingSegment::due_bytes).sum());
         growing
             .retain_mut(|entry| entry.send_due_pages(&mut started, write_back) && !entry.dequeue_if_idle());
-        if growing.is_empty() {
-            started.wait_until_below(0);
-        }
+        started.wait_until_below(if growing.is_empty() { 0 } else { u64::MAX });
     }
 }
 
@@ -295,9 +295,10 @@ impl InFlight {
     }
 
     /// Waits for started disk writes to finish, oldest first, until at most `limit` bytes are still being
-    /// written.
+    /// written and none is older than [`MAX_AGE`].
     fn wait_until_below(&mut self, limit: u64) {
-        while self.bytes > limit {
+        while self.bytes > limit || self.started.front().is_some_and(|range| range.began.elapsed() > MAX_AGE)
+        {
             let Some(range) = self.started.pop_front() else { return };
             self.bytes = self.bytes.saturating_sub(range.len);
             if let Err(error) = fs::wait_for_write_back(&range.file, range.position, range.len) {

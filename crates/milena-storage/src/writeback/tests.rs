@@ -170,6 +170,9 @@ fn bytes_in_flight_are_limited() {
         in_flight.wait_until_below(3 << 20);
         assert!(in_flight.bytes <= 3 << 20, "{}", in_flight.bytes);
     }
+    in_flight.started[0].began -= 2 * MAX_AGE;
+    in_flight.wait_until_below(u64::MAX);
+    assert!(in_flight.bytes <= 2 << 20, "an old request keeps its file open");
     in_flight.wait_until_below(0);
     assert!(in_flight.started.is_empty());
 }

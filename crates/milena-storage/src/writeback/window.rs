@@ -3,6 +3,9 @@
 //! A disk reaches its throughput only with throughput × latency in flight. Any more waits in its queue, and
 //! delays reads, syncs and the file system's journal. While write-back is behind, it therefore probes twice and
 //! half its window in turn, and keeps the larger of two windows only if that one is faster.
+//!
+//! On a saturated disk, a larger window can also be faster at the expense of reads. A window may therefore have
+//! at most twice the latency of the smallest one.
 
 use std::time::Duration;
 
@@ -10,6 +13,8 @@ use std::time::Duration;
 const MIN_BYTES: u64 = 1 << 20;
 /// Throughput from which the larger of two windows counts as faster, in percent of the smaller one's.
 const FASTER_PERCENT: u64 = 108;
+/// Latency that any window may have. A disk with occasional slow requests needs this margin.
+const HARMLESS_LATENCY: Duration = Duration::from_millis(50);
 /// Shortest measurement of a window.
 const PROBE_TIME: Duration = Duration::from_millis(100);
 /// Time between a probe that gained nothing and the next probe.
@@ -25,16 +30,34 @@ pub(super) struct Window {
     is_saturated: bool,
     /// Bytes that must complete before latencies reflect the current window.
     skipped_bytes: u64,
-    measured_bytes: u64,
-    measured_micros: u64,
+    totals: Totals,
+    /// Highest latency of a window that is kept.
+    max_latency: Duration,
 }
 
 #[derive(Clone, Copy)]
 enum Phase {
     /// The window stays the same for this time.
     Hold(Duration),
-    /// The window is compared with the previous one, whose throughput is in bytes per second.
-    Probe { previous_bytes: u64, previous_rate: u64 },
+    /// The window is compared with the previous one.
+    Probe { previous_bytes: u64, previous: Measurement },
+}
+
+#[derive(Clone, Copy)]
+struct Measurement {
+    /// Throughput in bytes per second.
+    rate: u64,
+    /// Mean time until a request completes.
+    latency: Duration,
+}
+
+/// Sums over the requests of a measurement.
+#[derive(Default)]
+struct Totals {
+    requests: u32,
+    bytes: u64,
+    latency: Duration,
+    busy_micros: u64,
 }
 
 impl Default for Window {
@@ -46,8 +69,8 @@ impl Default for Window {
             probes_up: true,
             is_saturated: false,
             skipped_bytes: 0,
-            measured_bytes: 0,
-            measured_micros: 0,
+            totals: Totals::default(),
+            max_latency: HARMLESS_LATENCY,
         }
     }
 }
@@ -81,33 +104,40 @@ impl Window {
         // By Little's law, this is the request's share of the disk's time, even if requests complete in bursts.
         let micros = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
         let share = micros.saturating_mul(len) / in_flight.max(1);
-        self.measured_micros = self.measured_micros.saturating_add(share);
-        self.measured_bytes = self.measured_bytes.saturating_add(len);
+        let (window, totals) = (self.bytes(), &mut self.totals);
+        totals.requests = totals.requests.saturating_add(1);
+        totals.bytes = totals.bytes.saturating_add(len);
+        totals.latency = totals.latency.saturating_add(latency);
+        totals.busy_micros = totals.busy_micros.saturating_add(share);
         let time = if let Phase::Hold(time) = self.phase { time } else { PROBE_TIME };
-        if Duration::from_micros(self.measured_micros) >= time && self.measured_bytes >= 2 * self.bytes() {
-            let rate = self.measured_bytes.saturating_mul(1_000_000) / self.measured_micros;
-            (self.skipped_bytes, self.measured_bytes, self.measured_micros) = (in_flight, 0, 0);
-            self.on_measurement(rate);
+        if Duration::from_micros(totals.busy_micros) >= time && totals.bytes >= 2 * window {
+            let totals = std::mem::take(totals);
+            let rate = totals.bytes.saturating_mul(1_000_000) / totals.busy_micros;
+            self.skipped_bytes = in_flight;
+            self.on_measurement(Measurement { rate, latency: totals.latency / totals.requests });
         }
     }
 
-    fn on_measurement(&mut self, rate: u64) {
-        if let Phase::Probe { previous_bytes, previous_rate } = self.phase {
-            let (smaller, larger) =
-                if self.probes_up { (previous_rate, rate) } else { (rate, previous_rate) };
-            let is_larger_faster = larger.saturating_mul(100) >= smaller.saturating_mul(FASTER_PERCENT);
-            if is_larger_faster != self.probes_up {
+    fn on_measurement(&mut self, current: Measurement) {
+        if self.bytes <= MIN_BYTES {
+            self.max_latency = HARMLESS_LATENCY.max(current.latency.saturating_mul(2));
+        }
+        if let Phase::Probe { previous_bytes, previous } = self.phase {
+            let (smaller, larger) = if self.probes_up { (previous, current) } else { (current, previous) };
+            let is_larger_better = larger.latency <= self.max_latency
+                && larger.rate.saturating_mul(100) >= smaller.rate.saturating_mul(FASTER_PERCENT);
+            if is_larger_better != self.probes_up {
                 self.bytes = previous_bytes;
                 return self.hold();
             }
-            self.is_saturated = !is_larger_faster;
+            self.is_saturated = !is_larger_better;
         }
         let previous_bytes = self.bytes();
         self.bytes = MIN_BYTES.max(if self.probes_up { previous_bytes * 2 } else { previous_bytes / 2 });
         if self.bytes() == previous_bytes {
             return self.hold();
         }
-        self.phase = Phase::Probe { previous_bytes, previous_rate: rate };
+        self.phase = Phase::Probe { previous_bytes, previous: current };
     }
 
     fn hold(&mut self) {

@@ -122,6 +122,30 @@ fn tolerates_varying_latency() {
 }
 
 #[test]
+fn leaves_readers_their_share() {
+    for reads in [4 * MIB, 16 * MIB] {
+        let (mut window, mut total) = (Window::default(), 0);
+        for _ in 0..10_000 {
+            // Each write waits for all reads and writes in flight, at 40 MB/s.
+            let writes = window.bytes() + MIB;
+            window.on_completion(MIB, writes, Duration::from_micros((reads + writes) / 40));
+            assert!(window.bytes() <= 2 * reads, "{} bytes", window.bytes());
+            total += window.bytes();
+        }
+        assert!(total / 10_000 <= reads * 3 / 2);
+    }
+}
+
+#[test]
+fn follows_changes_of_the_latency() {
+    let mut writer = Writer::new(Volume::new(125, 0), MIB);
+    for latency in [10_000, 250_000, 1000, 50_000] {
+        writer.volume.latency = latency;
+        writer.assert_settles_at(125);
+    }
+}
+
+#[test]
 fn follows_burst_credits() {
     let mut writer = Writer::new(Volume::new(40, 20), MIB);
     for _ in 0..3 {

@@ -45,13 +45,14 @@ def certificate(folder, name, issuer, subject, names="DNS:localhost,IP:127.0.0.1
 class Issuer:
     """A token issuer identified by `uri`. It signs with its newest key and publishes all of its keys."""
 
-    def __init__(self, folder, issued_by):
+    def __init__(self, folder, issued_by, context=None):
         self.folder, self.keys, self.asked = folder, [], []
         self.ca = issued_by[0]
         port = wait.free_ports()
         self.uri = f"https://localhost:{port}/realm"
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        context.load_cert_chain(*certificate(folder, "issuer", issued_by, "/CN=issuer"))
+        if context is None:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(*certificate(folder, "issuer", issued_by, "/CN=issuer"))
         handler = functools.partial(Handler, self)
         self._server = http.server.ThreadingHTTPServer(("127.0.0.1", port), handler)
         self._server.socket = context.wrap_socket(self._server.socket, server_side=True)

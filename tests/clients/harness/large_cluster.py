@@ -197,7 +197,11 @@ class LargeCluster(operated.Cluster):
             log = map(Seen.of, driver.call("read_all", topic=topic, partitions=list(range(partitions))))
         assert not result["failed"]
         assert len(result["acked"]) == result["sent"] > 0
-        assert sorted([one.value.decode(), one.partition, one.offset] for one in log) == sorted(result["acked"])
+        found = sorted([one.value.decode(), one.partition, one.offset] for one in log)
+        assert len(found) == result["sent"], f"read {len(found)} of {result['sent']} records"
+        for record, acked in zip(found, sorted(result["acked"]), strict=True):
+            # librdkafka reports no offset for a batch that timed out, if a later batch's success acknowledges it.
+            assert acked in (record, [*record[:2], None]), f"acknowledged {acked}, but read {record}"
         print(f"checked {result['sent']:,} records")
 
 

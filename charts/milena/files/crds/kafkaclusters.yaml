@@ -1192,7 +1192,7 @@ spec:
                     - message: 'allowed: at least 65536'
                       rule: int(self) >= 65536
                   milena.log.writeback.inflight.bytes:
-                    description: 'Maximum bytes per disk that the broker has asked the kernel to write out early, before any fsync. Higher values increase throughput but delay other disk I/O; 0 leaves writeback to the kernel. Default: 1048576.'
+                    description: 'Maximum bytes per disk that the broker has asked the kernel to write out early, before any fsync. The broker uses more than 1 MiB only if that raises the throughput. 0 leaves writeback to the kernel. Default: 268435456.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:

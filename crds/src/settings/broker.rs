@@ -889,7 +889,8 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         long(500),
         "4000",
         "A follower that has been both unresponsive and behind for this long is removed from the ISR if \
-         min.insync.replicas replicas remain in it. Otherwise replica.lag.time.max.ms applies.",
+         min.insync.replicas replicas remain in it. Otherwise replica.lag.time.max.ms applies. With the default, \
+         leaders may wait 2 more seconds for the operator if several brokers fail together.",
     ),
     default_of!("milena.replication.transport", "milena.replication.transport"),
     setting(

@@ -14,6 +14,8 @@ use super::{MAX_DELAY, Scrubber, compare};
 
 /// Bytes read between two pauses.
 const STEP_BYTES: u64 = 256 << 10;
+/// Time for which a scan may run ahead of its rate, so that waiting for the disk does not add to its pauses.
+const BURST: Duration = Duration::from_millis(100);
 /// Interval at which a paused scan checks for shutdown.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Number of times that records are verified before they expire.
@@ -81,7 +83,8 @@ impl Pace for RateLimit<'_> {
         if self.uncharged.get() >= STEP_BYTES {
             let mut throttle = self.throttle.borrow_mut();
             throttle.set_rate(Some(self.scrubber.peers.node.config().scrub_bytes_per_second()));
-            let mut pause = throttle.charge(self.began.elapsed(), self.uncharged.take());
+            let mut pause =
+                throttle.charge(self.began.elapsed(), self.uncharged.take()).saturating_sub(BURST);
             while !pause.is_zero() && !self.scrubber.is_stopping() {
                 std::thread::sleep(pause.min(STOP_CHECK_INTERVAL));
                 pause = pause.saturating_sub(STOP_CHECK_INTERVAL);

@@ -5,6 +5,7 @@ mod handle;
 mod integrity;
 mod names;
 mod open_files;
+mod read_ahead;
 mod rebuild;
 mod record_timestamps;
 mod scan;
@@ -218,10 +219,6 @@ impl Segment {
             Some(source) => Ok(source.clone()),
             None => Ok(self.file()?),
         }
-    }
-
-    pub(crate) fn is_local(&self) -> bool {
-        self.remote.is_none()
     }
 
     /// Returns the open `.log` file for writes, syncs and `sendfile`. A remote segment has none.

@@ -22,11 +22,6 @@ use crate::{
     segment::{OPEN_FILES, ScanEnd, Scanned, Segment},
 };
 
-/// Size in bytes from which the kernel's default read-ahead needs several round trips to the disk.
-const MIN_READ_AHEAD: u64 = 256 << 10;
-/// Most bytes that one read requests from the disk at once, so that it delays other I/O only briefly.
-const MAX_READ_AHEAD: u64 = 2 << 20;
-
 /// Batches read into memory, in their stored format.
 #[derive(Clone, Debug, Default)]
 pub struct ReadSlice {
@@ -136,7 +131,7 @@ impl LogReader {
         let mut bytes = allocate(wanted);
         let path = location.segment.path();
         let source = location.segment.source()?;
-        read_ahead(&location.segment, location.batch.position, to_u64(wanted));
+        location.segment.read_ahead(location.batch.position, to_u64(wanted));
         source.read_range(location.batch.position, wanted, &mut bytes).map_err(failed("read", &path))?;
         let whole = whole_batches(&location, &bytes, up_to)?;
         if whole == 0 {
@@ -208,18 +203,6 @@ impl LogReader {
             changes,
             seen,
         }))
-    }
-}
-
-/// Requests a large range of a local segment from the disk at once, unless its middle is in the page cache.
-fn read_ahead(segment: &Segment, position: u64, len: u64) {
-    let len = len.min(MAX_READ_AHEAD);
-    if len >= MIN_READ_AHEAD
-        && segment.is_local()
-        && let Ok(file) = segment.file()
-        && !fs::is_in_memory(&file, position.saturating_add(len / 2))
-    {
-        milena_system::read_ahead(&file, position, usize::try_from(len).unwrap_or(0));
     }
 }
 
@@ -298,7 +281,7 @@ fn verify(segment: &Segment, from: u64, to: u64) -> Result<(), StorageError> {
     if to <= segment.verified() {
         return Ok(());
     }
-    read_ahead(segment, from, to.saturating_sub(from));
+    segment.read_ahead(from, to.saturating_sub(from));
     let mut scan = segment.scan(from.max(segment.verified()), to)?;
     while scan.next_verified()?.is_some() {}
     let position = scan.position();

@@ -124,8 +124,8 @@ def upload(scene: Scene) -> None:
 def run(row: Row, latency_ms: int, options: argparse.Namespace) -> float:
     with contextlib.ExitStack() as stack:
         root = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=options.dir)))
-        limits = {"SIZE": "32G", "IOPS": "16000", "DIRTY_MB": str(options.dirty), "READ_AHEAD_KB": str(options.read_ahead)}
-        home = stack.enter_context(cloud_disk(root / "volume", options.rate, latency_ms, **limits))
+        limits = {"DIRTY_MB": str(options.dirty), "READ_AHEAD_KB": str(options.read_ahead), "IOPS": "16000"}
+        home = stack.enter_context(cloud_disk(root / "volume", options.rate, latency_ms, SIZE="32G", **limits))
         port = wire.free_port(30)
         http, brokers = f"127.0.0.1:{port + 20}", 2 if row.run is rebuild else 1
         server = stack.enter_context(contextlib.closing(servers.Milena(port, brokers, home, row.config)))

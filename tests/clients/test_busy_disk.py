@@ -1,9 +1,8 @@
-"""A disk that falls behind slows the client that causes it, and no other. High latency is met with more I/O in flight."""
+"""A disk that falls behind slows the client that causes it, and no other. Write-back adapts to its latency."""
 
 import contextlib
 import os
 import subprocess
-import struct
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -17,7 +16,6 @@ from harness.broker import REPOSITORY, Broker
 
 pytestmark = [pytest.mark.long, pytest.mark.own_broker]
 CLOUD_DISK = REPOSITORY / "tests/tools/cloud-disk/cloud-disk"
-FETCH = 1
 
 
 @contextlib.contextmanager
@@ -44,19 +42,19 @@ def high_latency_broker(tmp_path):
 
 
 def peak_in_flight(volume, work):
-    """Runs `work`, and returns the most reads and the most writes that the volume had in flight."""
-    device, peaks = volume.stat().st_dev, (0, 0)
+    """Runs `work`, and returns the most writes that the volume had in flight."""
+    device, peak = volume.stat().st_dev, 0
     counters = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/inflight")
     with ThreadPoolExecutor() as pool:
         running = pool.submit(work)
         while not running.done():
-            peaks = tuple(map(max, peaks, map(int, counters.read_text().split())))
+            peak = max(peak, int(counters.read_text().split()[1]))
             time.sleep(0.01)
     running.result()
-    return peaks
+    return peak
 
 
-def test_high_latency_volume_gets_many_requests_at_once(high_latency_broker, admin_of, tmp_path):
+def test_high_latency_volume_gets_many_writes_at_once(high_latency_broker, admin_of, tmp_path):
     volume, batch = tmp_path / "volume", wire.batch([bytes(900_000)])
     admin_of(high_latency_broker).create("events")
 
@@ -64,19 +62,9 @@ def test_high_latency_volume_gets_many_requests_at_once(high_latency_broker, adm
         for _ in range(200):
             assert connection.produce("events", 0, batch)[0] == 0
 
-    def read():
-        topic = struct.pack(">iiiibi", -1, 0, 1, 1 << 20, 0, 1) + wire.string("events")
-        for offset in range(10):
-            assert len(connection.ask(FETCH, 4, topic + struct.pack(">iiqi", 1, 0, offset, 1 << 20))) > len(batch)
-
     with wire.Connection(high_latency_broker.bootstrap) as connection:
-        _, writes = peak_in_flight(volume, write)
-        with next(volume.glob("**/events-0/*.log")).open() as segment:
-            os.fdatasync(segment)
-            os.posix_fadvise(segment.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-        reads, _ = peak_in_flight(volume, read)
-    # A request has up to 256 KiB. The initial write-back window reaches about 10, and default read-ahead 4.
-    assert writes >= 18 and reads >= 6, (writes, reads)
+        # A request has up to 256 KiB, so the initial window reaches about 10.
+        assert peak_in_flight(volume, write) >= 18
 
 
 def test_heavy_writer_is_slowed_and_named_until_it_stops(slow_broker, admin_of):

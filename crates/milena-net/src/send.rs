@@ -97,16 +97,15 @@ fn read_file(range: &FileRange, into: &mut Buffer, most: usize) -> io::Result<us
     access(range, len, read)
 }
 
-/// Runs `read`, which reads the first `len` bytes of `range`. Even a range that appears to be cached can block.
+/// Runs `read`, which reads the first `len` bytes of `range`. Even a range that appears to be cached can block,
+/// because looking up its batches caches only its two ends.
 fn access<T>(range: &FileRange, len: usize, read: impl FnOnce() -> T) -> T {
-    let chunk = range.len().min(FILE_CHUNK);
     watched(|| {
-        // Looking up the batches has cached both ends of even a cold range, so check the middle too.
-        if is_resident(range, chunk / 2) && is_resident(range, len.saturating_sub(1)) {
+        if is_resident(range, len) {
             return read();
         }
         aside(true, || {
-            read_ahead(range.file(), range.position(), chunk);
+            read_ahead(range.file(), range.position(), len);
             read()
         })
     })
@@ -118,9 +117,12 @@ fn changed() -> io::Error {
     io::Error::other("the log was truncated while it was being sent")
 }
 
-/// Returns whether byte `at` of the range is in the page cache.
-fn is_resident(range: &FileRange, at: usize) -> bool {
-    is_in_memory(range.file(), range.position().saturating_add(at as u64))
+/// Returns whether the range appears to be in the page cache, judging by its first and last byte.
+fn is_resident(range: &FileRange, len: usize) -> bool {
+    let last = u64::try_from(len.saturating_sub(1)).unwrap_or(0);
+    [range.position(), range.position().saturating_add(last)]
+        .into_iter()
+        .all(|position| is_in_memory(range.file(), position))
 }
 
 #[cfg(test)]

@@ -5,7 +5,6 @@ mod handle;
 mod integrity;
 mod names;
 mod open_files;
-mod read_ahead;
 mod rebuild;
 mod record_timestamps;
 mod scan;

@@ -131,7 +131,6 @@ impl LogReader {
         let mut bytes = allocate(wanted);
         let path = location.segment.path();
         let source = location.segment.source()?;
-        location.segment.read_ahead(location.batch.position, to_u64(wanted));
         source.read_range(location.batch.position, wanted, &mut bytes).map_err(failed("read", &path))?;
         let whole = whole_batches(&location, &bytes, up_to)?;
         if whole == 0 {
@@ -281,7 +280,6 @@ fn verify(segment: &Segment, from: u64, to: u64) -> Result<(), StorageError> {
     if to <= segment.verified() {
         return Ok(());
     }
-    segment.read_ahead(from, to.saturating_sub(from));
     let mut scan = segment.scan(from.max(segment.verified()), to)?;
     while scan.next_verified()?.is_some() {}
     let position = scan.position();

@@ -124,8 +124,6 @@ impl Segment {
         let content = self.expected_content();
         let trusts_epochs = content.is_some() && !self.integrity.lock().contradicts_epoch_cache;
         let span = self.narrow(span, offsets.start);
-        let len = self.position_before(offsets.end).unwrap_or(0).saturating_sub(span.bytes.start);
-        self.read_ahead(span.bytes.start, len.min(max_bytes));
         let mut walk = Walk { source: self.source()?, path: self.path(), span, epochs, trusts_epochs };
         let verified = self.walk_offsets(&walk, &offsets, max_bytes);
         if verified.is_ok() || !trusts_epochs || self.integrity.lock().is_suspect {

@@ -23,8 +23,6 @@ use rustix::{
 
 /// Size of the buffer for directory entries, in bytes. It holds about 20 names.
 const DIR_BUFFER_BYTES: usize = 2048;
-/// Bytes per request to read ahead. The kernel silently shortens a request that exceeds the device's limits.
-const ADVICE_BYTES: u64 = 128 << 10;
 
 /// An entry of the directory that is being listed.
 pub struct DirEntry<'a> {
@@ -95,17 +93,9 @@ pub fn is_in_memory(file: &File, position: u64) -> bool {
 
 /// Asks the kernel to read a range of a file into the page cache, without waiting for it.
 pub fn read_ahead(file: &File, position: u64, len: usize) {
-    let size = file.metadata().map_or(0, |metadata| metadata.len());
-    let end = position.saturating_add(len as u64).saturating_add(ADVICE_BYTES).min(size);
-    let mut from = position - position % ADVICE_BYTES;
-    while from < end {
-        // A failure only makes the next read slower.
-        let _ = fadvise(file, from, NonZeroU64::new(ADVICE_BYTES), Advice::WillNeed);
-        from += ADVICE_BYTES;
-    }
-    // Only a cache miss right after cached pages starts the kernel's own read-ahead, which may reach much further.
-    // The advice extends past the range so that this read is such a miss.
-    is_in_memory(file, from);
+    let len = u64::try_from(len).ok().and_then(NonZeroU64::new);
+    // A failure only makes the next read slower.
+    let _ = fadvise(file, position, len, Advice::WillNeed);
 }
 
 /// Makes I/O on an open file bypass the page cache, so that it must be aligned to blocks. Returns `false` if the

@@ -152,14 +152,22 @@ def test_routine_operations_lose_no_record(tmp_path, subtests):
             rebuild(cluster, 2, remaining)
 
 
-@pytest.mark.parametrize("failure", [signal.SIGKILL, signal.SIGSTOP], ids=["kill", "freeze"])
-def test_zone_loss_needs_no_write_per_dead_broker(tmp_path, failure):
-    with large_cluster.running(tmp_path, LARGE) as cluster:
+def lose_zone_under_traffic(root, failure):
+    with large_cluster.running(root, LARGE) as cluster:
         cluster.topics.create(TOPICS[:1], 3 * LARGE)
         cluster.topics.create(["checked"], 2 * LARGE)
         cluster.wait_for_moves(range(LARGE))
         with cluster.checked_traffic("checked"):
-            load = lose_and_recover_zone(cluster, TOPICS[:1], failure)
+            return lose_and_recover_zone(cluster, TOPICS[:1], failure)
+
+
+def test_silent_zone_loss_loses_no_record(tmp_path):
+    # The number of writes depends on how far apart the Leases expire.
+    lose_zone_under_traffic(tmp_path, signal.SIGSTOP)
+
+
+def test_zone_loss_needs_no_write_per_dead_broker(tmp_path):
+    load = lose_zone_under_traffic(tmp_path, signal.SIGKILL)
     lost = LARGE // len(ZONES)
     assert 1 <= load["operator writes"] < lost
     # If the operator is slow, a leader shrinks its own ISRs, and later the ones that it inherits.

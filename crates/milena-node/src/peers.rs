@@ -247,16 +247,9 @@ impl Replication {
     /// Advances the followers' timeouts by one health check interval, of length `round`, and returns a
     /// snapshot of the brokers' health. Each follower in `expected` counts as unresponsive once it has sent
     /// nothing for the duration `silence`.
-    fn count_round(
-        &self,
-        image: &ClusterImage,
-        expected: &BTreeSet<i32>,
-        round: Duration,
-        silence: Duration,
-    ) -> Health {
+    fn count_round(&self, expected: &BTreeSet<i32>, round: Duration, silence: Duration) -> Health {
         let mut health = self.health.lock();
         health.on_round(expected, round, silence);
-        health.update_silence_grace(image, Instant::now());
         health.clone()
     }
 

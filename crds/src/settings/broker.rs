@@ -889,8 +889,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         long(500),
         "4000",
         "A follower that has been both unresponsive and behind for this long is removed from the ISR if \
-         min.insync.replicas replicas remain in it. Otherwise replica.lag.time.max.ms applies. With the default, \
-         leaders may wait 2 more seconds for the operator if several brokers fail together.",
+         min.insync.replicas replicas remain in it. Otherwise replica.lag.time.max.ms applies.",
     ),
     default_of!("milena.replication.transport", "milena.replication.transport"),
     setting(

@@ -1316,7 +1316,7 @@ spec:
                     - message: 'allowed: at least 1'
                       rule: int(self) >= 1
                   milena.replica.silence.max.ms:
-                    description: 'A follower that has been both unresponsive and behind for this long is removed from the ISR if min.insync.replicas replicas remain in it. Otherwise replica.lag.time.max.ms applies. With the default, leaders may wait 2 more seconds for the operator if several brokers fail together. Default: 4000.'
+                    description: 'A follower that has been both unresponsive and behind for this long is removed from the ISR if min.insync.replicas replicas remain in it. Otherwise replica.lag.time.max.ms applies. Default: 4000.'
                     pattern: ^[+-]?[0-9]{1,19}$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:

@@ -6,7 +6,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    ops::Range,
     sync::Arc,
     time::Duration,
 };
@@ -43,17 +42,6 @@ const POST_ELECTION_GRACE: Duration = Duration::from_millis(50);
 /// write would have served them all. Applies only if the broker led no partition, as after a clean shutdown.
 const GRACE_PER_LEADER: Duration = Duration::from_millis(100);
 
-/// Health check ticks without a frame (2 to 6 seconds) during which the operator is expected to mark a lost follower
-/// as dead. Its Lease expires after 2 to 3 seconds.
-const LEASE_EXPIRY_ROUNDS: Range<u32> = 4..12;
-
-/// Maximum time that a leader waits for the operator to mark unresponsive followers as dead.
-const SILENCE_GRACE: Duration = Duration::from_secs(4);
-
-/// Lowest `milena.replica.silence.max.ms` to which [`SILENCE_GRACE`] applies. A user who lowers the default wants
-/// leaders to act before the operator.
-const MIN_EXTENDED_SILENCE_MS: i64 = 4_000;
-
 /// Maximum time that a request waits for a new leader after the old leader has disconnected. When a broker
 /// dies, its clients ask other brokers for metadata within a millisecond, usually before the election.
 /// Responding at once would be slower: if librdkafka gets the old leader or none, it asks again only after a
@@ -81,8 +69,6 @@ const STAY_LISTED_TIME: Duration = Duration::from_millis(1_500);
 pub struct Health {
     brokers: BTreeMap<i32, BrokerHealth>,
     silence: Option<SilenceLimit>,
-    /// Who removes unresponsive followers from the ISRs. `None` unless several brokers are failing together.
-    silent_removal: Option<IsrRemoval>,
     /// Whether this broker leaves unresponsive followers in the ISR for now. This is set while the broker
     /// seems to be cut off from the network and is giving up leadership. The followers are then probably
     /// healthy, and must stay in the ISR so that one of them can be elected.
@@ -240,36 +226,11 @@ impl Health {
         });
     }
 
-    /// Gives the operator a grace period for followers that have just stopped sending, if several brokers are
-    /// failing and more than 2 leaders are affected. Runs after [`Health::on_round`].
-    ///
-    /// The Leases of a lost zone expire at different times, so the operator needs several writes. If the leaders
-    /// started their own writes in between, the remaining elections would conflict with each of them.
-    pub fn update_silence_grace(&mut self, image: &ClusterImage, now: Instant) {
-        let is_suspect = |record: &BrokerHealth| {
-            record.death.is_none() && LEASE_EXPIRY_ROUNDS.contains(&record.heard.silent_rounds)
-        };
-        let suspects: Vec<i32> =
-            self.brokers.iter().filter(|(_, record)| is_suspect(record)).map(|(id, _)| *id).collect();
-        let expiries = self.brokers.values().filter_map(|record| record.expired_at);
-        let just_died = expiries.filter(|at| now.duration_since(*at) < SILENCE_GRACE).count();
-        if suspects.is_empty() {
-            self.silent_removal = None;
-        } else if self.silent_removal.is_none()
-            && self.silence.is_some_and(|limit| limit.patience_ms >= MIN_EXTENDED_SILENCE_MS)
-            && suspects.len() + just_died > 1
-            && count_further_leaders(image, &suspects) > 0
-        {
-            self.silent_removal = Some(IsrRemoval::LeftToOperator(now + SILENCE_GRACE));
-        }
-    }
-
     /// Stops waiting for the operator to remove dead brokers from the ISRs if its deadline has passed at
     /// `now`. This broker must then remove them itself.
     pub fn expire_operator_grace(&mut self, now: Instant) {
         if self.next_due().is_some_and(|due| due <= now) {
-            let deaths = self.brokers.values_mut().filter_map(|record| record.death.as_mut());
-            for removal in deaths.chain(self.silent_removal.as_mut()) {
+            for removal in self.brokers.values_mut().filter_map(|record| record.death.as_mut()) {
                 *removal = IsrRemoval::LeftToThisBroker;
             }
         }
@@ -280,11 +241,11 @@ impl Health {
     /// Brokers that fail together share the latest of their deadlines. Otherwise each leader would write once per
     /// dead broker, and each of these writes would make the operator's pending elections conflict.
     pub fn next_due(&self) -> Option<Instant> {
-        let until = |removal: Option<IsrRemoval>| match removal {
+        let until = |record: &BrokerHealth| match record.death {
             Some(IsrRemoval::LeftToOperator(until)) => Some(until),
             _ => None,
         };
-        self.brokers.values().map(|record| record.death).chain([self.silent_removal]).filter_map(until).max()
+        self.brokers.values().filter_map(until).max()
     }
 
     /// Returns the health of a broker as a follower of the partition `key`.
@@ -299,14 +260,12 @@ impl Health {
 
     /// Like [`Health::peer_health`], but the operator's grace period covers only members of the ISR in `state`.
     /// Otherwise, the leader of an idle partition would add back a dead broker that the operator has just removed.
-    /// It also covers silent members; see [`Health::update_silence_grace`].
     pub fn health_for_isr(&self, broker: i32, key: &PartitionKey, state: &PartitionState) -> PeerHealth {
         let is_dead = self.brokers.get(&broker).is_some_and(|record| record.death.is_some());
-        let is_member = state.in_isr(broker).is_some();
-        match (self.peer_health(broker, key), self.silent_removal) {
-            _ if is_dead && !is_member => PeerHealth::Dead,
-            (PeerHealth::Silent { .. }, Some(IsrRemoval::LeftToOperator(_))) if is_member => PeerHealth::Well,
-            (health, _) => health,
+        if is_dead && state.in_isr(broker).is_none() {
+            PeerHealth::Dead
+        } else {
+            self.peer_health(broker, key)
         }
     }
 
@@ -391,11 +350,14 @@ impl BrokerHealth {
             self.pending_elections = None;
             return;
         };
-        let pending = partition_states(image).filter(|state| state.leader == Some(broker)).count();
+        let states = || image.topics.values().flat_map(|topic| topic.partitions.iter().flatten());
+        let pending = states().filter(|state| state.leader == Some(broker)).count();
         if pending == 0 && self.pending_elections.is_some() {
             *until = (now + POST_ELECTION_GRACE).min(*until);
         } else if pending == 0 {
-            let further = count_further_leaders(image, &[broker]);
+            let affected = states().filter(|state| state.in_isr(broker).is_some());
+            let leaders: BTreeSet<i32> = affected.filter_map(|state| state.leader).collect();
+            let further = u32::try_from(leaders.len().saturating_sub(2)).unwrap_or(u32::MAX);
             let grace = (POST_ELECTION_GRACE + GRACE_PER_LEADER * further).min(OPERATOR_GRACE);
             *until = (now + grace).min(*until);
         } else if self.pending_elections.is_none_or(|before| pending < before) {
@@ -404,19 +366,6 @@ impl BrokerHealth {
             *until = now + OPERATOR_GRACE * periods;
         }
     }
-}
-
-fn partition_states(image: &ClusterImage) -> impl Iterator<Item = &PartitionState> {
-    image.topics.values().flat_map(|topic| topic.partitions.iter().flatten())
-}
-
-/// Counts the other leaders, after the first 2, that have one of the `failed` brokers in an ISR.
-fn count_further_leaders(image: &ClusterImage, failed: &[i32]) -> u32 {
-    let leaders: BTreeSet<i32> = partition_states(image)
-        .filter(|state| state.isr.iter().any(|member| failed.contains(&member.broker)))
-        .filter_map(|state| state.leader.filter(|leader| !failed.contains(leader)))
-        .collect();
-    u32::try_from(leaders.len().saturating_sub(2)).unwrap_or(u32::MAX)
 }
 
 #[cfg(test)]

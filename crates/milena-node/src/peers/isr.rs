@@ -93,7 +93,7 @@ pub async fn maintain(
                 let active = view.hosted.take_active();
                 followers.refresh(&view, active.leaders_changed, peers.node.id);
                 let silence = peers.node.config().replica_silence;
-                health = peers.replication.count_round(&view.image, &followers.expected, TICK, silence);
+                health = peers.replication.count_round(&followers.expected, TICK, silence);
                 health.keeps_silent_followers_in_isr =
                     relief.count_round(|| isolation::follower_reachability(&followers.in_sync, &health));
                 peers.replication.keep_silent_followers_in_isr(health.keeps_silent_followers_in_isr);

@@ -37,19 +37,6 @@ fn many_led_by(partitions: usize, leader: i32, alive: &[i32]) -> Arc<ClusterImag
     Arc::new(image)
 }
 
-/// Returns an image in which broker 1 follows `leaders` brokers, whose ids start at 2.
-fn with_leaders(leaders: i32) -> ClusterImage {
-    let mut image = led_by(2, &[0, 1, 2]).as_ref().clone();
-    let mut topic = image.topics.values().next().unwrap().as_ref().clone();
-    let state = |id| {
-        let isr = format!("1.00000002-0,{id}.00000003-0");
-        format!("replicas=1,{id} leader={id} leaderEpoch=5 partitionEpoch=7 isr={isr} elr=")
-    };
-    topic.partitions = (2..2 + leaders).map(|id| Some(state(id).parse().unwrap())).collect();
-    image.put_topic(Arc::new(topic));
-    image
-}
-
 fn health(alive: &[i32], now: Instant) -> Health {
     let mut health = Health::default();
     health.on_image(&image(alive), now);
@@ -246,7 +233,14 @@ fn elections_that_were_seen_before_the_death_count() {
 #[test]
 fn many_leaders_wait_longer_unless_the_operator_has_written() {
     for (leaders, grace_ms) in [(2, 50), (4, 250), (66, 1_000)] {
-        let image = with_leaders(leaders);
+        let mut image = led_by(2, &[0, 1, 2]).as_ref().clone();
+        let mut topic = image.topics.values().next().unwrap().as_ref().clone();
+        let state = |id| {
+            let isr = format!("1.00000002-0,{id}.00000003-0");
+            format!("replicas=1,{id} leader={id} leaderEpoch=5 partitionEpoch=7 isr={isr} elr=")
+        };
+        topic.partitions = (2..2 + leaders).map(|id| Some(state(id).parse().unwrap())).collect();
+        image.put_topic(Arc::new(topic));
         let begun = Instant::now();
         let mut health = health(&[0, 1, 2], begun);
         health.on_no_process(1, &image, begun);
@@ -286,50 +280,4 @@ fn brokers_that_fail_together_are_removed_together_without_an_operator() {
     assert_eq!(after(health.clone(), OPERATOR_GRACE), [PeerHealth::Dead; 2]);
     health.on_follower_connected(1, begun);
     assert_eq!(after(health, POST_ELECTION_GRACE), [PeerHealth::Well, PeerHealth::Dead]);
-}
-
-/// Runs health checks in which the `silent` followers send nothing. Returns whether broker 1 may then leave an ISR.
-fn run_rounds(health: &mut Health, image: &ClusterImage, silent: &[i32], rounds: u32, now: Instant) -> bool {
-    for _ in 0..rounds {
-        health.on_round(&silent.iter().copied().collect(), ROUND, Duration::from_secs(4));
-        health.update_silence_grace(image, now);
-    }
-    health.expire_operator_grace(now);
-    health.health_for_isr(1, &key(0), partition_states(image).next().unwrap()) != PeerHealth::Well
-}
-
-#[test]
-fn silent_followers_are_left_to_the_operator_only_if_several_fail_under_many_leaders() {
-    let is_removed = |leaders, alive: &[i32], silent: &[i32], rounds| {
-        let now = Instant::now();
-        run_rounds(&mut health(alive, now), &with_leaders(leaders), silent, rounds, now)
-    };
-    assert!(!is_removed(3, &[0, 1, 2], &[0, 1], 11));
-    assert!(is_removed(3, &[1, 2], &[1], 8), "0 did not just fail");
-    assert!(is_removed(3, &[0, 1, 2], &[0, 1], 12), "the Leases did not expire");
-    assert!(is_removed(3, &[0, 1, 2], &[1], 8), "a single failure");
-    assert!(is_removed(2, &[0, 1, 2], &[0, 1], 8), "few leaders");
-}
-
-#[test]
-fn dead_broker_shares_the_bounded_grace_of_silent_followers() {
-    let (begun, image) = (Instant::now(), with_leaders(3));
-    let mut health = health(&[0, 1, 2], begun);
-    health.on_image(&led_by(2, &[1, 2]), begun);
-    run_rounds(&mut health, &image, &[1], 8, begun);
-    assert!(!run_rounds(&mut health, &image, &[1], 1, begun + OPERATOR_GRACE));
-    assert_eq!(health.peer_health(0, &key(0)), PeerHealth::Well);
-    for _ in 0..2 {
-        assert!(run_rounds(&mut health, &image, &[1], 1, begun + SILENCE_GRACE));
-        assert_eq!((health.peer_health(0, &key(0)), health.next_due()), (PeerHealth::Dead, None));
-    }
-}
-
-#[test]
-fn lowered_silence_limit_is_not_extended() {
-    let now = Instant::now();
-    let mut health = health(&[0, 1, 2], now);
-    (0..4).for_each(|_| health.on_round(&[0, 1].into(), ROUND, SILENCE));
-    health.update_silence_grace(&with_leaders(3), now);
-    assert_eq!(health.next_due(), None);
 }

@@ -294,7 +294,9 @@ impl Scan {
         }
         self.buffer.clear();
         self.buffer_at = self.position;
-        let read = usize::try_from(left).unwrap_or(usize::MAX).min(len.max(to_usize(self.chunk)));
+        // Include the next header. Otherwise each large batch would be read twice, first for its header.
+        let size = len.saturating_add(HEADER_LEN).max(to_usize(self.chunk));
+        let read = usize::try_from(left).unwrap_or(usize::MAX).min(size);
         self.source
             .read_range(self.position, read, &mut self.buffer)
             .map_err(|error| failed("read", &self.name.path())(error))?;

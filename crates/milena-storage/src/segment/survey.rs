@@ -123,7 +123,7 @@ impl Segment {
     ) -> Result<Span, StorageError> {
         let content = self.expected_content();
         let trusts_epochs = content.is_some() && !self.integrity.lock().contradicts_epoch_cache;
-        let span = self.narrow(span, offsets.start);
+        let span = self.narrow(span, offsets.start, epochs);
         let mut walk = Walk { source: self.source()?, path: self.path(), span, epochs, trusts_epochs };
         let verified = self.walk_offsets(&walk, &offsets, max_bytes);
         if verified.is_ok() || !trusts_epochs || self.integrity.lock().is_suspect {
@@ -143,13 +143,26 @@ impl Segment {
         Ok(covered)
     }
 
-    /// Moves the start of `span` to an indexed batch before `offset`, unless the index is damaged.
-    fn narrow(&self, span: &Span, offset: i64) -> Span {
+    /// Moves the start of `span` to an indexed batch before `offset`, unless the index is damaged. Skips that batch
+    /// if the next one starts at `offset` with the expected epoch, because its header is then all that matters.
+    fn narrow(&self, span: &Span, offset: i64, epochs: &LeaderEpochs) -> Span {
         let indexed = || {
             let position =
                 self.position_before(offset.saturating_sub(1)).ok().filter(|at| *at > span.bytes.start)?;
-            let start =
-                self.scan(position, span.bytes.end).ok()?.chunk(0).next_header().ok()??.header.base_offset;
+            let mut scan = self.scan(position, span.bytes.end).ok()?.chunk(0);
+            let before = scan.next_header().ok()??.header;
+            if before.next_offset() == offset
+                && let Ok(Some(next)) = scan.next_header()
+                && next.header.base_offset == offset
+                && !next.header.is_message()
+                && epochs.agrees_with(&next.header)
+            {
+                return Some(Span {
+                    offsets: offset..span.offsets.end,
+                    bytes: next.position..span.bytes.end,
+                });
+            }
+            let start = before.base_offset;
             (start < offset)
                 .then_some(Span { offsets: start..span.offsets.end, bytes: position..span.bytes.end })
         };

@@ -50,17 +50,26 @@ impl Walk<'_> {
         let mut scan = self.scan(position).chunk(chunk);
         let mut upcoming = self.next_with_valid_crc(&mut scan)?;
         while let Some(batch) = upcoming {
+            // A batch with the expected offset and epoch is intact whatever follows it, so the walk may end
+            // without reading the next batch.
+            let is_expected = (batch.position, batch.header.base_offset) == (position, offset)
+                && self.may_contain(batch.header.last_offset())
+                && self.epochs.agrees_with(&batch.header);
+            if is_expected && visit(Step::Batch(batch)).is_break() {
+                return Ok(());
+            }
             upcoming = self.next_with_valid_crc(&mut scan)?;
             let next = upcoming.filter(|next| next.position == batch.end()).map(|next| next.header);
-            let is_intact = self.has_valid_offset(&batch, offset, previous, next)
-                && self.has_valid_epoch(&batch.header, previous, next);
+            let is_intact = is_expected
+                || self.has_valid_offset(&batch, offset, previous, next)
+                    && self.has_valid_epoch(&batch.header, previous, next);
             previous = next.and(Some(batch.header));
             if !is_intact {
                 continue;
             }
             let hole = Span { offsets: offset..batch.header.base_offset, bytes: position..batch.position };
             if !hole.bytes.is_empty() && visit(Step::Hole(hole)).is_break()
-                || visit(Step::Batch(batch)).is_break()
+                || !is_expected && visit(Step::Batch(batch)).is_break()
             {
                 return Ok(());
             }

@@ -569,6 +569,34 @@ fn transaction_index_of_the_active_segment_is_rebuilt() {
     }
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn verification_reads_large_batches_once() {
+    let bytes_read = || {
+        let counters = fs::read_to_string("/proc/thread-self/io").unwrap();
+        counters.lines().find_map(|line| line.strip_prefix("rchar: ")).unwrap().parse::<usize>().unwrap()
+    };
+    let replica = Replica::new(&vec![batch(NOW, &[&vec![7; 1_000_000]]); 7], 7, false);
+    for (offsets, limit) in [(0..7, 7_500_000), (3..4, 1_500_000)] {
+        let before = bytes_read();
+        replica.log.reader().verify(offsets.clone()).unwrap();
+        let read = bytes_read() - before;
+        assert!(read < limit, "{read} bytes for {offsets:?}");
+    }
+}
+
+#[test]
+fn verification_of_one_batch_finds_every_flipped_bit_in_it() {
+    let replica = Replica::plain(99);
+    for (at, bit) in (5 * batch_len()..6 * batch_len()).flat_map(|at| (0..8).map(move |bit| (at, bit))) {
+        let flip = || replica.change(0, "log", |bytes| bytes[at] ^= 1 << bit);
+        flip();
+        let is_intact = [4, 5].map(|offset| replica.log.reader().verify(offset..offset + 1).is_ok());
+        assert_eq!(is_intact, [true, false], "byte {at}, bit {bit}");
+        flip();
+    }
+}
+
 #[test]
 fn header_of_the_last_batch_is_restored() {
     // The base offset, the leader epoch, the magic byte and the last offset delta.

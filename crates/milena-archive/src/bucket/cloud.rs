@@ -40,7 +40,7 @@ const CA_FILE: &str = "ca.crt";
 pub(super) const MAX_QUOTED_CHARS: usize = 400;
 const INVALID_ENDPOINT: &str = "the endpoint must be a server URL, such as https://minio.example.com:9000";
 /// Response fragments that mark a permanent failure whatever the status code, each with advice for the user.
-const PERMANENT_ERRORS: [(&str, &str); 17] = [
+const PERMANENT_ERRORS: [(&str, &str); 19] = [
     ("certificate expired", "the server's certificate has expired"),
     (
         "certificate not valid for name",
@@ -50,6 +50,8 @@ const PERMANENT_ERRORS: [(&str, &str); 17] = [
         "invalid peer certificate",
         "the server's certificate is not trusted: add its CA certificate to the credentials as ca.crt",
     ),
+    ("peer's certificate chain", "the server's certificate was rejected"),
+    ("peer's X.509", "the server's certificate was rejected"),
     ("HTTP request to an HTTPS server", "the server requires TLS: begin the endpoint with https://"),
     ("InvalidContentType", "the server does not use TLS: begin the endpoint with http://"),
     ("NoSuchBucket", "there is no such bucket: create it"),

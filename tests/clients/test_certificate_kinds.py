@@ -312,3 +312,15 @@ def test_unsupported_algorithm_is_named(algorithm, pki, listener):
 
 def test_short_rsa_key_is_named(pki, listener):
     assert_refused(listener, pki, Chains(pki, Kind(key="rsa:1024")).leaf(), "RSA with 1024 bits")
+
+
+def test_unsupported_certificate_of_a_bucket_is_a_permanent_error(pki):
+    with tls_server(Chains(pki, Kind(digest="sha1")).leaf(), VERSIONS[1]) as (address, _):
+        env = {
+            "AWS_ACCESS_KEY_ID": "test",
+            "AWS_SECRET_ACCESS_KEY": "test",
+            "AWS_ENDPOINT_URL": f"https://{address}",
+            "AWS_CA_BUNDLE": str(pki.root.chain),
+        }
+        error = milena("backup", "list", "s3://backups", env=env, check=False).stderr
+    assert "the server's certificate was rejected" in error and "SHA-1" in error

@@ -63,7 +63,9 @@ class Leader:
         self.bucket, self.http, self.year = bucket, wait.free_ports(), synthetic_year()
         arguments = [f"--object-storage=file://{bucket}", f"--http-listen=127.0.0.1:{self.http}"]
         arguments.append(f"--schemas-listen=127.0.0.1:{wait.free_ports()}")
-        self.broker = start_broker(config={"milena.backup.interval.ms": 3000}, arguments=arguments)
+        # By default, a conversion that takes over 10 minutes would roll the open segments and change their count.
+        intervals = {"milena.backup.interval.ms": 3000, "milena.remote.segment.ms": 86_400_000}
+        self.broker = start_broker(config=intervals, arguments=arguments)
         config = {"remote.storage.enable": "true", "retention.ms": "-1"}
         admin_of(self.broker).call("create_topic", topic="orders", partitions=PARTITIONS, replicas=1, config=config)
         catalog = self.wait_for_restore_points(2).read_text().splitlines()[-1]
@@ -159,7 +161,7 @@ def test_memory_and_cpu_time_with_a_year_of_segments(start_broker, admin_of, tmp
     print(f"converting {CONVERTED} partitions: {converting_mib} MiB, {leader.cpu_seconds():.0f} CPU seconds")
     leader.broker.stop()
 
-    # A later start, with the default config.
+    # A later start, with the default interval.
     leader.copy_first_partition(range(1, PARTITIONS))
     del leader.broker.config["milena.backup.interval.ms"]
     leader.broker.start()

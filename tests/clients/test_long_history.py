@@ -134,6 +134,28 @@ def test_downgrade_names_a_missing_page(history):
     assert history.objects() == before
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("is_recorded", [True, False])
+def test_downgrade_discards_a_lost_page_only_on_request(history, is_recorded):
+    history.tier(SEGMENTS)
+    history.broker.stop()
+    (path,) = history.bucket.glob("topics/*/0/restore-points.json")
+    head = json.loads(path.read_text())
+    page = head["pages"][0]
+    next(history.bucket.rglob(page["id"])).unlink()
+    if is_recorded:
+        head["lostPages"] = [{"since": 0, "until": None, "value": head["pages"].pop(0)}]
+    path.write_text(json.dumps({**head, "recentPages": []}))
+
+    before, refused = history.objects(), history.downgrade()
+    assert refused.returncode != 0 and page["id"] in refused.stderr and "--discard-lost-pages" in refused.stderr
+    assert history.objects() == before
+    assert history.downgrade("--discard-lost-pages").returncode == 0
+    assert history.formats() == {1}
+    history.broker.start()
+    assert history.restore(history.tier(1)) == history.values
+
+
 def test_downgrade_rejects_a_wrong_url(tmp_path):
     done = milena("backup", "downgrade", f"file://{tmp_path}", check=False)
     assert done.returncode != 0 and "cluster.json" in done.stderr, done

@@ -31,16 +31,27 @@ pub struct PartitionResult {
     pub folder: PartitionFolder,
     /// The reason why the rewrite failed, if it did.
     pub error: Option<TierError>,
-    /// The lost pages that `restore-points.json` no longer refers to, because format 1 cannot record them.
-    pub dropped_pages: Vec<String>,
+    /// The lost pages of `restore-points.json` that were discarded, or that caused the refusal.
+    pub lost_pages: Vec<String>,
+}
+
+/// How to treat a partition whose history has a lost page. Format 1 cannot record such a page, so leaders would
+/// delete the segments that only this page lists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum OnLostPage {
+    /// Leave the partition unchanged, and fail.
+    Refuse,
+    /// Convert the partition without the page.
+    Discard,
 }
 
 /// Converts all partitions to format 1, and makes their leaders keep that format.
 ///
 /// # Errors
 /// The partitions cannot be listed.
-pub async fn apply(bucket: &Bucket) -> Result<PartitionResults, BucketError> {
-    rewrite_all(bucket, true).await
+pub async fn apply(bucket: &Bucket, on_lost_page: OnLostPage) -> Result<PartitionResults, BucketError> {
+    rewrite_all(bucket, true, on_lost_page).await
 }
 
 /// Lets leaders use pages again.
@@ -48,14 +59,18 @@ pub async fn apply(bucket: &Bucket) -> Result<PartitionResults, BucketError> {
 /// # Errors
 /// The partitions cannot be listed.
 pub async fn undo(bucket: &Bucket) -> Result<PartitionResults, BucketError> {
-    rewrite_all(bucket, false).await
+    rewrite_all(bucket, false, OnLostPage::Refuse).await
 }
 
-async fn rewrite_all(bucket: &Bucket, keep_format: bool) -> Result<PartitionResults, BucketError> {
+async fn rewrite_all(
+    bucket: &Bucket,
+    keep_format: bool,
+    on_lost_page: OnLostPage,
+) -> Result<PartitionResults, BucketError> {
     let rewrites = stream::iter(list_partitions(bucket).await?).map(|folder| async move {
-        let mut dropped_pages = Vec::new();
-        let error = rewrite_partition(bucket, folder, keep_format, &mut dropped_pages).await.err();
-        PartitionResult { folder, error, dropped_pages }
+        let mut lost_pages = Vec::new();
+        let error = rewrite_partition(bucket, folder, keep_format, on_lost_page, &mut lost_pages).await.err();
+        PartitionResult { folder, error, lost_pages }
     });
     Ok(rewrites.buffer_unordered(CONCURRENCY).collect().await)
 }
@@ -75,16 +90,17 @@ async fn rewrite_partition(
     bucket: &Bucket,
     folder: PartitionFolder,
     keep_format: bool,
-    dropped_pages: &mut Vec<String>,
+    on_lost_page: OnLostPage,
+    lost_pages: &mut Vec<String>,
 ) -> Result<(), TierError> {
     let mut missing_page = None;
     for _ in 0..MAX_ATTEMPTS {
         // The history comes first, because it may have pages only while the manifest has format 2.
         let rewrite = async {
-            rewrite_history(bucket, folder, keep_format, dropped_pages).await?;
+            rewrite_history(bucket, folder, keep_format, on_lost_page, lost_pages).await?;
             rewrite_manifest(bucket, folder, keep_format).await?;
             // The leader may have started a new history in between.
-            rewrite_history(bucket, folder, keep_format, dropped_pages).await
+            rewrite_history(bucket, folder, keep_format, on_lost_page, lost_pages).await
         };
         match rewrite.await {
             Err(TierError::Bucket(BucketError::LostRace | BucketError::NotFound)) => {}
@@ -105,14 +121,24 @@ async fn rewrite_history(
     bucket: &Bucket,
     folder: PartitionFolder,
     keep_format: bool,
-    dropped_pages: &mut Vec<String>,
+    on_lost_page: OnLostPage,
+    lost_pages: &mut Vec<String>,
 ) -> Result<(), TierError> {
     let (mut history, version) = History::read_head(bucket, folder).await?;
-    let lost = history.flatten(PageStore::uncached(bucket, folder)).await?;
+    let store = PageStore::uncached(bucket, folder);
+    if on_lost_page == OnLostPage::Discard {
+        // No leader may have noticed the loss yet. If a leader has only replaced the page, the write below fails.
+        history.set_aside_lost_pages(store).await?;
+    }
+    let lost: Vec<_> = history.flatten(store).await?.iter().map(|page| page.name(folder)).collect();
     if version.is_some() && history.keep_format != keep_format {
+        if !lost.is_empty() && on_lost_page == OnLostPage::Refuse {
+            lost_pages.extend(lost);
+            return Err(TierError::Local("retained restore points need a lost page".to_owned()));
+        }
         (history.keep_format, history.revision) = (keep_format, history.revision.saturating_add(1));
         bucket.put_if(&folder.history(), history.encode().into(), version.as_ref()).await?;
-        dropped_pages.extend(lost.iter().map(|page| page.name(folder)));
+        lost_pages.extend(lost);
     }
     Ok(())
 }

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, io::Write as _};
 use milena_archive::{
     bucket::{Bucket, Location, Options},
     catalog::{CheckedSummary, Claim, check_restore_points, delete_copy, list_restore_points},
-    downgrade,
+    downgrade::{self, OnLostPage},
 };
 
 use crate::{
@@ -59,6 +59,9 @@ enum Action {
         /// Let brokers use the current format again, if you do not roll back after all
         #[arg(long)]
         undo: bool,
+        /// Also convert partitions whose history has a lost page. Brokers then delete the segments that only this page lists
+        #[arg(long, conflicts_with = "undo")]
+        discard_lost_pages: bool,
     },
 }
 
@@ -117,11 +120,14 @@ pub async fn run(args: Args, mut flags: Connect, out: &mut Out) -> CommandResult
             let objects = delete_copy(&bucket, None).await.map_err(CommandError::new)?;
             Ok(out.message(&format!("{url} deleted ({objects} objects)"))?)
         }
-        Action::Downgrade { place, undo } => Box::pin(convert(&place.open()?, undo, out)).await,
+        Action::Downgrade { place, undo, discard_lost_pages } => {
+            let on_lost_page = if discard_lost_pages { OnLostPage::Discard } else { OnLostPage::Refuse };
+            Box::pin(convert(&place.open()?, undo, on_lost_page, out)).await
+        }
     }
 }
 
-async fn convert(bucket: &Bucket, undo: bool, out: &mut Out) -> CommandResult {
+async fn convert(bucket: &Bucket, undo: bool, on_lost_page: OnLostPage, out: &mut Out) -> CommandResult {
     let url = bucket.location();
     // A wrong URL has no partitions, so the conversion would succeed.
     if Claim::read(bucket).await.map_err(|error| CommandError::new(error).context(url))?.is_none() {
@@ -130,15 +136,18 @@ async fn convert(bucket: &Bucket, undo: bool, out: &mut Out) -> CommandResult {
             "Pass the cluster's objectStorage.url, including its prefix.",
         ));
     }
-    let results = if undo { downgrade::undo(bucket).await } else { downgrade::apply(bucket).await };
+    let results =
+        if undo { downgrade::undo(bucket).await } else { downgrade::apply(bucket, on_lost_page).await };
     let results = results.map_err(|error| CommandError::new(error).context(url))?;
     let (total, mut failed) = (results.len(), 0_usize);
-    for downgrade::PartitionResult { folder, error, dropped_pages, .. } in results {
-        for page in dropped_pages {
-            eprintln!(
-                "warning: page {page} is lost; the restore points that need it stay incomplete, and brokers will \
-                 delete the segments that only this page lists"
-            );
+    let consequence = if on_lost_page == OnLostPage::Discard {
+        "the restore points that need it stay incomplete, and brokers will delete the segments that only it lists"
+    } else {
+        "put it back, or wait until its restore points expire"
+    };
+    for downgrade::PartitionResult { folder, error, lost_pages, .. } in results {
+        for page in lost_pages {
+            eprintln!("warning: page {page} is missing or damaged; {consequence}");
         }
         if let Some(error) = error {
             eprintln!("warning: {folder}: {}", crate::output::escape::line(&error.to_string()));
@@ -148,7 +157,8 @@ async fn convert(bucket: &Bucket, undo: bool, out: &mut Out) -> CommandResult {
     if failed > 0 {
         return Err(CommandError::new_with_advice(
             format!("{failed} of {total} partitions in {url} were not converted"),
-            "Fix the causes above, and run the command again.",
+            "Fix the causes above, and run the command again. To give up a lost page of restore-points.json, add \
+             --discard-lost-pages.",
         ));
     }
     let state = if undo { "may use the current format again" } else { "is ready for a rollback to 0.2.1" };

@@ -355,7 +355,8 @@ async fn downgrade_retries_if_the_leader_replaces_a_page() {
                 leader.take_restore_point().await;
             }
         };
-        let (results, ()) = tokio::join!(downgrade::apply(&bucket), replace_pages);
+        let (results, ()) =
+            tokio::join!(downgrade::apply(&bucket, downgrade::OnLostPage::Refuse), replace_pages);
         assert!(
             matches!(results.as_deref(), Ok([result]) if result.error.is_none()),
             "seed {seed}: {results:?}"
@@ -370,7 +371,7 @@ async fn downgrade_reports_a_lost_page() {
     let leader = Leader::with_records(20, 2).await;
     let name = leader.head().pages[0].id.name(FOLDER);
     leader.bucket.delete(&name).await.unwrap();
-    let results = downgrade::apply(&leader.bucket).await.unwrap();
+    let results = downgrade::apply(&leader.bucket, downgrade::OnLostPage::Refuse).await.unwrap();
     assert!(matches!(&results[0].error, Some(TierError::Missing(page)) if *page == name), "{results:?}");
 }
 

@@ -283,7 +283,7 @@ impl World {
             810..820 => self.delete_input(),
             820 => self.delete_topic().await,
             821..823 => {
-                let _ = downgrade::apply(&self.bucket).await;
+                let _ = downgrade::apply(&self.bucket, downgrade::OnLostPage::Refuse).await;
             }
             823..829 => {
                 let _ = downgrade::undo(&self.bucket).await;

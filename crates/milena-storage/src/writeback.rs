@@ -72,6 +72,8 @@ struct Queue {
     /// Whether the write-back thread is running.
     running: bool,
     stopped: bool,
+    /// The window of the last thread, so that the next burst is not paced while a new window grows.
+    window: Window,
 }
 
 /// A segment that is receiving appends.
@@ -177,6 +179,7 @@ impl WriteBack {
         growing.append(&mut queue.grown);
         if queue.stopped || growing.is_empty() {
             queue.running = false;
+            queue.window = std::mem::take(window);
             return false;
         }
         true
@@ -197,6 +200,7 @@ fn needs_check(segment: &Segment) -> bool {
 fn work(disk: &Disk) {
     let (mut growing, mut started) = (Vec::new(), InFlight::default());
     let write_back = disk.write_back();
+    started.window = std::mem::take(&mut write_back.queue.lock().window);
     while write_back.next(&mut growing, &mut started.window) {
         let (limit, backlog) = (write_back.in_flight.load(Ordering::Relaxed), &write_back.backlog);
         started.window.set_max_bytes(limit.min(backlog.max_in_flight()));

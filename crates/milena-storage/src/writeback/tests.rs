@@ -98,6 +98,24 @@ fn backlog_grows_while_the_thread_is_stuck_and_then_ends() {
 }
 
 #[test]
+fn window_passes_from_one_thread_to_the_next() {
+    let folder = tempfile::tempdir().unwrap();
+    let dir = open(folder.path());
+    let mut log = log(&dir, 0, 1 << 30);
+    let disk = log.shared.disk.get().unwrap().clone();
+    let (write_back, mut window) = (disk.write_back(), Window::default());
+    (0..100).for_each(|_| window.on_completion(1 << 20, window.bytes(), Duration::from_millis(50)));
+    assert!(window.bytes() > 3 << 20);
+    write_back.queue.lock().window = window;
+    dir.limit_write_back(3 << 20);
+    fill(&mut log, 1 << 20);
+    wait_until("pages are sent", || is_done(&log.shared.segments()[0]));
+    write_back.stop();
+    wait_until("the thread exits", || !write_back.queue.lock().running);
+    assert_eq!(write_back.queue.lock().window.bytes(), 3 << 20);
+}
+
+#[test]
 fn zero_limit_disables_write_back_until_it_is_raised() {
     let folder = tempfile::tempdir().unwrap();
     let dir = open(folder.path());

@@ -8,6 +8,7 @@ use kafka_protocol::{
         offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic},
     },
 };
+use milena_admin::FORCED_RESET_TAG;
 use milena_auth::acl::{AclOperation, AclResourceType};
 use milena_control::cluster::ClusterImage;
 use milena_coordinators::groups::{
@@ -31,6 +32,8 @@ const KNOWS_GROUP_ID_NOT_FOUND: i16 = 9;
 const TOPIC_IDS: i16 = 10;
 /// Retention time that a client sends to use the broker's default.
 const DEFAULT_RETENTION: i64 = -1;
+/// Maximum number of offsets to format for an audit line. The audit log truncates the line before that.
+const MAX_AUDITED_OFFSETS: usize = 100;
 
 /// Handles OffsetCommit.
 pub async fn handle(
@@ -70,8 +73,11 @@ pub async fn handle(
         knows_group_id_not_found: call.head.api_version >= KNOWS_GROUP_ID_NOT_FOUND,
         topics,
     };
-    if !commit.topics.is_empty() && !fill_proxied(&mut responses, mirrors.relay.commit(&commit, None).await) {
-        fill(&mut responses, commit_to(call, coordinators, commit).await);
+    let is_forced = request.unknown_tagged_fields.contains_key(&FORCED_RESET_TAG);
+    // A forced reset disrupts the group, so it applies to all partitions or to none.
+    let is_rejected = commit.topics.is_empty() || (is_forced && spread_error(&mut responses));
+    if !is_rejected && !fill_proxied(&mut responses, mirrors.relay.commit(&commit, None).await) {
+        fill(&mut responses, commit_to(call, coordinators, commit, is_forced).await);
     }
     if caught_up.is_err() {
         retry_unknown(&mut responses);
@@ -102,20 +108,54 @@ pub fn retry_unknown(responses: &mut [OffsetCommitResponseTopic]) {
     }
 }
 
+/// Gives the first error to all partitions that have none, and returns whether there is an error.
+fn spread_error(responses: &mut [OffsetCommitResponseTopic]) -> bool {
+    let mut codes =
+        responses.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code);
+    let Some(code) = codes.find(|code| *code != 0) else { return false };
+    let partitions = responses.iter_mut().flat_map(|topic| &mut topic.partitions);
+    partitions
+        .filter(|partition| partition.error_code == 0)
+        .for_each(|partition| partition.error_code = code);
+    true
+}
+
+/// Describes a forced reset for the audit log.
+fn describe_forced_reset(commit: &CommitRequest) -> String {
+    let offsets = commit.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|it| format!("{}-{}={}", topic.name, it.partition, it.offset))
+    });
+    format!(
+        "members removed, offsets reset: {}",
+        offsets.take(MAX_AUDITED_OFFSETS).collect::<Vec<_>>().join(", ")
+    )
+}
+
 async fn commit_to(
     call: &Call,
     coordinators: &Coordinators,
     commit: CommitRequest,
+    is_forced: bool,
 ) -> Result<Vec<CommittedTopic>, Error> {
     let group_id = commit.group_id.clone();
+    let change = is_forced.then(|| describe_forced_reset(&commit));
+    let mut was_reset = false;
     let committed = coordinators
         .groups
         .ask(&group_id, |coordinator, token, now_ms, effects| {
             call.admit_group(coordinator, &group_id);
-            coordinator.commit(commit, token, now_ms, effects);
+            if is_forced {
+                was_reset = coordinator.force_reset(commit, token, now_ms, effects);
+            } else {
+                coordinator.commit(commit, token, now_ms, effects);
+            }
         })
-        .await?;
-    match committed {
+        .await;
+    // Audit even after a timeout, because the members are removed and the offsets may still be committed.
+    if was_reset {
+        call.audit_change(AclOperation::Read, format_args!("group/{group_id}"), change);
+    }
+    match committed? {
         Response::Commit(outcome) => outcome,
         _ => Err(Error::UnknownServerError),
     }

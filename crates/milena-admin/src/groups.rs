@@ -2,6 +2,7 @@
 
 mod assignment;
 mod details;
+mod forced_reset;
 mod progress;
 mod reset;
 mod share;
@@ -10,6 +11,7 @@ mod waiting;
 mod watch;
 
 pub use details::{AssignedPartitions, GroupDetails, Member};
+pub use forced_reset::{FORCED_RESET_TAG, ForcedReset, ResetOutcome};
 pub use progress::{CommitCoverage, Progress};
 pub use reset::{Change, Destination};
 pub use share::{DeadLetter, DeadLetters, InFlight};

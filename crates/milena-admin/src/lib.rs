@@ -75,9 +75,9 @@ pub use deprecated::{
 pub use dial::{Dial, Endpoint, Stream, Tcp, host_and_port};
 pub use error::{Error, KafkaError, Result};
 pub use groups::{
-    AssignedPartitions, Change, CommitCoverage, DeadLetter, DeadLetters, Destination, Group, GroupDetails,
-    GroupWatch, InFlight, LagSummary, Member, PendingRecord, Progress, RecordPreview, StreamsDetails,
-    StreamsTask,
+    AssignedPartitions, Change, CommitCoverage, DeadLetter, DeadLetters, Destination, FORCED_RESET_TAG,
+    ForcedReset, Group, GroupDetails, GroupWatch, InFlight, LagSummary, Member, PendingRecord, Progress,
+    RecordPreview, ResetOutcome, StreamsDetails, StreamsTask,
 };
 pub use health::{
     Condition, Diagnosis, Health, REMOTE_FAILURE_TAG, UnhealthyGroup, UnhealthyPartition, group_unhealthy,

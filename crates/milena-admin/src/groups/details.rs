@@ -102,7 +102,7 @@ impl Cluster {
         self.describe_existing(&Group::by_coordinator(groups)).await
     }
 
-    async fn describe_existing(
+    pub(super) async fn describe_existing(
         &self,
         coordinators: &BTreeMap<i32, Vec<String>>,
     ) -> Result<Vec<GroupDetails>> {

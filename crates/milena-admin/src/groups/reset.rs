@@ -115,27 +115,14 @@ impl Cluster {
         if self.find_share_group(group).await?.is_some() {
             return self.reset_share_group(group, changes).await;
         }
-        let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-        for change in changes {
-            let partition = OffsetCommitRequestPartition::default()
-                .with_partition_index(change.partition)
-                .with_committed_offset(change.to)
-                .with_committed_metadata(Some(StrBytes::default()));
-            topics.entry(&change.topic).or_default().push(partition);
-        }
-        let topics = topics.into_iter().map(|(name, partitions)| {
-            let name = StrBytes::from_string(name.to_owned());
-            OffsetCommitRequestTopic::default().with_name(name.into()).with_partitions(partitions)
-        });
-        // Commit without a member id or generation, as Kafka's tools do.
-        let request = OffsetCommitRequest::default()
-            .with_group_id(StrBytes::from_string(group.to_owned()).into())
-            .with_generation_id_or_member_epoch(-1)
-            .with_topics(topics.collect());
+        self.commit_offsets(group, &commit_request(group, changes)).await
+    }
+
+    pub(super) async fn commit_offsets(&self, group: &str, request: &OffsetCommitRequest) -> Result<()> {
         let names = [group.to_owned()];
         self.retry(async || {
             for coordinator in self.coordinators(&names).await?.into_keys() {
-                for topic in self.ask(coordinator, &request, 9).await?.topics {
+                for topic in self.ask(coordinator, request, 9).await?.topics {
                     for partition in &topic.partitions {
                         Error::check(partition.error_code, None, || format!("group {group}"))?;
                     }
@@ -145,4 +132,24 @@ impl Cluster {
         })
         .await
     }
+}
+
+pub(super) fn commit_request(group: &str, changes: &[Change]) -> OffsetCommitRequest {
+    let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
+    for change in changes {
+        let partition = OffsetCommitRequestPartition::default()
+            .with_partition_index(change.partition)
+            .with_committed_offset(change.to)
+            .with_committed_metadata(Some(StrBytes::default()));
+        topics.entry(&change.topic).or_default().push(partition);
+    }
+    let topics = topics.into_iter().map(|(name, partitions)| {
+        let name = StrBytes::from_string(name.to_owned());
+        OffsetCommitRequestTopic::default().with_name(name.into()).with_partitions(partitions)
+    });
+    // Commit without a member id or generation, as Kafka's tools do.
+    OffsetCommitRequest::default()
+        .with_group_id(StrBytes::from_string(group.to_owned()).into())
+        .with_generation_id_or_member_epoch(-1)
+        .with_topics(topics.collect())
 }

@@ -212,7 +212,7 @@ impl<R> Group<R> {
         self.leader.as_deref() == Some(member_id)
     }
 
-    fn uses_consumer_protocol(&self) -> bool {
+    pub(crate) fn uses_consumer_protocol(&self) -> bool {
         self.protocol_type.as_deref() == Some(CONSUMER)
     }
 

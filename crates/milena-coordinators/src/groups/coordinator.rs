@@ -3,6 +3,7 @@
 mod cleanup;
 mod consumer;
 mod copies;
+mod forced_reset;
 mod group;
 mod load;
 mod machine;
@@ -52,6 +53,8 @@ struct Slot<R> {
     /// Whether clients have changed offsets since the last cleanup. As in Kafka, the group then exists until
     /// the next cleanup, even without members and offsets.
     has_recent_offsets: bool,
+    /// Whether the group's latest commit was a forced reset.
+    is_just_reset: bool,
     /// The group's estimated memory in bytes, as counted in [`Coordinator::memory_bytes`].
     bytes: usize,
 }
@@ -68,6 +71,7 @@ impl<R> Slot<R> {
             last_write: None,
             copied: None,
             has_recent_offsets: false,
+            is_just_reset: false,
             bytes: 0,
         })
     }

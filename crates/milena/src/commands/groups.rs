@@ -26,6 +26,7 @@ Examples:
   milena groups reset billing --to '2 hours ago' --dry-run
   milena groups reset billing --topic orders --to beginning
   milena groups reset billing --topic orders:3 --by 1    skip one record in partition 3
+  milena groups reset billing --topic orders:3 --to 41 --force    reset a running group
   milena groups delete billing";
 
 #[derive(Debug, clap::Args)]

@@ -51,6 +51,12 @@ impl<R> Group<R> {
         }
     }
 
+    /// Removes all members and writes the empty group to the log, even if a rebalance is waiting for new members.
+    pub(crate) fn make_empty(&mut self, reason: &'static str, cx: &mut Context<'_, R>) {
+        self.remove_all(reason, cx);
+        self.complete_join(cx);
+    }
+
     fn rebalance_without(&mut self, member_id: &str, cx: &mut Context<'_, R>) {
         match self.state {
             State::CompletingRebalance | State::Stable => {

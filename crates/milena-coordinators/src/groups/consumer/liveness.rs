@@ -119,6 +119,13 @@ impl<R> Group<R> {
         self.start_assignment(cx);
     }
 
+    /// Removes all members.
+    pub(crate) fn make_empty(&mut self, reason: &'static str, cx: &mut Context<'_, R>) {
+        let members: Vec<_> = self.state.members.keys().map(|id| (id.clone(), reason)).collect();
+        self.remove_members(&members, cx);
+        self.respond_to_pending(cx);
+    }
+
     /// Removes members and reassigns their partitions.
     pub(super) fn remove_members(&mut self, members: &[(Arc<str>, &'static str)], cx: &mut Context<'_, R>) {
         if members.is_empty() {

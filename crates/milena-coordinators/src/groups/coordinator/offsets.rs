@@ -54,6 +54,13 @@ impl<R> Coordinator<R> {
             return Err(Error::InvalidGroupId);
         }
         match self.groups.get(request.group_id.as_str()) {
+            // A fenced Java member of the consumer protocol keeps its id and commits without an epoch. The empty
+            // group would accept that like an admin client's commit (safety rule 29).
+            Some(slot)
+                if slot.is_just_reset && request.generation_id < 0 && !request.member_id.is_empty() =>
+            {
+                Err(Error::UnknownMemberId)
+            }
             Some(slot) => slot.group.validate_commit(request, in_transaction),
             None if request.generation_id < 0 => {
                 self.check_memory(&request.group_id)?;
@@ -165,6 +172,7 @@ impl<R> Coordinator<R> {
 impl<R> Slot<R> {
     pub(super) fn commit(&mut self, request: CommitRequest, token: R, cx: &mut Context<'_, R>) {
         self.has_recent_offsets = true;
+        self.is_just_reset = false;
         if let Group::Classic(group) = &mut self.group {
             group.committed(&request.member_id, cx.now_ms);
         }

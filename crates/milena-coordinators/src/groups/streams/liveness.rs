@@ -114,6 +114,12 @@ impl<R> Group<R> {
         self.wake_at_ms = sessions.chain(waiting).min().unwrap_or(NEVER);
     }
 
+    /// Removes all members.
+    pub(crate) fn make_empty(&mut self, reason: &'static str, cx: &mut Context<'_, R>) {
+        let members: Vec<_> = self.state.members.keys().map(|id| (id.clone(), reason)).collect();
+        self.remove_members(&members, cx);
+    }
+
     /// Removes members. The next heartbeat of another member triggers the reassignment of their tasks.
     pub(super) fn remove_members(&mut self, members: &[(Arc<str>, &'static str)], cx: &mut Context<'_, R>) {
         if members.is_empty() {

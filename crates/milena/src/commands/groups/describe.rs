@@ -143,7 +143,8 @@ fn show_pending_record(
     line("Value:", record.value.clone())?;
     // Use an absolute offset, so that running the command twice does not skip a second record.
     let (name, place) = (escape::shell_word(&group.name), escape::shell_word(&place));
-    let skip = format!("milena groups reset {name} --topic {place} --to {}", offset.saturating_add(1));
+    let force = if group.members.is_empty() || group.kind == "share" { "" } else { " --force" };
+    let skip = format!("milena groups reset {name} --topic {place} --to {}{force}", offset.saturating_add(1));
     Ok(line("To skip:", (waiting.stands_still && !waiting.in_transaction).then_some(skip))?)
 }
 

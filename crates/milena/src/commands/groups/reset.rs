@@ -1,12 +1,16 @@
 //! `milena groups reset`
 
-use milena_admin::{Change, Cluster, Destination, OffsetSpec, Start, user_input};
+use std::time::Duration;
+
+use milena_admin::{
+    Change, Cluster, Destination, ForcedReset, OffsetSpec, ResetOutcome, Start, units, user_input,
+};
 
 use crate::{
     CommandError, CommandResult,
     args::ConfirmArgs,
-    input::confirm,
-    output::{Cell, Out, Style, Table, count},
+    input::{confirm, print_warnings},
+    output::{Cell, Out, Style, Table, count, escape},
 };
 
 #[derive(Debug, clap::Args)]
@@ -28,6 +32,12 @@ pub struct Args {
     /// If the group does not exist yet, create it as a share group instead of a consumer group
     #[arg(long)]
     share: bool,
+    /// Reset a running group: its active members lose their partitions and rejoin at the new offsets
+    #[arg(long, conflicts_with = "share")]
+    force: bool,
+    /// How long --force waits for the application to continue. 0s does not wait [default: 40s]
+    #[arg(long, value_name = "DURATION", requires = "force", value_parser = parse_timeout)]
+    timeout: Option<Duration>,
     /// Show the changes without applying them
     #[arg(long)]
     dry_run: bool,
@@ -51,6 +61,11 @@ fn parse_topic_partitions(text: &str) -> Result<TopicPartitions, String> {
     let partitions =
         numbers.collect::<Result<_, _>>().map_err(|_| "expected TOPIC or TOPIC:0,3".to_owned())?;
     Ok(TopicPartitions { topic: topic.to_owned(), partitions })
+}
+
+fn parse_timeout(text: &str) -> Result<Duration, &'static str> {
+    let milliseconds = units::parse_duration(text).and_then(|ms| u64::try_from(ms).ok());
+    milliseconds.map(Duration::from_millis).ok_or("expected a duration such as 30s or 10m")
 }
 
 impl Args {
@@ -158,18 +173,70 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult 
             "warning: this skips records in {moved} partitions; use --topic TOPIC:N to move only partition N"
         );
     }
-    if args.dry_run || moved == 0 {
+    let is_new = changes.iter().all(|change| change.from.is_none())
+        && matches!(cluster.find_group(&args.group).await, Ok(None));
+    if is_new {
+        print_warnings(&[format!(
+            "group {} does not exist, so this creates a new group; run `milena groups` to list the groups",
+            args.group
+        )]);
+    }
+    let is_forced = args.force && !is_new;
+    if is_forced && let Some(group) = cluster.find_group(&args.group).await? {
+        print_warnings(&ForcedReset::warnings(&group, &changes));
+    }
+    // The position of a running member can differ from its committed offset.
+    if args.dry_run || (moved == 0 && !is_forced) {
         let text =
             if args.dry_run { "\nNothing was changed." } else { "\nThe group is already at these offsets." };
         return Ok(out.message(text)?);
     }
-    let question = format!("Reset the offsets of group {} in {}?", args.group, count(moved, "partition"));
+    let (group, partitions) =
+        (&args.group, count(if is_forced { changes.len() } else { moved }, "partition"));
+    let question = match is_new {
+        true => format!("Create the new group {group} with offsets in {partitions}?"),
+        false => format!("Reset the offsets of group {group} in {partitions}?"),
+    };
     confirm(args.confirmation.yes, &question)?;
-    match args.share {
-        true => cluster.reset_share_group(&args.group, &changes).await?,
-        false => cluster.reset(&args.group, &changes).await?,
+    if is_forced {
+        return force(&args, &changes, cluster, out).await;
     }
-    Ok(out.message(&format!("group/{} reset", args.group))?)
+    match args.share {
+        true => cluster.reset_share_group(group, &changes).await?,
+        false => cluster.reset(group, &changes).await.map_err(|error| suggest_force(group, error))?,
+    }
+    Ok(out.message(&format!("group/{group} reset{}", if is_new { " (new group created)" } else { "" }))?)
+}
+
+fn suggest_force(group: &str, error: milena_admin::Error) -> CommandError {
+    if error.kafka().is_some_and(|error| error.name() == "UNKNOWN_MEMBER_ID") {
+        return CommandError::new_with_advice(
+            error,
+            format!(
+                "Run `milena groups describe {} -o wide` to list its members. To reset the group while it \
+                 runs, add --force.",
+                escape::shell_word(group)
+            ),
+        );
+    }
+    error.into()
+}
+
+async fn force(args: &Args, changes: &[Change], cluster: &Cluster, out: &mut Out) -> CommandResult {
+    let wait = args.timeout.unwrap_or(ForcedReset::DEFAULT_WAIT);
+    if !wait.is_zero() {
+        eprintln!("Waiting up to {}s for the group to continue. It is safe to interrupt.", wait.as_secs());
+    }
+    let result = cluster.force_reset(&args.group, changes, wait).await?;
+    // A healthy application can end as `Rejoined`, so that is neither an error nor reported as done.
+    if !result.outcome.is_success() && result.outcome != ResetOutcome::Rejoined && !wait.is_zero() {
+        return Err(CommandError::new(result.message));
+    }
+    eprintln!("{}", escape::line(&result.message));
+    if result.outcome.is_success() {
+        out.message(&format!("group/{} reset", args.group))?;
+    }
+    Ok(())
 }
 
 fn table(changes: &[Change]) -> Table {

@@ -1,0 +1,311 @@
+//! Decides whether a running group has followed a reset. This module does no I/O.
+//!
+//! Rejoining proves nothing, because some clients rejoin in the background while the application is blocked, and
+//! an application can seek by itself. If there are records to consume, only a commit counts.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use serde::Serialize;
+
+use crate::{Change, GroupDetails};
+
+pub(super) type PartitionSet = BTreeSet<(String, i32)>;
+
+/// The state of a group after a forced reset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub enum ResetOutcome {
+    /// The members have rejoined, and have committed beyond each new offset.
+    Resumed,
+    /// The offsets are in place, and no member consumes their partitions.
+    Idle,
+    /// The members have rejoined, but their commits cannot show whether the application follows the new offsets.
+    Rejoined,
+    /// The offsets are in place, but the application has not shown that it follows them.
+    Unconfirmed,
+    /// A consumer has committed its own position over a new offset.
+    Overwritten,
+}
+
+impl ResetOutcome {
+    /// Returns whether the reset may be reported as done.
+    #[must_use]
+    pub fn is_success(self) -> bool {
+        matches!(self, ResetOutcome::Resumed | ResetOutcome::Idle)
+    }
+}
+
+/// The result of [`crate::Cluster::force_reset`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct ForcedReset {
+    /// The state in which the group was last seen.
+    pub outcome: ResetOutcome,
+    /// The observations and the next step, as sentences for the user.
+    pub message: String,
+}
+
+/// A group's members and committed offsets at one time.
+#[derive(Debug, Default)]
+pub(super) struct Positions {
+    pub members: usize,
+    assigned: PartitionSet,
+    committed: BTreeMap<(String, i32), i64>,
+}
+
+fn key(change: &Change) -> (String, i32) {
+    (change.topic.clone(), change.partition)
+}
+
+fn is_rewind(change: &Change) -> bool {
+    change.from > Some(change.to)
+}
+
+/// Returns first offsets for a running group's empty partitions that have no commit. Without them, members with
+/// `auto.offset.reset=latest` would skip the records that arrive while they rejoin. Other topics than those in
+/// `changes` are left out, because they need further ACLs.
+pub(super) fn pin_empty_partitions(group: &GroupDetails, changes: &[Change]) -> Vec<Change> {
+    let changed: PartitionSet = changes.iter().map(key).collect();
+    let topics: BTreeSet<&str> = changes.iter().map(|change| change.topic.as_str()).collect();
+    group
+        .progress
+        .iter()
+        .filter(|it| !group.members.is_empty() && it.committed.is_none() && it.unread == Some(0))
+        .filter_map(|it| {
+            Some(Change { topic: it.topic.clone(), partition: it.partition, from: None, to: it.end? })
+        })
+        .filter(|pin| topics.contains(pin.topic.as_str()) && !changed.contains(&key(pin)))
+        .collect()
+}
+
+impl Positions {
+    pub fn of(group: Option<&GroupDetails>) -> Positions {
+        let Some(group) = group else { return Positions::default() };
+        let mut positions = Positions { members: group.members.len(), ..Positions::default() };
+        for progress in &group.progress {
+            let key = (progress.topic.clone(), progress.partition);
+            positions.assigned.extend(progress.client.is_some().then(|| key.clone()));
+            positions.committed.extend(progress.committed.map(|offset| (key, offset)));
+        }
+        positions
+    }
+
+    fn offset(&self, change: &Change) -> Option<i64> {
+        self.committed.get(&key(change)).copied()
+    }
+
+    /// Returns whether the group has passed the target of a change that was to move it forward.
+    pub fn has_passed(&self, change: &Change) -> bool {
+        change.from.is_some_and(|from| from < change.to) && self.offset(change) > Some(change.to)
+    }
+
+    /// Returns whether members have only repeated their commits from `before`, without progress in skipped records.
+    pub fn only_repeats(&self, before: &Positions, changes: &[Change]) -> bool {
+        let mut behind = changes.iter().filter(|change| self.offset(change) < Some(change.to));
+        self.members > 0 && behind.all(|change| self.offset(change) == before.offset(change))
+    }
+
+    /// Returns whether members may be consuming the topic. A rebalancing group shows no assignments.
+    fn may_consume(&self, topic: &str) -> bool {
+        self.members > 0 && (self.assigned.is_empty() || self.assigned.iter().any(|(name, _)| name == topic))
+    }
+}
+
+impl ForcedReset {
+    /// Default time to wait for the members. Kafka Streams commits every 30 seconds.
+    pub const DEFAULT_WAIT: Duration = Duration::from_secs(40);
+    /// The side effects, to be shown before the user confirms.
+    pub const EFFECT: &str = "All members lose their partitions and rejoin. They process their uncommitted \
+        records again, and an application that does not handle a failed commit may exit.";
+
+    /// Returns the side effects of a forced reset on this group, including [`Self::EFFECT`] if it has members.
+    #[must_use]
+    pub fn warnings(group: &GroupDetails, changes: &[Change]) -> Vec<String> {
+        if group.members.is_empty() || group.kind == "share" {
+            return Vec::new();
+        }
+        let pinned = pin_empty_partitions(group, changes);
+        let changed: PartitionSet = changes.iter().chain(&pinned).map(key).collect();
+        let uncommitted: Vec<String> = group
+            .progress
+            .iter()
+            .filter(|it| it.committed.is_none())
+            .filter(|it| !changed.contains(&(it.topic.clone(), it.partition)))
+            .map(|it| format!("{}-{}", it.topic, it.partition))
+            .collect();
+        let mut warnings = vec![Self::EFFECT.to_owned()];
+        let rewinds = changes.iter().filter_map(|it| it.from?.checked_sub(it.to)).filter(|back| *back > 0);
+        if let Some(records) = rewinds.reduce(i64::saturating_add) {
+            warnings
+                .push(format!("This moves the group back, so it processes up to {records} records again."));
+        }
+        if !uncommitted.is_empty() {
+            warnings.push(format!(
+                "The group has no committed offset in {}. Members with auto.offset.reset=latest skip \
+                 the records there that they have not read yet. To prevent that, reset these partitions too.",
+                uncommitted.join(", ")
+            ));
+        }
+        warnings
+    }
+
+    pub(super) fn unobserved(group: &str) -> ForcedReset {
+        let message = format!(
+            "The offsets of group {group} are set, but it is not confirmed that its members follow them. Check the \
+             group's lag."
+        );
+        ForcedReset { outcome: ResetOutcome::Unconfirmed, message }
+    }
+
+    pub(super) fn without_members(group: &str) -> ForcedReset {
+        let message = format!(
+            "The offsets of group {group} are set, and apply when a member joins. No member consumes these \
+             partitions now. A consumer that is blocked, or that assigns partitions itself, keeps its position \
+             until it restarts."
+        );
+        ForcedReset { outcome: ResetOutcome::Idle, message }
+    }
+
+    /// Compares the group before and after the reset. `with_records` has the partitions with records to consume.
+    pub(super) fn judge(
+        group: &str,
+        changes: &[Change],
+        before: &Positions,
+        now: &Positions,
+        with_records: &PartitionSet,
+    ) -> ForcedReset {
+        let is_consumed =
+            |change: &Change| before.may_consume(&change.topic) || now.may_consume(&change.topic);
+        let has_moved = |change: &Change| now.offset(change) > Some(change.to);
+        let is_overwritten = |it: &&Change| now.offset(it) < Some(it.to);
+        if let Some(Change { topic, partition, to, .. }) = changes.iter().find(is_overwritten) {
+            let message = format!(
+                "The reset did not hold: a consumer of group {group} kept its position in {topic}-{partition} and \
+                 committed it over offset {to}. Repeat the reset. If it fails again, stop the application first."
+            );
+            return ForcedReset { outcome: ResetOutcome::Overwritten, message };
+        }
+        if changes.iter().any(|it| has_moved(it) && !is_consumed(it)) {
+            let message = format!(
+                "The reset is not confirmed: a consumer that is no member of group {group} has committed since. \
+                 Unless it has just restarted, it kept its position. Stop it before you reset the group."
+            );
+            return ForcedReset { outcome: ResetOutcome::Unconfirmed, message };
+        }
+        if !changes.iter().any(is_consumed) {
+            return ForcedReset::without_members(group);
+        }
+        for change in changes.iter().filter(|it| is_consumed(it) && !has_moved(it)) {
+            let Change { topic, partition, to, .. } = change;
+            let cause = if !now.assigned.contains(&key(change)) {
+                format!(
+                    "no member has rejoined for {topic}-{partition}. The application may be blocked or have exited"
+                )
+            } else if with_records.contains(&key(change)) {
+                format!(
+                    "nothing after offset {to} of {topic}-{partition} was committed. The application may be \
+                     blocked, commit rarely, or fail on the next record too"
+                )
+            } else {
+                continue;
+            };
+            let message = format!(
+                "The offsets of group {group} are set, but the reset is not confirmed: {cause}. If the lag does not \
+                 fall, restart the application."
+            );
+            return ForcedReset { outcome: ResetOutcome::Unconfirmed, message };
+        }
+        let awaits_record = |it: &Change| is_consumed(it) && it.from != Some(it.to) && !has_moved(it);
+        let (outcome, text) = if changes.iter().any(|it| is_rewind(it) && now.offset(it) >= it.from) {
+            let text = "but the reset is not confirmed: it is back at its old position. It has either read the \
+                        records again or kept its own offsets. Check the application's output.";
+            (ResetOutcome::Rejoined, text)
+        } else if changes.iter().any(awaits_record) || !changes.iter().any(has_moved) {
+            let text = "but the reset is not confirmed, because there is nothing to consume yet. Restart the \
+                        application if it retries a record without polling.";
+            (ResetOutcome::Rejoined, text)
+        } else {
+            (ResetOutcome::Resumed, "and has committed beyond the new offsets.")
+        };
+        let mut message = format!("Group {group} has rejoined, {text}");
+        if now.members < before.members {
+            message += &format!(
+                " Only {} of {} members are back. Restart the others if they do not return.",
+                now.members, before.members
+            );
+        }
+        ForcedReset { outcome, message }
+    }
+
+    /// Names the partitions that were not reset, because the group had already passed their new offsets.
+    pub(super) fn with_passed(mut self, passed: &[Change]) -> ForcedReset {
+        if !passed.is_empty() {
+            let names: Vec<String> =
+                passed.iter().map(|it| format!("{}-{}", it.topic, it.partition)).collect();
+            self.message +=
+                &format!(" Nothing was skipped in {}, where it had already moved on.", names.join(", "));
+        }
+        self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ResetOutcome::*, *};
+
+    fn change(from: i64, to: i64) -> Change {
+        Change { topic: "orders".to_owned(), partition: 0, from: Some(from), to }
+    }
+
+    fn at(offset: i64, members: usize, assigned: Option<&str>) -> Positions {
+        let assigned = assigned.map(|topic| (topic.to_owned(), 0)).into_iter().collect();
+        Positions { members, assigned, committed: [(("orders".to_owned(), 0), offset)].into() }
+    }
+
+    #[test]
+    fn only_a_commit_confirms_a_skip_if_records_wait() {
+        let running = |offset| at(offset, 1, Some("orders"));
+        let empty = |offset| at(offset, 0, None);
+        for (case, before, now, has_records, expected) in [
+            ("committed", running(4), running(6), true, Resumed),
+            ("rejoined while blocked", running(4), running(5), true, Unconfirmed),
+            ("nothing to consume", running(4), running(5), false, Rejoined),
+            ("did not rejoin", running(4), empty(5), false, Unconfirmed),
+            ("was rebalancing", at(4, 1, None), empty(5), false, Unconfirmed),
+            ("kept its position", running(4), running(4), true, Overwritten),
+            ("stopped", empty(4), empty(5), true, Idle),
+            ("assigns partitions itself", empty(4), empty(9), true, Unconfirmed),
+            ("other topic", at(4, 1, Some("other")), at(5, 1, Some("other")), true, Idle),
+        ] {
+            let with_records = has_records.then(|| key(&change(4, 5))).into_iter().collect();
+            let result = ForcedReset::judge("g", &[change(4, 5)], &before, &now, &with_records);
+            assert_eq!(result.outcome, expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn missing_members_and_unproven_rewinds_are_reported() {
+        let (before, now) = (at(9, 3, Some("orders")), at(9, 2, Some("orders")));
+        let ForcedReset { outcome, message } =
+            ForcedReset::judge("g", &[change(9, 0)], &before, &now, &PartitionSet::new());
+        assert_eq!(outcome, Rejoined);
+        assert!(message.contains("2 of 3 members") && message.contains("old position"), "{message}");
+    }
+
+    #[test]
+    fn repeated_commit_differs_from_progress_in_skipped_records() {
+        let repeats = |offset| at(offset, 1, None).only_repeats(&at(4, 1, None), &[change(4, 9)]);
+        assert!(repeats(4) && !repeats(5));
+    }
+
+    #[test]
+    fn outdated_skip_does_not_become_a_rewind() {
+        assert!(at(6, 1, None).has_passed(&change(4, 5)));
+        assert!(!at(5, 1, None).has_passed(&change(4, 5)));
+        assert!(!at(9, 1, None).has_passed(&change(6, 5)));
+    }
+}

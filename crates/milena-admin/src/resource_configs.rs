@@ -1,6 +1,7 @@
 //! Describes and alters the configs of topics, brokers and groups.
 
 mod defaults;
+mod deletion;
 mod durability;
 
 use std::collections::{BTreeMap, HashMap};

@@ -6,4 +6,4 @@ pub mod json_line;
 pub mod lines;
 mod prompt;
 
-pub use prompt::{confirm, confirm_lower_durability, print_warnings};
+pub use prompt::{confirm, confirm_config_change, print_warnings};

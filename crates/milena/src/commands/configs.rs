@@ -8,7 +8,7 @@ use milena_admin::{Cluster, Resource, Setting, Source, units::meaning};
 use crate::{
     CommandError, CommandResult,
     args::{ConfirmArgs, Output, setting},
-    input::confirm_lower_durability,
+    input::confirm_config_change,
     output::{Cell, Out, Style, Table, markup},
 };
 
@@ -89,7 +89,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult 
             return show(of, &args.names, args.changed, cluster, out).await;
         }
     };
-    confirm_lower_durability(confirmation.yes, &cluster.durability_warnings(&of, &changes).await?)?;
+    confirm_config_change(confirmation.yes, cluster, &of, &changes).await?;
     cluster.change_settings(&of, &changes).await?;
     Ok(out.message(&format!("configs of {of} changed"))?)
 }

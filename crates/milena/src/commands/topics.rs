@@ -12,7 +12,7 @@ use milena_admin::{Cluster, NewTopic, OffsetSpec, Resource, Topic};
 use crate::{
     CommandError, CommandResult,
     args::{ConfirmArgs, setting},
-    input::{confirm, confirm_lower_durability, glob},
+    input::{confirm, confirm_config_change, glob},
     output::{Cell, Out, Progress, Style, Table, bytes, count, escape},
 };
 
@@ -299,7 +299,7 @@ async fn alter(
     // has changed if it rejects them.
     if !changes.is_empty() {
         let resource = Resource::Topic(topic.to_owned());
-        confirm_lower_durability(confirmation.yes, &cluster.durability_warnings(&resource, &changes).await?)?;
+        confirm_config_change(confirmation.yes, cluster, &resource, &changes).await?;
         cluster.change_settings(&resource, &changes).await?;
     }
     if let Some(partitions) = partitions {

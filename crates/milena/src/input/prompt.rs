@@ -1,6 +1,11 @@
 //! Confirmation prompts for destructive commands.
 
-use std::io::{self, BufRead as _, IsTerminal as _};
+use std::{
+    collections::BTreeMap,
+    io::{self, BufRead as _, IsTerminal as _},
+};
+
+use milena_admin::{Cluster, Resource};
 
 use crate::{CommandError, CommandResult, output::escape};
 
@@ -25,11 +30,24 @@ pub fn confirm(yes: bool, question: &str) -> CommandResult {
     Err(CommandError::QuietExit)
 }
 
-/// Prints the warnings, even with `--yes`, and asks for confirmation if there are any. A script is only
-/// warned, because released scripts change configs without `--yes`.
-pub fn confirm_lower_durability(yes: bool, warnings: &[String]) -> CommandResult {
-    print_warnings(warnings);
-    confirm(yes || warnings.is_empty() || !io::stdin().is_terminal(), "This lowers durability. Continue?")
+/// Warns if config changes delete records or lower durability, even with `--yes`, and asks for confirmation. A
+/// script is only warned, because released scripts change configs without `--yes`.
+pub async fn confirm_config_change(
+    yes: bool,
+    cluster: &Cluster,
+    resource: &Resource,
+    changes: &BTreeMap<String, Option<String>>,
+) -> CommandResult {
+    let durability = cluster.durability_warnings(resource, changes).await?;
+    let deletion = cluster.deletion_warnings(resource, changes).await?;
+    let question = match (durability.is_empty(), deletion.is_empty()) {
+        (true, true) => return Ok(()),
+        (false, true) => "This lowers durability. Continue?",
+        (true, false) => "This can permanently delete records. Continue?",
+        (false, false) => "This lowers durability and can permanently delete records. Continue?",
+    };
+    print_warnings(&[durability, deletion].concat());
+    confirm(yes || !io::stdin().is_terminal(), question)
 }
 
 /// Prints warnings to standard error.

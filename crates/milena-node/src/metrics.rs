@@ -5,6 +5,7 @@ mod memory;
 mod mirrors;
 mod replication;
 mod requests;
+mod throttled_clients;
 
 use std::{
     fmt,
@@ -31,6 +32,7 @@ pub use mirrors::MirrorMetrics;
 pub(crate) use replication::PathCounters;
 pub use replication::{ReplicationMetrics, ReplicationPath};
 pub use requests::{RequestMetrics, RequestStage, RequestTimer};
+pub(crate) use throttled_clients::ThrottledClients;
 
 /// Counters and gauges of one broker. They are atomics, so an update on the record path costs nanoseconds.
 pub struct Metrics {
@@ -114,6 +116,8 @@ pub struct Metrics {
     pub failed_handshakes: Counter,
     /// Seconds that clients had to wait because of their quotas.
     pub throttled_seconds: Counter<f64, AtomicU64>,
+    /// The same time by user and client ID.
+    pub(crate) throttled_clients: Arc<ThrottledClients>,
     /// Listeners whose new config in the KafkaCluster was rejected, so that the previous config stays in use.
     pub refused_listeners: Gauge,
     /// Successful authentications.
@@ -314,6 +318,8 @@ impl Metrics {
         let throttled_seconds = Counter::default();
         let help = "Seconds that clients had to wait because of their quotas";
         registry.register("throttled_seconds", help, throttled_seconds.clone());
+        let throttled_clients = Arc::<ThrottledClients>::default();
+        registry.register_collector(Box::new(throttled_clients.clone()));
         let coordinators = Family::default();
         let help = "Coordinator partitions that this broker leads, by kind of coordinator and load state";
         registry.register("coordinators", help, coordinators.clone());
@@ -361,6 +367,7 @@ impl Metrics {
             refused_connections,
             failed_handshakes,
             throttled_seconds,
+            throttled_clients,
             refused_listeners,
             successful_logins,
             failed_logins,

@@ -124,7 +124,7 @@ impl Node {
             request_memory: memory::budgets().request_pool(),
             connected: Arc::default(),
             authorizer: Authorizer::new(audit_log.clone()),
-            rates: QuotaBuckets::new(metrics.throttled_seconds.clone()),
+            rates: QuotaBuckets::with_metrics(&metrics),
             metrics,
             trail: audit_log,
             control,

@@ -22,6 +22,8 @@ use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use tokio::time::Instant;
 
+use crate::metrics::{Metrics, ThrottledClients};
+
 /// Longest throttle time that a response can report.
 const MAX_THROTTLE_TIME: Duration = Duration::from_millis(i32::MAX.unsigned_abs() as u64);
 /// Request percentage that corresponds to one full thread.
@@ -39,6 +41,7 @@ pub struct QuotaBuckets {
     /// because they can be long.
     keys: RandomState,
     throttled_seconds: Counter<f64, AtomicU64>,
+    throttled_clients: Arc<ThrottledClients>,
 }
 
 #[derive(Default)]
@@ -92,7 +95,14 @@ impl QuotaBuckets {
             shared: Mutex::default(),
             keys: RandomState::new(),
             throttled_seconds,
+            throttled_clients: Arc::default(),
         }
+    }
+
+    /// Creates an empty set of meters that reports throttle time in total and by client.
+    pub(crate) fn with_metrics(metrics: &Metrics) -> QuotaBuckets {
+        let throttled_clients = metrics.throttled_clients.clone();
+        QuotaBuckets { throttled_clients, ..QuotaBuckets::new(metrics.throttled_seconds.clone()) }
     }
 
     /// Returns a quota with the limit of `own`, for the requests that this broker serves in place of `leader`.
@@ -246,6 +256,10 @@ impl QuotaUsage {
         let mut owed = self.owed.lock();
         if time > *owed {
             rates.throttled_seconds.inc_by((time - *owed).as_secs_f64());
+            if let Some(known) = self.known.load_full() {
+                let now = Instant::now().into_std();
+                rates.throttled_clients.record(known.principal.name(), &known.client, time - *owed, now);
+            }
             *owed = time;
         }
         time

@@ -234,7 +234,7 @@ fn removable_count(open: usize, most: usize) -> usize {
     if open > most / 4 * 3 { open - most / 2 } else { 0 }
 }
 
-fn truncate_name(name: &str) -> &str {
+pub(super) fn truncate_name(name: &str) -> &str {
     (0..=name.len().min(MAX_NAME_BYTES)).rev().find_map(|end| name.get(..end)).unwrap_or_default()
 }
 

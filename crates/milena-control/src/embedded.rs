@@ -2,6 +2,8 @@
 //! this process.
 
 mod apply;
+mod checksum;
+mod edits;
 pub mod files;
 pub mod kafka;
 pub mod manifest;
@@ -100,6 +102,24 @@ impl Embedded {
     /// Returns whether a user has applied a KafkaCluster.
     pub fn is_applied(&self) -> bool {
         self.store.lock().is_applied()
+    }
+
+    /// Returns the IDs of all brokers that have ever started, in ascending order.
+    pub fn known_brokers(&self) -> Vec<i32> {
+        self.store.lock().known_brokers()
+    }
+
+    /// Returns the values that [`Embedded::remember_config`] stored.
+    pub fn remembered_config(&self) -> Config {
+        store::remembered_config(self.store.lock().cluster())
+    }
+
+    /// Stores startup configs for later starts.
+    ///
+    /// # Errors
+    /// The KafkaCluster cannot be written.
+    pub fn remember_config(&self, config: &Config) -> Result<(), FileError> {
+        self.store.lock().remember_config(config)
     }
 
     /// Returns the number of topics.

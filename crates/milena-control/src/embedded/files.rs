@@ -1,23 +1,25 @@
 //! Stores each object as a YAML file, with a directory per kind. This replaces the API server in standalone
 //! mode.
 
+mod load;
+
 use std::{
     fs,
     io::{self, Write},
     path::{Path, PathBuf},
 };
 
-use milena_records::crc32c;
 use milena_storage::{StagedFile, StateFile};
-use serde::{Serialize, de::DeserializeOwned};
+use serde::Serialize;
+use tracing::debug;
 
-use super::yaml;
+use super::{checksum::with_checksum, edits::Editable, yaml};
 
 /// Maximum size of an object in bytes, the same as in etcd.
 const MAX_OBJECT_BYTES: u64 = 3 * 1024 * 1024 / 2;
 
-/// Start of a file's first line, which has the checksum of the rest. Earlier releases take it for a comment.
-const CHECKSUM_PREFIX: &str = "#crc32c: ";
+/// Directory with a copy of each file that users may edit, as Milena last wrote it.
+const SAVED: &str = ".saved";
 
 /// Who can read an object's file.
 #[derive(Clone, Copy)]
@@ -41,9 +43,7 @@ pub enum FileError {
         source: io::Error,
     },
     /// The file does not contain a valid object.
-    #[error(
-        "{path} is not a valid object: {reason}. Milena wrote this file; restore it from a backup or move it elsewhere"
-    )]
+    #[error("{path} is not a valid object: {reason}. To undo an edit or damage, restore the file")]
     Content {
         /// Path of the invalid file.
         path: PathBuf,
@@ -74,33 +74,38 @@ impl ObjectFiles {
         shouted.is_some_and(|shouted| shouted != self.root && shouted.exists())
     }
 
-    /// Loads all objects of a kind.
-    ///
-    /// # Errors
-    /// A file cannot be read.
-    pub fn load<T: DeserializeOwned>(&self, kind: &str) -> Result<Vec<T>, FileError> {
-        let folder = self.root.join(kind);
-        let entries = match fs::read_dir(&folder) {
-            Ok(entries) => entries,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-            Err(error) => return Err(failed("read", &folder)(error)),
-        };
-        let mut objects = Vec::new();
-        for entry in entries {
-            let path = entry.map_err(failed("read", &folder))?.path();
-            if path.extension().is_some_and(|extension| extension == "yaml") {
-                objects.push(read(&path)?);
-            }
-        }
-        Ok(objects)
-    }
-
     /// Writes an object atomically.
     ///
     /// # Errors
     /// The file cannot be written.
     pub fn put<T: Serialize>(&self, kind: &str, name: &str, object: &T) -> Result<(), FileError> {
         self.write(kind, &[(name, object)], Readers::All, yaml::write)
+    }
+
+    /// Writes an object atomically, and a copy with which a later start can compare an edit.
+    pub(super) fn put_editable<T: Editable>(
+        &self,
+        kind: &str,
+        name: &str,
+        object: &T,
+    ) -> Result<(), FileError> {
+        let text = yaml::write(object);
+        self.write(kind, &[(name, &text)], Readers::All, Clone::clone)?;
+        self.save_copy(kind, name, &text.unwrap_or_default());
+        Ok(())
+    }
+
+    fn saved_path(&self, kind: &str, name: &str) -> PathBuf {
+        self.root.join(SAVED).join(kind).join(format!("{name}.copy"))
+    }
+
+    /// Writes the copy without a sync. If it is lost, an edit merely needs a confirmation.
+    fn save_copy(&self, kind: &str, name: &str, body: &str) {
+        let path = self.saved_path(kind, name);
+        let write = |()| StateFile::at(&path).unsynced().write(with_checksum(body).as_bytes());
+        if let Err(error) = fs::create_dir_all(self.root.join(SAVED).join(kind)).and_then(write) {
+            debug!(path = %path.display(), %error, "cannot save a copy of the object");
+        }
     }
 
     /// Writes an object that only the file's owner can read.
@@ -140,7 +145,7 @@ impl ObjectFiles {
         // Config changes and deletions must work on a full disk. They replace an object or create the only one
         // of its kind. Further topics and users would use up the ballast.
         objects.iter().try_for_each(|&(name, object)| {
-            let is_first = !fs::read_dir(&folder).is_ok_and(|mut entries| entries.next().is_some());
+            let is_first = load::list(&folder).unwrap_or_default().is_empty();
             let write = || write(&[(name, object)]);
             match is_first || folder.join(format!("{name}.yaml")).exists() {
                 true => milena_storage::with_ballast(&self.root, write),
@@ -170,6 +175,8 @@ impl ObjectFiles {
     /// The file cannot be removed.
     pub fn remove(&self, kind: &str, name: &str) -> Result<(), FileError> {
         let path = self.root.join(kind).join(format!("{name}.yaml"));
+        // A leftover copy is harmless.
+        let _ = StateFile::at(&self.saved_path(kind, name)).unsynced().remove();
         StateFile::at(&path).remove().map_err(failed("remove", &path))
     }
 }
@@ -177,9 +184,7 @@ impl ObjectFiles {
 /// Writes the next content of an object's file.
 fn stage(path: &Path, readers: Readers, text: Result<String, String>) -> Result<StagedFile<'_>, FileError> {
     let text = text.map_err(|reason| FileError::Content { path: path.to_owned(), reason })?;
-    // JSON has no comments, and other programs may read those files.
-    let text =
-        if text.starts_with('{') { text } else { format!("{CHECKSUM_PREFIX}{}\n{text}", checksum(&text)) };
+    let text = with_checksum(&text);
     let file = match readers {
         Readers::All => StateFile::at(path),
         Readers::Owner => StateFile::at(path).private(),
@@ -187,25 +192,6 @@ fn stage(path: &Path, readers: Readers, text: Result<String, String>) -> Result<
     let mut staged = file.stage().map_err(failed("write", path))?;
     staged.write_all(text.as_bytes()).map_err(failed("write", path))?;
     Ok(staged)
-}
-
-fn read<T: DeserializeOwned>(path: &Path) -> Result<T, FileError> {
-    let content = |reason: String| FileError::Content { path: path.to_owned(), reason };
-    let size = fs::metadata(path).map_err(failed("read", path))?.len();
-    if size > MAX_OBJECT_BYTES {
-        return Err(content(format!("its size of {size} bytes exceeds the limit of {MAX_OBJECT_BYTES}")));
-    }
-    let text = fs::read_to_string(path).map_err(failed("read", path))?;
-    match text.strip_prefix(CHECKSUM_PREFIX).and_then(|rest| rest.split_once('\n')) {
-        Some((stored, object)) if stored == checksum(object) => yaml::read(object),
-        None if !text.is_empty() && !text.starts_with(CHECKSUM_PREFIX) => yaml::read(&text),
-        _ => Err("its checksum is wrong (to accept its content, remove its first line)".to_owned()),
-    }
-    .map_err(content)
-}
-
-fn checksum(text: &str) -> String {
-    format!("{:08x}", crc32c(text.as_bytes()))
 }
 
 fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> FileError {

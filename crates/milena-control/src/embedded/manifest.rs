@@ -87,7 +87,7 @@ pub fn read(file: &Path) -> Result<Vec<Manifest>, ManifestError> {
     parse(file, &text)
 }
 
-fn parse(file: &Path, text: &str) -> Result<Vec<Manifest>, ManifestError> {
+pub(super) fn parse(file: &Path, text: &str) -> Result<Vec<Manifest>, ManifestError> {
     let mut budget = milena_yaml::Budget::for_file(text);
     let (mut manifests, mut skipped) = (Vec::new(), Vec::new());
     for document in documents(text) {

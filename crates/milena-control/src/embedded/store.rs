@@ -3,6 +3,7 @@
 
 mod adopt;
 mod mirrors;
+mod startup;
 mod topics;
 mod users;
 
@@ -37,6 +38,8 @@ use crate::{
     cluster::{BrokerInfo, ClusterImage, Entity, Features, OBJECT_STORAGE, Settings},
 };
 
+use startup::last_settings;
+pub use startup::remembered_config;
 pub use users::check_rule;
 
 /// Names of the directories that store each kind of object. A custom resource's directory has its plural
@@ -105,7 +108,8 @@ pub struct Store {
 impl Store {
     /// Loads all stored objects from `files`. If there is no KafkaCluster, creates one with this `id`.
     pub fn load(files: ObjectFiles, id: Uuid) -> Result<Store, FileError> {
-        let (cluster, fresh) = match files.load::<KafkaCluster>(CLUSTERS)?.pop() {
+        let empty = Settings::default();
+        let (cluster, fresh) = match files.load_editable::<KafkaCluster>(CLUSTERS, &empty)?.pop() {
             Some(cluster) => (cluster, false),
             None => (default_cluster(&files, id)?, true),
         };
@@ -121,7 +125,10 @@ impl Store {
             fresh,
             kafka_position: files.load::<KafkaRecord>(KAFKA)?.pop().map(|record| record.position),
             started: cluster.spec.config.clone(),
-            settings: files.load(SETTINGS)?.pop().unwrap_or_default(),
+            settings: files
+                .load_editable(SETTINGS, &last_settings(&cluster, &empty))?
+                .pop()
+                .unwrap_or_default(),
             quotas: SharedQuotas::default(),
             users: BTreeMap::new(),
             credentials: BTreeMap::new(),
@@ -135,7 +142,8 @@ impl Store {
         store.load_users()?;
         store.load_mirrors()?;
         store.publish_cluster();
-        for topic in store.files.load::<KafkaTopic>(TOPICS)? {
+        let inherited = last_settings(&store.cluster, &store.settings);
+        for topic in store.files.load_editable::<KafkaTopic>(TOPICS, &inherited)? {
             store.publish_topic(Arc::new(topic));
         }
         for object in store.files.load::<KafkaPartitions>(PARTITIONS)? {
@@ -177,7 +185,7 @@ impl Store {
     pub fn put_cluster(&mut self, spec: KafkaClusterSpec) -> Result<(), FileError> {
         let mut cluster = self.cluster.clone();
         cluster.spec = spec;
-        self.files.put(CLUSTERS, &cluster.metadata.name.clone().unwrap_or_default(), &cluster)?;
+        self.files.put_editable(CLUSTERS, &cluster.metadata.name.clone().unwrap_or_default(), &cluster)?;
         self.cluster = cluster;
         self.publish_cluster();
         Ok(())
@@ -197,7 +205,7 @@ impl Store {
             return Err(Refusal::new(ResponseError::InvalidRequest, message));
         }
         self.cluster.metadata.name = Some(name.to_owned());
-        self.files.put(CLUSTERS, name, &self.cluster)?;
+        self.files.put_editable(CLUSTERS, name, &self.cluster)?;
         self.files.remove(CLUSTERS, &old)?;
         self.controller = Controller::new(name);
         self.publish_cluster();
@@ -220,7 +228,7 @@ impl Store {
         let mut settings = self.settings.clone();
         settings.change(entity, changes);
         if settings != self.settings {
-            self.files.put(SETTINGS, SETTINGS_OBJECT, &settings)?;
+            self.files.put_editable(SETTINGS, SETTINGS_OBJECT, &settings)?;
             self.settings = settings;
             self.publish_cluster();
         }
@@ -404,7 +412,8 @@ impl Store {
         }
         let mut cluster = self.cluster.clone();
         cluster.status.get_or_insert_default().settled_brokers = Some(settled.iter().copied().collect());
-        match self.files.put(CLUSTERS, &cluster.metadata.name.clone().unwrap_or_default(), &cluster) {
+        match self.files.put_editable(CLUSTERS, &cluster.metadata.name.clone().unwrap_or_default(), &cluster)
+        {
             Ok(()) => {
                 self.cluster = cluster;
                 self.controller.settle(settled);
@@ -475,7 +484,7 @@ fn default_cluster(files: &ObjectFiles, id: Uuid) -> Result<KafkaCluster, FileEr
     };
     let mut cluster = KafkaCluster::new(DEFAULT_CLUSTER, KafkaClusterSpec::new(1, storage));
     cluster.metadata.uid = Some(id.to_string());
-    files.put(CLUSTERS, DEFAULT_CLUSTER, &cluster)?;
+    files.put_editable(CLUSTERS, DEFAULT_CLUSTER, &cluster)?;
     Ok(cluster)
 }
 

@@ -88,7 +88,7 @@ impl Store {
 
     /// Writes a KafkaTopic.
     pub(super) fn put_topic(&mut self, object: KafkaTopic) -> Result<(), FileError> {
-        self.files.put(TOPICS, &object.metadata.name.clone().unwrap_or_default(), &object)?;
+        self.files.put_editable(TOPICS, &object.metadata.name.clone().unwrap_or_default(), &object)?;
         self.publish_topic(Arc::new(object));
         Ok(())
     }

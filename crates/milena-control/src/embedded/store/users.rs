@@ -21,13 +21,13 @@ const ALL: &str = "all";
 impl Store {
     /// Loads users, credentials and quotas.
     pub(super) fn load_users(&mut self) -> Result<(), FileError> {
-        for user in self.files.load::<KafkaUser>(USERS)? {
+        for user in self.files.load_editable::<KafkaUser>(USERS, &self.settings)? {
             self.publish_user(user);
         }
         let credentials: Vec<UserCredentials> = self.files.load(CREDENTIALS)?.pop().unwrap_or_default();
         self.credentials = credentials.into_iter().map(|one| (one.user.clone(), one)).collect();
         self.publish_credentials();
-        self.quotas = self.files.load(QUOTAS)?.pop().unwrap_or_default();
+        self.quotas = self.files.load_editable(QUOTAS, &self.settings)?.pop().unwrap_or_default();
         Ok(())
     }
 
@@ -44,7 +44,7 @@ impl Store {
     /// Writes a KafkaUser.
     pub fn put_user(&mut self, name: &str, spec: KafkaUserSpec) -> Result<(), FileError> {
         let object = KafkaUser::new(name, spec);
-        self.files.put(USERS, name, &object)?;
+        self.files.put_editable(USERS, name, &object)?;
         self.publish_user(object);
         Ok(())
     }
@@ -114,7 +114,7 @@ impl Store {
 
     /// Replaces the quotas that belong to no single user.
     pub fn put_quotas(&mut self, quotas: SharedQuotas) -> Result<(), FileError> {
-        self.files.put(QUOTAS, ALL, &quotas)?;
+        self.files.put_editable(QUOTAS, ALL, &quotas)?;
         self.quotas = quotas;
         self.publish_cluster();
         Ok(())

@@ -1,0 +1,52 @@
+//! The checksum comment of an object's file, which reveals both damage and edits (safety rule 25).
+
+use milena_records::crc32c;
+use serde_json::Value;
+
+use super::{text, yaml};
+
+/// The text of an object's file, without its checksum comment.
+pub struct ObjectText {
+    /// The value in the comment. Files in JSON and those of releases up to 0.2.0 have none.
+    pub checksum: Option<String>,
+    pub body: String,
+}
+
+impl ObjectText {
+    /// Decodes a file, whichever encoding and line endings an editor gave it.
+    pub fn parse(bytes: Vec<u8>) -> Result<ObjectText, String> {
+        let text = text::decode(bytes).map_err(|error| format!("line {}: {}", error.line, error.message))?;
+        let text = text.replace("\r\n", "\n").replace('\r', "\n");
+        let (mut checksum, mut body) = (None, String::with_capacity(text.len()));
+        for line in text.split_inclusive('\n') {
+            match line.strip_prefix('#').and_then(|comment| comment.trim_start().strip_prefix("crc32c:")) {
+                Some(value) if checksum.is_none() => checksum = Some(value.trim().to_owned()),
+                _ => body.push_str(line),
+            }
+        }
+        match body.trim().is_empty() {
+            true => Err("it is empty".to_owned()),
+            false => Ok(ObjectText { checksum, body }),
+        }
+    }
+
+    /// Returns whether the checksum matches the body.
+    pub fn is_intact(&self) -> bool {
+        self.checksum == Some(checksum(&self.body))
+    }
+
+    /// Returns the body as Milena wrote it, if only formatting and comments have changed since.
+    pub fn undo_formatting(&self) -> Option<String> {
+        let original = yaml::write(&yaml::read::<Value>(&self.body).ok()?).ok()?;
+        (self.checksum == Some(checksum(&original))).then_some(original)
+    }
+}
+
+/// Prepends the checksum comment. JSON gets none, because other programs may parse those files.
+pub fn with_checksum(body: &str) -> String {
+    if body.starts_with('{') { body.to_owned() } else { format!("#crc32c: {}\n{body}", checksum(body)) }
+}
+
+fn checksum(text: &str) -> String {
+    format!("{:08x}", crc32c(text.as_bytes()))
+}

@@ -1,0 +1,161 @@
+//! Decides whether a file that was changed outside Milena takes effect without a confirmation.
+//!
+//! A checksum cannot tell an edit from damage, so the file is compared with the version that Milena saved. A
+//! change is accepted if it is valid, cannot delete records, and does not look like damage (safety rule 25).
+
+use std::path::Path;
+
+use milena_crds::{
+    GROUP, KafkaCluster, KafkaTopic, KafkaUser,
+    settings::{self, Config, retention},
+    user::SharedQuotas,
+};
+use serde::{Serialize, de::DeserializeOwned};
+use serde_json::Value;
+
+use super::{manifest, yaml};
+use crate::cluster::Settings;
+
+/// An object that users may edit in the data directory.
+pub trait Editable: Serialize + DeserializeOwned {
+    /// Whether a digit that differs by one bit, such as 3 partitions instead of 2, counts as an edit.
+    const ALLOWS_DIGIT_FLIP: bool = true;
+
+    /// Returns why the change from `saved` needs a confirmation. `inherited` has the broker configs that apply
+    /// unless this object overrides them.
+    fn check_edit(&self, saved: &Self, inherited: &Settings) -> Result<(), String>;
+}
+
+/// Returns the text to store for an accepted edit, or why the edit needs a confirmation.
+pub fn review<T: Editable>(saved: &str, edited: &str, inherited: &Settings) -> Result<String, String> {
+    if saved.starts_with(edited) {
+        return Err("its end is missing".to_owned());
+    }
+    let (old, mut new): (Value, Value) = (yaml::read(saved)?, yaml::read(edited)?);
+    if old.get("kind").is_some() {
+        check_identity(&old, &new)?;
+        manifest::parse(Path::new(""), edited).map_err(|error| error.field + &error.message)?;
+    }
+    // As in Kubernetes, an edit does not change the status.
+    if let Some(fields) = new.as_object_mut() {
+        fields.remove("status");
+        fields.extend(old.get("status").map(|status| ("status".to_owned(), status.clone())));
+    }
+    let object: T = yaml::object(&new)?;
+    let kept = serde_json::to_value(&object).map_err(|error| error.to_string())?;
+    if let Some(field) = yaml::unknown::<T>(&new, &kept, "") {
+        return Err(format!("there is no field {}", field.join(".")));
+    }
+    object.check_edit(&yaml::object(&old)?, inherited)?;
+    match flipped_byte(saved, edited) {
+        Some(bytes) if !(T::ALLOWS_DIGIT_FLIP && bytes.iter().all(u8::is_ascii_digit)) => {
+            Err("a single bit differs, which suggests disk damage".to_owned())
+        }
+        _ => yaml::write(&kept),
+    }
+}
+
+/// Returns the old and the new byte if the texts differ in exactly one bit.
+fn flipped_byte(saved: &str, edited: &str) -> Option<[u8; 2]> {
+    let mut changes = saved.bytes().zip(edited.bytes()).filter(|(old, new)| old != new);
+    let (old, new) = changes.next()?;
+    (saved.len() == edited.len() && changes.next().is_none() && (old ^ new).is_power_of_two())
+        .then_some([old, new])
+}
+
+/// Rejects changes to the fields that tie a resource to its data, and to Milena's own annotations.
+fn check_identity(old: &Value, new: &Value) -> Result<(), String> {
+    for field in ["kind", "metadata.name", "metadata.uid", "spec.cluster", "spec.topicName"] {
+        let pointer = format!("/{}", field.replace('.', "/"));
+        if old.pointer(&pointer) != new.pointer(&pointer) {
+            return Err(format!("{field} differs, which can detach the resource from its data"));
+        }
+    }
+    let [old, new] = [old, new].map(|object| {
+        object.pointer("/metadata/annotations").and_then(Value::as_object).cloned().unwrap_or_default()
+    });
+    let changed =
+        old.keys().chain(new.keys()).find(|key| key.starts_with(GROUP) && old.get(*key) != new.get(*key));
+    changed.map_or(Ok(()), |key| Err(format!("the annotation {key} differs")))
+}
+
+impl Editable for KafkaTopic {
+    fn check_edit(&self, saved: &Self, inherited: &Settings) -> Result<(), String> {
+        let (old, new) = (&saved.spec, &self.spec);
+        if new.partitions < old.partitions {
+            return Err(format!(
+                "spec.partitions cannot shrink from {} to {}",
+                old.partitions, new.partitions
+            ));
+        }
+        let replicas = old.replicas.or(saved.status.as_ref().map(|status| status.replicas));
+        if let Some((before, after)) = replicas.zip(new.replicas).filter(|(before, after)| after < before) {
+            return Err(format!("spec.replicas changes from {before} to {after}, which deletes replicas"));
+        }
+        inherited.own.keys().map(Some).chain([None]).try_for_each(|broker| {
+            let defaults = broker_config(&[inherited], broker);
+            check_retention(retention::TOPIC_KEYS, [&old.config, &new.config], &defaults)
+        })
+    }
+}
+
+impl Editable for KafkaCluster {
+    fn check_edit(&self, saved: &Self, inherited: &Settings) -> Result<(), String> {
+        let [old, new] = [saved, self].map(|cluster| yaml::write(&cluster.spec.authorization));
+        if flipped_byte(&old?, &new?).is_some() {
+            return Err("a single bit of spec.authorization differs, which suggests disk damage".to_owned());
+        }
+        Settings::of(&self.spec).check_edit(&Settings::of(&saved.spec), inherited)
+    }
+}
+
+impl Editable for Settings {
+    fn check_edit(&self, saved: &Self, inherited: &Settings) -> Result<(), String> {
+        for (name, value) in self.own.values().chain([&self.all]).flatten() {
+            settings::check_broker(name, value.as_str()).map_err(|error| error.to_string())?;
+        }
+        let brokers = [self, saved, inherited].into_iter().flat_map(|settings| settings.own.keys());
+        brokers.map(Some).chain([None]).try_for_each(|broker| {
+            let [old, new] = [saved, self].map(|settings| broker_config(&[inherited, settings], broker));
+            check_retention(retention::BROKER_KEYS, [&old, &new], &Config::new())
+        })
+    }
+}
+
+impl Editable for KafkaUser {
+    // One digit can grant access to another topic or host.
+    const ALLOWS_DIGIT_FLIP: bool = false;
+
+    fn check_edit(&self, _saved: &Self, _inherited: &Settings) -> Result<(), String> {
+        Ok(())
+    }
+}
+
+impl Editable for SharedQuotas {
+    fn check_edit(&self, _saved: &Self, _inherited: &Settings) -> Result<(), String> {
+        Ok(())
+    }
+}
+
+/// Merges the configs of a broker, or of all brokers without overrides. Later layers take precedence.
+pub fn broker_config(layers: &[&Settings], broker: Option<&i32>) -> Config {
+    let mut config = Config::new();
+    for layer in layers {
+        config.extend(layer.all.clone());
+        config.extend(broker.and_then(|id| layer.own.get(id)).cloned().unwrap_or_default());
+    }
+    config
+}
+
+fn check_retention(keys: &[&str], configs: [&Config; 2], defaults: &Config) -> Result<(), String> {
+    for key in keys {
+        let [old, new] = configs.map(|config| retention::value(key, config, defaults));
+        if retention::safer(key, &old, &new).is_some() {
+            return Err(format!("{key} changes from {old} to {new}, which can delete records"));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;

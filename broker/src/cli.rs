@@ -1,6 +1,11 @@
 //! Command-line flags and their environment variables. Both are a stable interface.
 
-use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    net::SocketAddr,
+    path::PathBuf,
+};
 
 use clap::Parser;
 use milena_archive_io::ObjectStorageArgs;
@@ -58,7 +63,8 @@ pub struct Cli {
     #[arg(long, env = "MILENA_TLS_KEY", value_name = "FILE", requires = "tls_cert")]
     pub tls_key: Option<PathBuf>,
 
-    /// Number of brokers in this process, on consecutive ports [default: 1, or that of an applied KafkaCluster].
+    /// Number of brokers in this process, on consecutive ports [default: that of an applied KafkaCluster
+    /// or of the data directory, or 1].
     #[arg(long, env = "MILENA_BROKERS", value_name = "N", value_parser = clap::value_parser!(u16).range(1..=100))]
     pub brokers: Option<u16>,
 
@@ -191,6 +197,10 @@ Examples:
   milena-broker --apply topic.yaml                  create the topics in a file
   milena-broker --tls                               also serve TLS on localhost:9093
 
+`milena-broker cli` runs the milena command line, which this binary includes:
+  milena-broker cli topics create sample
+  milena-broker cli --help
+
 Any Kafka client works. For example, with Kafka's own tools:
   kafka-topics.sh --bootstrap-server localhost:9092 --create --topic sample --partitions 1
 
@@ -219,6 +229,19 @@ impl Cli {
         }
         self.config.retain(|(key, _)| key != "broker.rack");
         self
+    }
+
+    /// Returns the IDs of the additional standalone brokers that have a `broker.ID` directory.
+    pub(crate) fn brokers_with_dirs(&self) -> BTreeSet<i32> {
+        let entries = self.data_dir.iter().filter_map(|dir| fs::read_dir(dir).ok()).flatten().flatten();
+        let ids = entries
+            .filter_map(|entry| entry.file_name().to_str()?.strip_prefix("broker.")?.parse::<u32>().ok());
+        ids.filter_map(|id| i32::try_from(id).ok()).collect()
+    }
+
+    /// Estimates the number of brokers in this process before the cluster metadata is read.
+    pub fn expected_brokers(&self) -> u16 {
+        self.brokers.unwrap_or_else(|| u16::try_from(self.brokers_with_dirs().len() + 1).unwrap_or(u16::MAX))
     }
 
     /// Removes a key from `config` and returns its last value.

@@ -15,9 +15,13 @@ fn main() -> ExitCode {
     if ["milena", "kubectl-milena"].iter().any(|name| Path::new(&program).ends_with(name)) {
         return milena_cli::run();
     }
+    // `cargo run` builds only this binary, so the startup banner suggests this form.
+    if env::args_os().nth(1).is_some_and(|word| word == "cli") {
+        return milena_cli::run_with(["milena".into()].into_iter().chain(env::args_os().skip(2)).collect());
+    }
     milena_system::limit_malloc_arenas();
     let cli = milena_admin::user_input::parse_arguments::<Cli>(env::args_os()).with_log_dirs();
-    memory::respect_limit(cli.memory_limit, cli.brokers.unwrap_or(1));
+    memory::respect_limit(cli.memory_limit, cli.expected_brokers());
     let done = logging::start(&cli).and_then(|_until_it_ends| run::run(cli));
     match done {
         Ok(()) => ExitCode::SUCCESS,

@@ -12,6 +12,7 @@ mod listeners;
 mod manifests;
 mod mirrors;
 mod ports;
+mod previous_start;
 mod rest;
 mod schema_objects;
 mod schemas;
@@ -158,6 +159,7 @@ fn announce(cli: &Cli, embedded: &Embedded, ids: &[i32], addresses: &Addresses, 
     }
     let banner = Banner {
         addresses,
+        program: &banner::program(),
         first_port: cli.listen.port(),
         broker_ids: ids,
         data_dirs: &cli.data_dir,

@@ -25,7 +25,7 @@ mod profiles;
 #[cfg(test)]
 mod reference;
 
-use std::{env, fmt, io, path::Path, process::ExitCode};
+use std::{env, ffi::OsString, fmt, io, path::Path, process::ExitCode};
 
 use futures::FutureExt as _;
 use milena_admin::user_input::parse_arguments;
@@ -102,7 +102,12 @@ impl From<io::Error> for CommandError {
 
 /// Runs the command in the process's arguments, and returns the exit code.
 pub fn run() -> ExitCode {
-    let mut words = args::normalize_order(env::args_os().collect());
+    run_with(env::args_os().collect())
+}
+
+/// Runs the command in `words`, which begin with the program's name, and returns the exit code.
+pub fn run_with(words: Vec<OsString>) -> ExitCode {
+    let mut words = args::normalize_order(words);
     let plugin = words.first_mut().filter(|program| Path::new(program).ends_with("kubectl-milena"));
     let is_kubectl_plugin = plugin.map(|program| *program = "kubectl milena".into()).is_some();
     let mut args: Args = parse_arguments(words.clone());

@@ -1,7 +1,7 @@
 //! How standalone mode announces its addresses: a banner for people, and a JSON file for programs.
 
 use std::{
-    io,
+    env, io,
     net::{Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
 };
@@ -53,9 +53,19 @@ pub fn display_address(address: SocketAddr) -> String {
     }
 }
 
+/// Returns a shell word that runs this binary from any directory.
+pub fn program() -> String {
+    let invoked = PathBuf::from(env::args_os().next().unwrap_or_default());
+    let is_on_path = invoked.components().count() == 1;
+    let path = if is_on_path { invoked } else { std::path::absolute(&invoked).unwrap_or(invoked) };
+    shlex::try_quote(&path.to_string_lossy()).unwrap_or_default().into_owned()
+}
+
 /// The content of the startup banner.
 pub struct Banner<'a> {
     pub addresses: &'a Addresses,
+    /// The shell word that runs this binary.
+    pub program: &'a str,
     pub first_port: u16,
     pub broker_ids: &'a [i32],
     pub data_dirs: &'a [PathBuf],
@@ -124,24 +134,17 @@ impl Banner<'_> {
         }
         let dirs: Vec<String> = self.data_dirs.iter().map(|dir| dir.display().to_string()).collect();
         add("Data", "Data is in", format!("{} ({} topics)", dirs.join(", "), self.topics));
-        let server = format!("--bootstrap-server {}", addresses.bootstrap_servers);
-        add(
-            "Create a topic",
-            "Try   ",
-            format!("kafka-topics.sh {server} --create --topic sample --partitions 1"),
-        );
-        add("Produce", "or    ", format!("kafka-console-producer.sh {server} --topic sample"));
-        add(
-            "Consume",
-            "and   ",
-            format!("kafka-console-consumer.sh {server} --topic sample --from-beginning"),
-        );
+        let (program, server) =
+            (self.program, shlex::try_quote(&addresses.bootstrap_servers).unwrap_or_default());
+        add("Create a topic", "Try   ", format!("{program} cli -b {server} topics create sample"));
+        add("Produce", "and   ", format!("echo hello | {program} cli -b {server} produce sample"));
+        add("Consume", "and   ", format!("{program} cli -b {server} consume sample"));
         if let ([first, _, ..], Some(dir)) = (self.broker_ids, dirs.first()) {
             let dir = shlex::try_quote(dir).unwrap_or_default();
             add(
                 "Try a failover",
                 "Watch a failover with",
-                format!("milena-broker --data-dir {dir} stop {first}, then start {first}"),
+                format!("{program} --data-dir {dir} stop {first}, then start {first}"),
             );
         }
         rows
@@ -164,7 +167,15 @@ mod tests {
     #[test]
     fn stop_command_names_the_data_directory() {
         let (addresses, data_dirs) = (&Addresses::default(), &[PathBuf::from("/tmp/it's my data")]);
-        let rows = Banner { addresses, first_port: 9092, broker_ids: &[0, 1], data_dirs, topics: 0 }.rows();
+        let rows = Banner {
+            addresses,
+            program: "milena-broker",
+            first_port: 9092,
+            broker_ids: &[0, 1],
+            data_dirs,
+            topics: 0,
+        }
+        .rows();
         let (command, _) = rows.last().unwrap().value.split_once(", then").unwrap();
         let cli = Cli::try_parse_from(shlex::split(command).unwrap()).unwrap();
         assert_eq!(cli.data_dir, data_dirs);

@@ -7,7 +7,11 @@ use milena_control::embedded::Embedded;
 use milena_crds::settings::Config;
 use tracing::warn;
 
-use super::{data_dirs::ClusterData, identity::NewIds};
+use super::{
+    data_dirs::ClusterData,
+    identity::NewIds,
+    previous_start::{PreviousStart, config_to_remember},
+};
 use crate::cli::Cli;
 
 /// Validates the broker configs of `--config`.
@@ -25,10 +29,21 @@ pub fn configure_brokers(
     given: &Values,
 ) -> Result<(Vec<i32>, Arc<Values>), String> {
     let embedded = &data.embedded;
-    let brokers = number_of_brokers(cli, embedded, new_ids.named_brokers())?;
-    let ids = new_ids.of_brokers(data.first_id, brokers)?;
+    let previous = PreviousStart::read(cli, data);
+    let brokers = number_of_brokers(cli, embedded, new_ids.named_brokers(), &previous)?;
+    let ids = new_ids.of_brokers(&previous.ids, brokers)?;
+    previous.check_brokers(&ids)?;
     embedded.set_broker_ids(&ids);
+    if cli.racks.is_empty() {
+        cli.racks = previous.racks(&ids);
+    }
     check_racks(cli, brokers)?;
+    // The bucket is never implied, because the directory lacks its endpoint and may be a copy.
+    if cli.archive.object_storage.is_none() && data.main_path.join("object-storage").exists() {
+        warn!(
+            "the data directory has used a bucket; without --object-storage, backups stop and tiered records are unavailable"
+        );
+    }
     // Ignore `spec.objectStorage`. The manifest may have been written for a cluster in Kubernetes, and a
     // standalone broker must not write to that cluster's bucket.
     if embedded.cluster().spec.object_storage.is_some() && cli.archive.object_storage.is_none() {
@@ -44,14 +59,24 @@ pub fn configure_brokers(
                     ZooKeeper clients do not authenticate"
             .to_owned());
     }
-    let values = settings(cli, embedded, given)?;
+    let given = previous.with_retention(given.all(), &embedded.cluster().spec.config);
+    let values = settings(cli, embedded, &Values::lenient(&given).0)?;
+    // A broker with a full disk must still start.
+    if let Err(error) = embedded.remember_config(&config_to_remember(&given, &ids, &cli.racks)) {
+        warn!(%error, "cannot store the startup config; pass the same --config flags at the next start");
+    }
     embedded.set_brokers(brokers, values.all().clone()).map_err(|error| error.to_string())?;
     Ok((ids, Arc::new(values)))
 }
 
 /// Returns the number of brokers to run. `--brokers` takes precedence, then the KafkaCluster's
-/// `spec.brokers`, then `named`, which is the number of IDs listed in `--config node.id`.
-fn number_of_brokers(cli: &Cli, embedded: &Embedded, named: Option<i32>) -> Result<i32, String> {
+/// `spec.brokers`, then `named`, which is the number of IDs listed in `--config node.id`, then the previous start.
+fn number_of_brokers(
+    cli: &Cli,
+    embedded: &Embedded,
+    named: Option<i32>,
+    previous: &PreviousStart,
+) -> Result<i32, String> {
     let wanted = embedded.cluster().spec.brokers;
     match cli.brokers.map(i32::from) {
         Some(given) if embedded.is_applied() && given != wanted => Err(format!(
@@ -60,7 +85,7 @@ fn number_of_brokers(cli: &Cli, embedded: &Embedded, named: Option<i32>) -> Resu
         )),
         Some(given) => Ok(given),
         None if embedded.is_applied() => Ok(wanted.max(1)),
-        None => Ok(named.unwrap_or(1)),
+        None => Ok(named.unwrap_or_else(|| previous.brokers(wanted))),
     }
 }
 

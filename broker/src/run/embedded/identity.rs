@@ -61,13 +61,20 @@ impl NewIds {
     }
 
     /// Returns the IDs of all `brokers` brokers, in the order of their ports. If `node.id` lists several IDs,
-    /// those are used. Otherwise the IDs count up from `first`.
+    /// those are used. Otherwise the data directory's `known` IDs come first, and new IDs count up from the first.
     ///
     /// # Errors
     /// The list has duplicates or the wrong length.
-    pub fn of_brokers(&self, first: i32, brokers: i32) -> Result<Vec<i32>, String> {
+    pub fn of_brokers(&self, known: &[i32], brokers: i32) -> Result<Vec<i32>, String> {
+        let first = known.first().copied().unwrap_or_default();
         let Some(named) = self.named_brokers() else {
-            return Ok((first..first.saturating_add(brokers)).collect());
+            let new = (first..i32::MAX).filter(|id| !known.contains(id));
+            return Ok(known
+                .iter()
+                .copied()
+                .chain(new)
+                .take(usize::try_from(brokers).unwrap_or(1))
+                .collect());
         };
         let ids: Vec<i32> = [first].into_iter().chain(self.nodes.iter().copied().skip(1)).collect();
         if named != brokers || BTreeSet::from_iter(&ids).len() < ids.len() {
@@ -89,7 +96,7 @@ mod tests {
     fn ids(setting: &str, known: Option<i32>, brokers: i32) -> Result<Vec<i32>, String> {
         let mut cli = Cli::parse_from(["milena-broker", "--config", &format!("node.id={setting}")]);
         let requested = NewIds::take_from(&mut cli)?;
-        requested.of_brokers(requested.unless_known(known).0, brokers)
+        requested.of_brokers(&[requested.unless_known(known).0], brokers)
     }
 
     #[test]

@@ -101,9 +101,14 @@ impl Error {
         Error::Refused { what: what.to_owned(), error }
     }
 
+    /// Returns true if the cluster responded with `code`.
+    pub(crate) fn is(&self, code: ResponseError) -> bool {
+        self.kafka().is_some_and(|error| error.is(code))
+    }
+
     /// Returns true if the topic does not exist, or has not reached all brokers yet.
     pub(crate) fn is_unknown_topic(&self) -> bool {
-        self.kafka().is_some_and(|error| error.is(ResponseError::UnknownTopicOrPartition))
+        self.is(ResponseError::UnknownTopicOrPartition)
     }
 
     /// Returns true if retrying an idempotent request may succeed, possibly on another broker.

@@ -1,8 +1,11 @@
 //! Lists, describes, resets and deletes consumer groups.
 
 mod assignment;
+mod assignor;
+mod delete_offsets;
 mod details;
 mod forced_reset;
+mod membership;
 mod progress;
 mod reset;
 mod share;
@@ -12,6 +15,7 @@ mod watch;
 
 pub use details::{AssignedPartitions, GroupDetails, Member};
 pub use forced_reset::{FORCED_RESET_TAG, ForcedReset, ResetOutcome};
+pub use membership::GroupMember;
 pub use progress::{CommitCoverage, Progress};
 pub use reset::{Change, Destination};
 pub use share::{DeadLetter, DeadLetters, InFlight};
@@ -104,6 +108,11 @@ impl Cluster {
             (name.clone(), outcome)
         };
         Ok(names.iter().map(outcome).collect())
+    }
+
+    async fn find_coordinator(&self, group: &str) -> Result<i32> {
+        let coordinator = self.coordinators(&[group.to_owned()]).await?.into_keys().next();
+        coordinator.ok_or_else(|| Error::Missing(format!("coordinator for group {group}")))
     }
 
     /// Returns the group names, keyed by coordinator. Uses a single request if the broker supports batched

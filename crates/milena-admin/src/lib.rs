@@ -76,8 +76,8 @@ pub use dial::{Dial, Endpoint, Stream, Tcp, host_and_port};
 pub use error::{Error, KafkaError, Result};
 pub use groups::{
     AssignedPartitions, Change, CommitCoverage, DeadLetter, DeadLetters, Destination, FORCED_RESET_TAG,
-    ForcedReset, Group, GroupDetails, GroupWatch, InFlight, LagSummary, Member, PendingRecord, Progress,
-    RecordPreview, ResetOutcome, StreamsDetails, StreamsTask,
+    ForcedReset, Group, GroupDetails, GroupMember, GroupWatch, InFlight, LagSummary, Member, PendingRecord,
+    Progress, RecordPreview, ResetOutcome, StreamsDetails, StreamsTask,
 };
 pub use health::{
     Condition, Diagnosis, Health, REMOTE_FAILURE_TAG, UnhealthyGroup, UnhealthyPartition, group_unhealthy,
@@ -96,7 +96,7 @@ pub use resource_configs::{Resource, Setting, Source};
 #[cfg(feature = "clouds")]
 pub use sasl::MskIam;
 pub use scan::Span;
-pub use topics::{DeletedTopic, NewTopic, Partition, Topic};
+pub use topics::{DeleteBefore, DeletedTopic, NewTopic, Partition, PartitionDeletion, RecordDeletion, Topic};
 pub use traffic::{TrafficBy, TrafficCounts, TrafficRow, ZoneBytes};
 pub use transactions::{ONLY_HANGING_TAG, Transaction};
 #[doc(hidden)]

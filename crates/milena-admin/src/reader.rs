@@ -18,7 +18,7 @@ use tokio::time::sleep;
 
 pub use in_order::InOrder;
 
-use crate::{Cluster, Error, OffsetSpec, Record, Result, connection::Connection};
+use crate::{Cluster, Error, OffsetSpec, Offsets, Record, Result, connection::Connection};
 
 /// The last Fetch version that identifies topics by name instead of id.
 const READER_FETCH_VERSION: i16 = 12;
@@ -191,16 +191,7 @@ impl Reader {
     /// # Errors
     /// Fails if the topic or a partition does not exist, or a leader does not respond.
     pub async fn new(cluster: &Cluster, query: Query) -> Result<Reader> {
-        let mut topic = cluster.topic(&query.topic).await?;
-        for partition in &query.partitions {
-            if !topic.partitions.iter().any(|known| known.partition == *partition) {
-                return Err(Error::Missing(format!("partition {partition} in topic {}", query.topic)));
-            }
-        }
-        if !query.partitions.is_empty() {
-            topic.partitions.retain(|partition| query.partitions.contains(&partition.partition));
-        }
-        let topics = [topic];
+        let topics = [cluster.topic(&query.topic).await?.with_only(&query.partitions)?];
         let at = async |place| cluster.offsets(&topics, place, query.committed).await;
         let latest = at(OffsetSpec::Latest).await?;
         let end = match query.before {
@@ -243,6 +234,39 @@ impl Reader {
             trouble: None,
             progress: Instant::now(),
         })
+    }
+
+    /// Creates a reader that continues at a group's `committed` offsets, or at the log start if records were
+    /// deleted. The query's start position applies if a partition has no offset, or one beyond its end.
+    ///
+    /// # Errors
+    /// See [`Reader::new`].
+    pub async fn resume(cluster: &Cluster, query: Query, committed: &Offsets) -> Result<Reader> {
+        let topics = [cluster.topic(&query.topic).await?.with_only(&query.partitions)?];
+        let mut reader = Reader::new(cluster, query).await?;
+        let starts = cluster.offsets(&topics, OffsetSpec::Earliest, false).await?;
+        let ends = cluster.offsets(&topics, OffsetSpec::Latest, false).await?;
+        for (partition, position) in &mut reader.positions {
+            let key = (reader.query.topic.clone(), *partition);
+            let (start, end) = (*starts.get(&key).unwrap_or(&0), *ends.get(&key).unwrap_or(&i64::MAX));
+            let offset = committed.get(&key).copied().filter(|offset| *offset <= end);
+            position.next = offset.unwrap_or(position.next).max(start).min(end);
+        }
+        Ok(reader)
+    }
+
+    /// Stops before `offset` in every partition that does not end earlier.
+    #[must_use]
+    pub fn with_end_offset(mut self, offset: Option<i64>) -> Reader {
+        for position in self.positions.values_mut() {
+            position.end = position.end.into_iter().chain(offset).min();
+        }
+        self
+    }
+
+    /// Returns each partition with its next offset to read.
+    pub fn positions(&self) -> impl Iterator<Item = (i32, i64)> {
+        self.positions.iter().map(|(partition, position)| (*partition, position.next))
     }
 
     /// Returns the next records, or `None` at the end. This method is cancel safe.
@@ -300,7 +324,8 @@ impl Reader {
     }
 
     /// Returns true if an unpaused partition has not reached its end.
-    fn wants_more(&self) -> bool {
+    #[must_use]
+    pub fn wants_more(&self) -> bool {
         self.positions.keys().any(|partition| !self.held.contains(partition) && self.has_more(*partition))
     }
 

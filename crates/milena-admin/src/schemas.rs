@@ -6,6 +6,7 @@ mod decoder;
 mod diff;
 mod encoder;
 mod find;
+mod primitive;
 mod subjects;
 mod uses;
 
@@ -15,5 +16,6 @@ pub(crate) use client::percent_encoded;
 pub use decoder::{Decoded, DecodedRecord, Decoder, Part, SchemaId};
 pub use diff::{LinePair, side_by_side};
 pub use encoder::{Encoder, SchemaChoice};
+pub use primitive::Primitive;
 pub use subjects::{Policy, PolicyValue, SchemaReference, SchemaText, Subject, SubjectVersion};
 pub use uses::{Referrer, SubjectUses, TopicUse};

@@ -2,6 +2,7 @@
 
 mod changes;
 mod deleted;
+mod records;
 
 use kafka_protocol::{
     ResponseError,
@@ -11,6 +12,7 @@ use serde::Serialize;
 
 pub use changes::NewTopic;
 pub use deleted::DeletedTopic;
+pub use records::{DeleteBefore, PartitionDeletion, RecordDeletion};
 
 use crate::{Cluster, Error, Result, cluster::Topics};
 
@@ -62,6 +64,17 @@ impl Topic {
     #[must_use]
     pub fn replication_factor(&self) -> usize {
         self.partitions.iter().map(|partition| partition.replicas.len()).max().unwrap_or_default()
+    }
+
+    /// Keeps only `partitions`, which must exist. An empty list keeps all.
+    pub(crate) fn with_only(mut self, partitions: &[i32]) -> Result<Topic> {
+        for partition in partitions {
+            if !self.partitions.iter().any(|known| known.partition == *partition) {
+                return Err(Error::Missing(format!("partition {partition} in topic {}", self.name)));
+            }
+        }
+        self.partitions.retain(|it| partitions.is_empty() || partitions.contains(&it.partition));
+        Ok(self)
     }
 
     fn new(topic: MetadataResponseTopic) -> Topic {

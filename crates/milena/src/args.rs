@@ -144,7 +144,7 @@ pub enum Color {
 /// The top-level commands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// List, describe, create, alter and delete topics
+    /// List, describe, create, alter and delete topics, and delete their records
     #[command(visible_alias = "topic", after_help = topics::EXAMPLES)]
     Topics(topics::Args),
     /// Print the records of one or more topics

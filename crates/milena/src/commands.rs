@@ -65,7 +65,10 @@ pub async fn run(mut args: Args, out: &mut Out) -> CommandResult {
     if let Command::Schemas(schemas) = args.command {
         return schemas::run(schemas, &args.connect, out).await;
     }
-    let cluster = connect(&args.connect).await?;
+    let cluster = connect(&args.connect).await.map_err(|error| match args.command {
+        Command::Consume(_) => consume::explain_numeric_namespace(error, &args.connect),
+        _ => error,
+    })?;
     let names_registry = args.connect.properties.iter().any(|(name, _)| name == "schema.registry.url");
     match args.command {
         Command::Topics(args) => topics::run(args, &cluster, out).await,

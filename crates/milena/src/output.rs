@@ -28,8 +28,8 @@ use crate::args::{Color, Output};
 const CLOSED_OUTPUT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Buffered standard output, with the selected format.
-pub struct Out {
-    to: BufWriter<Stdout>,
+pub struct Out<W = BufWriter<Stdout>> {
+    to: W,
     /// Whether standard output is a terminal.
     terminal: bool,
     colors: bool,
@@ -57,17 +57,37 @@ impl Out {
 
     /// Waits until the program that reads standard output, such as `head`, closes the pipe.
     pub async fn closed(&self) {
-        let is_closed = || {
-            let stdout = io::stdout();
-            let mut poll_fds = [PollFd::new(&stdout, PollFlags::empty())];
-            poll(&mut poll_fds, Some(&Timespec::default())).is_ok()
-                && poll_fds.iter().any(|it| it.revents().intersects(PollFlags::ERR | PollFlags::HUP))
-        };
-        while !is_closed() {
+        while !self.is_closed() {
             sleep(CLOSED_OUTPUT_CHECK_INTERVAL).await;
         }
     }
 
+    /// Returns true if the reader of standard output has closed it.
+    pub fn is_closed(&self) -> bool {
+        let mut poll_fds = [PollFd::new(self.to.get_ref(), PollFlags::empty())];
+        poll(&mut poll_fds, Some(&Timespec::default())).is_ok()
+            && poll_fds.iter().any(|it| it.revents().intersects(PollFlags::ERR | PollFlags::HUP))
+    }
+
+    /// Returns an output with the same format that collects its bytes in memory.
+    pub fn in_memory(&self) -> Out<Vec<u8>> {
+        Out { to: Vec::new(), terminal: self.terminal, colors: self.colors, format: self.format, sort: None }
+    }
+}
+
+impl Out<Vec<u8>> {
+    /// Returns the collected bytes.
+    pub fn bytes(&self) -> &[u8] {
+        &self.to
+    }
+
+    /// Discards the collected bytes.
+    pub fn clear(&mut self) {
+        self.to.clear();
+    }
+}
+
+impl<W: Write> Out<W> {
     /// Returns the output format.
     pub fn format(&self) -> Output {
         self.format
@@ -195,7 +215,7 @@ impl Out {
     }
 }
 
-impl Write for Out {
+impl<W: Write> Write for Out<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.to.write(bytes)
     }

@@ -79,6 +79,7 @@ const SITES: &[(&str, usize, Grounds)] = &[
     ("crates/milena-storage/src/garbage.rs", 1, Follows("its callers")),
     ("crates/milena-storage/src/log/retention.rs", 3, Asks(&["may_expire", "may_trim"])),
     ("crates/milena-storage/src/log/truncate.rs", 3, Follows("its callers")),
+    ("crates/milena/src/commands/topics/delete_records.rs", 1, Follows("a confirmed command")),
 ];
 
 #[test]

@@ -121,7 +121,7 @@ impl Properties {
         self.get(name).is_some_and(|value| value.eq_ignore_ascii_case("false"))
     }
 
-    pub(super) fn milliseconds(&self, name: &str) -> Result<Option<Duration>> {
+    pub(crate) fn milliseconds(&self, name: &str) -> Result<Option<Duration>> {
         let parse = |text: &str| text.trim().parse().map(Duration::from_millis);
         let wrong = |_| Error::Setting(format!("{name} must be a number of milliseconds"));
         self.get(name).map(parse).transpose().map_err(wrong)

@@ -10,18 +10,22 @@ pub fn decode(mut bytes: Bytes) -> Option<Vec<AssignedPartitions>> {
     if bytes.is_empty() {
         return Some(Vec::new());
     }
-    read(&mut bytes).ok()
+    let _version = bytes.try_get_i16().ok()?;
+    read_partitions(&mut bytes).ok()
 }
 
-fn read(bytes: &mut Bytes) -> Result<Vec<AssignedPartitions>, TryGetError> {
-    let _version = bytes.try_get_i16()?;
+pub fn read_string(bytes: &mut Bytes) -> Result<String, TryGetError> {
+    let length = usize::try_from(bytes.try_get_i16()?).unwrap_or_default();
+    if length > bytes.len() {
+        return Err(TryGetError { requested: length, available: bytes.len() });
+    }
+    Ok(String::from_utf8_lossy(&bytes.split_to(length)).into_owned())
+}
+
+pub fn read_partitions(bytes: &mut Bytes) -> Result<Vec<AssignedPartitions>, TryGetError> {
     let mut owned = Vec::new();
     for _ in 0..bytes.try_get_i32()? {
-        let length = usize::try_from(bytes.try_get_i16()?).unwrap_or_default();
-        if length > bytes.len() {
-            return Err(TryGetError { requested: length, available: bytes.len() });
-        }
-        let topic = String::from_utf8_lossy(&bytes.split_to(length)).into_owned();
+        let topic = read_string(bytes)?;
         let mut partitions = Vec::new();
         for _ in 0..bytes.try_get_i32()? {
             partitions.push(bytes.try_get_i32()?);

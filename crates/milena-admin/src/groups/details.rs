@@ -139,7 +139,11 @@ impl Cluster {
         self.find_unread(unread, &topics).await
     }
 
-    async fn describe_at(&self, coordinator: i32, names: Vec<String>) -> Result<Vec<GroupDetails>> {
+    pub(super) async fn describe_at(
+        &self,
+        coordinator: i32,
+        names: Vec<String>,
+    ) -> Result<Vec<GroupDetails>> {
         self.retry(async || {
             let connection = self.broker(coordinator).await?;
             let mut found = consumer_groups(&connection, coordinator, &names).await?;

@@ -13,7 +13,7 @@ use serde::{Serialize, Serializer, ser::SerializeMap as _};
 use serde_json::value::RawValue;
 use uuid::Uuid;
 
-use super::{Registry, SchemaText, client::if_found, encoder::needs_quotes};
+use super::{Primitive, Registry, SchemaText, client::if_found, encoder::needs_quotes};
 use crate::{Cluster, Error, Header, Record, Result, record::put_bytes};
 
 /// Maximum total size of the cached schema texts, in bytes. Parsed schemas take about 20 times as much.
@@ -68,6 +68,8 @@ pub struct DecodedRecord<'a> {
     value: Outcome,
     /// The parts that are strings and must be shown with their quotes.
     quoted: Vec<Part>,
+    /// The text of the key and of the value, if they were decoded as numbers.
+    numbers: (Option<String>, Option<String>),
 }
 
 /// Decodes the records of one topic, and caches their schemas.
@@ -75,6 +77,7 @@ pub struct Decoder {
     cluster: Cluster,
     topic: String,
     dialect: Dialect,
+    skipped: Vec<Part>,
     schemas: BTreeMap<(Part, SchemaId), Schema>,
     kept_bytes: usize,
     wanted: Vec<(Part, SchemaId)>,
@@ -144,7 +147,24 @@ impl<'a> DecodedRecord<'a> {
     /// Wraps a record without decoding it.
     #[must_use]
     pub fn raw(record: &'a Record) -> DecodedRecord<'a> {
-        DecodedRecord { record, key: None, value: None, quoted: Vec::new() }
+        DecodedRecord { record, key: None, value: None, quoted: Vec::new(), numbers: (None, None) }
+    }
+
+    /// Decodes `part` as `primitive` instead of with a schema. Null stays null.
+    pub fn decode_as(&mut self, part: Part, primitive: Primitive) {
+        let (outcome, number) = match part {
+            Part::Key => (&mut self.key, &mut self.numbers.0),
+            Part::Value => (&mut self.value, &mut self.numbers.1),
+        };
+        (*outcome, *number) = match part.of(self.record).and_then(|bytes| primitive.decode(bytes)).transpose()
+        {
+            Ok(text) => (None, text),
+            Err(error) => (Some(Err(error)), None),
+        };
+    }
+
+    fn number(&self, part: Part) -> Option<&str> {
+        if part == Part::Key { self.numbers.0.as_deref() } else { self.numbers.1.as_deref() }
     }
 
     fn outcome(&self, part: Part) -> Option<&std::result::Result<Decoded, String>> {
@@ -157,7 +177,7 @@ impl<'a> DecodedRecord<'a> {
         self.outcome(part)?.as_ref().ok()
     }
 
-    /// Returns the error if the key or value (`part`) has a schema id but could not be decoded.
+    /// Returns the error if the key or value (`part`) has a schema id or a primitive type but could not be decoded.
     #[must_use]
     pub fn trouble(&self, part: Part) -> Option<&str> {
         self.outcome(part)?.as_ref().err().map(String::as_str)
@@ -167,6 +187,9 @@ impl<'a> DecodedRecord<'a> {
     #[must_use]
     pub fn readable(&self) -> Option<Record> {
         let text = |part| {
+            if let Some(number) = self.number(part) {
+                return Some(Bytes::from(number.to_owned()));
+            }
             let decoded = self.decoded(part)?;
             Some(Bytes::from(if self.quoted.contains(&part) { decoded.json.clone() } else { decoded.text() }))
         };
@@ -188,6 +211,15 @@ impl Serialize for DecodedRecord<'_> {
             [(Part::Key, "keySchema", "keyBase64"), (Part::Value, "valueSchema", "valueBase64")]
         {
             let bytes = part.of(self.record);
+            if let Some((number, bytes)) = self.number(part).zip(bytes) {
+                match serde_json::from_str::<&RawValue>(number) {
+                    Ok(json) => map.serialize_entry(part.name(), json)?,
+                    // JSON has no numbers for NaN and infinity.
+                    Err(_) => map.serialize_entry(part.name(), number)?,
+                }
+                map.serialize_entry(base64, &BASE64_STANDARD.encode(bytes))?;
+                continue;
+            }
             let Some((decoded, bytes)) = self.decoded(part).zip(bytes) else {
                 put_bytes(&mut map, (part.name(), base64), bytes)?;
                 continue;
@@ -213,6 +245,7 @@ impl Decoder {
             cluster,
             topic,
             dialect: Dialect::Readable,
+            skipped: Vec::new(),
             schemas: BTreeMap::new(),
             kept_bytes: 0,
             wanted: Vec::new(),
@@ -224,6 +257,12 @@ impl Decoder {
     #[must_use]
     pub fn with_dialect(self, dialect: Dialect) -> Decoder {
         Decoder { dialect, ..self }
+    }
+
+    /// Leaves `parts` undecoded, even if they appear to have a schema id.
+    #[must_use]
+    pub fn without(self, parts: Vec<Part>) -> Decoder {
+        Decoder { skipped: parts, ..self }
     }
 
     /// Decodes a record, and fetches its schemas if needed.
@@ -248,6 +287,7 @@ impl Decoder {
             key: outcome(Part::Key),
             value: outcome(Part::Value),
             quoted: Vec::new(),
+            numbers: (None, None),
         };
         for part in [Part::Key, Part::Value] {
             if let Some(Decoded { json, schema, .. }) = decoded.decoded(part)
@@ -268,7 +308,7 @@ impl Decoder {
     }
 
     fn decode_part(&mut self, part: Part, bytes: &[u8], headers: &[Header]) -> Outcome {
-        let (id, indexes, payload) = part.split(bytes, headers)?;
+        let (id, indexes, payload) = part.split(bytes, headers).filter(|_| !self.skipped.contains(&part))?;
         let decoded = match self.schemas.get(&(part, id)) {
             Some(schema) => {
                 let json = if indexes.is_empty() {

@@ -1,12 +1,14 @@
 //! `milena consume`
 
+mod delivery;
+mod group;
 mod source;
 
-use std::io::{self, IsTerminal as _, Write as _};
+use std::io::{self, IsTerminal as _, Write};
 
 use milena_admin::{
     Cluster, Query, Record, Start,
-    schemas::{DecodedRecord, Decoder, Part},
+    schemas::{DecodedRecord, Decoder, Part, Primitive},
     user_input,
 };
 use regex::Regex;
@@ -14,7 +16,7 @@ use serde::Serialize;
 
 use crate::{
     CommandError, CommandResult,
-    args::Output,
+    args::{Connect, Output},
     input::{
         filter::{Filter, HeaderFilter, header, pattern},
         glob,
@@ -24,6 +26,7 @@ use crate::{
         template::{self, Template, time_and_zone},
     },
 };
+use group::GroupOptions;
 use source::RecordSource;
 
 pub const EXAMPLES: &str = "\
@@ -32,6 +35,9 @@ Examples:
   milena consume orders --tail 10 -f                 the last 10 records, then new ones
   milena consume orders --from '10 minutes ago' --to '5 minutes ago'
   milena consume orders --from 4200 -p 3 --limit 1   the record at an offset
+  milena consume orders --from 10 --to-offset 20     offsets 10 to 19 of each partition
+  milena consume orders --group audit                the records since the group's last run
+  milena consume word-counts --value-format long     the counts of a Kafka Streams application
   milena consume orders --value 'error|failed' --header source=web
   milena consume 'orders-*' returns --limit 10       the first 10 records of several topics
   milena consume orders -o json > orders.json        JSON lines for `milena produce --json`
@@ -60,16 +66,26 @@ pub struct Args {
     /// The default behavior. Accepted for compatibility with kafka-console-consumer.sh
     #[arg(long, hide = true, conflicts_with_all = ["from", "tail"])]
     from_beginning: bool,
-    /// Read only records from before this time
-    #[arg(long, visible_alias = "until", value_name = "TIME", value_parser = user_input::time, conflicts_with_all = ["follow", "tail"])]
-    to: Option<i64>,
+    /// Read only records from before this time or offset
+    #[arg(long, visible_alias = "until", value_name = "POSITION", value_parser = end_position, conflicts_with_all = ["follow", "tail"])]
+    to: Option<EndPosition>,
+    /// End offset in each partition, exclusive: stop before this offset
+    #[arg(long, aliases = ["end-offset", "until-offset"], value_name = "OFFSET", value_parser = clap::value_parser!(i64).range(0..), conflicts_with_all = ["follow", "tail", "to"])]
+    to_offset: Option<i64>,
+    /// Join this consumer group, resume at its offsets, and commit the printed records. --from applies only to
+    /// partitions without a committed offset
+    #[arg(short, long, short_alias = 'G', value_parser = clap::builder::NonEmptyStringValueParser::new(), conflicts_with_all = ["tail", "partition", "key", "value", "header"])]
+    group: Option<String>,
+    /// Join the group even if an application uses it. The application misses the printed records
+    #[arg(short, long, requires = "group")]
+    yes: bool,
     /// Read the last N records. Filters apply afterward
     #[arg(long, value_name = "N")]
     tail: Option<usize>,
     /// Keep running and print new records as they arrive
     #[arg(short, long)]
     follow: bool,
-    /// Stop after N records, taking the oldest first across all partitions
+    /// Stop after N records, taking the oldest first across all partitions unless --group is set
     #[arg(short, long, alias = "max-messages", value_name = "N")]
     limit: Option<usize>,
     /// Read only these partitions
@@ -93,6 +109,48 @@ pub struct Args {
     /// Do not decode keys and values that have a schema
     #[arg(long)]
     raw: bool,
+    /// Decode keys as this type. Numbers are big-endian, as Kafka's serializers write them
+    #[arg(long, aliases = ["key-type", "key-deserializer"], value_name = "TYPE", ignore_case = true)]
+    key_format: Option<Primitive>,
+    /// Decode values as this type: a short, int or long integer has 16, 32 or 64 bits
+    #[arg(long, aliases = ["value-type", "value-deserializer"], value_name = "TYPE", ignore_case = true)]
+    value_format: Option<Primitive>,
+}
+
+/// The value of `--to`. A number such as 20260301 is both a date and an offset.
+#[derive(Clone, Copy, Debug)]
+struct EndPosition {
+    time: Option<i64>,
+    offset: Option<i64>,
+}
+
+fn end_position(text: &str) -> Result<EndPosition, String> {
+    match (user_input::position(text), user_input::time(text)) {
+        (Ok(Start::Offset(offset)), time) => Ok(EndPosition { time: time.ok(), offset: Some(offset) }),
+        (Ok(Start::Latest), time) => Ok(EndPosition { time: time.ok(), offset: None }),
+        (_, Ok(time)) => Ok(EndPosition { time: Some(time), offset: None }),
+        (_, Err(error)) => Err(format!("{error}; or an offset")),
+    }
+}
+
+/// Explains a failed connection if the namespace is a number, because `-n` limits the records in other tools.
+pub fn explain_numeric_namespace(error: CommandError, connect: &Connect) -> CommandError {
+    let Some(number) = connect.namespace.as_ref().filter(|it| it.parse::<u64>().is_ok()) else {
+        return error;
+    };
+    let cause = format!("-n {number} selects a Kubernetes namespace");
+    let advice =
+        format!("For the first {number} records, use --limit {number}. For the last, use --tail {number}.");
+    let has_kubernetes = connect.kubeconfig.is_some() || crate::kubernetes::is_configured();
+    match error {
+        CommandError::Failed { error, advice: usual }
+            if has_kubernetes && connect.bootstrap_server.is_none() =>
+        {
+            let usual = usual.map(|usual| usual + "\n").unwrap_or_default();
+            CommandError::new_with_advice(format!("{cause}: {error}"), usual + &advice)
+        }
+        _ => CommandError::new_with_advice(cause, advice),
+    }
 }
 
 /// Decodes, filters and prints records, and counts them against `--limit`.
@@ -100,6 +158,8 @@ struct Printer<'a> {
     topics: &'a [String],
     /// One decoder per topic. Empty with `--raw`.
     decoders: Vec<Decoder>,
+    /// The parts whose type the user has named.
+    formats: Vec<(Part, Primitive)>,
     warnings: Vec<String>,
     filter: Filter,
     template: Option<Template>,
@@ -122,18 +182,29 @@ struct RecordWithTopic<'a> {
 pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
     let topics = topics(&args.topics, cluster).await?;
     let start = args.from.filter(|_| !args.from_beginning).unwrap_or(Start::Earliest);
+    let mut end = args.to.unwrap_or(EndPosition { time: None, offset: args.to_offset });
+    if end.time.is_some()
+        && let Some(number) = end.offset.take()
+    {
+        eprintln!("warning: --to {number} is read as a date; for an offset, use --to-offset {number}");
+    }
     let query = |topic: &String| Query {
         partitions: args.partition.clone(),
-        before: args.to,
+        before: end.time,
         follow: args.follow,
         committed: !args.uncommitted,
         ..Query::new(topic, start, args.tail.unwrap_or(usize::MAX))
     };
     let queries: Vec<Query> = topics.iter().map(query).collect();
     let filter = Filter { key: args.key, value: args.value, headers: args.header };
+    let formats = [(Part::Key, args.key_format), (Part::Value, args.value_format)];
+    let formats: Vec<_> = formats.into_iter().filter_map(|(part, format)| Some((part, format?))).collect();
+    let decoder =
+        |topic: &String| Decoder::new(cluster, topic).without(formats.iter().map(|it| it.0).collect());
     let mut printer = Printer {
         topics: &topics,
-        decoders: topics.iter().filter(|_| !args.raw).map(|topic| Decoder::new(cluster, topic)).collect(),
+        decoders: topics.iter().filter(|_| !args.raw).map(decoder).collect(),
+        formats,
         warnings: Vec::new(),
         // Hide the progress line if every record is printed to the terminal, because the output itself then
         // shows the progress.
@@ -145,6 +216,15 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult 
         oldest: None,
         printed: 0,
     };
+    if let Some(group) = &args.group {
+        let (end_offset, has_start) = (end.offset, args.from.is_some());
+        let options = GroupOptions { group, queries, end_offset, has_start, may_share: args.yes };
+        group::run(options, cluster, &mut printer, out).await?;
+        if printer.printed == 0 && io::stderr().is_terminal() {
+            eprintln!("There are no new records for this group. Use -f to wait for them.");
+        }
+        return Ok(());
+    }
     let mut source = match args.tail {
         Some(tail) => {
             let (newest, source) = RecordSource::open_after_newest(cluster, queries, tail).await?;
@@ -152,8 +232,13 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult 
             source
         }
         None => {
-            RecordSource::open(cluster, queries, args.limit.is_some() || matches!(start, Start::Time(_)))
-                .await?
+            RecordSource::open(
+                cluster,
+                queries,
+                end.offset,
+                args.limit.is_some() || matches!(start, Start::Time(_)),
+            )
+            .await?
         }
     };
     while printer.left > 0 {
@@ -169,7 +254,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult 
     }
     drop(printer.progress);
     if printer.printed == 0 && io::stderr().is_terminal() {
-        eprintln!("{}", no_records_message(printer.seen, printer.oldest, start, args.to));
+        eprintln!("{}", no_records_message(printer.seen, printer.oldest, start, end));
     }
     Ok(())
 }
@@ -189,10 +274,13 @@ async fn topics(patterns: &[String], cluster: &Cluster) -> Result<Vec<String>, C
 }
 
 /// Returns the message to show when no record was printed.
-fn no_records_message(seen: usize, oldest: Option<i64>, start: Start, before: Option<i64>) -> String {
+fn no_records_message(seen: usize, oldest: Option<i64>, start: Start, end: EndPosition) -> String {
+    if let (0, Some(offset)) = (seen, end.offset) {
+        return format!("There are no records between the start position and offset {offset}.");
+    }
     match (seen, start) {
-        (0, _) if before.is_some() => {
-            format!("There are no records between the start position and {}.", time_and_zone(before))
+        (0, _) if end.time.is_some() => {
+            format!("There are no records between the start position and {}.", time_and_zone(end.time))
         }
         (0, Start::Time(time)) => format!("There are no records at or after {}.", time_and_zone(Some(time))),
         (0, Start::Latest) => "There are no new records yet. Use -f to wait for them.".to_owned(),
@@ -205,13 +293,18 @@ fn no_records_message(seen: usize, oldest: Option<i64>, start: Start, before: Op
 }
 
 impl Printer<'_> {
-    /// Decodes a record with its schemas. Warns once for each distinct decoding failure.
+    /// Decodes a record with its schemas or types. Warns once for each distinct decoding failure.
     async fn decode<'r>(&mut self, place: usize, record: &'r Record) -> DecodedRecord<'r> {
-        let Some(decoder) = self.decoders.get_mut(place) else { return DecodedRecord::raw(record) };
-        let decoded = decoder.decode(record).await;
+        let (mut decoded, lacks_registry) = match self.decoders.get_mut(place) {
+            Some(decoder) => (decoder.decode(record).await, decoder.lacks_registry()),
+            None => (DecodedRecord::raw(record), false),
+        };
+        self.formats.iter().for_each(|(part, format)| decoded.decode_as(*part, *format));
         for part in [Part::Key, Part::Value] {
-            let may_need_registry =
-                part == Part::Value && decoder.lacks_registry() && self.warnings.is_empty();
+            let may_need_registry = part == Part::Value
+                && lacks_registry
+                && self.formats.iter().all(|it| it.0 != part)
+                && self.warnings.is_empty();
             let hint = may_need_registry && part.schema_of(record).is_some() && io::stderr().is_terminal();
             let hint = hint
                 .then_some("it appears to have a schema id; pass the registry with -X schema.registry.url=…");
@@ -231,7 +324,7 @@ impl Printer<'_> {
         decoded
     }
 
-    async fn print(&mut self, records: &[(usize, Record)], out: &mut Out) -> CommandResult {
+    async fn print(&mut self, records: &[(usize, Record)], out: &mut Out<impl Write>) -> CommandResult {
         for (place, record) in records {
             if self.left == 0 {
                 break;
@@ -287,7 +380,7 @@ impl Printer<'_> {
 
 /// Writes `2026-03-01 14:30:00.000+01:00 3:4200 KEY VALUE (HEADERS)`. If `topic` is given, it precedes the
 /// partition.
-fn write_line(out: &mut Out, topic: Option<&str>, record: &Record) -> io::Result<()> {
+fn write_line(out: &mut Out<impl Write>, topic: Option<&str>, record: &Record) -> io::Result<()> {
     let (dim, warn, end) =
         if out.has_colors() { (Style::Dim.code(), Style::Warn.code(), "\x1b[0m") } else { ("", "", "") };
     let text = |bytes: Option<&[u8]>| match bytes {

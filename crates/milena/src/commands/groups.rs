@@ -1,5 +1,6 @@
 //! `milena groups`
 
+mod delete_offsets;
 mod describe;
 mod reset;
 mod share;
@@ -27,6 +28,7 @@ Examples:
   milena groups reset billing --topic orders --to beginning
   milena groups reset billing --topic orders:3 --by 1    skip one record in partition 3
   milena groups reset billing --topic orders:3 --to 41 --force    reset a running group
+  milena groups delete-offsets billing --topic returns
   milena groups delete billing";
 
 #[derive(Debug, clap::Args)]
@@ -55,6 +57,9 @@ enum Action {
         #[command(flatten)]
         confirmation: ConfirmArgs,
     },
+    /// Delete a group's committed offsets for one topic
+    #[command(visible_alias = "offset-delete")]
+    DeleteOffsets(delete_offsets::Args),
 }
 
 /// A group and its lag.
@@ -72,6 +77,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult 
         None => list(&args.groups, args.still_after, cluster, out).await,
         Some(Action::Describe(args)) => describe::run(args, cluster, out).await,
         Some(Action::Reset(args)) => reset::run(args, cluster, out).await,
+        Some(Action::DeleteOffsets(args)) => delete_offsets::run(args, cluster, out).await,
         Some(Action::Delete { groups, confirmation }) => delete(&groups, confirmation, cluster, out).await,
     }
 }

@@ -1,5 +1,6 @@
 //! `milena topics`
 
+mod delete_records;
 mod deleted;
 mod describe;
 mod integrity;
@@ -24,6 +25,9 @@ Examples:
   milena topics create orders --partitions 6 --set retention.ms=7d
   milena topics alter orders --partitions 12 --unset retention.ms
   milena topics delete 'test-*'
+  milena topics delete-records orders --before-time '7 days ago'
+  milena topics delete-records orders --partition 3 --before-offset 4200
+  milena topics delete-records orders --all          empty a topic
   milena topics deleted                              list soft-deleted topics
   milena topics restore orders";
 
@@ -65,6 +69,9 @@ enum Action {
         /// Topic config, such as cleanup.policy=compact
         #[arg(long, alias = "config", value_name = "NAME=VALUE", value_parser = setting)]
         set: Vec<(String, String)>,
+        /// Succeed if a topic already exists, and leave it unchanged
+        #[arg(long)]
+        if_not_exists: bool,
         /// Validate the request without creating anything
         #[arg(long)]
         dry_run: bool,
@@ -93,6 +100,9 @@ enum Action {
         #[command(flatten)]
         confirmation: ConfirmArgs,
     },
+    /// Delete records before an offset or a time, or all records, and keep the topic
+    #[command(visible_alias = "trim-prefix")]
+    DeleteRecords(delete_records::Args),
     /// Verify all replicas of a topic now, and repair any damage
     Verify {
         /// Topic to verify
@@ -145,7 +155,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult 
     match args.action {
         None => list(&args.topics, args.internal, cluster, out).await,
         Some(Action::Describe { topics }) => describe::run(&topics, cluster, out).await,
-        Some(Action::Create { topics, partitions, replicas, set, dry_run }) => {
+        Some(Action::Create { topics, partitions, replicas, set, if_not_exists, dry_run }) => {
             let config: BTreeMap<String, String> = set.into_iter().collect();
             let topic = |name: String| NewTopic { name, partitions, replicas, config: config.clone() };
             let topics: Vec<NewTopic> = topics.into_iter().map(topic).collect();
@@ -156,6 +166,10 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult 
                 progress.update(|| format!("{} of {} topics created", outcomes.len(), topics.len()));
             }
             drop(progress);
+            let exists = |outcome: &milena_admin::Result<()>| matches!(outcome, Err(milena_admin::Error::Refused { error, .. }) if error.name() == "TOPIC_ALREADY_EXISTS");
+            for (name, _) in outcomes.extract_if(.., |(_, outcome)| if_not_exists && exists(outcome)) {
+                out.message(&format!("topic/{name} already exists"))?;
+            }
             let refusal = outcomes.iter().find_map(|(_, outcome)| outcome.as_ref().err()?.kafka());
             let is_about_setting = refusal.is_some_and(|refusal| refusal.name() == "INVALID_CONFIG");
             match super::report_outcomes(
@@ -176,6 +190,7 @@ pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult 
             alter(&topic, partitions, set, unset, confirmation, cluster, out).await
         }
         Some(Action::Delete { topics, confirmation }) => delete(&topics, confirmation, cluster, out).await,
+        Some(Action::DeleteRecords(args)) => delete_records::run(args, cluster, out).await,
         Some(Action::Verify { topic }) => integrity::verify(&topic, cluster, out).await,
         Some(Action::SkipBucket { topics, all, partition, confirmation }) => {
             integrity::skip_bucket((!all).then_some(&topics[..]), partition, confirmation, cluster, out).await

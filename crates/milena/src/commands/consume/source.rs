@@ -19,11 +19,17 @@ impl RecordSource {
     /// Opens one reader per query. `in_order` sorts the existing records by timestamp. It does not sort
     /// records that arrive later while following a topic, because another partition could still receive an
     /// older record.
-    pub async fn open(cluster: &Cluster, queries: Vec<Query>, in_order: bool) -> Result<RecordSource> {
+    pub async fn open(
+        cluster: &Cluster,
+        queries: Vec<Query>,
+        end_offset: Option<i64>,
+        in_order: bool,
+    ) -> Result<RecordSource> {
         let follows = queries.iter().any(|query| query.follow);
         let mut readers = Vec::with_capacity(queries.len());
         for query in queries {
-            readers.push(Reader::new(cluster, Query { follow: follows && !in_order, ..query }).await?);
+            let reader = Reader::new(cluster, Query { follow: follows && !in_order, ..query }).await?;
+            readers.push(reader.with_end_offset(end_offset));
         }
         Ok(match in_order {
             true => RecordSource::InOrder { reader: InOrder::new(readers), then_follows: follows },
@@ -55,6 +61,16 @@ impl RecordSource {
         Ok((newest, RecordSource::ArrivalOrder(readers)))
     }
 
+    /// Returns the offsets that follow the returned records, by query index and partition. They are known only in
+    /// arrival order.
+    pub fn positions(&self) -> Vec<((usize, i32), i64)> {
+        let RecordSource::ArrivalOrder(readers) = self else { return Vec::new() };
+        let positions = readers.iter().flat_map(|(index, reader)| {
+            reader.positions().map(move |(partition, offset)| ((*index, partition), offset))
+        });
+        positions.filter(|(_, offset)| *offset >= 0).collect()
+    }
+
     /// Returns the next records, or `None` at the end. This method is cancel safe.
     pub async fn next(&mut self) -> Result<Option<Records>> {
         let readers = match self {
@@ -68,19 +84,17 @@ impl RecordSource {
             }
             RecordSource::ArrivalOrder(readers) => readers,
         };
-        while !readers.is_empty() {
+        while readers.iter().any(|(_, reader)| reader.wants_more()) {
             let next = readers
                 .iter_mut()
+                .filter(|(_, reader)| reader.wants_more())
                 .map(|(place, reader)| Box::pin(async move { (*place, reader.next().await) }));
-            let ((place, records), ended, _) = select_all(next).await;
-            match records? {
-                Some(records) => {
-                    // Rotate the readers, because `select_all` prefers the first one that is ready. A busy
-                    // topic could otherwise starve the others.
-                    readers.rotate_left(1);
-                    return Ok(Some(records.into_iter().map(|record| (place, record)).collect()));
-                }
-                None => drop(readers.remove(ended)),
+            let ((place, records), ..) = select_all(next).await;
+            if let Some(records) = records? {
+                // Rotate the readers, because `select_all` prefers the first one that is ready. A busy
+                // topic could otherwise starve the others.
+                readers.rotate_left(1);
+                return Ok(Some(records.into_iter().map(|record| (place, record)).collect()));
             }
         }
         Ok(None)

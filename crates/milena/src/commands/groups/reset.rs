@@ -47,13 +47,13 @@ pub struct Args {
 
 /// A topic and a list of its partitions. An empty list means all partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct TopicPartitions {
-    topic: String,
-    partitions: Vec<i32>,
+pub struct TopicPartitions {
+    pub topic: String,
+    pub partitions: Vec<i32>,
 }
 
 /// Parses `orders` or `orders:0,3`, the syntax of `kafka-consumer-groups.sh`.
-fn parse_topic_partitions(text: &str) -> Result<TopicPartitions, String> {
+pub fn parse_topic_partitions(text: &str) -> Result<TopicPartitions, String> {
     let (topic, numbers) =
         text.split_once(':').map_or((text, None), |(topic, numbers)| (topic, Some(numbers)));
     let numbers =

@@ -84,7 +84,7 @@ pub struct Cli {
     pub users: Vec<(String, String)>,
 
     /// Like --user, but set only once, as with kafka-storage format --add-scram. The credentials stay in the
-    /// data directory; change or delete them with kafka-configs. Prefix the name with SCRAM-SHA-256: or
+    /// data directory; change or delete them with `milena users`. Prefix the name with SCRAM-SHA-256: or
     /// SCRAM-SHA-512: to set the password for only that mechanism.
     #[arg(long = "initial-user", env = "MILENA_INITIAL_USERS", hide_env_values = true, value_name = "NAME=VALUE", value_delimiter = '\n', value_parser = name_and_password)]
     pub initial_users: Vec<(String, String)>,

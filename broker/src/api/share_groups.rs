@@ -14,7 +14,7 @@ use super::{Call, strings::text};
 pub async fn admit(call: &Call, operation: AclOperation, group_id: &str) -> Result<(), Refusal> {
     if call.node.feature_level(SHARE_VERSION) == 0 {
         let message = "share groups are disabled because share.version is 0: finish this cluster's upgrade, \
-                       or raise the feature level with kafka-features.sh";
+                       or raise the feature level with `milena configs unset brokers milena.max.share.version`";
         return Err(Refusal { error: Error::UnsupportedVersion, message: message.to_owned() });
     }
     match call.authorize(operation, AclResourceType::Group, group_id).await {

@@ -73,7 +73,8 @@ pub async fn handle(
 pub async fn check_member(call: &Call, group_id: &str) -> Result<(), Refusal> {
     if call.node.feature_level(STREAMS_VERSION) == 0 {
         let message = "Streams groups are disabled because streams.version is 0: finish this cluster's \
-                       upgrade, or raise the feature level with kafka-features.sh";
+                       upgrade, or raise the feature level with \
+                       `milena configs unset brokers milena.max.streams.version`";
         return Err(Refusal { error: Error::UnsupportedVersion, message: message.to_owned() });
     }
     match call.authorize(AclOperation::Read, AclResourceType::Group, group_id).await {

@@ -135,7 +135,8 @@ fn end_open_transactions(replica: &Partition) {
             ),
             Err(error) => error!(
                 partition = %replica.name(), producer = open.producer_id, error = %error.message,
-                "cannot abort a transaction that was open when the topic was deleted; use kafka-transactions.sh abort"
+                "cannot abort a transaction that was open when the topic was deleted; run the `milena transactions abort` \
+                 command that `milena health` shows"
             ),
         }
     }

@@ -55,8 +55,12 @@ fn unconfirmed_start(replica: &Partition) -> Option<(Reason, String)> {
         (replica.follower_below_unconfirmed_start()?, replica.reader().log_start_offset());
     let message = format!(
         "broker {follower} keeps records of {} below offset {start} that this leader lacks for no recorded reason. \
-         Make that broker the leader to read them, or delete them with `kafka-delete-records.sh`",
-        replica.name()
+         To read them, make that broker the leader by listing it first in `milena reassignments start {topic} \
+         --partition {index} --replicas IDS`. Or delete them with `milena topics delete-records {topic} \
+         --partition {index} --before-offset {start}`",
+        replica.name(),
+        topic = replica.topic,
+        index = replica.index
     );
     Some((Reason::UnconfirmedLogStart, message))
 }

@@ -1,4 +1,4 @@
-//! Lists open transactions, and aborts hanging transactions.
+//! Lists open transactions, and aborts hanging and abandoned ones.
 
 use std::collections::BTreeMap;
 
@@ -7,8 +7,8 @@ use futures::future::join_all;
 use kafka_protocol::{
     ResponseError,
     messages::{
-        DescribeProducersRequest, DescribeTransactionsRequest, ListTransactionsRequest, TopicName,
-        TransactionalId, WriteTxnMarkersRequest,
+        DescribeProducersRequest, DescribeTransactionsRequest, FindCoordinatorRequest, InitProducerIdRequest,
+        ListTransactionsRequest, TopicName, TransactionalId, WriteTxnMarkersRequest,
         describe_producers_request::TopicRequest,
         describe_producers_response::ProducerState,
         write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic},
@@ -74,6 +74,33 @@ impl Cluster {
     /// Fails if no open transaction starts there, or if its coordinator can still end it.
     pub async fn abort_hanging_transaction(&self, topic: &str, index: i32, offset: i64) -> Result<()> {
         self.retry(|| self.try_abort(topic, index, offset)).await
+    }
+
+    /// Fences the producer of a transaction, which aborts the transaction unless it is already committing.
+    ///
+    /// # Errors
+    /// Fails if the user may not write with the transactional ID.
+    pub async fn terminate_transaction(&self, id: &str) -> Result<()> {
+        let what = || format!("transactional ID {id}");
+        let find = FindCoordinatorRequest::default().with_key(id.to_owned().into()).with_key_type(1);
+        // No transaction uses this timeout, so it only has to be valid.
+        let init = InitProducerIdRequest::default()
+            .with_transactional_id(Some(TransactionalId(id.to_owned().into())))
+            .with_transaction_timeout_ms(1);
+        let mut backoff = self.backoff();
+        loop {
+            let found = self.ask_any(&find, 3).await?;
+            let code = match found.error_code {
+                0 => self.ask(found.node_id.0, &init, 4).await?.error_code,
+                code => code,
+            };
+            match Error::check(code, None, what) {
+                Err(error) if error.is_retriable() || error.is(ResponseError::ConcurrentTransactions) => {
+                    backoff.pause(error).await?;
+                }
+                result => return result,
+            }
+        }
     }
 
     async fn try_abort(&self, topic: &str, index: i32, offset: i64) -> Result<()> {

@@ -34,7 +34,7 @@ impl NewIds {
             ids::decode(&text).map(ids::encode).ok_or_else(|| {
                 format!(
                     "--config cluster.id: '{text}' is not a valid cluster ID (22 letters, digits, - or _); \
-                     generate one with kafka-storage.sh random-uuid"
+                     omit it to get a random ID"
                 )
             })
         });

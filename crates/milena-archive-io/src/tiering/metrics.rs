@@ -59,9 +59,9 @@ impl Status {
             self.bad_manifest.get_or_insert_with(|| {
                 format!(
                     "objects with records of {} are missing from the bucket. Put them back, or delete the records below \
-                     offset {end} with kafka-delete-records.sh (for a compacted topic, first set \
-                     cleanup.policy=delete,retention.ms=-1 temporarily)",
-                    replica.name()
+                     offset {end} with `milena topics delete-records {} --partition {} --before-offset {end}` (for a \
+                     compacted topic, first set cleanup.policy=delete and retention.ms=-1 temporarily)",
+                    replica.name(), replica.topic, replica.index
                 )
             });
         }

@@ -5,7 +5,8 @@ use milena_admin::{Cluster, Transaction, units::duration};
 
 use crate::{
     CommandResult,
-    args::Output,
+    args::{ConfirmArgs, Output},
+    input::confirm,
     output::{Cell, Out, Style, Table},
 };
 
@@ -29,14 +30,33 @@ enum Action {
         #[arg(long, value_name = "OFFSET")]
         start_offset: i64,
     },
+    /// Abort an abandoned transaction, and fence its producer
+    Terminate {
+        /// Transactional ID, as `milena transactions` lists it
+        id: String,
+        #[command(flatten)]
+        confirmation: ConfirmArgs,
+    },
 }
 
 pub async fn run(args: Args, cluster: &Cluster, out: &mut Out) -> CommandResult {
-    let Some(Action::Abort { topic, partition, start_offset }) = args.action else {
-        return list(cluster, out).await;
-    };
-    cluster.abort_hanging_transaction(&topic, partition, start_offset).await?;
-    Ok(out.message(&format!("Aborted the transaction at offset {start_offset} of {topic}-{partition}."))?)
+    match args.action {
+        None => list(cluster, out).await,
+        Some(Action::Abort { topic, partition, start_offset }) => {
+            cluster.abort_hanging_transaction(&topic, partition, start_offset).await?;
+            Ok(out.message(&format!(
+                "Aborted the transaction at offset {start_offset} of {topic}-{partition}."
+            ))?)
+        }
+        Some(Action::Terminate { id, confirmation }) => {
+            if !cluster.open_transactions().await?.iter().any(|it| it.transactional_id == id) {
+                return Err(milena_admin::Error::Missing(format!("open transaction with the ID {id}")).into());
+            }
+            confirm(confirmation.yes, &format!("Abort the transaction of {id}, and fence its producer?"))?;
+            cluster.terminate_transaction(&id).await?;
+            Ok(out.message(&format!("transaction/{id} terminated"))?)
+        }
+    }
 }
 
 async fn list(cluster: &Cluster, out: &mut Out) -> CommandResult {

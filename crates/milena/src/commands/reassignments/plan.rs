@@ -98,7 +98,7 @@ fn read_file(path: &Path) -> Result<Vec<Target>, CommandError> {
         serde_json::from_str(&Properties::decode(&fs::read(path)?)).map_err(CommandError::new)?;
     if file.partitions.iter().flat_map(|target| &target.log_dirs).any(|dir| dir != "any") {
         return Err(CommandError::new(
-            "log_dirs is not supported; use kafka-reassign-partitions.sh to choose directories",
+            "log_dirs is not supported; remove it from the plan, and the brokers choose the directories",
         ));
     }
     Ok(file.partitions)

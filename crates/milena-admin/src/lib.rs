@@ -83,7 +83,7 @@ pub use health::{
     Condition, Diagnosis, Health, REMOTE_FAILURE_TAG, UnhealthyGroup, UnhealthyPartition, group_unhealthy,
 };
 pub use integrity::{DamagedRange, ReplicaIntegrity, VERIFIED_FETCH_TAG};
-pub use log_dirs::{LogDir, Replica};
+pub use log_dirs::{LogDir, Replica, TopicSize, topic_sizes};
 pub use mirrors::{Mirror, MirrorCondition, MirrorSwitch, MirroredTopic, PossiblyMissingRecords};
 pub use notices::{ELECTIONS_TAG, HOLDS_TAG};
 pub use offsets::{OffsetSpec, Offsets};

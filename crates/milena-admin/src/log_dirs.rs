@@ -1,5 +1,7 @@
 //! Describes the brokers' log directories and the size of each replica.
 
+use std::collections::HashMap;
+
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use serde::Serialize;
 
@@ -43,6 +45,32 @@ impl LogDir {
     pub fn used(&self) -> i64 {
         self.replicas.iter().map(|replica| replica.size).sum()
     }
+}
+
+/// The bytes of a topic on the brokers' disks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TopicSize {
+    /// The sum of the largest replica of each partition.
+    pub size: i64,
+    /// The sum of all replicas.
+    pub disk_usage: i64,
+}
+
+/// Returns the size of each topic in these log directories.
+#[must_use]
+pub fn topic_sizes(dirs: &[LogDir]) -> HashMap<&str, TopicSize> {
+    let mut sizes: HashMap<&str, TopicSize> = HashMap::new();
+    let mut largest: HashMap<(&str, i32), i64> = HashMap::new();
+    for replica in dirs.iter().flat_map(|dir| &dir.replicas) {
+        sizes.entry(replica.topic.as_str()).or_default().disk_usage += replica.size;
+        let size = largest.entry((replica.topic.as_str(), replica.partition)).or_default();
+        *size = replica.size.max(*size);
+    }
+    for ((topic, _), size) in largest {
+        sizes.entry(topic).or_default().size += size;
+    }
+    sizes
 }
 
 impl Cluster {

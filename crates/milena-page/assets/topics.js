@@ -26,7 +26,8 @@ export const topics = {
       { name: "Partitions", sort: "partitions", number: true, wide: true, cell: ({ partitions }) => count(partitions) },
       { name: "Replicas", number: true, wide: true, cell: ({ replicas }) => replicas },
       { name: "Records/s", sort: "rate", number: true, cell: ({ rate: now }) => rate(now) },
-      { name: "Size", sort: "size", number: true, cell: ({ size }) => bytes(size) },
+      { name: "Size", sort: "size", number: true, title: () => "One replica of each partition", cell: ({ size }) => bytes(size) },
+      { name: "Disk usage", sort: "diskUsage", number: true, wide: true, title: () => "All replicas", cell: ({ diskUsage }) => bytes(diskUsage) },
       { name: "State", cell: state },
     ];
     return [
@@ -53,7 +54,7 @@ function gone(topics, session) {
   const columns = [
     { name: "Deleted topic", grow: true, cell: ({ name }) => name },
     { name: "Partitions", number: true, cell: ({ partitions }) => count(partitions) },
-    { name: "Size", number: true, cell: ({ bytes: size }) => bytes(size) },
+    { name: "Disk usage", number: true, cell: ({ bytes: size }) => bytes(size) },
     { name: "Deleted", wide: true, cell: ({ deleted }) => (deleted ? zonedTime(Date.parse(deleted)) : "KafkaTopic missing") },
     { name: "Restorable until", cell: ({ until }) => (until ? zonedTime(Date.parse(until)) : "No limit") },
     session.changes && { name: "", cell: bring },

@@ -1,8 +1,8 @@
 //! The list of topics.
 
-use std::{cmp::Ordering, collections::HashMap};
+use std::cmp::Ordering;
 
-use milena_admin::{DeletedTopic, LogDir, Partition, Topic};
+use milena_admin::{DeletedTopic, Partition, Topic, topic_sizes};
 use serde::Serialize;
 use serde_json::json;
 
@@ -26,12 +26,15 @@ struct Topics {
 }
 
 #[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
 struct TopicRow {
     name: String,
     partitions: usize,
     replicas: usize,
     /// The topic's size in bytes, counting one replica of each partition.
     size: Option<i64>,
+    /// The size of all replicas, in bytes.
+    disk_usage: Option<i64>,
     /// The produce rate, in records per second.
     rate: Option<f64>,
     offline: usize,
@@ -49,7 +52,7 @@ pub async fn handle(session: &Session, call: &ApiRequest) -> ApiResult {
     let topics = topics?;
     let hidden = topics.is_empty() && session.hides_topics().await?;
     let disks = disks.unwrap_or_default();
-    let sizes = sizes(&disks);
+    let sizes = topic_sizes(&disks);
     let wanted = call.get("search").unwrap_or_default().trim().to_lowercase();
     let with_internal = call.get("internal").is_some();
     let visible = |topic: &&Topic| with_internal || !topic.internal;
@@ -60,11 +63,13 @@ pub async fn handle(session: &Session, call: &ApiRequest) -> ApiResult {
         session.rates.measure(cluster, &found, true).await?;
     }
     let rates = session.rates.known().await;
-    let size = |topic: &Topic| sizes.get(topic.name.as_str()).copied();
+    let size = |topic: &Topic| sizes.get(topic.name.as_str()).map(|it| it.size);
+    let disk_usage = |topic: &Topic| sizes.get(topic.name.as_str()).map(|it| it.disk_usage);
     let rate = |topic: &Topic| rates.get(&topic.name).copied();
     found.sort_by(|one, other| match order {
         "partitions" => one.partitions.len().cmp(&other.partitions.len()),
         "size" => size(one).cmp(&size(other)),
+        "diskUsage" => disk_usage(one).cmp(&disk_usage(other)),
         "rate" => rate(one).partial_cmp(&rate(other)).unwrap_or(Ordering::Equal),
         _ => one.name.cmp(&other.name),
     });
@@ -87,6 +92,7 @@ pub async fn handle(session: &Session, call: &ApiRequest) -> ApiResult {
             partitions: topic.partitions.len(),
             replicas: topic.replication_factor(),
             size: size(topic),
+            disk_usage: disk_usage(topic),
             rate: rates.get(&topic.name).copied(),
             offline: number(|partition| partition.leader.is_none()),
             behind: number(|partition| partition.leader.is_some() && partition.is_under_replicated()),
@@ -102,20 +108,6 @@ pub async fn handle(session: &Session, call: &ApiRequest) -> ApiResult {
         found: found.len(),
         topics: part.into_iter().map(row).collect(),
     })
-}
-
-/// Returns each topic's size in bytes, counting the largest replica of each partition.
-fn sizes(disks: &[LogDir]) -> HashMap<&str, i64> {
-    let mut largest: HashMap<(&str, i32), i64> = HashMap::new();
-    for replica in disks.iter().flat_map(|dir| &dir.replicas) {
-        let size = largest.entry((replica.topic.as_str(), replica.partition)).or_default();
-        *size = replica.size.max(*size);
-    }
-    let mut sizes: HashMap<&str, i64> = HashMap::new();
-    for ((topic, _), size) in largest {
-        *sizes.entry(topic).or_default() += size;
-    }
-    sizes
 }
 
 /// Maximum number of busiest topics on the console's overview page.

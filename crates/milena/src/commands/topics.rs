@@ -233,13 +233,15 @@ async fn list(patterns: &[String], internal: bool, cluster: &Cluster, out: &mut 
         eprintln!("There are no topics{}.", if patterns.is_empty() { "" } else { " with a matching name" });
         return Ok(());
     }
-    let (records, sizes) = match out.needs_all_columns() {
-        true => (records(&topics, cluster).await?, sizes(cluster).await),
-        false => (HashMap::new(), HashMap::new()),
+    let (records, log_dirs) = match out.needs_all_columns() {
+        // Sizes are omitted if the user may not describe log directories.
+        true => (records(&topics, cluster).await?, cluster.log_dirs().await.unwrap_or_default()),
+        false => (HashMap::new(), Vec::new()),
     };
+    let sizes = milena_admin::topic_sizes(&log_dirs);
     let table = |topics: &[Topic], wide: bool| {
-        let titles = ["NAME", ">PARTITIONS", ">REPLICAS", "STATE", ">RECORDS", ">SIZE"];
-        let mut table = Table::new(titles.get(..if wide { 6 } else { 4 }).unwrap_or(&titles));
+        let titles = ["NAME", ">PARTITIONS", ">REPLICAS", "STATE", ">RECORDS", ">DISK-USAGE", ">SIZE"];
+        let mut table = Table::new(titles.get(..if wide { titles.len() } else { 4 }).unwrap_or(&titles));
         for topic in topics {
             let known = [
                 topic.name.as_str().into(),
@@ -247,9 +249,11 @@ async fn list(patterns: &[String], internal: bool, cluster: &Cluster, out: &mut 
                 topic.replication_factor().into(),
                 state(topic),
             ];
+            let size = sizes.get(topic.name.as_str());
             let more = [
                 Cell::maybe(records.get(&topic.name)),
-                Cell::maybe(sizes.get(&topic.name).map(|size| bytes(*size))),
+                Cell::maybe(size.map(|it| bytes(it.disk_usage))),
+                Cell::maybe(size.map(|it| bytes(it.size))),
             ];
             table.row(known.into_iter().chain(more.into_iter().filter(|_| wide)));
         }
@@ -279,18 +283,6 @@ async fn records(topics: &[Topic], cluster: &Cluster) -> Result<HashMap<String, 
         *records.entry(place.0).or_default() += end - first;
     }
     Ok(records)
-}
-
-/// Returns the size of each topic on all brokers, in bytes. The map is empty if the user may not describe log
-/// directories.
-async fn sizes(cluster: &Cluster) -> HashMap<String, i64> {
-    let mut sizes = HashMap::new();
-    for dir in cluster.log_dirs().await.unwrap_or_default() {
-        for replica in dir.replicas {
-            *sizes.entry(replica.topic).or_default() += replica.size;
-        }
-    }
-    sizes
 }
 
 async fn alter(

@@ -79,6 +79,10 @@ impl Host for ConsoleHost {
         Some(Box::new(operations::BrokerOperations(self.process.brokers().pop()?)))
     }
 
+    fn cluster_label(&self) -> Option<String> {
+        Some(self.process.cluster_label())
+    }
+
     fn has_mirrors(&self) -> bool {
         self.process.brokers().iter().any(|broker| !broker.view().image.mirrors.is_empty())
     }

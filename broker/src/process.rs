@@ -14,4 +14,6 @@ pub trait BrokerProcess: Send + Sync + 'static {
     fn brokers(&self) -> Vec<Arc<Node>>;
     /// Returns the host names, besides `localhost`, that the web console accepts in the `Host` header.
     fn names(&self) -> Vec<String>;
+    /// Returns the text that identifies the cluster in the web console.
+    fn cluster_label(&self) -> String;
 }

@@ -36,6 +36,11 @@ class Site:
     def url(self, place: str = "") -> str:
         return f"http://localhost:{self.port}/{place}"
 
+    @property
+    def label(self) -> str:
+        """The cluster's name in the console, if no KafkaCluster was applied."""
+        return f"standalone (127.0.0.1:{self.broker.port})"
+
     # Keep one client, because its pending futures would fail if it were garbage collected.
     @cached_property
     def admin(self) -> AdminClient:

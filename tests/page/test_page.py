@@ -39,10 +39,10 @@ def test_permissions_without_authorization(page: Page, site: Site) -> None:
 
 def test_a_link_to_what_is_not_there_says_so(page: Page, site: Site) -> None:
     page.goto(site.url("#/topics/everything"))
-    expect(page).to_have_title("everything – Milena")
+    expect(page).to_have_title(f"everything – {site.label} – Milena")
     page.goto(site.url("#/topics/gone"))
     expect(page.get_by_text("there is no topic gone")).to_be_visible()
-    expect(page).to_have_title("gone – Milena")
+    expect(page).to_have_title(f"gone – {site.label} – Milena")
 
 
 def test_topic_list_is_paginated_on_the_server(page: Page, site: Site) -> None:
@@ -86,7 +86,7 @@ def test_records_are_text_whatever_they_contain(page: Page, site: Site) -> None:
     record = opened(page, site, "markup")
     expect(record.locator("pre").last).to_have_text(SCRIPT)
     expect(record).to_contain_text("trace<b>")
-    expect(page).to_have_title("everything – Milena")
+    expect(page).to_have_title(f"everything – {site.label} – Milena")
     expect(page.locator("main script, main img")).to_have_count(0)
     record = opened(page, site, "control")
     expect(record.locator("pre").last).to_have_text("a⟨00⟩b⟨1B⟩[31mred⟨07⟩\nsecond line")

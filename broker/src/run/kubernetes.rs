@@ -61,7 +61,11 @@ pub async fn run(mut cli: Cli) -> Result<(), String> {
     let mut signals = StopSignals::install()?;
     let place = BrokerIdentity::from_args(&cli.kubernetes)?;
     let (file, given) = read_settings(&cli)?;
-    let probes = Arc::new(Probes { services: service_names(&place), ..Probes::default() });
+    let probes = Arc::new(Probes {
+        cluster: format!("{}/{}", place.namespace, place.cluster),
+        services: service_names(&place),
+        ..Probes::default()
+    });
     // Serve probes early, because the kubelet calls them before the broker has joined.
     serve_http(listen_http(&cli).await?, probes.clone());
     let api_server =
@@ -287,6 +291,8 @@ fn service_names(place: &BrokerIdentity) -> Vec<String> {
 /// State for probes and metrics, available before the broker exists.
 #[derive(Default)]
 struct Probes {
+    /// The KafkaCluster, as `namespace/name`.
+    cluster: String,
     /// DNS names of the Service that routes to this pod.
     services: Vec<String>,
     broker: OnceLock<Arc<Broker>>,
@@ -320,5 +326,11 @@ impl BrokerProcess for Probes {
 
     fn names(&self) -> Vec<String> {
         self.services.clone()
+    }
+
+    fn cluster_label(&self) -> String {
+        let Some(broker) = self.broker.get() else { return self.cluster.clone() };
+        // Add the start of the cluster ID, because staging and production often use the same names.
+        format!("{} ({:.6})", self.cluster, broker.node.view().image.cluster_id)
     }
 }

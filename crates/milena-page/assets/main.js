@@ -23,6 +23,7 @@ import { linkBack, rememberVisit, resumeVisit, withoutQuery } from "./visits.js"
 
 const main = document.getElementById("main");
 const trouble = document.getElementById("trouble");
+const cluster = document.getElementById("cluster");
 let session = null;
 let asking = null;
 let timer = null;
@@ -58,6 +59,7 @@ async function loadAndRender() {
   document.body.classList.add("busy");
   let seconds = wanted.every?.(place);
   try {
+    await showCluster(mine.signal);
     session ??= await get("session", {}, mine.signal);
     const told = await wanted.load(place, mine.signal);
     if (mine.signal.aborted) return;
@@ -83,7 +85,7 @@ function render(wanted, place, told, address) {
   const isFirst = main.querySelector("noscript") !== null;
   if (isAnother) leaveView();
   shown = address;
-  name(wanted, place);
+  setTitle(wanted.title(place));
   for (const link of document.querySelectorAll("header nav a")) {
     const room = link.dataset.view;
     if (["schemas", "connectors", "mirrors", "backups"].includes(room)) link.hidden = !session[room] && place.path[0] !== room;
@@ -107,8 +109,19 @@ function leaveView() {
   main.replaceChildren();
 }
 
-function name(wanted, place) {
-  document.title = `${wanted.title(place)} – Milena`;
+/// Names the cluster in the header. Runs on every refresh, because the same local port may be forwarded to
+/// another cluster while the tab is open.
+async function showCluster(signal) {
+  const { label } = await get("cluster", {}, signal).catch((error) => {
+    // During an upgrade, a broker of an earlier release may respond, which lacks this route.
+    if (error.status === 404) return {};
+    throw error;
+  });
+  show(cluster, label && line(label));
+}
+
+function setTitle(viewTitle) {
+  document.title = [viewTitle, cluster.textContent, "Milena"].filter(Boolean).join(" – ");
 }
 
 function loginState() {
@@ -132,7 +145,7 @@ function fail(error, place) {
   // of another view, clear the previous view's data.
   if (shown === null || withoutQuery(shown) !== withoutQuery(location.hash)) {
     leaveView();
-    name(view(place), place);
+    setTitle(view(place).title(place));
     show(main, h("h1", null, view(place).title(place)));
   }
 }
@@ -145,6 +158,7 @@ function askToLogIn(ways, refusal) {
   logOut();
   shown = null;
   tell(refusal);
+  setTitle("Log in");
   document.body.classList.remove("busy");
   show(document.getElementById("session"));
   show(main, loginForm(ways, start));

@@ -19,6 +19,11 @@ pub trait Host: Send + Sync + 'static {
     /// Returns whether the console may modify the cluster.
     fn allows_changes(&self) -> bool;
 
+    /// Returns the text that identifies the cluster in the header and the title, also before a login.
+    fn cluster_label(&self) -> Option<String> {
+        None
+    }
+
     /// Returns whether the cluster mirrors another one.
     fn has_mirrors(&self) -> bool;
 

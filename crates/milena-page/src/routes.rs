@@ -21,6 +21,9 @@ async fn find(page: &Page, route: &str, call: ApiRequest) -> ApiResult {
     if route == "login" && call.method == Method::GET {
         return response::json(&page.host.login_ways());
     }
+    if route == "cluster" && call.method == Method::GET {
+        return response::json(&json!({ "label": page.host.cluster_label() }));
+    }
     let session = page.sessions.of(page.host.as_ref(), call.credentials())?;
     let session = session.as_ref();
     if call.method == Method::POST {

@@ -26,6 +26,7 @@ use crate::{
     broker::Broker,
     cli::Cli,
     disks::generation,
+    local_client::own_address,
     process::BrokerProcess,
     reports,
     run::{Running, announce_schemas, control::ControlCommand, forwarding},
@@ -53,9 +54,10 @@ impl Fleet {
     /// Takes ownership of the brokers in `running`, which this process has already started.
     pub fn new(cli: Cli, embedded: Arc<Embedded>, values: Arc<Values>, running: Vec<Running>) -> Fleet {
         let ids: Vec<i32> = running.iter().map(|running| running.broker().node.id).collect();
+        let cluster_label = cluster_label(&embedded, &running);
+        let probed = Arc::new(Probes { brokers: Mutex::default(), cluster_label });
         let running = ids.iter().copied().zip(running).collect();
-        let fleet =
-            Fleet { cli, embedded, values, ids, running, stopped: Vec::new(), probed: Arc::default() };
+        let fleet = Fleet { cli, embedded, values, ids, running, stopped: Vec::new(), probed };
         fleet.show();
         fleet
     }
@@ -69,11 +71,11 @@ impl Fleet {
     /// broker of this process.
     pub fn serving(&self) -> Serving {
         let running = self.probed.clone();
-        Arc::new(move || running.0.lock().first().map(|broker| broker.node.clone()))
+        Arc::new(move || running.brokers.lock().first().map(|broker| broker.node.clone()))
     }
 
     fn show(&self) {
-        *self.probed.0.lock() = self.running.values().map(|one| one.broker().clone()).collect();
+        *self.probed.brokers.lock() = self.running.values().map(|one| one.broker().clone()).collect();
     }
 
     /// Waits until a broker fails, and returns its ID and the reason.
@@ -226,39 +228,55 @@ async fn stop_broker(running: Running) {
 
 /// The running brokers of this process, shared with the HTTP server (for probes and metrics) and the mirror
 /// tasks.
-#[derive(Default)]
-pub struct Probes(Mutex<Vec<Arc<Broker>>>);
+pub struct Probes {
+    brokers: Mutex<Vec<Arc<Broker>>>,
+    cluster_label: String,
+}
 
 impl Probes {
     /// Returns the first running broker.
     pub fn first(&self) -> Option<Arc<Broker>> {
-        self.0.lock().first().cloned()
+        self.brokers.lock().first().cloned()
     }
 
     /// Returns the running brokers.
     pub fn running(&self) -> Vec<Arc<Broker>> {
-        self.0.lock().clone()
+        self.brokers.lock().clone()
     }
 }
 
 impl BrokerProcess for Probes {
     fn not_ready(&self) -> Option<String> {
-        let brokers = self.0.lock();
+        let brokers = self.brokers.lock();
         let waiting = brokers.iter().find(|broker| !broker.node.is_ready())?;
         Some(format!("broker {} is opening its logs", waiting.node.id))
     }
 
     fn metrics(&self) -> String {
         // Export only the first broker's metrics, because the brokers of a process share CPU and memory.
-        let first = self.0.lock().first().cloned();
+        let first = self.brokers.lock().first().cloned();
         first.map(|broker| broker.metrics_text()).unwrap_or_default()
     }
 
     fn brokers(&self) -> Vec<Arc<Node>> {
-        self.0.lock().iter().map(|broker| broker.node.clone()).collect()
+        self.brokers.lock().iter().map(|broker| broker.node.clone()).collect()
     }
 
     fn names(&self) -> Vec<String> {
         Vec::new()
+    }
+
+    fn cluster_label(&self) -> String {
+        self.cluster_label.clone()
+    }
+}
+
+/// Returns the name of the applied KafkaCluster, if any, and the first broker's address.
+fn cluster_label(embedded: &Embedded, running: &[Running]) -> String {
+    let name = embedded.cluster().metadata.name.filter(|_| embedded.is_applied());
+    let name = name.unwrap_or_else(|| "standalone".to_owned());
+    match running.first().and_then(|first| own_address(&first.broker().node, None)) {
+        Some(address) => format!("{name} ({address})"),
+        None => name,
     }
 }

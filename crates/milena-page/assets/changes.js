@@ -11,8 +11,8 @@ const dialog = document.getElementById("dialog");
 export const field = (name, input, hint) => parts.field(name, input, hint, "dialog");
 
 /// Opens a dialog. `act` receives the form values and returns content to display, or undefined to close the
-/// dialog.
-export function ask(title, name, fields, act) {
+/// dialog. Without a `name` for its main button, the dialog only shows a message.
+export function ask(title, name, fields, act, { destructive = false } = {}) {
   const said = h("output", null);
   const close = () => dialog.close();
   const submit = async (event) => {
@@ -33,26 +33,33 @@ export function ask(title, name, fields, act) {
     }
     button.ariaDisabled = null;
   };
+  // A double click or a held Enter key must not confirm a warning that the user has not read.
+  const ignoreDoubleClick = (event) => event.detail > 1 && event.preventDefault();
+  const ignoreHeldEnter = (event) => event.repeat && event.key === "Enter" && event.preventDefault();
+  const mainButton = name && h("button", { class: destructive ? "main destructive" : "main", onclick: ignoreDoubleClick }, name);
+  const closeButton = h("button", { type: "button", onclick: close }, "Close");
+  dialog.close();
   dialog.replaceChildren(
     h(
       "form",
-      { onsubmit: submit },
+      { onsubmit: submit, onkeydown: ignoreHeldEnter },
       h("h2", { id: "dialog-title" }, title),
       fields,
       said,
-      h("div", { class: "tools" }, h("button", { class: "main" }, name), h("button", { type: "button", onclick: close }, "Close")),
+      h("div", { class: "tools" }, mainButton, closeButton),
     ),
   );
   dialog.showModal();
+  if (destructive && document.activeElement === mainButton) closeButton.focus();
   dialog.querySelector("input:focus")?.select();
 }
 
 export const text = (name, attributes = {}) => h("input", { name, spellcheck: "false", autocomplete: "off", ...attributes });
 const number = (name, value, least = 1) => h("input", { name, type: "number", min: least, value, required: true });
-const area = (name, rows, attributes = {}) => h("textarea", { name, rows, spellcheck: "false", ...attributes });
+export const area = (name, rows, attributes = {}, content = null) => h("textarea", { name, rows, spellcheck: "false", ...attributes }, content);
 
 /// Parses one "name=value" or "name: value" pair per line.
-function pairs(lines, mark) {
+export function pairs(lines, mark) {
   const given = lines.split("\n").filter((one) => one.trim());
   return given.map((one) => {
     const at = one.indexOf(mark);

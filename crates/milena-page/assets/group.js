@@ -2,6 +2,7 @@
 
 import { get } from "./api.js";
 import { resetGroup, skipRecord } from "./changes.js";
+import { deleteGroup } from "./deletions.js";
 import { deliveries } from "./deliveries.js";
 import { count, duration, line, many, zonedTime } from "./format.js";
 import { h } from "./dom.js";
@@ -39,6 +40,7 @@ export const group = {
         { class: "tools", key: "tools" },
         h("a", { class: "button", href: changed({ lagging: query.lagging ? null : 1 }) }, query.lagging ? "All partitions" : "Lagging partitions only"),
         changeButton(session, "Reset offsets", () => resetGroup(told.name, told)),
+        session.changes && changeButton(session, "Delete group", () => deleteGroup(told)),
       ),
       partitions(told, query, session),
       deliveries(told),

@@ -60,14 +60,17 @@ export function readOnlyHint() {
   return h("small", { class: "hint" }, "The console is read-only. To allow changes, set ", h("code", null, "milena.page.changes=true"), " in spec.config of the KafkaCluster, or with --config.");
 }
 
+/// Briefly shows a message.
+export function notify(message) {
+  const notice = document.getElementById("notice");
+  notice.textContent = message;
+  clearTimeout(noticeTimer);
+  noticeTimer = setTimeout(() => notice.replaceChildren(), NOTICE_MS);
+}
+
 /// Returns a handler that runs `act` and briefly shows its result or error.
 export function withNotice(act) {
-  return async () => {
-    const notice = document.getElementById("notice");
-    notice.textContent = await act().catch((error) => error.message);
-    clearTimeout(noticeTimer);
-    noticeTimer = setTimeout(() => notice.replaceChildren(), NOTICE_MS);
-  };
+  return async () => notify(await act().catch((error) => error.message));
 }
 
 function sorter(column, direction) {

@@ -58,7 +58,7 @@ export const records = {
 
   render(told, { path, query }, session) {
     const topic = path[1];
-    return [heading(topic), tools(told, topic, query, session), listStatus(told, topic, query), list(told, topic, query, session), onwards(told, query)];
+    return [heading(topic, session), tools(told, topic, query, session), listStatus(told, topic, query), list(told, topic, query, session), onwards(told, query)];
   },
 };
 

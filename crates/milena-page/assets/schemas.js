@@ -5,11 +5,11 @@ import { get } from "./api.js";
 import { count, line, many } from "./format.js";
 import { h } from "./dom.js";
 import { changed, go, link } from "./place.js";
-import { choice, field, pages, search, table } from "./parts.js";
+import { changeButton, choice, field, pages, search, table } from "./parts.js";
+import { FORMAT_NAMES, registerSchema } from "./register.js";
 import { linkBack } from "./visits.js";
 
 const SUBJECTS_PER_PAGE = 50;
-const FORMAT_NAMES = { AVRO: "Avro", JSON: "JSON Schema", PROTOBUF: "Protobuf" };
 
 export const formatName = (type) => FORMAT_NAMES[type] ?? type;
 
@@ -28,7 +28,7 @@ export const subjects = {
     return get("subjects", { search: text, from: page * SUBJECTS_PER_PAGE, count: SUBJECTS_PER_PAGE }, signal);
   },
 
-  render({ subjects: rows, found, all }, { query }) {
+  render({ subjects: rows, found, all }, { query }, session) {
     const columns = [
       { name: "Subject", grow: true, cell: ({ subject: name }) => h("a", { href: link(["schemas", name]), "data-row": true }, line(name)) },
       { name: "Type", cell: ({ schemaType }) => formatName(schemaType) },
@@ -38,7 +38,7 @@ export const subjects = {
     ];
     return [
       h("h1", null, "Schemas ", h("span", { class: "dim" }, count(all))),
-      h("div", { class: "tools", key: "tools" }, search("Search subjects")),
+      h("div", { class: "tools", key: "tools" }, search("Search subjects"), changeButton(session, "Register schema", () => registerSchema())),
       rows.length
         ? table("Subjects", columns, rows, ({ subject: name }) => name)
         : h("p", { class: "empty" }, query.search ? "No subject matches the search." : "There are no subjects that you can see. Serializers and milena schemas register create them."),
@@ -52,12 +52,13 @@ export const subject = {
 
   load: ({ path, query }, signal) => get("subject", { subject: path[1], old: query.old, new: query.new }, signal),
 
-  render(told, { path }) {
+  render(told, { path }, session) {
     const policy = (name, one) => one && `${name} ${one.value}${one.isInherited ? " (registry default)" : ""}. `;
     return [
       h("h1", null, h("a", { class: "dim", href: linkBack("#/schemas") }, "Schemas / "), line(path[1])),
       h("p", { class: "dim" }, policy("Compatibility", told.compatibility), told.mode?.value !== "READWRITE" && policy("Mode", told.mode)),
       told.topics.length ? told.topics.map(topicUse) : h("p", null, "This subject matches no topic that you can see."),
+      h("div", { class: "tools", key: "tools" }, changeButton(session, "Register new version", () => registerSchema(path[1], told.text))),
       h("section", { key: "versions" }, versions(told)),
       h("section", { key: "lines" }, comparison(told)),
     ];

@@ -2,6 +2,7 @@
 
 import { get } from "./api.js";
 import { addPartitions, alterSetting } from "./changes.js";
+import { topicDeletionButtons } from "./deletions.js";
 import { bytes, count, duration, line, many } from "./format.js";
 import { h } from "./dom.js";
 import { groupState, groupWithNotes, lagWithNote } from "./groups.js";
@@ -12,11 +13,12 @@ import { linkBack } from "./visits.js";
 const SETTING_SOURCES = { brokers: "all brokers", file: "static broker config", default: "–" };
 const TOPIC_TABS = { partitions: "Partitions", settings: "Configuration", groups: "Groups" };
 
-/// Renders the topic name and the tab bar.
-export function heading(name, part) {
+/// Renders the topic name, its actions and the tab bar.
+export function heading(name, session, part) {
   const links = [["Records", link(["topics", name]), part === undefined || part === "records"]];
   for (const [path, text] of Object.entries(TOPIC_TABS)) links.push([text, link(["topics", name, path]), part === path]);
-  return [h("h1", null, h("a", { class: "dim", href: linkBack("#/topics") }, "Topics / "), name), tabs("Topic views", links)];
+  const title = h("h1", null, h("a", { class: "dim", href: linkBack("#/topics") }, "Topics / "), name);
+  return [h("div", { class: "heading" }, title, topicDeletionButtons(name, session)), tabs("Topic views", links)];
 }
 
 export const topic = {
@@ -31,7 +33,7 @@ export const topic = {
   render(told, { path, query }, session) {
     const [, name, part] = path;
     const show = { settings, groups: readers }[part] ?? partitions;
-    return [heading(name, part), h("section", { key: part }, show(told, name, session, query))];
+    return [heading(name, session, part), h("section", { key: part }, show(told, name, session, query))];
   },
 };
 

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use futures::FutureExt as _;
 use hyper::StatusCode;
 use milena_admin::{
     Destination, Header, NewRecord, NewTopic, OffsetSpec, Options, Resource, Writer, parse_limit,
@@ -11,16 +10,15 @@ use milena_admin::{
 };
 use serde::Deserialize;
 use serde_json::json;
-use tokio::{
-    runtime::Handle,
-    task::{JoinError, spawn_blocking},
-};
 
 use crate::{
     access,
+    blocking::run_blocking,
     call::ApiRequest,
+    deletions,
     records::record_at,
     response::{self, ApiError, ApiResult},
+    schemas,
     sessions::Session,
 };
 
@@ -134,6 +132,10 @@ pub async fn handle(session: &Session, route: &str, call: &ApiRequest) -> ApiRes
         "users" => access::change_password(session, call.body()?).await,
         "quotas" => change_quota(session, call.body()?).await,
         "offsets" => reset_offsets(session, call.body()?).await,
+        "delete-topic" => deletions::delete_topic(session, call.body()?).await,
+        "empty-topic" => deletions::empty_topic(session, call.body()?).await,
+        "delete-group" => deletions::delete_group(session, call.body()?).await,
+        "subjects" => schemas::register(session, call.body()?).await,
         _ => Err(ApiError::new(StatusCode::NOT_FOUND, format!("there is no POST /api/{route}"))),
     };
     session.forget().await;
@@ -173,17 +175,6 @@ async fn add_partitions(session: &Session, request: AddPartitions) -> ApiResult 
     let cluster = session.cluster().await?.clone();
     run_blocking(async move || cluster.grow_topic(&request.topic, request.partitions).await).await?;
     response::json(&json!({}))
-}
-
-/// Runs a future on a blocking thread, for admin calls whose futures the compiler cannot prove to be `Send`.
-async fn run_blocking<F>(act: impl FnOnce() -> F + Send + 'static) -> Result<(), ApiError>
-where
-    F: Future<Output = milena_admin::Result<()>>,
-{
-    let runtime = Handle::current();
-    let done = spawn_blocking(move || runtime.block_on(act().boxed_local())).await;
-    let ended = |error: JoinError| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string());
-    Ok(done.map_err(ended)??)
 }
 
 async fn change_setting(session: &Session, request: ChangeSetting) -> ApiResult {

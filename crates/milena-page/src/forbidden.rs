@@ -26,7 +26,7 @@ fn resource_name(kind: &str, requested: &str) -> String {
 fn required_to_view(route: &str, kind: ResourceKind) -> &'static str {
     match (route, kind) {
         ("records" | "record" | "bytes" | "export", Topic) => "Read",
-        ("settings", _)
+        ("settings" | "mirrored-by", _)
         | ("applications" | "backups" | "clients" | "connectors" | "costs" | "mirrors" | "quotas", Cluster) => {
             "DescribeConfigs"
         }
@@ -42,6 +42,7 @@ fn required_to_change(route: &str, kind: ResourceKind) -> &'static str {
         ("records", _) => "Write",
         ("copies", _) => "Read (to copy from it) or Write (to copy to it)",
         ("offsets" | "skip", _) => "Read",
+        ("delete-topic" | "empty-topic" | "delete-group", _) => "Delete",
         _ => "Alter",
     }
 }

@@ -5,10 +5,12 @@
 //! brokers enforce ACLs on everything it shows or changes.
 
 mod access;
+mod blocking;
 mod cache;
 mod call;
 mod changes;
 mod clients;
+mod deletions;
 mod files;
 mod forbidden;
 mod groups;

@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::{
     Page, access,
     call::ApiRequest,
-    changes, clients, groups, guard, operations, overview, records,
+    changes, clients, deletions, groups, guard, operations, overview, records,
     response::{self, ApiError, ApiResult},
     schemas, topic, topics, traffic,
 };
@@ -81,6 +81,8 @@ async fn find(page: &Page, route: &str, call: ApiRequest) -> ApiResult {
         "schema" => schemas::by_id(session, &call).await,
         "topic" => topic::partitions(session, &call).await,
         "settings" => topic::settings(session, &call).await,
+        "emptying" => deletions::emptying_warnings(session, &call).await,
+        "mirrored-by" => topic::mirrored_by(session, &call).await,
         "readers" => groups::readers(session, &call).await,
         "groups" => groups::handle(session, &call).await,
         "group" => groups::one(session, &call).await,

@@ -1,7 +1,11 @@
 //! Routes for schema registry subjects, version diffs and usage.
 
 use hyper::StatusCode;
-use milena_admin::schemas::{Policy, Registry, SubjectVersion, side_by_side};
+use milena_admin::{
+    Error,
+    schemas::{Policy, Registry, SchemaText, SubjectVersion, side_by_side},
+};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::{
@@ -61,8 +65,44 @@ pub async fn one(session: &Session, call: &ApiRequest) -> ApiResult {
         "topics": uses.topics,
         "old": old.map(|old| old.version),
         "new": new.version,
+        "text": { "schemaType": new.text.schema_type, "schema": new_text, "references": new.text.references() },
         "lines": side_by_side(&old_text, &new_text),
     }))
+}
+
+/// The body of `POST /api/subjects`.
+#[derive(Deserialize)]
+pub struct RegisterSchema {
+    subject: String,
+    #[serde(flatten)]
+    text: SchemaText,
+}
+
+/// Registers a schema as the next version of a subject, unless the subject already has it.
+pub async fn register(session: &Session, request: RegisterSchema) -> ApiResult {
+    let (RegisterSchema { subject, text }, registry) = (request, registry(session).await?);
+    // The lookup only selects the message. The registration reports any error.
+    let existing = registry.look_up(&subject, &text, false).await.ok().flatten().map(|it| it.version);
+    match registry.register(&subject, &text, false).await {
+        Ok(id) => response::json(&json!({ "id": id, "existingVersion": existing })),
+        Err(Error::Registry { status: 409, message, .. }) => {
+            let reasons = registry.incompatibilities(&subject, &text, false).await.unwrap_or_default();
+            let reasons = if reasons.is_empty() { message } else { reasons.join(" ") };
+            let message = format!("The schema is incompatible with subject {subject}. {reasons}");
+            Err(ApiError::new(StatusCode::CONFLICT, message))
+        }
+        Err(Error::Registry { status: 403, .. }) => {
+            let referenced =
+                if text.references().is_empty() { "" } else { ", and Describe on those of its references" };
+            let message =
+                format!("You need the Write permission on the topic of subject {subject}{referenced}.");
+            Err(ApiError::new(StatusCode::FORBIDDEN, message))
+        }
+        Err(error @ Error::Registry { status: 400 | 413 | 422, .. }) => {
+            Err(ApiError::bad_request(error.to_string()))
+        }
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Handles `/api/schema`: the subject and version for a schema ID, preferring the topic's own subject.

@@ -2,11 +2,12 @@
 
 use std::collections::HashMap;
 
-use milena_admin::{OffsetSpec, Resource, Setting, Source, Topic, units::meaning};
+use milena_admin::{MIRRORED_BY_CONFIG, OffsetSpec, Resource, Setting, Source, Topic, units::meaning};
 use serde::Serialize;
 use serde_json::json;
 
 use crate::{
+    blocking::run_blocking,
     call::ApiRequest,
     response::{self, ApiResult},
     sessions::Session,
@@ -58,7 +59,7 @@ pub async fn partitions(session: &Session, call: &ApiRequest) -> ApiResult {
             reasons: reasons.get(&partition.partition).copied().unwrap_or_default(),
         }
     });
-    response::json(&json!({ "partitions": rows.collect::<Vec<_>>() }))
+    response::json(&json!({ "id": topic.id, "partitions": rows.collect::<Vec<_>>() }))
 }
 
 /// Returns the topic without its leaderless partitions, whose offsets cannot be listed.
@@ -66,6 +67,15 @@ pub fn led(topic: &Topic) -> Topic {
     let mut topic = topic.clone();
     topic.partitions.retain(|partition| partition.leader.is_some());
     topic
+}
+
+/// Handles `/api/mirrored-by`: the KafkaMirror that proxies the topic's changes to its source, if any.
+pub async fn mirrored_by(session: &Session, call: &ApiRequest) -> ApiResult {
+    let (topics, keys) = ([Resource::Topic(call.need("topic")?.to_owned())], [MIRRORED_BY_CONFIG]);
+    let cluster = session.cluster().await?.clone();
+    let configs = run_blocking(async move || cluster.settings(&topics, Some(&keys[..])).await).await?;
+    let config = configs.into_values().flatten().find(|config| config.name == MIRRORED_BY_CONFIG);
+    response::json(&json!({ "mirror": config.and_then(|config| config.value) }))
 }
 
 /// A config entry with human-readable values, such as `7d` or `1 GiB`.

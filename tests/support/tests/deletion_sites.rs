@@ -66,6 +66,7 @@ const SITES: &[(&str, usize, Grounds)] = &[
     ("crates/milena-coordinators/src/groups/coordinator/cleanup.rs", 1, Asks(&["may_expire_offset"])),
     ("crates/milena-node/src/coordinators/share_state.rs", 1, Follows("newer snapshots")),
     ("crates/milena-node/src/retention.rs", 1, Follows("Log::retention")),
+    ("crates/milena-page/src/deletions.rs", 1, Follows("a confirmed dialog")),
     ("crates/milena-replicas/src/follow.rs", 7, Asks(&["follower_log_start"])),
     ("crates/milena-replicas/src/log_start.rs", 2, Follows("a saved or replicated log start offset")),
     ("crates/milena-replicas/src/mirror.rs", 3, Follows("the source (rule 15)")),

@@ -1,0 +1,114 @@
+// Dialogs that delete a topic, its records or a group. Each one says what is lost, and in which cluster.
+
+import { get, post } from "./api.js";
+import { ask, field, text } from "./changes.js";
+import { bytes, line, many } from "./format.js";
+import { h } from "./dom.js";
+import { go } from "./place.js";
+import { notify } from "./parts.js";
+import { linkBack } from "./visits.js";
+
+const NAMED_GROUPS = 5;
+const INTERNAL_TOPICS = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
+
+const warning = (...content) => h("p", { class: "warn" }, content);
+
+function inCluster() {
+  const label = document.getElementById("cluster").textContent;
+  return label && [" in ", h("b", null, label)];
+}
+
+/// Renders the buttons that empty and delete a topic.
+export function topicDeletionButtons(topic, session) {
+  const button = (name, open) => {
+    const refuse = (error) => ask(`${name} ${topic}`, null, h("p", { class: "bad" }, error.message));
+    return h("button", { type: "button", onclick: () => open(topic).catch(refuse) }, name);
+  };
+  return session.changes && !INTERNAL_TOPICS.includes(topic) && h("div", { class: "actions" }, button("Empty topic", emptyTopic), button("Delete topic", deleteTopic));
+}
+
+/// Returns a topic's ID and partitions, with a description of its records and of the groups that read them.
+async function describeLoss(topic) {
+  const [{ id, partitions }, { groups }] = await Promise.all([get("topic", { topic }), get("readers", { topic }).catch(() => ({}))]);
+  const known = partitions.filter(({ earliest, latest }) => earliest !== null && latest !== null);
+  const records = known.reduce((sum, { earliest, latest }) => sum + latest - earliest, 0);
+  const size = known.reduce((sum, partition) => sum + partition.size, 0);
+  const names = groups?.slice(0, NAMED_GROUPS).map(({ group }) => line(group));
+  return {
+    id,
+    partitions,
+    offline: partitions.length - known.length,
+    amount: h("b", null, records > 0 && "about ", many(records, "record"), records > 0 && size > 0 && ` (${bytes(size)})`),
+    readers: groups
+      ? groups.length > 0 && warning(`${many(groups.length, "group reads", "groups read")} this topic: ${names.join(", ")}${groups.length > names.length ? ", …" : "."}`)
+      : warning("The groups that read this topic could not be listed."),
+  };
+}
+
+/// Opens a dialog that runs `act` only after the user has typed the topic's name.
+function askForName(action, topic, content, act) {
+  const confirmation = field("Type the topic's name to confirm", text("name", { required: true, autocapitalize: "none" }));
+  const submit = async ({ name }) => {
+    if (name.trim() !== topic) throw new Error(`Type ${topic} to confirm. Nothing was deleted.`);
+    await act();
+  };
+  ask(`${action} ${topic}`, action, [content, confirmation], submit, { destructive: true });
+}
+
+/// Warns if a mirror would proxy the deletion to its source cluster.
+async function mirrorWarning(topic) {
+  const effect = h("b", null, "it is deleted in the source cluster too");
+  const remedy = ". To delete only this copy, delete its KafkaTopic.";
+  try {
+    const { mirror } = await get("mirrored-by", { topic });
+    return mirror && warning(`KafkaMirror ${line(mirror)} copies this topic, so `, effect, remedy);
+  } catch {
+    return (await get("session")).mirrors && warning("If this topic is mirrored, ", effect, remedy);
+  }
+}
+
+async function deleteTopic(topic) {
+  const [{ id, offline, amount, readers }, mirrored] = await Promise.all([describeLoss(topic), mirrorWarning(topic)]);
+  const content = [
+    h("p", null, "This deletes the topic and ", amount, inCluster(), ". It cannot be undone."),
+    offline > 0 && warning(`It also deletes an unknown number of records in ${many(offline, "offline partition")}.`),
+    mirrored,
+    topic === "_schemas" && warning("This topic stores the schema registry. Without it, records that use a schema cannot be decoded."),
+    readers,
+    h("p", { class: "dim" }, "If a KafkaTopic in Git or in a manifest defines this topic, remove it there instead. Otherwise the next sync creates the topic again, empty."),
+  ];
+  askForName("Delete topic", topic, content, async () => {
+    await post("delete-topic", { topic, id });
+    go(linkBack("#/topics"), { quietly: true });
+    notify(`Deleted topic ${topic}.`);
+  });
+}
+
+async function emptyTopic(topic) {
+  const [{ id, partitions, offline, amount, readers }, { warnings }] = await Promise.all([describeLoss(topic), get("emptying", { topic })]);
+  const content = [
+    h("p", null, "This deletes ", amount, inCluster(), ". It cannot be undone."),
+    warnings.map((one) => warning(`Warning: ${line(one)}.`)),
+    readers,
+    h("p", { class: "dim" }, "The topic and its configuration stay. Records that arrive after this dialog opened are kept."),
+  ];
+  askForName("Empty topic", topic, content, async () => {
+    await post("empty-topic", { topic, id, ends: partitions.map(({ earliest, latest }) => (earliest === null ? 0 : (latest ?? 0))) });
+    notify(`Emptied topic ${topic}${offline ? `, except for ${many(offline, "partition")}` : ""}.`);
+  });
+}
+
+export function deleteGroup({ name: group, members, progress }) {
+  const offsets = progress.filter(({ committed }) => committed !== null).length;
+  const content = [
+    h("p", null, "This deletes the group and its offsets for ", h("b", null, many(offsets, "partition")), inCluster(), ". It cannot be undone."),
+    h("p", { class: "dim" }, "No records are deleted. If its consumers return, their offset reset policy decides whether they skip records or read them again."),
+    members.length > 0 && warning(`The group has ${many(members.length, "member")}. Stop its consumers first.`),
+  ];
+  const submit = async () => {
+    await post("delete-group", { group });
+    go(linkBack("#/groups"), { quietly: true });
+    notify(`Deleted group ${line(group)}.`);
+  };
+  ask(`Delete group ${line(group)}`, "Delete group", content, submit, { destructive: true });
+}

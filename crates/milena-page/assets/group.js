@@ -13,7 +13,7 @@ import { linkToRecord } from "./record.js";
 import { missingTopics, tasks } from "./tasks.js";
 import { linkBack } from "./visits.js";
 
-// Maximum number of partitions whose next unconsumed record is shown above the table. For the other
+// Maximum number of partitions whose next unconsumed record is shown as a card. For the other
 // partitions, the user opens the row.
 const SHOWN_WAITING = 3;
 
@@ -27,14 +27,17 @@ export const group = {
 
   render(told, { query }, session) {
     // Show a partition's next unconsumed record if it is known why the group has not consumed it. If the
-    // group has no members, always show the record, because the user can skip records only then.
+    // group has no members, always show the record, because its consumers may have crashed on it.
     const held = told.progress.filter(({ waiting }) => waiting && (waiting.reason || !told.members.length));
     held.sort(({ waiting: one }, { waiting: other }) => other.standsStill - one.standsStill || other.behindMs - one.behindMs);
+    const cards = held.slice(0, SHOWN_WAITING).map((at) => h("section", { class: "opened", key: nameOf(at), "aria-label": nameOf(at) }, waitingRecord(told, at, session)));
+    // A record may block a running group, so it comes first. For a stopped group, the lag matters more.
+    const isRunning = told.members.length > 0;
     return [
       h("h1", null, h("a", { class: "dim", href: linkBack("#/groups") }, "Groups / "), line(told.name)),
       summary(told),
       missingTopics(told),
-      held.slice(0, SHOWN_WAITING).map((at) => h("section", { class: "opened", key: nameOf(at), "aria-label": nameOf(at) }, waitingRecord(told, at, session))),
+      isRunning && cards,
       h(
         "div",
         { class: "tools", key: "tools" },
@@ -43,6 +46,7 @@ export const group = {
         session.changes && changeButton(session, "Delete group", () => deleteGroup(told)),
       ),
       partitions(told, query, session),
+      !isRunning && cards,
       deliveries(told),
       tasks(told),
     ];

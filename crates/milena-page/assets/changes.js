@@ -110,13 +110,16 @@ export function alterSetting(topic, { name, value, meaning, documentation }) {
     field("Value", text("value", { value: value ?? "" }), units && `${units}${meaning ? `; currently ${meaning}` : ""}`),
     field("Action", choice("own", [["1", "Set to this value"], ["", "Revert to the cluster default"]], "1")),
   ];
-  let shownWarning;
+  let warnedAbout;
   ask(name, "Update config", fields, async (given) => {
     const change = { topic, name, value: given.own ? given.value : null };
-    const [warning] = (await post("settings", { ...change, preview: true })).warnings ?? [];
-    if (warning && warning !== shownWarning) {
-      shownWarning = warning;
-      return h("span", { class: "warn" }, `This lowers durability: ${warning}. Select Update config again to confirm.`);
+    const { warnings = [], deletions = [] } = await post("settings", { ...change, preview: true });
+    const risks = [...deletions.map((one) => `This can delete records: ${one}.`), ...warnings.map((one) => `This lowers durability: ${one}.`)];
+    // Do not compare the text of the deletions, because their counts change while producers write.
+    const question = JSON.stringify([change, warnings, deletions.length]);
+    if (risks.length && question !== warnedAbout) {
+      warnedAbout = question;
+      return [risks.map((risk) => h("p", { class: "warn" }, risk)), h("p", null, "Nothing has changed yet. Select Update config again to confirm.")];
     }
     await post("settings", change);
   });

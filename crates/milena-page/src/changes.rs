@@ -50,7 +50,7 @@ struct ChangeSetting {
     name: String,
     /// The new config value, or `None` to revert to the cluster default.
     value: Option<String>,
-    /// Whether to only return the warnings about durability.
+    /// Whether to only return the warnings about durability and deleted records.
     #[serde(default)]
     preview: bool,
 }
@@ -186,7 +186,10 @@ async fn change_setting(session: &Session, request: ChangeSetting) -> ApiResult 
     let changes = BTreeMap::from([(request.name, value)]);
     let (cluster, topic) = (session.cluster().await?, Resource::Topic(request.topic));
     if request.preview {
-        return response::json(&json!({ "warnings": cluster.durability_warnings(&topic, &changes).await? }));
+        let warnings = cluster.durability_warnings(&topic, &changes).await?;
+        let cluster = cluster.clone();
+        let deletions = run_blocking(async move || cluster.deletion_warnings(&topic, &changes).await).await?;
+        return response::json(&json!({ "warnings": warnings, "deletions": deletions }));
     }
     cluster.change_settings(&topic, &changes).await?;
     response::json(&json!({}))

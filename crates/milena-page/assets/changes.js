@@ -1,17 +1,17 @@
 // Dialogs that modify the cluster. Each one shows its own errors.
 
 import { get, post } from "./api.js";
-import { TIME_ZONE, count, line, many } from "./format.js";
 import { h, show } from "./dom.js";
 import { go, link } from "./place.js";
 import * as parts from "./parts.js";
 
-const { choice, table } = parts;
+const { choice, notify } = parts;
 const dialog = document.getElementById("dialog");
 export const field = (name, input, hint) => parts.field(name, input, hint, "dialog");
 
-/// Opens a dialog. `act` receives the form values and returns content to display, or undefined to close the
-/// dialog. Without a `name` for its main button, the dialog only shows a message.
+/// Opens a dialog. `act` receives the form values and a function that shows its progress. It returns content
+/// to display, or undefined to close the dialog.
+/// Without a `name` for its main button, the dialog only shows a message.
 export function ask(title, name, fields, act, { destructive = false } = {}) {
   const said = h("output", null);
   const close = () => dialog.close();
@@ -24,14 +24,16 @@ export function ask(title, name, fields, act, { destructive = false } = {}) {
     if (button.ariaDisabled) return;
     button.ariaDisabled = "true";
     try {
-      const left = await act(Object.fromEntries(new FormData(form)));
+      const left = await act(Object.fromEntries(new FormData(form)), (progress) => show(said, progress));
       window.dispatchEvent(new Event("milena-changed"));
-      if (left === undefined) close();
-      else show(said, left);
+      show(said, left);
+      if (left === undefined && form.isConnected) close();
     } catch (error) {
       show(said, h("span", { class: "bad" }, error.message));
     }
     button.ariaDisabled = null;
+    // The user may have closed the dialog while the request was running.
+    if (said.firstChild && !(form.isConnected && dialog.open)) notify(said.firstChild.textContent);
   };
   // A double click or a held Enter key must not confirm a warning that the user has not read.
   const ignoreDoubleClick = (event) => event.detail > 1 && event.preventDefault();
@@ -174,47 +176,5 @@ export function changeQuota({ of = "", name = "producer_byte_rate", value = "" }
   ];
   ask("Quota", "Set quota", fields, async (given) => {
     await post("quotas", { ...given, value: given.value.trim() || null });
-  });
-}
-
-function membersWarning(members) {
-  return members.length > 0 && h("p", { class: "warn" }, `The group has ${many(members.length, "member")}. Stop its consumers first: offsets can be changed only while the group is empty.`);
-}
-
-export function skipRecord({ name: group, members }, { topic, partition, committed, waiting }) {
-  const { offset } = waiting.record;
-  const fields = [
-    h("p", null, `${line(group)} will resume at offset ${offset + 1} of ${topic}-${partition}, and never process the record at offset ${offset}.`),
-    h("p", { class: "dim" }, "The record stays in the topic. Other partitions and other groups are not affected."),
-    membersWarning(members),
-  ];
-  ask("Skip this record", "Skip record", fields, async () => {
-    await post("skip", { group, topic, partition, committed, offset });
-  });
-}
-
-export function resetGroup(group, { progress, members }) {
-  const topics = [...new Set(progress.map(({ topic }) => topic))];
-  const to = [["earliest", "Earliest"], ["latest", "Latest"], ["time", "Timestamp"], ["offset", "Offset"]];
-  const fields = [
-    membersWarning(members),
-    field("Topic", choice("topic", [["", "All"], ...topics.map((topic) => [topic, topic])], "")),
-    field("Partition", h("input", { name: "partition", type: "number", min: 0, placeholder: "All" })),
-    field("Reset to", choice("to", to, "earliest")),
-    field("Time", h("input", { name: "time", type: "datetime-local", step: "1" }), `Used only when resetting to a timestamp; in ${TIME_ZONE}`),
-    field("Offset", h("input", { name: "offset", type: "number", min: 0 }), "Used only when resetting to an offset"),
-    field("Mode", choice("preview", [["1", "Dry run"], ["", "Execute"]], "1")),
-  ];
-  ask(`Offsets of ${line(group)}`, "Continue", fields, async ({ topic, partition, to: where, time, offset, preview }) => {
-    const at = { time: time && new Date(time).getTime(), offset: offset && Number(offset) }[where];
-    if (at === "") throw new Error(`Enter the ${where}.`);
-    const part = partition === "" ? { topic: topic || null } : { topic: topic || (topics.length === 1 ? topics[0] : null), partition: Number(partition) };
-    const told = await post("offsets", { group, ...part, to: where, at: at ?? null, preview: Boolean(preview) });
-    const columns = [
-      { name: "Partition", cell: (one) => `${one.topic}-${one.partition}`, grow: true },
-      { name: "From", number: true, cell: ({ from }) => count(from) },
-      { name: "To", number: true, cell: ({ to: next }) => count(next) },
-    ];
-    return [h("p", null, preview ? "Dry run; nothing was changed:" : "The offsets were reset."), table("Offsets", columns, told.partitions, (one) => `${one.topic}-${one.partition}`)];
   });
 }

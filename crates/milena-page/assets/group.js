@@ -1,7 +1,6 @@
 // Group view: progress per partition, the next unconsumed records, and why the group is not advancing.
 
 import { get } from "./api.js";
-import { resetGroup, skipRecord } from "./changes.js";
 import { deleteGroup } from "./deletions.js";
 import { deliveries } from "./deliveries.js";
 import { count, duration, line, many, zonedTime } from "./format.js";
@@ -10,6 +9,7 @@ import { groupState, lagOf, uncommittedNote } from "./groups.js";
 import { changed, link } from "./place.js";
 import { changeButton, openedRow, table } from "./parts.js";
 import { linkToRecord } from "./record.js";
+import { resetGroup, skipRecord } from "./resets.js";
 import { missingTopics, tasks } from "./tasks.js";
 import { linkBack } from "./visits.js";
 
@@ -42,7 +42,7 @@ export const group = {
         "div",
         { class: "tools", key: "tools" },
         h("a", { class: "button", href: changed({ lagging: query.lagging ? null : 1 }) }, query.lagging ? "All partitions" : "Lagging partitions only"),
-        changeButton(session, "Reset offsets", () => resetGroup(told.name, told)),
+        changeButton(session, "Reset offsets", () => resetGroup(told)),
         session.changes && changeButton(session, "Delete group", () => deleteGroup(told)),
       ),
       partitions(told, query, session),

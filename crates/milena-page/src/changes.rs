@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use hyper::StatusCode;
 use milena_admin::{
-    Destination, Header, NewRecord, NewTopic, OffsetSpec, Options, Resource, Writer, parse_limit,
+    Change, Destination, ForcedReset, Header, NewRecord, NewTopic, OffsetSpec, Options, Resource, Writer,
+    parse_limit,
     schemas::{Encoder, Part, SchemaChoice},
     units::plain_value,
 };
@@ -85,6 +86,9 @@ struct SkipRecord {
     committed: i64,
     /// The offset of the record to skip.
     offset: i64,
+    /// Whether to reset the group even if it has members.
+    #[serde(default)]
+    force: bool,
 }
 
 #[derive(Deserialize)]
@@ -107,6 +111,9 @@ struct ResetOffsets {
     at: Option<i64>,
     /// Whether this is a dry run.
     preview: bool,
+    /// Whether to reset the group even if it has members.
+    #[serde(default)]
+    force: bool,
 }
 
 #[derive(Clone, Copy, Deserialize)]
@@ -260,10 +267,10 @@ async fn reset_offsets(session: &Session, request: ResetOffsets) -> ApiResult {
             )));
         }
     }
-    if !request.preview {
-        cluster.reset(&request.group, &changes).await?;
+    if request.preview {
+        return response::json(&json!({ "partitions": changes }));
     }
-    response::json(&json!({ "partitions": changes }))
+    commit_reset(session, request.group, changes, request.force).await
 }
 
 async fn skip_record(session: &Session, request: SkipRecord) -> ApiResult {
@@ -277,8 +284,21 @@ async fn skip_record(session: &Session, request: SkipRecord) -> ApiResult {
             "the group's committed offset has changed since it was displayed; nothing was skipped",
         ));
     }
-    cluster.reset(&request.group, &changes).await?;
-    response::json(&json!({ "partitions": changes }))
+    commit_reset(session, request.group, changes, request.force).await
+}
+
+/// Commits the new offsets. A forced reset also reports whether the members have resumed at them.
+async fn commit_reset(session: &Session, group: String, changes: Vec<Change>, force: bool) -> ApiResult {
+    let (cluster, partitions) = (session.cluster().await?.clone(), json!(changes));
+    if !force {
+        cluster.reset(&group, &changes).await?;
+        return response::json(&json!({ "partitions": partitions }));
+    }
+    let reset =
+        run_blocking(async move || cluster.force_reset(&group, &changes, ForcedReset::DEFAULT_WAIT).await)
+            .await?;
+    let forced = json!({ "succeeded": reset.outcome.is_success(), "message": reset.message });
+    response::json(&json!({ "partitions": partitions, "forced": forced }))
 }
 
 async fn change_quota(session: &Session, request: ChangeQuota) -> ApiResult {

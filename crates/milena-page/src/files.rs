@@ -52,6 +52,7 @@ const FILES: &[(&str, &str, &[u8])] = &[
     file!("record.js", SCRIPT),
     file!("records.js", SCRIPT),
     file!("register.js", SCRIPT),
+    file!("resets.js", SCRIPT),
     file!("schemas.js", SCRIPT),
     file!("tasks.js", SCRIPT),
     file!("topic.js", SCRIPT),

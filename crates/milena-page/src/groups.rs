@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeSet, sync::Arc};
 
-use milena_admin::{GroupDetails, LagSummary, Progress, Result};
+use milena_admin::{ForcedReset, GroupDetails, LagSummary, Progress, Result};
 use serde::Serialize;
 use serde_json::json;
 
@@ -97,17 +97,22 @@ pub async fn lagging(session: &Session) -> ApiResult {
 /// Handles `/api/group`: the group's partitions, consumers and next unconsumed records.
 pub async fn one(session: &Session, call: &ApiRequest) -> ApiResult {
     #[derive(Serialize)]
+    #[serde(rename_all = "camelCase")]
     struct OneGroup<'a> {
         #[serde(flatten)]
         details: &'a GroupDetails,
         standing: LagSummary,
+        /// The effect of a forced reset, for its confirmation.
+        force_effect: &'static str,
     }
     let (name, cluster) = (call.need("group")?.to_owned(), session.cluster().await?);
     let mut found = cluster.describe_groups(&[name]).await?;
     session.group_watch.lock().await.explain(cluster, &mut found).await?;
-    response::json(
-        &found.first().map(|details| OneGroup { details, standing: LagSummary::of(&details.progress) }),
-    )
+    response::json(&found.first().map(|details| OneGroup {
+        details,
+        standing: LagSummary::of(&details.progress),
+        force_effect: ForcedReset::EFFECT,
+    }))
 }
 
 /// Handles `/api/readers`: the groups that consume a topic, with their lag on it.

@@ -1,0 +1,67 @@
+// Dialogs that change a group's offsets.
+
+import { post } from "./api.js";
+import { ask, field } from "./changes.js";
+import { TIME_ZONE, count, line, many } from "./format.js";
+import { h } from "./dom.js";
+import { choice, table } from "./parts.js";
+
+const FORCE_PROGRESS = "Waiting for the consumers to rejoin. This can take a minute.";
+
+/// Renders the option that resets a running group. An empty group has it too, because consumers that crash
+/// on a record keep leaving and joining.
+function forceOption({ kind, members, forceEffect }) {
+  const canForce = kind !== "share" && Boolean(forceEffect);
+  const advice = canForce ? ", or select Force." : ": offsets can be changed only while the group is empty.";
+  const checkbox = h("input", { type: "checkbox", name: "force", "aria-describedby": "force-effect" });
+  return [
+    members.length > 0 && h("p", { class: "warn" }, `The group has ${many(members.length, "member")}. Stop its consumers first${advice}`),
+    canForce && h("div", null, h("label", { class: "check" }, checkbox, "Force, even if the group is running"), h("small", { id: "force-effect" }, forceEffect)),
+  ];
+}
+
+const forcedOutcome = ({ succeeded, message }) => h("p", { class: succeeded ? "good" : "warn" }, line(message));
+
+export function skipRecord(details, { topic, partition, committed, waiting }) {
+  const group = details.name;
+  const { offset } = waiting.record;
+  const fields = [
+    h("p", null, `${line(group)} will resume at offset ${offset + 1} of ${topic}-${partition}, and never process the record at offset ${offset}.`),
+    h("p", { class: "dim" }, "The record stays in the topic. Other partitions and other groups are not affected."),
+    forceOption(details),
+  ];
+  ask("Skip this record", "Skip record", fields, async ({ force }, showProgress) => {
+    if (force) showProgress(FORCE_PROGRESS);
+    const { forced } = await post("skip", { group, topic, partition, committed, offset, force: Boolean(force) });
+    return forced && forcedOutcome(forced);
+  });
+}
+
+export function resetGroup(details) {
+  const { name: group, progress } = details;
+  const topics = [...new Set(progress.map(({ topic }) => topic))];
+  const to = [["earliest", "Earliest"], ["latest", "Latest"], ["time", "Timestamp"], ["offset", "Offset"]];
+  const fields = [
+    field("Topic", choice("topic", [["", "All"], ...topics.map((topic) => [topic, topic])], "")),
+    field("Partition", h("input", { name: "partition", type: "number", min: 0, placeholder: "All" })),
+    field("Reset to", choice("to", to, "earliest")),
+    field("Time", h("input", { name: "time", type: "datetime-local", step: "1" }), `Used only when resetting to a timestamp; in ${TIME_ZONE}`),
+    field("Offset", h("input", { name: "offset", type: "number", min: 0 }), "Used only when resetting to an offset"),
+    field("Mode", choice("preview", [["1", "Dry run"], ["", "Execute"]], "1")),
+    forceOption(details),
+  ];
+  ask(`Offsets of ${line(group)}`, "Continue", fields, async ({ topic, partition, to: where, time, offset, preview, force }, showProgress) => {
+    const at = { time: time && new Date(time).getTime(), offset: offset && Number(offset) }[where];
+    if (at === "") throw new Error(`Enter the ${where}.`);
+    const part = partition === "" ? { topic: topic || null } : { topic: topic || (topics.length === 1 ? topics[0] : null), partition: Number(partition) };
+    if (force && !preview) showProgress(FORCE_PROGRESS);
+    const told = await post("offsets", { group, ...part, to: where, at: at ?? null, preview: Boolean(preview), force: Boolean(force) });
+    const columns = [
+      { name: "Partition", cell: (one) => `${one.topic}-${one.partition}`, grow: true },
+      { name: "From", number: true, cell: ({ from }) => count(from) },
+      { name: "To", number: true, cell: ({ to: next }) => count(next) },
+    ];
+    const outcome = told.forced ? forcedOutcome(told.forced) : h("p", null, preview ? "Dry run; nothing was changed:" : "The offsets were reset.");
+    return [outcome, table("Offsets", columns, told.partitions, (one) => `${one.topic}-${one.partition}`)];
+  });
+}

@@ -87,6 +87,7 @@ def test_console_without_authentication(demo: Namespace) -> None:
         assert "<title>" in shown.ask("")[1]
         until("the console lists every broker", lambda: [broker["id"] for broker in shown.read("overview")["brokers"]] == [0, 1, 2])
         assert shown.read("session")["changes"] is False
+        assert shown.read("cluster")["label"].startswith(f"{demo.name}/demo (")
 
 
 def test_console_enforces_user_permissions(guarded: Namespace) -> None:

@@ -46,6 +46,12 @@ class Person:
         self.page.keyboard.press("ControlOrMeta+a")
         self.page.keyboard.insert_text(text)
 
+    def confirm(self, action: str, topic: str | None = None) -> None:
+        """Confirms a deletion in the open dialog."""
+        if topic is not None:
+            self.type("Type the topic's name to confirm", topic)
+        self.activate(self.page.get_by_role("dialog").get_by_role("button", name=action))
+
     def tab_to(self, target: Locator) -> None:
         for _ in range(60):
             if not (key := target.evaluate(KEY_TOWARDS)):

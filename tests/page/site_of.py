@@ -39,7 +39,7 @@ class Site:
     @property
     def label(self) -> str:
         """The cluster's name in the console, if no KafkaCluster was applied."""
-        return f"standalone (127.0.0.1:{self.broker.port})"
+        return f"standalone (localhost:{self.broker.port})"
 
     # Keep one client, because its pending futures would fail if it were garbage collected.
     @cached_property

@@ -50,3 +50,15 @@ def test_read_only_console_says_how_to_allow_changes(page: Page, site: Site) -> 
         expect(page.get_by_role("table", name=shown)).to_be_visible()
         expect(page.locator("main")).to_contain_text("milena.page.changes=true")
         expect(page.get_by_role("button", name=re.compile("New topic|Produce|Skip|Reset"))).to_have_count(0)
+
+
+def test_topic_sizes_match_the_cli(page: Page, three: Site) -> None:
+    three.milena("topics", "create", "sized", "--replicas", "3", "-p", "1")
+    three.produce("sized", [("k", "x" * 100 * 1024)])
+    page.goto(three.url("#/topics?search=sized"))
+    expect(page.locator("td[data-label='Size']")).to_have_text("100 KiB")
+    expect(page.locator("td[data-label='Disk usage']")).to_have_text("300 KiB")
+    headings, row = three.milena("topics", "sized", "-o", "wide").splitlines()
+    assert headings.split()[5:] == ["DISK-USAGE", "SIZE"]
+    assert row.split()[5:] == ["300", "KiB", "100", "KiB"]
+    assert "100 KiB" in three.milena("topics", "describe", "sized")

@@ -1,10 +1,12 @@
 """Diagnosing stalled groups in the console and the CLI."""
 
 import json
+import threading
 from collections.abc import Iterator
+from contextlib import suppress
 
 import pytest
-from confluent_kafka import Consumer, Producer
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from harness import wait
 from playwright.sync_api import Page, expect
 
@@ -129,3 +131,67 @@ def test_the_overview_has_the_busiest_topics(page: Page, standalone: Site) -> No
         return names.all_inner_texts()
 
     assert wait.until(shown_while_writing, "the busy topic") == ["busy"]
+
+
+def test_stopped_group_shows_its_lag_first(page: Page, stuck: Site) -> None:
+    page.goto(stuck.url("#/groups/billing"))
+    expect(page.locator("main table, main section")).to_contain_text(["Lag", "Skip this record"])
+
+
+@pytest.fixture
+def processed(stuck: Site) -> Iterator[list[tuple[int, int]]]:
+    """The partitions and offsets that a running member of `billing` has processed. It retries bad records forever."""
+    settings = {"group.id": "billing", "enable.auto.commit": False}
+    consumer = Consumer({"bootstrap.servers": stuck.broker.bootstrap, **settings})
+    consumer.subscribe(["orders"])
+    done: list[tuple[int, int]] = []
+    blocked, stop = threading.Event(), threading.Event()
+
+    def consume() -> None:
+        while not stop.wait(0.05):
+            if (record := consumer.poll(0.1)) is None or record.error():
+                continue
+            # A forced reset rejects the member's calls until it has rejoined.
+            with suppress(KafkaException):
+                if record.key() == b"bad":
+                    blocked.set()
+                    consumer.seek(TopicPartition("orders", record.partition(), record.offset()))
+                else:
+                    consumer.commit(record, asynchronous=False)
+                    done.append((record.partition(), record.offset()))
+
+    thread = threading.Thread(target=consume, daemon=True)
+    thread.start()
+    wait.until(blocked.is_set, "a bad record")
+    yield done
+    stop.set()
+    thread.join()
+    consumer.close()
+
+
+def test_running_group_is_reset_by_force(page: Page, stuck: Site, processed: list[tuple[int, int]]) -> None:
+    person, form = Person(page, by_keyboard=True), page.get_by_role("dialog")
+    page.set_viewport_size({"width": 390, "height": 800})
+    person.open(stuck.url("#/groups/billing?open=orders-0"))
+    person.use("button", "Delete group")
+    person.confirm("Delete group")
+    person.sees("stop them first")
+    page.keyboard.press("Escape")
+
+    person.activate(page.locator("tr.opened").get_by_role("button", name="Skip this record"))
+    person.tab_to(form.get_by_label("Force"))
+    page.keyboard.press("Space")
+    person.use("button", "Skip record")
+    expect(form.locator("output .good")).to_be_visible()
+    wait.until(lambda: processed == [(0, 2)], "the record after the skipped one")
+    page.keyboard.press("Escape")
+
+    person.use("button", "Reset offsets")
+    person.type("Partition", "1")
+    form.get_by_label("Force").check()
+    person.use("button", "Continue")
+    person.sees("Dry run; nothing was changed")
+    assert committed(stuck) == [3, 1, None]
+    form.get_by_label("Mode").select_option("")
+    person.use("button", "Continue")
+    wait.until(lambda: processed == [(0, 2), (1, 0)], "the first record again")

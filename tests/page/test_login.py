@@ -228,3 +228,33 @@ def test_granting_the_named_permission_allows_the_request(page: Page, passwords:
         operation = named[1].replace("Configs", "-configs").lower()
         passwords.milena(*admin, "acls", "allow", f"User:{user}", operation, named[2].replace(" ", "/"))
         assert page.evaluate(request, [user, PASSWORD, method, route, data]) == "", user
+
+
+def test_login_form_names_the_cluster(page: Page, passwords: Site) -> None:
+    label = f"test (localhost:{passwords.broker.port})"
+    page.goto(passwords.url())
+    expect(page).to_have_title(f"Log in – {label} – Milena")
+    expect(page.get_by_role("banner")).to_contain_text(label)
+
+
+@pytest.mark.parametrize("action", ["Empty topic", "Delete topic", "Delete group"])
+def test_deletion_needs_permission_and_is_audited(page: Page, passwords: Site, action: str) -> None:
+    admin, kind, name = as_user("admin"), action.split()[1], action.lower().replace(" ", "-")
+    passwords.milena(*admin, "topics", "create", name)
+    passwords.milena(*admin, "produce", name, stdin="precious")
+    passwords.milena(*admin, "groups", "reset", name, "--topic", name, "--to", "0", "--yes")
+    passwords.milena(*admin, "users", "set", name, stdin=PASSWORD)
+    passwords.milena(*admin, "acls", "allow", f"User:{name}", "read", f"{kind}/{name}")
+    person, typed = Person(page, by_keyboard=False), name if kind == "topic" else None
+    person.open(passwords.url(f"#/{kind}s/{name}"))
+    log_in(person, name)
+    person.use("button", action)
+    person.confirm(action, typed)
+    person.sees(f"You need the Delete permission on {kind} {name}.")
+    assert "precious" in passwords.milena(*admin, "consume", name)
+
+    passwords.milena(*admin, "acls", "allow", f"User:{name}", "delete", f"{kind}/{name}")
+    person.confirm(action, typed)
+    expect(page.get_by_role("dialog")).to_be_hidden()
+    entry = rf"changed.*principal\W+User:{name}.*Delete.*{kind}/{name}"
+    wait.until(lambda: re.search(entry, passwords.broker.output()), "the audit entry")

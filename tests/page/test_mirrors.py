@@ -25,6 +25,14 @@ def test_mirror_shows_lag_per_topic(page: Page, standalone: Site, broker_ends: t
         rows = page.get_by_role("table", name=f"Topics of {NAME}").locator("tbody tr")
         expect(rows).to_have_text([re.compile(r"orders\d+s0"), re.compile(r"payments\d+s0")])
 
+        page.goto(page.url.replace("#/mirrors", "#/topics/orders"))
+        for action, text in [("Delete topic", "deleted in the source cluster too"), ("Empty topic", "cannot delete")]:
+            page.get_by_role("button", name=action).click()
+            expect(page.get_by_role("dialog")).to_contain_text(text)
+            expect(page.get_by_role("dialog")).to_contain_text(f"KafkaMirror {NAME}")
+            page.keyboard.press("Escape")
+        page.go_back()
+
         standalone.broker.kill()
         expect(page.locator("main")).to_contain_text("SourceUnreachable")
         expect(rows.filter(has_text="orders")).to_have_text(re.compile(r"orders[1-9]"))

@@ -107,6 +107,12 @@ def test_registry_accepts_broker_credentials(page: Page, tmp_path: Path) -> None
         page.goto(site.url("#/schemas"))
         log_in(Person(page, by_keyboard=False), "alice", PASSWORD)
         expect(page.get_by_role("table", name="Subjects").get_by_role("link")).to_have_text(["alices-orders-value"])
+        page.get_by_role("link", name="alices-orders-value").click()
+        page.get_by_role("button", name="Register new version").click()
+        page.get_by_role("textbox", name="Schema").fill(order(TOTAL, NOTE))
+        page.get_by_role("button", name="Register", exact=True).click()
+        expect(page.locator("output")).to_contain_text("You need the Write permission")
+        page.keyboard.press("Escape")
         page.goto(site.url("#/schemas/salaries-value"))
         expect(page.get_by_role("alert")).to_contain_text("the schema registry rejected the request")
         page.goto(site.url("#/topics/alices-orders"))
@@ -114,3 +120,47 @@ def test_registry_accepts_broker_credentials(page: Page, tmp_path: Path) -> None
     finally:
         page.close()
         cluster.close()
+
+
+def test_schema_is_registered(person: Person, page: Page, standalone: Site) -> None:
+    subject, editor = "<b>a/b?c-value", page.get_by_role("dialog").get_by_label("Schema", exact=True)
+    person.open(standalone.url("#/schemas"))
+    person.use("button", "Register schema")
+    person.type("Subject", subject)
+    person.type("Schema", "{")
+    person.use("button", "Register")
+    person.sees("the schema registry rejected the request")
+    person.type("Schema", order(TOTAL))
+    person.use("button", "Register")
+    expect(page.get_by_role("heading", level=1)).to_have_text(f"Schemas / {subject}")
+
+    person.use("button", "Register new version")
+    person.use("button", "Register")
+    person.sees("already version 1")
+    editor.fill(order(TOTAL, {"name": "city", "type": "string"}))
+    person.use("button", "Register")
+    for text in ["incompatible", "city"]:
+        expect(page.locator("output")).to_contain_text(text)
+    editor.fill(order(TOTAL, NOTE))
+    person.use("button", "Register")
+    expect(page.locator("ins").filter(has_text='"name": "note"')).to_be_visible()
+
+
+def test_new_version_keeps_type_and_references(page: Page, standalone: Site) -> None:
+    person = Person(page, by_keyboard=False)
+    for subject, schema, references in [
+        ("money", "message Money { int64 cents = 1; }", ""),
+        ("bill", 'import "money.proto"; message Bill { Money total = 1; }', "money.proto=money"),
+    ]:
+        person.open(standalone.url("#/schemas"))
+        person.use("button", "Register schema")
+        page.get_by_label("Type").select_option("Protobuf")
+        person.type("Subject", subject)
+        person.type("Schema", f'syntax = "proto3"; {schema}')
+        person.type("References", references)
+        person.use("button", "Register")
+        expect(page.get_by_role("heading", level=1)).to_have_text(f"Schemas / {subject}")
+    person.use("button", "Register new version")
+    expect(page.get_by_label("References")).to_have_value("money.proto=money:1")
+    person.use("button", "Register")
+    person.sees("already version 1")

@@ -40,6 +40,9 @@ impl Scene {
         let me = metadata.brokers.iter().find(|broker| broker.node_id.0 == 1).unwrap();
         let forwarded = ("localhost", i32::from(process.port) + 1);
         assert_eq!((me.host.as_str(), me.port), forwarded, "as a port-forward reaches it");
+        let label = format!("default/demo ({:.6})", metadata.cluster_id.as_deref().unwrap());
+        let response = process.http_get("/api/cluster");
+        assert!(response.contains(&label), "{response}");
 
         self.plane.stop_api_server();
         process.kill_and_restart();

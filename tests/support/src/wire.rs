@@ -150,13 +150,20 @@ impl Process {
         line.split_whitespace().nth(1).unwrap().parse().unwrap()
     }
 
-    /// Returns a metric's value. With several brokers, it is the first broker's.
-    pub fn metric(&self, name: &str) -> u64 {
+    /// Returns the response to a GET request on the HTTP port, including its headers.
+    pub fn http_get(&self, path: &str) -> String {
         // The HTTP port opens after the Kafka port.
         let mut stream = wait_for("the HTTP port", || TcpStream::connect((self.host, self.port - 1)));
-        stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: t\r\nConnection: close\r\n\r\n").unwrap();
+        let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
+        stream.write_all(request.as_bytes()).unwrap();
         let mut text = String::new();
         stream.read_to_string(&mut text).unwrap();
+        text
+    }
+
+    /// Returns a metric's value. With several brokers, it is the first broker's.
+    pub fn metric(&self, name: &str) -> u64 {
+        let text = self.http_get("/metrics");
         let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
         value.unwrap_or_else(|| panic!("no {name} in {text}")).parse().unwrap()
     }

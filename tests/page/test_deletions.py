@@ -1,0 +1,112 @@
+"""Deleting topics, records and groups, and config changes that delete records."""
+
+import pytest
+from playwright.sync_api import Page, expect
+
+from person import Person
+from site_of import LONG_AGO, SCRIPT, Site
+
+
+@pytest.fixture
+def shop(standalone: Site) -> Site:
+    """A broker whose topic `orders` has 6 old records in 2 partitions."""
+    standalone.create(["orders"], partitions=2)
+    for partition in range(2):
+        standalone.produce("orders", [("old", "v")] * 3, partition=partition, timestamp=LONG_AGO)
+    return standalone
+
+
+def test_topic_is_emptied_and_deleted(person: Person, page: Page, shop: Site) -> None:
+    shop.commit(SCRIPT, "orders", 1)
+    person.open(shop.url("#/topics/orders"))
+    person.use("button", "Empty topic")
+    for text in ["about 6 records", shop.label, SCRIPT]:
+        expect(page.get_by_role("dialog")).to_contain_text(text)
+    person.confirm("Empty topic", "order")
+    person.sees("Nothing was deleted")
+    assert len(shop.records("orders")) == 6
+    shop.produce("orders", [("late", "v")])
+    person.confirm("Empty topic", "orders")
+    expect(page.get_by_role("table", name="Records").locator("tbody tr")).to_have_count(1)
+    assert [record["key"] for record in shop.records("orders")] == ["late"]
+
+    person.use("button", "Delete topic")
+    person.sees("KafkaTopic in Git")
+    person.confirm("Delete topic", "orders")
+    person.sees("There are no topics yet.")
+    assert "orders" not in shop.milena("topics")
+
+
+@pytest.mark.parametrize("action", ["Empty topic", "Delete topic"])
+def test_stale_dialog_spares_a_recreated_topic(page: Page, shop: Site, action: str) -> None:
+    person = Person(page, by_keyboard=False)
+    person.open(shop.url("#/topics/orders"))
+    person.use("button", action)
+    person.sees("about 6 records")
+    shop.milena("topics", "delete", "orders", "--yes")
+    shop.create(["orders"])
+    shop.produce("orders", [("new", "v")])
+    person.confirm(action, "orders")
+    person.sees("no longer the topic that was displayed")
+    assert len(shop.records("orders")) == 1
+
+
+def test_compacted_and_internal_topics_are_refused(page: Page, shop: Site) -> None:
+    shop.milena("topics", "create", "prices", "--set", "cleanup.policy=compact")
+    page.goto(shop.url("#/topics/prices"))
+    page.get_by_role("button", name="Empty topic").click()
+    expect(page.get_by_role("dialog")).to_contain_text("cleanup.policy")
+    expect(page.get_by_role("dialog").get_by_role("button")).to_have_text(["Close"])
+    shop.commit("billing", "orders", 1)
+    delete = """async (topic) => {
+        const { get, post } = await import("./api.js");
+        const { id } = await get("topic", { topic });
+        return post("delete-topic", { topic, id }).catch((error) => error.message);
+    }"""
+    assert "internal topic" in page.evaluate(delete, "__consumer_offsets")
+
+
+def test_group_is_deleted(person: Person, page: Page, shop: Site) -> None:
+    for group in [SCRIPT, "billing"]:
+        shop.commit(group, "orders", 1)
+    person.open(shop.url("#/groups"))
+    person.use("link", SCRIPT)
+    person.use("button", "Delete group")
+    person.sees(f"Delete group {SCRIPT}")
+    expect(page.get_by_role("button", name="Close")).to_be_focused()
+    person.confirm("Delete group")
+    expect(page.locator("main tbody a")).to_have_text(["billing"])
+    assert shop.milena("groups", "-o", "name") == "billing\n"
+
+
+def test_config_change_asks_before_it_deletes_records(page: Page, shop: Site) -> None:
+    page.goto(shop.url("#/topics/orders/settings"))
+    row = page.get_by_role("row").filter(has=page.get_by_text("retention.ms", exact=True))
+    row.get_by_role("button").click()
+    form, update = page.get_by_role("dialog"), page.get_by_role("button", name="Update config")
+    form.get_by_label("Action").select_option("")
+    update.click()
+    expect(form).to_contain_text("6 of 6 records")
+
+    # Another value needs its own confirmation, which a held Enter key does not give.
+    form.get_by_label("Action").select_option("1")
+    form.get_by_label("Value").fill("6m")
+    page.keyboard.down("Enter")
+    expect(form).to_contain_text("6 minutes")
+    page.keyboard.down("Enter")
+    page.keyboard.up("Enter")
+    expect(update).to_be_enabled()
+    assert "360000" not in shop.milena("configs", "topic/orders", "retention.ms", "-o", "json")
+
+    # New records change the estimate, but do not repeat the question.
+    shop.produce("orders", [("new", "v")])
+    update.click()
+    expect(row).to_contain_text("360000")
+
+
+def test_read_only_console_offers_no_deletion(page: Page, site: Site) -> None:
+    for place in ["topics/orders", "groups/group-0000"]:
+        page.goto(site.url(f"#/{place}"))
+        expect(page.get_by_role("heading", level=1)).to_contain_text(place.split("/")[1])
+        for action in ["Delete", "Empty"]:
+            expect(page.get_by_role("button", name=action)).to_have_count(0)

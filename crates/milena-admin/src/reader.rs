@@ -87,6 +87,8 @@ pub struct Reader {
     positions: BTreeMap<i32, Position>,
     /// Paused partitions, which are not fetched.
     held: BTreeSet<i32>,
+    /// The partitions whose position the leader has rejected.
+    out_of_range: BTreeSet<i32>,
     /// Whether the reader began at the log start offset in every partition, so that no older records exist.
     whole: bool,
     /// Idle connections to partition leaders, by broker id. These leaders have no fetch in flight.
@@ -227,6 +229,7 @@ impl Reader {
             query,
             positions,
             held: BTreeSet::new(),
+            out_of_range: BTreeSet::new(),
             whole,
             idle: HashMap::new(),
             busy: BTreeSet::new(),
@@ -242,17 +245,48 @@ impl Reader {
     /// # Errors
     /// See [`Reader::new`].
     pub async fn resume(cluster: &Cluster, query: Query, committed: &Offsets) -> Result<Reader> {
-        let topics = [cluster.topic(&query.topic).await?.with_only(&query.partitions)?];
         let mut reader = Reader::new(cluster, query).await?;
-        let starts = cluster.offsets(&topics, OffsetSpec::Earliest, false).await?;
-        let ends = cluster.offsets(&topics, OffsetSpec::Latest, false).await?;
+        let ranges = reader.offset_ranges().await?;
         for (partition, position) in &mut reader.positions {
-            let key = (reader.query.topic.clone(), *partition);
-            let (start, end) = (*starts.get(&key).unwrap_or(&0), *ends.get(&key).unwrap_or(&i64::MAX));
-            let offset = committed.get(&key).copied().filter(|offset| *offset <= end);
-            position.next = offset.unwrap_or(position.next).max(start).min(end);
+            let (start, end) = ranges.get(partition).copied().unwrap_or((0, i64::MAX));
+            let offset =
+                committed.get(&(reader.query.topic.clone(), *partition)).filter(|offset| **offset <= end);
+            position.next = offset.copied().unwrap_or(position.next).max(start).min(end);
         }
         Ok(reader)
+    }
+
+    /// Returns the log start offset and the high watermark of each partition that has a leader.
+    fn offset_ranges(&self) -> BoxFuture<'static, Result<BTreeMap<i32, (i64, i64)>>> {
+        let (cluster, query) = (self.cluster.clone(), self.query.clone());
+        Box::pin(async move {
+            let topics = [cluster.topic(&query.topic).await?.with_only(&query.partitions)?];
+            let starts = cluster.offsets(&topics, OffsetSpec::Earliest, false).await?;
+            let ends = cluster.offsets(&topics, OffsetSpec::Latest, false).await?;
+            Ok(starts
+                .into_iter()
+                .filter_map(|(key, start)| Some((key.1, (start, *ends.get(&key)?))))
+                .collect())
+        })
+    }
+
+    /// Continues at the log start offset if records were deleted, or at the high watermark if the log was truncated.
+    /// A fetch response with an error has neither offset.
+    async fn move_into_range(&mut self) -> Result<()> {
+        let ranges = self.offset_ranges().await?;
+        for partition in std::mem::take(&mut self.out_of_range) {
+            let Some(position) = self.positions.get_mut(&partition) else { continue };
+            let next = ranges.get(&partition).map(|(start, end)| position.next.max(*start).min(*end));
+            if let Some(next) = next.filter(|next| *next != position.next) {
+                (position.next, self.progress) = (next, Instant::now());
+            } else {
+                // The leader may have changed. Retry after a delay, and for a limited time.
+                position.mark_failing();
+                self.trouble =
+                    Some(Error::leaderless(&format!("partition {partition} of topic {}", self.query.topic)));
+            }
+        }
+        Ok(())
     }
 
     /// Stops before `offset` in every partition that does not end earlier.
@@ -279,6 +313,9 @@ impl Reader {
             if let Some(error) = self.trouble.take() {
                 self.find_leaders(error).await?;
             }
+            if !self.out_of_range.is_empty() {
+                self.move_into_range().await?;
+            }
             if !self.wants_more() {
                 return Ok(None);
             }
@@ -301,7 +338,10 @@ impl Reader {
                 self.progress = Instant::now();
                 return Ok(Some(records));
             }
-            if !self.query.follow && self.progress.elapsed() >= self.cluster.config().patience {
+            if !self.query.follow
+                && self.out_of_range.is_empty()
+                && self.progress.elapsed() >= self.cluster.config().patience
+            {
                 return Err(Error::Malformed {
                     what: format!("the rest of topic {}", self.query.topic),
                     reason: "the leaders stopped returning records before the expected end offset".to_owned(),
@@ -345,10 +385,7 @@ impl Reader {
             let partition = data.partition_index;
             let Some(position) = self.positions.get_mut(&partition) else { continue };
             if data.error_code == ResponseError::OffsetOutOfRange.code() {
-                // Either retention deleted the offset or the log was truncated. Continue at the log start
-                // offset in the first case, and at the high watermark in the second.
-                let there = data.log_start_offset..=data.high_watermark;
-                position.next = if position.next < *there.start() { *there.start() } else { *there.end() };
+                self.out_of_range.insert(partition);
                 continue;
             }
             let what = || format!("partition {partition} of topic {topic}");

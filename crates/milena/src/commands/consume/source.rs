@@ -68,7 +68,7 @@ impl RecordSource {
         let positions = readers.iter().flat_map(|(index, reader)| {
             reader.positions().map(move |(partition, offset)| ((*index, partition), offset))
         });
-        positions.filter(|(_, offset)| *offset >= 0).collect()
+        positions.collect()
     }
 
     /// Returns the next records, or `None` at the end. This method is cancel safe.

@@ -44,6 +44,15 @@ def test_full_disk(run, volume):
     wait_for_health(run, "Healthy")
 
 
+def test_deleting_records_frees_a_full_disk(run, volume):
+    run("produce", "orders", stdin=f"{'x' * 500_000}\n" * 40)
+    (volume / "filler").write_bytes(bytes(16 << 20))
+    wait_for_health(run, "Writes (DiskFull): orders-0")
+    assert "40 records deleted" in run("topics", "delete-records", "orders", "--all", "--yes").stdout
+    wait_for_health(run, "Healthy")
+    run("produce", "orders", stdin="fits\n")
+
+
 def test_frozen_disk(run, volume):
     with ThreadPoolExecutor() as pool:
         disk.run("fsfreeze", "--freeze", volume)

@@ -1,14 +1,16 @@
 """A leader whose log or small files are damaged does not make its followers delete committed records."""
 
 import re
+import shutil
 from pathlib import Path
 
 import pytest
 
 from harness import messages, operated, segment, wait
 from harness.backups import refusal
+from harness.cli import milena
 from harness.records import Record
-from test_damage import RELEASED, VALUES, Cluster, Topic
+from test_damage import RELEASED, VALUES, Cluster, Topic, skip_command
 
 pytestmark = pytest.mark.own_broker
 ALL = list(range(len(VALUES)))
@@ -96,14 +98,14 @@ def test_followers_keep_records_below_an_unexplained_log_start(start_broker, adm
         start()
         cluster.wait_for_health("Hold (UnconfirmedLogStart): broker 1 keeps records of orders-0 below offset 10")
     if cause == "checkpoint":
-        delete_records(cluster, "orders", 10)
+        cluster.milena(*skip_command(cluster.wait_for_health("Hold").partition("Or delete them")[2]))
         assert "Hold" not in cluster.wait_for_health("Healthy")
     cluster.reassign([1])
     wait.until(lambda: not (cluster.folders[0] / "orders-0").exists(), "the reassignment")
     assert topic.offsets() == (ALL[10:] if cause == "checkpoint" else ALL)
 
 
-def test_follower_saves_records_that_the_only_member_has_lost(start_broker, admin_of):
+def test_follower_saves_records_that_the_only_member_has_lost(start_broker, admin_of, tmp_path):
     cluster = Cluster(start_broker, admin_of, 2, 0)
     topic = cluster.topic(**{"min.insync.replicas": "1"})
     folder = topic.segment(0, broker=1).parent
@@ -115,6 +117,13 @@ def test_follower_saves_records_that_the_only_member_has_lost(start_broker, admi
     cluster.process.start()
     assert f"`rm {folder}/*.cut`" in cluster.wait_for_health("Hold (TruncatedRecords)")
     assert [path.read_bytes() for path in sorted(folder.glob("*.cut"))] == records
+    saved, last = tmp_path / "saved/orders-0", max(folder.glob("*.cut"))
+    saved.mkdir(parents=True)
+    shutil.copy(folder / "partition.metadata", saved)
+    shutil.copy(last, saved / f"{last.name[:20]}.log")
+    reader = start_broker(data_dir=saved.parent, config={"log.retention.ms": -1})
+    offsets = milena("-b", reader.bootstrap, "consume", "orders", "--uncommitted", "--template", "{offset} ").stdout
+    assert list(map(int, offsets.split())) == ALL[int(last.name[:20]) :] != []
     for path in folder.glob("*.cut"):
         path.unlink()
     cluster.process.restart()

@@ -55,6 +55,16 @@ def follow(here, source):
     return words
 
 
+def test_records_of_a_mirrored_topic_are_deleted_only_after_cutover(source):
+    with Mirroring(source, config=FEW_PARTITIONS, keepSourceInStep=True) as here:
+        mirror = follow(here, source)
+        delete = ["-b", here.bootstrap, "topics", "delete-records", "orders", "--all", "--yes"]
+        assert "Delete the records in the source cluster" in refused(*delete)
+        assert done("-b", source.bootstrap, "consume", "orders", "--template", "{value} ") == "one two "
+        done(*mirror, "cutover")
+        assert "2 records deleted" in done(*delete)
+
+
 def test_mirror_describe_cutover_and_failback(source):
     assert "There is no mirror" in refused("-b", source.bootstrap, "mirror", "cut")
     with Mirroring(source, config=FEW_PARTITIONS, keepSourceInStep=True) as here:

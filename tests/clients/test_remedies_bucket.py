@@ -243,6 +243,15 @@ def test_put_objects_back(stopped, bucket, tmp_path):
     assert_recovers(stopped)
 
 
+def test_delete_records_of_missing_objects(stopped, bucket):
+    [segment] = bucket.glob("topics/*/0/*.segment")
+    segment.unlink()
+    stopped.start()
+    command = re.search("`milena (.+?)`", wait_for_advice(stopped, "Put them back"))[1]
+    milena("-b", stopped.bootstrap, *command.split(), "--yes")
+    wait_healthy(stopped)
+
+
 @pytest.mark.parametrize("is_gone", [True, False])
 def test_replace_or_give_up_outdated_manifest(stopped, bucket, is_gone):
     [manifest] = bucket.glob("topics/*/0/manifest.json")

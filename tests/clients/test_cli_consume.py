@@ -1,0 +1,165 @@
+"""`milena consume` with a group, an end offset and numeric formats."""
+
+import base64
+import contextlib
+import json
+import signal
+import struct
+import subprocess
+
+import pytest
+
+from harness import wait
+from harness.broker import BINARY
+from harness.cli import Commands, milena
+from harness.clients import BY_NAME
+from harness.transactions import Transaction
+
+pytestmark = pytest.mark.own_broker
+VALUE_LINES = r"--template {value}\n"
+
+
+@pytest.fixture
+def cli(own_broker):
+    """Commands for a broker whose topic `orders` has a, b, c in partition 0 and x, y in partition 1."""
+    with contextlib.closing(Commands(own_broker)) as run:
+        run("topics create orders -p 2")
+        run("produce orders -p 0", stdin="a\nb\nc\n")
+        run("produce orders -p 1", stdin="x\ny\n")
+        yield run
+
+
+def fill_large_topic(cli):
+    """Writes more than a pipe or one fetch holds."""
+    cli("topics create large")
+    cli("produce large", stdin="".join(f"{number:0999}\n" for number in range(3000)))
+
+
+def is_shared(cli, sizes):
+    group = cli.group("g")
+    counts = [sum(len(one["partitions"]) for one in member["partitions"]) for member in group["members"]]
+    return group["state"] == "Stable" and counts == sizes
+
+
+def test_group_resumes_after_the_printed_records(cli):
+    assert cli.values("orders -g g --to-offset 1") == ["a", "x"]
+    [first] = cli.values("orders -G g --limit 1")
+    assert sorted([first, *cli.values("orders --group g")]) == ["b", "c", "y"]
+    assert cli.values("orders -g g --from beginning") == cli.values("orders -g new --from end") == []
+    assert Transaction(cli.broker, "t").write("orders", b"d").end(True) == 0
+    wait.until(lambda: "d" in cli.values("orders"), "the commit marker")
+    assert cli.values("orders -g g") == cli.values("orders -g new") == ["d"]
+    assert (cli.offsets("g"), cli.group("g")["members"]) == ({"orders-0": 5, "orders-1": 2}, [])
+    for wrong in ("typo", "orders --value a", "orders --tail 1", "orders -p 0"):
+        cli(f"consume {wrong} -g unused", check=False)
+    assert cli("groups -o name").stdout == "g\nnew\n"
+
+
+@pytest.mark.parametrize("end", ["SIGINT", "SIGTERM", "closed pipe"])
+def test_blocked_consumer_commits_only_delivered_records(cli, end):
+    fill_large_topic(cli)
+    consumer = cli.start(f"consume large -g g -f {VALUE_LINES}")
+    lines = [consumer.stdout.readline() for _ in range(3)]
+    wait.until(lambda: cli.offsets("g") == {"large-0": 3}, "a commit while the pipe is full")
+    lines.append(consumer.stdout.readline())
+    consumer.stdout.close() if end == "closed pipe" else consumer.send_signal(getattr(signal, end))
+    assert consumer.wait(wait.PATIENCE) == 0
+    if end != "closed pipe":
+        lines += consumer.stdout.read().splitlines()
+    assert cli.group("g")["members"] == []
+    assert list(map(int, lines + cli.values("large -g g"))) == list(range(3000))
+
+
+def test_consumer_continues_after_records_are_deleted(cli):
+    fill_large_topic(cli)
+    consumer = cli.start(f"consume large {VALUE_LINES}")
+    consumer.stdout.readline()
+    cli("topics delete-records large --before-offset 2998 --yes")
+    assert [int(line) for line in consumer.stdout.read().split() if int(line) > 2500] == [2998, 2999]
+    assert consumer.wait(wait.PATIENCE) == 0
+
+
+def test_two_commands_share_the_partitions(cli):
+    cli("consume orders -g g")
+    first, second = (cli.start(f"consume orders -g g -f {VALUE_LINES}") for _ in range(2))
+    wait.until(lambda: is_shared(cli, [1, 1]), "two members")
+    for partition in (0, 1):
+        cli("produce orders -p", partition, stdin=f"{partition}\n")
+    assert {first.stdout.readline(), second.stdout.readline()} == {b"0\n", b"1\n"}
+    first.send_signal(signal.SIGINT)
+    wait.until(lambda: is_shared(cli, [2]), "one member")
+    cli("topics alter orders -p 3")
+    cli("produce orders -p 2", stdin="2\n")
+    assert second.stdout.readline() == b"2\n"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("library", ["Java client 4.3", "franz-go 1.22.3", "confluent-kafka 2.16.1, group.protocol=consumer"])
+def test_application_shares_its_group_only_with_consent(cli, library):
+    early = cli.start("consume orders -g g -f")
+    early.stdout.readline()
+    application = BY_NAME[library].member(cli.broker.bootstrap, "billing", "g", "orders")
+    try:
+        assert early.wait(wait.PATIENCE) == 1 and b"has left the group" in early.stderr.read()
+        wait.until(lambda: is_shared(cli, [2]), "the application alone")
+        refusal = cli("consume orders -g g", check=False).stderr
+        assert "active member" in refusal and "--yes" in refusal
+        guest = cli.start(f"consume orders -g g -f --yes {VALUE_LINES}")
+        wait.until(lambda: is_shared(cli, [1, 1]), "shared partitions")
+        for partition in (0, 1):
+            cli("produce orders -p", partition, stdin=f"{partition}\n")
+        [record] = wait.until(application.drain, "the application's record")
+        assert {record.value, guest.stdout.readline().strip()} == {b"0", b"1"}
+    finally:
+        application.kill()
+
+
+@pytest.mark.long
+def test_group_consumer_survives_its_coordinator(three):
+    with contextlib.closing(Commands(three)) as run:
+        run("topics create orders -p 3 -r 3")
+        consumer = run.start(f"consume orders -g g -f {VALUE_LINES}")
+        run("produce orders", stdin="before\n")
+        assert consumer.stdout.readline() == b"before\n"
+        stop = [BINARY, "stop", str(run.group("g")["coordinator"]), "--data-dir", three.data_dir]
+        wait.until(lambda: 1 in run.offsets("g").values(), "the first commit")
+        subprocess.run(stop, check=True)
+        run("produce orders", stdin="after\n")
+        assert consumer.stdout.readline() == b"after\n"
+        consumer.terminate()
+        assert (consumer.wait(wait.PATIENCE), sum(run.offsets("g").values())) == (0, 2)
+
+
+def test_end_offset_is_exclusive(cli):
+    assert cli.values("orders --from 1 --to-offset 2") == cli.values("orders --from 1 --to 2 --limit 9") == ["b", "y"]
+    assert cli.values("orders -p 1 --to 100") == ["x", "y"]
+    assert cli.values("orders --from 2 --to 1") == cli.values("orders --to 0") == []
+    date = cli("consume orders --to 20010101")
+    assert date.stdout == "" and "--to-offset" in date.stderr
+
+
+def test_numbers_are_decoded(cli):
+    def encoded(layout, number):
+        return base64.b64encode(struct.pack(layout, number)).decode()
+
+    pairs = [(-(2**63), 0.1), (1 << 24, 1e300), (7, float("-inf"))]
+    lines = [{"keyBase64": encoded(">q", key), "valueBase64": encoded(">d", value)} for key, value in pairs]
+    lines.append({"key": "four", "value": None})
+    cli("topics create counts copy")
+    cli("produce counts --json", stdin="\n".join(map(json.dumps, lines)))
+    decoded = cli("consume counts --key-format long --value-format double -o json")
+    found = [(line["key"], line["value"]) for line in map(json.loads, decoded.stdout.splitlines())]
+    assert found == [*pairs[:2], (7, "-Infinity"), ("four", None)]
+    assert decoded.stderr == "warning: cannot decode the key at 0:3: a long has 8 bytes, not 4\n"
+    assert cli.values("counts --key-format int64 --value-format double --key ^-9") == ["0.1"]
+    assert " 1718580594 null" in cli("consume counts --key-format int --tail 1 --raw").stdout
+    cli("produce copy --json", stdin=decoded.stdout)
+    assert cli("consume copy -o json").stdout == cli("consume counts -o json").stdout
+
+
+def test_numeric_namespace_names_the_limit_flag(cli, tmp_path):
+    (tmp_path / "empty").touch()
+    options = {"env": {"KUBECONFIG": str(tmp_path / "empty")}, "check": False}
+    for failed in (cli("consume orders -n 5", **options), milena("consume", "orders", "-n5", **options)):
+        assert "--limit 5" in failed.stderr and "kubeconfig" not in failed.stderr
+    assert "--limit" not in milena("consume", "orders", "-n", "shop", **options).stderr

@@ -1,0 +1,32 @@
+"""The commands in the startup banner work with only the broker's binary."""
+
+import re
+import subprocess
+
+import pytest
+
+from harness import wait
+from harness.broker import BINARY
+
+pytestmark = pytest.mark.own_broker
+
+
+@pytest.mark.parametrize("started_by", ["cargo run", "PATH", "image"])
+def test_suggested_commands_work(tmp_path, started_by):
+    binary = tmp_path / "my target/milena-broker"
+    binary.parent.mkdir()
+    binary.symlink_to(BINARY)
+    program = {"cargo run": binary.relative_to(tmp_path), "PATH": binary.name, "image": binary}[started_by]
+    env = {"PATH": str(binary.parent if started_by == "PATH" else tmp_path)}
+    flags = [part for flag in ("--listen", "--http-listen", "--schemas-listen") for part in (flag, "127.0.0.1:0")]
+    with subprocess.Popen([program, *flags], cwd=tmp_path, env=env, stdout=subprocess.PIPE, text=True) as process:
+        try:
+            commands = []
+            for line in process.stdout:
+                commands += re.findall(r"^(?:Try|and) +(.*)", line)
+                if line.startswith("Stop with"):
+                    break
+            script = " && ".join(commands)
+            assert "hello" in subprocess.check_output(script, shell=True, env=env, text=True, timeout=wait.PATIENCE)
+        finally:
+            process.terminate()

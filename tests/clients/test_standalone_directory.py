@@ -1,0 +1,172 @@
+"""A standalone data directory after a restart with other flags, and after editors and users have touched it."""
+
+import re
+import shutil
+
+import pytest
+
+from harness import wait
+from harness.cli import milena
+
+pytestmark = pytest.mark.own_broker
+
+OBJECTS = "__cluster_metadata-1"
+
+
+def cli(broker, *words, **options):
+    return milena("-b", broker.addresses[0], *words, **options).stdout
+
+
+def fill(broker, **config):
+    """Creates the topic `t` with a record in each of its 3 partitions."""
+    cli(broker, "topics", "create", "t", "-p", 3)
+    for key, value in config.items():
+        cli(broker, "configs", "set", "topic/t", f"{key}={value}")
+    write(broker)
+
+
+def write(broker):
+    for partition in range(3):
+        cli(broker, "produce", "t", "-p", partition, "--key", "k", stdin="record\n")
+
+
+def count(broker):
+    return cli(broker, "consume", "t").count("record")
+
+
+def edit(broker, file, old, new):
+    path = broker.data_dir / OBJECTS / file
+    text, replaced = re.subn(old, new, path.read_text())
+    assert replaced, text
+    path.write_text(text)
+    return path
+
+
+def assert_refused(broker, cause):
+    broker.log.write_text("")
+    with pytest.raises(RuntimeError, match=cause):
+        broker.start()
+
+
+@pytest.mark.parametrize("ids", ["0", "5,101,2"])
+def test_brokers_and_racks_come_from_the_directory(start_broker, ids):
+    def brokers():
+        return re.findall(r'"(?:id|address|port|rack)": .*', cli(broker, "brokers", "-o", "json"))
+
+    broker = start_broker(arguments=["--brokers", "3"], config={"node.id": ids, "broker.rack": "a,b,c"})
+    fill(broker)
+    before = brokers()
+    assert any("rack" in field for field in before)
+    broker.arguments, broker.config = [], {}
+    broker.restart(kill=True)
+    write(broker)
+    assert (brokers(), count(broker)) == (before, 6)
+
+
+def test_replicas_overrule_the_number_that_an_earlier_release_stored(three):
+    fill(three)
+    three.stop()
+    edit(three, "kafkaclusters/milena.yaml", r"#crc32c.*\n|  annotations:\n.*\n", "")
+    edit(three, "kafkaclusters/milena.yaml", "brokers: 3", "brokers: 1")
+    three.arguments = []
+    three.start()
+    write(three)
+
+
+def test_fewer_brokers_are_refused_until_their_replicas_have_moved(three):
+    fill(three)
+    three.stop()
+    for three.arguments in (["--brokers", "2"], ["--config", "node.id=0,1,7"]):
+        assert_refused(three, r"has replicas on broker\(s\) 2, .* Omit --brokers")
+    three.arguments = []
+    three.start()
+    cli(three, "reassignments", "start", "t", "--replicas", "0,1", "--yes")
+    three.count = 2
+    for three.arguments in (["--brokers", "2"], []):
+        three.restart()
+        write(three)
+        assert wait.is_free(three.port + 2)
+    assert count(three) == 9
+
+
+def test_omitted_retention_config_deletes_nothing(start_broker, admin_of):
+    broker = start_broker(config={"log.retention.hours": -1, "log.retention.bytes": 1 << 30})
+    fill(broker)
+    for broker.config, expected in [({}, "-1"), ({}, "-1"), ({"log.retention.minutes": 60}, "3600000")]:
+        broker.restart()
+        config = admin_of(broker).call("describe_config", topic="t")
+        assert (config["retention.ms"][0], config["retention.bytes"][0]) == (expected, "-1")
+
+
+def test_omitted_bucket_is_reported(start_broker, tmp_path):
+    broker = start_broker(arguments=["--object-storage", f"file://{tmp_path}"])
+    wait.until((broker.data_dir / "object-storage").exists, "the claim")
+    broker.arguments = []
+    broker.restart()
+    broker.wait_for_output("without --object-storage, backups stop")
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_files_saved_by_an_editor(own_broker, encoding):
+    fill(own_broker)
+    own_broker.stop()
+    # Releases up to 0.2.1 keep no copies.
+    shutil.rmtree(own_broker.data_dir / OBJECTS / ".saved", ignore_errors=True)
+    for path in own_broker.data_dir.rglob("*.yaml"):
+        path.write_text(path.read_text() + "\n# checked", encoding=encoding, newline="\r\n")
+    own_broker.start()
+    assert count(own_broker) == 3
+
+
+def test_leftovers_are_ignored(three, admin_of):
+    fill(three, **{"retention.ms": 3600000})
+    topics = three.data_dir / OBJECTS / "kafkatopics"
+    for name in ("t copy.yaml", "t.old.yaml", "backup.yaml", "t.yaml~", "#t.yaml#", ".t.yaml.swp"):
+        shutil.copy(topics / "t.yaml", topics / name)
+    cli(three, "configs", "set", "topic/t", "retention.ms=-1")
+    three.kill()
+    for path in list(three.data_dir.rglob("*")):
+        for name in (f"._{path.name}", ".DS_Store"):
+            path.with_name(name).write_bytes(b"\0\5\x16\7\0\2\0\0Mac OS X\xb0\xff")
+    (topics / ".#t.yaml").symlink_to("user@host.1")
+    three.start()
+    write(three)
+    assert count(three) == 6
+    assert admin_of(three).call("describe_config", topic="t")["retention.ms"][0] == "-1"
+
+
+def test_harmless_edits_take_effect(own_broker, admin_of):
+    fill(own_broker, **{"retention.ms": 3600000})
+    own_broker.stop()
+    edit(own_broker, "kafkatopics/t.yaml", "partitions: 3", "partitions: 5")
+    edit(own_broker, "kafkatopics/t.yaml", "'3600000'", "7200000")
+    edit(own_broker, "kafkaclusters/milena.yaml", "spec:\n", "spec:\n  config: {message.max.bytes: 5000}\n")
+    own_broker.start()
+    config = admin_of(own_broker).call("describe_config", topic="t")
+    assert (config["retention.ms"][0], config["max.message.bytes"][0]) == ("7200000", "5000")
+    assert (len(admin_of(own_broker).partitions("t")), count(own_broker)) == (5, 3)
+
+
+def test_edits_that_can_delete_records_need_a_confirmation(start_broker, admin_of):
+    broker = start_broker(config={"log.retention.ms": -1})
+    fill(broker, **{"cleanup.policy": "compact"})
+    cli(broker, "configs", "set", "brokers", "log.retention.bytes=-1")
+    broker.stop()
+    topic = "kafkatopics/t.yaml"
+    for file, old, new, cause in [
+        (topic, "compact", "delete", "cleanup.policy changes from compact to delete, which can delete records"),
+        (topic, "compact", "compact\n    retention.ms: 999999999", "retention.ms changes from -1 to 999999999"),
+        (topic, "partitions: 3", "partitions: 1", "cannot shrink"),
+        (topic, r"uid: \w+", "uid: 00000000", "metadata.uid differs"),
+        (topic, "  config:", "  configs:", "no such field"),
+        ("settings/brokers.yaml", "'-1'", "100", "log.retention.bytes changes from -1 to 100"),
+        ("kafkaclusters/milena.yaml", "spec:\n", "spec:\n  config: {offsets.retention.minutes: 1}\n", "from 10080"),
+    ]:
+        path = edit(broker, file, old, new)
+        assert_refused(broker, cause)
+        shutil.copy(re.search(r"previous version is in (\S+)\. ", broker.output())[1], path)
+    edit(broker, topic, "compact", "delete")
+    edit(broker, topic, "#crc32c.*\n", "")
+    broker.start()
+    assert admin_of(broker).call("describe_config", topic="t")["cleanup.policy"][0] == "delete"
+    assert count(broker) == 3

@@ -26,7 +26,8 @@ def test_suggested_commands_work(tmp_path, started_by):
                 commands += re.findall(r"^(?:Try|and) +(.*)", line)
                 if line.startswith("Stop with"):
                     break
-            script = " && ".join(commands)
+            # The banner is the same after a restart, when the topic exists.
+            script = " && ".join(commands * 2)
             assert "hello" in subprocess.check_output(script, shell=True, env=env, text=True, timeout=wait.PATIENCE)
         finally:
             process.terminate()

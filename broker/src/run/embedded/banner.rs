@@ -136,7 +136,11 @@ impl Banner<'_> {
         add("Data", "Data is in", format!("{} ({} topics)", dirs.join(", "), self.topics));
         let (program, server) =
             (self.program, shlex::try_quote(&addresses.bootstrap_servers).unwrap_or_default());
-        add("Create a topic", "Try   ", format!("{program} cli -b {server} topics create sample"));
+        add(
+            "Create a topic",
+            "Try   ",
+            format!("{program} cli -b {server} topics create sample --if-not-exists"),
+        );
         add("Produce", "and   ", format!("echo hello | {program} cli -b {server} produce sample"));
         add("Consume", "and   ", format!("{program} cli -b {server} consume sample"));
         if let ([first, _, ..], Some(dir)) = (self.broker_ids, dirs.first()) {

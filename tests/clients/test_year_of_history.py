@@ -153,8 +153,9 @@ def test_memory_and_cpu_time_with_a_year_of_segments(start_broker, admin_of, tmp
     leader.list_the_year()
     leader.copy_first_partition(range(1, CONVERTED))
     leader.broker.start()
-    for path in (leader.folder(partition) / name for name in HEADS for partition in range(CONVERTED)):
-        wait.until(lambda path=path: is_paged(path), f"the conversion of {path}", every=0.5)
+    heads = [leader.folder(partition) / name for name in HEADS for partition in range(CONVERTED)]
+    for done in range(len(heads)):
+        wait.until(lambda done=done: sum(map(is_paged, heads)) > done, "the next conversion", every=0.5)
     wait.until(leader.has_searched_for_merges, "the search for small segments", every=0.5)
     leader.wait_for_restore_points(2)
     converting_mib = leader.peak_mib()

@@ -148,7 +148,7 @@ def test_harmless_edits_take_effect(own_broker, admin_of):
 
 
 def test_edits_that_can_delete_records_need_a_confirmation(start_broker, admin_of):
-    broker = start_broker(config={"log.retention.ms": -1})
+    broker = start_broker(config={"log.retention.hours": -1})
     fill(broker, **{"cleanup.policy": "compact"})
     cli(broker, "configs", "set", "brokers", "log.retention.bytes=-1")
     broker.stop()
@@ -160,7 +160,7 @@ def test_edits_that_can_delete_records_need_a_confirmation(start_broker, admin_o
         (topic, r"uid: \w+", "uid: 00000000", "metadata.uid differs"),
         (topic, "  config:", "  configs:", "no such field"),
         ("settings/brokers.yaml", "'-1'", "100", "log.retention.bytes changes from -1 to 100"),
-        ("kafkaclusters/milena.yaml", "spec:\n", "spec:\n  config: {offsets.retention.minutes: 1}\n", "from 10080"),
+        ("kafkaclusters/milena.yaml", "spec:\n", "spec:\n  config: {log.retention.ms: 999999999}\n", "from -1 to"),
     ]:
         path = edit(broker, file, old, new)
         assert_refused(broker, cause)

@@ -7,6 +7,7 @@ mod edits;
 pub mod files;
 pub mod kafka;
 pub mod manifest;
+mod startup_config;
 mod store;
 mod text;
 mod yaml;
@@ -111,7 +112,7 @@ impl Embedded {
 
     /// Returns the values that [`Embedded::remember_config`] stored.
     pub fn remembered_config(&self) -> Config {
-        store::remembered_config(self.store.lock().cluster())
+        startup_config::remembered_config(self.store.lock().cluster())
     }
 
     /// Stores startup configs for later starts.

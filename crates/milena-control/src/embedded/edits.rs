@@ -13,7 +13,11 @@ use milena_crds::{
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
-use super::{manifest, yaml};
+use super::{
+    manifest,
+    startup_config::{broker_config, remembered_config},
+    yaml,
+};
 use crate::cluster::Settings;
 
 /// An object that users may edit in the data directory.
@@ -105,7 +109,9 @@ impl Editable for KafkaCluster {
         if flipped_byte(&old?, &new?).is_some() {
             return Err("a single bit of spec.authorization differs, which suggests disk damage".to_owned());
         }
-        Settings::of(&self.spec).check_edit(&Settings::of(&saved.spec), inherited)
+        // `log.retention.ms` here would override `--config log.retention.hours`.
+        let flags = Settings { all: remembered_config(saved), ..inherited.clone() };
+        Settings::of(&self.spec).check_edit(&Settings::of(&saved.spec), &flags)
     }
 }
 
@@ -135,16 +141,6 @@ impl Editable for SharedQuotas {
     fn check_edit(&self, _saved: &Self, _inherited: &Settings) -> Result<(), String> {
         Ok(())
     }
-}
-
-/// Merges the configs of a broker, or of all brokers without overrides. Later layers take precedence.
-pub fn broker_config(layers: &[&Settings], broker: Option<&i32>) -> Config {
-    let mut config = Config::new();
-    for layer in layers {
-        config.extend(layer.all.clone());
-        config.extend(broker.and_then(|id| layer.own.get(id)).cloned().unwrap_or_default());
-    }
-    config
 }
 
 fn check_retention(keys: &[&str], configs: [&Config; 2], defaults: &Config) -> Result<(), String> {

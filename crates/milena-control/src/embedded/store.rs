@@ -31,15 +31,16 @@ use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 use uuid::Uuid;
 
-use super::files::{FileError, ObjectFiles};
+use super::{
+    files::{FileError, ObjectFiles},
+    startup_config::last_settings,
+};
 use crate::{
     ConfigChanges, IsrChange, Refusal,
     assembler::Assembler,
     cluster::{BrokerInfo, ClusterImage, Entity, Features, OBJECT_STORAGE, Settings},
 };
 
-use startup::last_settings;
-pub use startup::remembered_config;
 pub use users::check_rule;
 
 /// Names of the directories that store each kind of object. A custom resource's directory has its plural

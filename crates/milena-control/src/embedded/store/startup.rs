@@ -1,30 +1,12 @@
 //! What the stored objects say about the flags of earlier starts.
 
-use milena_crds::{KafkaCluster, settings::Config};
+use milena_crds::settings::Config;
 
 use super::{CLUSTERS, Store};
-use crate::{
-    cluster::Settings,
-    embedded::{edits::broker_config, files::FileError},
+use crate::embedded::{
+    files::FileError,
+    startup_config::{STARTUP_CONFIG, remembered_config},
 };
-
-/// Annotation of the KafkaCluster: the `--config` values that a later start may need, as JSON.
-const STARTUP_CONFIG: &str = "milena.dev/startup-config";
-
-/// Returns the values that [`Store::remember_config`] stored.
-pub fn remembered_config(cluster: &KafkaCluster) -> Config {
-    let text = cluster.metadata.annotations.as_ref().and_then(|all| all.get(STARTUP_CONFIG));
-    text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
-}
-
-/// Returns the broker configs of the last start, overridden by `dynamic`.
-pub fn last_settings(cluster: &KafkaCluster, dynamic: &Settings) -> Settings {
-    let mut started = Settings::of(&cluster.spec);
-    started.all.extend(remembered_config(cluster));
-    let layers = [&started, dynamic];
-    let own = started.own.keys().chain(dynamic.own.keys()).map(|id| (*id, broker_config(&layers, Some(id))));
-    Settings { all: broker_config(&layers, None), own: own.collect(), ..Settings::default() }
-}
 
 impl Store {
     /// Stores `--config` values for later starts.

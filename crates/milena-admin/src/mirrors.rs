@@ -9,6 +9,8 @@ use crate::{Cluster, Error, Resource, Result};
 
 /// The read-only broker config in which Milena lists the KafkaMirrors and their status.
 const MIRRORS_CONFIG: &str = "milena.mirrors";
+/// The read-only topic config with the ID of the cluster that a topic is mirrored from, or written back to.
+const MIRROR_SOURCE_CONFIG: &str = "milena.mirror.source";
 
 /// A KafkaMirror and its status.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
@@ -145,6 +147,28 @@ impl Cluster {
             }
         }
         Err(failed)
+    }
+
+    /// Returns the name of the mirror whose source cluster handles changes to `topic`, or `None` after its cutover.
+    /// A status lists only some topics, so the result is the likeliest mirror if there are several.
+    ///
+    /// # Errors
+    /// Fails if the user may not describe the topic's configs, or the broker configs if the topic has a mirror.
+    pub async fn mirrored_by(&self, topic: &str) -> Result<Option<String>> {
+        let resources = vec![Resource::Topic(topic.to_owned())];
+        let sources: BTreeMap<_, Vec<String>> =
+            self.json_lists(None, resources, MIRROR_SOURCE_CONFIG).await?;
+        if sources.values().all(Vec::is_empty) {
+            return Ok(None);
+        }
+        let likelihood = |mirror: &Mirror| {
+            let is_listed = mirror.topics.iter().any(|it| it.name == topic);
+            let omits_topics = usize::try_from(mirror.topic_count) != Ok(mirror.topics.len());
+            let is_cut_over = mirror.phase == "Here";
+            (is_listed, omits_topics && !is_cut_over, is_cut_over)
+        };
+        let mirror = self.mirrors().await?.into_iter().max_by_key(likelihood);
+        Ok(mirror.filter(|it| it.phase != "Here").map(|it| it.name))
     }
 
     /// Requests a cutover or failback, without waiting for it to complete.

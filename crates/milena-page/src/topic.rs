@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use milena_admin::{MIRRORED_BY_CONFIG, OffsetSpec, Resource, Setting, Source, Topic, units::meaning};
+use milena_admin::{OffsetSpec, Resource, Setting, Source, Topic, units::meaning};
 use serde::Serialize;
 use serde_json::json;
 
@@ -71,11 +71,10 @@ pub fn led(topic: &Topic) -> Topic {
 
 /// Handles `/api/mirrored-by`: the KafkaMirror that proxies the topic's changes to its source, if any.
 pub async fn mirrored_by(session: &Session, call: &ApiRequest) -> ApiResult {
-    let (topics, keys) = ([Resource::Topic(call.need("topic")?.to_owned())], [MIRRORED_BY_CONFIG]);
+    let topic = call.need("topic")?.to_owned();
     let cluster = session.cluster().await?.clone();
-    let configs = run_blocking(async move || cluster.settings(&topics, Some(&keys[..])).await).await?;
-    let config = configs.into_values().flatten().find(|config| config.name == MIRRORED_BY_CONFIG);
-    response::json(&json!({ "mirror": config.and_then(|config| config.value) }))
+    let mirror = run_blocking(async move || cluster.mirrored_by(&topic).await).await?;
+    response::json(&json!({ "mirror": mirror }))
 }
 
 /// A config entry with human-readable values, such as `7d` or `1 GiB`.

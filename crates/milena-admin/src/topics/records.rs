@@ -13,10 +13,8 @@ use kafka_protocol::{
 };
 use serde::Serialize;
 
-use crate::{Cluster, Error, Mirror, OffsetSpec, Offsets, Resource, Result, Topic};
+use crate::{Cluster, Error, OffsetSpec, Offsets, Resource, Result, Topic};
 
-/// The virtual config with the ID of the cluster that a topic is mirrored from, or written back to.
-const MIRROR_SOURCE_CONFIG: &str = "milena.mirror.source";
 /// Time that a leader waits for its followers and the bucket, in milliseconds.
 const DELETE_RECORDS_TIMEOUT_MS: i32 = 15_000;
 
@@ -132,7 +130,7 @@ impl Cluster {
         Ok(plan)
     }
 
-    /// Rejects internal, compacted and mirrored topics. Returns a warning if another cluster may be affected.
+    /// Rejects internal, compacted and mirrored topics. Returns a warning if the user may not read the configs.
     async fn check_deletable(&self, topic: &Topic) -> Result<Option<String>> {
         let name = &topic.name;
         let refuse = |why: &str| Err(Error::Setting(format!("cannot delete records of topic {name}: {why}")));
@@ -149,19 +147,15 @@ impl Cluster {
             }
             configs => configs?,
         };
-        let sources = self.json_lists::<String>(None, resources.to_vec(), MIRROR_SOURCE_CONFIG).await?;
-        let has_mirror = sources.values().any(|ids| !ids.is_empty());
-        // Before a cutover, the broker would proxy the deletion to the source, which the user has not named.
-        match if has_mirror { self.mirrors().await.map(|all| is_cut_over(name, &all)) } else { Ok(true) } {
-            Ok(true) => {}
-            Ok(false) => {
-                return refuse(
-                    "it is mirrored. Delete the records in the source cluster, and the mirror follows",
-                );
+        // The broker would proxy the deletion to the source cluster, which the user has not named.
+        match self.mirrored_by(name).await {
+            Ok(None) => {}
+            Ok(Some(mirror)) => {
+                return refuse(&format!(
+                    "KafkaMirror {mirror} copies it. Delete the records in the source cluster, and the mirror follows"
+                ));
             }
-            Err(error) => {
-                return refuse(&format!("it is mirrored, and the mirror's state is unknown: {error}"));
-            }
+            Err(error) => return refuse(&format!("it may be mirrored, and the check failed: {error}")),
         }
         let mut policies = configs.values().flatten().filter_map(|it| it.value.as_deref());
         if policies.any(|policy| policy.contains("compact") && !policy.contains("delete")) {
@@ -171,8 +165,7 @@ impl Cluster {
                  retention.bytes=-1`"
             ));
         }
-        Ok(has_mirror
-            .then(|| format!("a mirror writes topic {name} back to its source; wait until it has caught up")))
+        Ok(None)
     }
 
     /// Deletes the planned records, and returns each partition's new log start offset or error.
@@ -253,16 +246,6 @@ impl Cluster {
         };
         deletions.iter().map(|it| (it.partition, outcome(it.partition))).collect()
     }
-}
-
-/// Returns true if no mirror that still follows its source can have `topic`. A status lists only some topics.
-fn is_cut_over(topic: &str, mirrors: &[Mirror]) -> bool {
-    let is_here = |mirror: &Mirror| mirror.phase == "Here";
-    let lacks_topic = |mirror: &Mirror| {
-        usize::try_from(mirror.topic_count) == Ok(mirror.topics.len())
-            && mirror.topics.iter().all(|it| it.name != topic)
-    };
-    mirrors.iter().any(is_here) && mirrors.iter().all(|mirror| is_here(mirror) || lacks_topic(mirror))
 }
 
 /// Explains an error code, because a DeleteRecords response has no messages.

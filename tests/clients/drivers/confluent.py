@@ -336,6 +336,37 @@ def join(name, group, topics, session_ms=10000, auto_commit=True, protocol="clas
     MEMBERS[name] = Member(opened, poll, lambda consumer: consumer.close())
 
 
+def join_stuck(name, group, topics, style):
+    """Joins with default timeouts, and retries a record with the value `bad` forever."""
+    config = {**SERVER, "group.id": group, "auto.offset.reset": "earliest", "enable.auto.offset.store": False}
+    if "cooperative" in style:
+        config["partition.assignment.strategy"] = "cooperative-sticky"
+    if "static" in style:
+        config["group.instance.id"] = name
+    if "consumer" in style:
+        config["group.protocol"] = "consumer"
+
+    def opened():
+        consumer = Consumer(config)
+        consumer.subscribe(topics)
+        return consumer
+
+    def process(consumer):
+        message = consumer.poll(0.1)
+        if message is None:
+            return []
+        if message.error():
+            raise KafkaException(message.error())
+        if message.value() == b"bad":
+            consumer.seek(TopicPartition(message.topic(), message.partition(), message.offset()))
+            time.sleep(0.1)
+            return []
+        consumer.store_offsets(message)
+        return [shown(message)]
+
+    MEMBERS[name] = Member(opened, process, lambda consumer: consumer.close())
+
+
 def commit(name, offsets, metadata=""):
     def task(consumer):
         for answer in consumer.commit(
@@ -447,6 +478,7 @@ serve(
         "read_all": read_all,
         "offsets": offsets,
         "join": join,
+        "join_stuck": join_stuck,
         "commit": commit,
         "committed": committed,
         "drain": lambda name: MEMBERS[name].drain(),

@@ -213,6 +213,32 @@ def join(name, group, topics, session_ms=10000, auto_commit=True, interval_ms=50
     MEMBERS[name] = Member(opened, poll, lambda consumer: consumer.close())
 
 
+def join_stuck(name, group, topics, style):
+    """Joins with default timeouts, and retries a record with the value `bad` forever."""
+    config = {"group_instance_id": name} if "static" in style else {}
+    if "cooperative" in style:
+        module = importlib.import_module("kafka.coordinator.assignors.cooperative_sticky")
+        config["partition_assignment_strategy"] = [module.CooperativeStickyAssignor]
+
+    def opened():
+        consumer = open_consumer(group_id=group, auto_offset_reset="earliest", max_poll_records=1, **config)
+        for topic in topics:
+            consumer.partitions_for_topic(topic)
+        consumer.subscribe(topics)
+        consumer.topics()
+        return consumer
+
+    def process(consumer):
+        for partition, (message,) in consumer.poll(timeout_ms=1000).items():
+            if message.value != b"bad":
+                return [shown(message)]
+            consumer.seek(partition, message.offset)
+            time.sleep(0.1)
+        return []
+
+    MEMBERS[name] = Member(opened, process, lambda consumer: consumer.close())
+
+
 def commit(name, offsets, metadata=""):
     def task(consumer):
         fields = [metadata] if len(OffsetAndMetadata._fields) == 2 else [metadata, -1]
@@ -255,6 +281,7 @@ serve(
         "consume": consume,
         "offsets": offsets,
         "join": join,
+        "join_stuck": join_stuck,
         "commit": commit,
         "committed": committed,
         "flood": flood,

@@ -70,6 +70,7 @@ type Request struct {
 	IntervalMs int      `json:"interval_ms"`
 	AutoCommit *bool    `json:"auto_commit"`
 	Protocol   string   `json:"protocol"`
+	Style      string   `json:"style"`
 	Offsets    [][]any  `json:"offsets"`
 	Metadata   string   `json:"metadata"`
 	ID         string   `json:"id"`
@@ -126,6 +127,7 @@ type Library interface {
 	Committed(Request) (any, error)
 	Transaction(Request) (any, error)
 	Join(Request) (Consumer, error)
+	JoinStuck(Request) (Consumer, error)
 	// Code returns the Kafka error code, or nil.
 	Code(error) any
 }
@@ -205,8 +207,12 @@ func main() {
 			return library.Committed(request)
 		case "transaction":
 			return library.Transaction(request)
-		case "join":
-			consumer, err := library.Join(request)
+		case "join", "join_stuck":
+			join := library.Join
+			if request.Op == "join_stuck" {
+				join = library.JoinStuck
+			}
+			consumer, err := join(request)
 			if err == nil {
 				members[request.Name] = newMember(consumer)
 			}

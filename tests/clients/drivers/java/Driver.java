@@ -53,6 +53,7 @@ public class Driver {
         Map.entry("consume", Driver::consume),
         Map.entry("offsets", Driver::offsets),
         Map.entry("join", Driver::join),
+        Map.entry("join_stuck", Driver::joinStuck),
         Map.entry("drain", request -> member(request).drain()),
         Map.entry("flood", Flood::start),
         Map.entry("flood_stop", Flood::stop),
@@ -282,8 +283,45 @@ public class Driver {
             config.put("heartbeat.interval.ms", interval);
             config.put("session.timeout.ms", given(request, "session_ms") ? request.get("session_ms").asInt() : 10000);
         }
-        MEMBERS.put(name, new Member(config, topics));
+        MEMBERS.put(name, new Member(config, topics, Driver::poll));
         return null;
+    }
+
+    /** Joins with default timeouts, and retries a record with the value `bad` forever. */
+    static Object joinStuck(JsonNode request) {
+        String name = request.get("name").asText();
+        String style = request.get("style").asText();
+        Properties config = properties("group.id", request.get("group").asText(), "auto.offset.reset", "earliest");
+        if (style.contains("cooperative")) {
+            config.put("partition.assignment.strategy", "org.apache.kafka.clients.consumer.CooperativeStickyAssignor");
+        }
+        if (style.contains("static")) {
+            config.put("group.instance.id", name);
+        }
+        if (style.contains("consumer")) {
+            config.put("group.protocol", "consumer");
+        }
+        MEMBERS.put(name, new Member(config, List.of(request.get("topics").get(0).asText()), Driver::pollUntilBad));
+        return null;
+    }
+
+    static List<Object> pollUntilBad(Consumer<byte[], byte[]> consumer) {
+        List<Object> records = new ArrayList<>();
+        var polled = consumer.poll(Duration.ofMillis(100));
+        for (TopicPartition partition : polled.partitions()) {
+            for (ConsumerRecord<byte[], byte[]> record : polled.records(partition)) {
+                if (new String(record.value()).equals("bad")) {
+                    try {
+                        consumer.seek(partition, record.offset());
+                    } catch (IllegalStateException lost) {
+                        // With the consumer protocol, a fenced member loses its partitions in the background.
+                    }
+                    break;
+                }
+                records.add(shown(record));
+            }
+        }
+        return records;
     }
 
     static Member member(JsonNode request) {
@@ -322,22 +360,22 @@ public class Driver {
         private volatile String error;
         private final Thread thread;
 
-        Member(Properties config, List<String> topics) {
+        Member(Properties config, List<String> topics, Function<Consumer<byte[], byte[]>, List<Object>> poll) {
             this.config = config;
-            thread = new Thread(() -> work(topics));
+            thread = new Thread(() -> work(topics, poll));
             thread.setDaemon(true);
             thread.start();
         }
 
         private KafkaConsumer<byte[], byte[]> consumer;
 
-        private void work(List<String> topics) {
+        private void work(List<String> topics, Function<Consumer<byte[], byte[]>, List<Object>> poll) {
             try (KafkaConsumer<byte[], byte[]> opened =
                      new KafkaConsumer<>(config, new ByteArrayDeserializer(), new ByteArrayDeserializer())) {
                 consumer = opened;
                 consumer.subscribe(topics);
                 while (going) {
-                    List<Object> polled = poll(consumer);
+                    List<Object> polled = poll.apply(consumer);
                     synchronized (records) {
                         records.addAll(polled);
                     }

@@ -6,7 +6,7 @@ import json
 import time
 import traceback
 
-from . import client, machine
+from . import client, machine, throughput
 from .rows import Row
 from .servers import Kafka
 
@@ -72,6 +72,11 @@ class Runner:
             client.produce(server.bootstrap, topic, size, total, acks=-1, security=server.security)
             if partitions == 1:
                 client.consume(server.bootstrap, topic, size, total, server.security)
+            server.delete(topic)
+        if server.brokers == 1 and not server.certificates:
+            # Large batches make too few requests to compile the code that 16 KiB batches spend their time in.
+            topic = server.create()
+            client.produce(server.bootstrap, topic, 1000, plan.warm, config=throughput.JAVA_BATCHING)
             server.delete(topic)
 
     @contextlib.contextmanager

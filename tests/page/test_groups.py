@@ -179,6 +179,7 @@ def test_running_group_is_reset_by_force(page: Page, stuck: Site, processed: lis
     page.keyboard.press("Escape")
 
     person.activate(page.locator("tr.opened").get_by_role("button", name="Skip this record"))
+    person.sees("no committed offset in orders-2")
     person.tab_to(form.get_by_label("Force"))
     page.keyboard.press("Space")
     person.use("button", "Skip record")

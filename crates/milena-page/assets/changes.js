@@ -32,6 +32,7 @@ export function ask(title, name, fields, act, { destructive = false } = {}) {
       show(said, h("span", { class: "bad" }, error.message));
     }
     button.ariaDisabled = null;
+    button.scrollIntoView({ block: "nearest" });
     // The user may have closed the dialog while the request was running.
     if (said.firstChild && !(form.isConnected && dialog.open)) notify(said.firstChild.textContent);
   };

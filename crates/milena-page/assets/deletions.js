@@ -15,7 +15,7 @@ const warning = (...content) => h("p", { class: "warn" }, content);
 
 function inCluster() {
   const label = document.getElementById("cluster").textContent;
-  return label && [" in ", h("b", null, label)];
+  return label && [" in the cluster ", h("b", null, label)];
 }
 
 /// Renders the buttons that empty and delete a topic.

@@ -103,7 +103,7 @@ pub async fn one(session: &Session, call: &ApiRequest) -> ApiResult {
         details: &'a GroupDetails,
         standing: LagSummary,
         /// The effect of a forced reset, for its confirmation.
-        force_effect: &'static str,
+        force_effect: String,
     }
     let (name, cluster) = (call.need("group")?.to_owned(), session.cluster().await?);
     let mut found = cluster.describe_groups(&[name]).await?;
@@ -111,8 +111,14 @@ pub async fn one(session: &Session, call: &ApiRequest) -> ApiResult {
     response::json(&found.first().map(|details| OneGroup {
         details,
         standing: LagSummary::of(&details.progress),
-        force_effect: ForcedReset::EFFECT,
+        force_effect: force_effect(details),
     }))
+}
+
+/// Describes the side effects of a forced reset. An empty group may have members again when the user confirms.
+fn force_effect(group: &GroupDetails) -> String {
+    let warnings = ForcedReset::warnings(group, &[]);
+    if warnings.is_empty() { ForcedReset::EFFECT.to_owned() } else { warnings.join(" ") }
 }
 
 /// Handles `/api/readers`: the groups that consume a topic, with their lag on it.

@@ -143,6 +143,7 @@ impl Banner<'_> {
         );
         add("Produce", "and   ", format!("echo hello | {program} cli -b {server} produce sample"));
         add("Consume", "and   ", format!("{program} cli -b {server} consume sample"));
+        add("Kafka's scripts", "or    ", format!("kafka-topics.sh --bootstrap-server {server} --list"));
         if let ([first, _, ..], Some(dir)) = (self.broker_ids, dirs.first()) {
             let dir = shlex::try_quote(dir).unwrap_or_default();
             add(

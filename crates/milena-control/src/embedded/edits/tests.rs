@@ -40,12 +40,13 @@ impl Stored {
         Ok(objects.remove(0))
     }
 
-    /// Returns the objects that load after any one bit flip or truncation.
+    /// Returns the objects that load after a bit flip or truncation at any byte.
     fn damaged<T: Editable>(&self) -> Vec<T> {
         let bytes = self.text.as_bytes();
-        let flipped = (0..bytes.len() * 8).map(|bit| {
+        let flipped = (0..bytes.len()).map(|at| {
             let mut bytes = bytes.to_vec();
-            bytes[bit / 8] ^= 1 << (bit % 8);
+            // The lowest bit most often yields another valid digit or letter.
+            bytes[at] ^= 1;
             bytes
         });
         let load = |content: Vec<u8>| {

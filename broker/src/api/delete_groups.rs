@@ -24,6 +24,13 @@ pub async fn handle(
     let mut results = Vec::with_capacity(request.groups_names.len());
     for group_id in request.groups_names {
         let error = delete(call, coordinators, mirrors, &group_id).await.err();
+        if error.is_none() {
+            call.audit_change(
+                AclOperation::Delete,
+                format_args!("group/{}", group_id.as_str()),
+                None::<&str>,
+            );
+        }
         results.push(DeletableGroupResult::default().with_group_id(group_id).with_error_code(code(error)));
     }
     DeleteGroupsResponse::default().with_results(results)

@@ -98,11 +98,11 @@ async function emptyTopic(topic) {
   });
 }
 
-export function deleteGroup({ name: group, members, progress }) {
-  const offsets = progress.filter(({ committed }) => committed !== null).length;
+export function deleteGroup({ name: group, members, kind }, session) {
   const content = [
-    h("p", null, "This deletes the group and its offsets for ", h("b", null, many(offsets, "partition")), inCluster(), ". It cannot be undone."),
+    h("p", null, "This deletes the group and ", h("b", null, "all its committed offsets"), inCluster(), ". It cannot be undone."),
     h("p", { class: "dim" }, "No records are deleted. If its consumers return, their offset reset policy decides whether they skip records or read them again."),
+    session.mirrors && kind !== "share" && warning("If this group is mirrored and not yet cut over, it is deleted in the source cluster too."),
     members.length > 0 && warning(`The group has ${many(members.length, "member")}. Stop its consumers first.`),
   ];
   const submit = async () => {

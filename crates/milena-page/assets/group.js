@@ -43,7 +43,7 @@ export const group = {
         { class: "tools", key: "tools" },
         h("a", { class: "button", href: changed({ lagging: query.lagging ? null : 1 }) }, query.lagging ? "All partitions" : "Lagging partitions only"),
         changeButton(session, "Reset offsets", () => resetGroup(told)),
-        session.changes && changeButton(session, "Delete group", () => deleteGroup(told)),
+        session.changes && changeButton(session, "Delete group", () => deleteGroup(told, session)),
       ),
       partitions(told, query, session),
       !isRunning && cards,

@@ -27,7 +27,7 @@ export function skipRecord(details, { topic, partition, committed, waiting }) {
   const { offset } = waiting.record;
   const fields = [
     h("p", null, `${line(group)} will resume at offset ${offset + 1} of ${topic}-${partition}, and never process the record at offset ${offset}.`),
-    h("p", { class: "dim" }, "The record stays in the topic. Other partitions and other groups are not affected."),
+    h("p", { class: "dim" }, "The record stays in the topic. The offsets of other partitions and other groups do not change."),
     forceOption(details),
   ];
   ask("Skip this record", "Skip record", fields, async ({ force }, showProgress) => {

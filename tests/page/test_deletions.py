@@ -51,6 +51,17 @@ def test_stale_dialog_spares_a_recreated_topic(page: Page, shop: Site, action: s
     assert len(shop.records("orders")) == 1
 
 
+def test_dialog_and_header_follow_a_changed_port_forward(page: Page, shop: Site) -> None:
+    page.goto(shop.url("#/topics/orders"))
+    expect(page.get_by_role("banner")).to_contain_text(shop.label)
+    page.route("**/api/cluster*", lambda route: route.fulfill(json={"label": "kafka/production"}))
+    page.get_by_role("button", name="Delete topic").click()
+    expect(page.get_by_role("dialog")).to_contain_text("in the cluster kafka/production")
+    page.keyboard.press("Escape")
+    page.get_by_role("link", name="Partitions").click()
+    expect(page).to_have_title("orders – kafka/production – Milena")
+
+
 def test_compacted_and_internal_topics_are_refused(page: Page, shop: Site) -> None:
     shop.milena("topics", "create", "prices", "--set", "cleanup.policy=compact")
     page.goto(shop.url("#/topics/prices"))

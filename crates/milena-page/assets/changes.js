@@ -37,8 +37,9 @@ export function ask(title, name, fields, act, { destructive = false } = {}) {
     if (said.firstChild && !(form.isConnected && dialog.open)) notify(said.firstChild.textContent);
   };
   // A double click or a held Enter key must not confirm a warning that the user has not read.
-  const ignoreDoubleClick = (event) => event.detail > 1 && event.preventDefault();
-  const ignoreHeldEnter = (event) => event.repeat && event.key === "Enter" && event.preventDefault();
+  const showsWarning = () => destructive || said.querySelector(".warn") !== null;
+  const ignoreDoubleClick = (event) => event.detail > 1 && showsWarning() && event.preventDefault();
+  const ignoreHeldEnter = (event) => event.repeat && event.key === "Enter" && showsWarning() && event.preventDefault();
   const mainButton = name && h("button", { class: destructive ? "main destructive" : "main", onclick: ignoreDoubleClick }, name);
   const closeButton = h("button", { type: "button", onclick: close }, "Close");
   dialog.close();

@@ -1,4 +1,4 @@
-// Dialogs that delete a topic, its records or a group. Each one says what is lost, and in which cluster.
+// Dialogs that delete a topic, its records or a group. Each one names the loss and the cluster.
 
 import { get, post } from "./api.js";
 import { ask, field, text } from "./changes.js";
@@ -13,10 +13,7 @@ const INTERNAL_TOPICS = ["__consumer_offsets", "__transaction_state", "__share_g
 
 const warning = (...content) => h("p", { class: "warn" }, content);
 
-function inCluster() {
-  const label = document.getElementById("cluster").textContent;
-  return label && [" in the cluster ", h("b", null, label)];
-}
+const inCluster = (label) => label && [" in the cluster ", h("b", null, line(label))];
 
 /// Renders the buttons that empty and delete a topic.
 export function topicDeletionButtons(topic, session) {
@@ -29,7 +26,8 @@ export function topicDeletionButtons(topic, session) {
 
 /// Returns a topic's ID and partitions, with a description of its records and of the groups that read them.
 async function describeLoss(topic) {
-  const [{ id, partitions }, { groups }] = await Promise.all([get("topic", { topic }), get("readers", { topic }).catch(() => ({}))]);
+  // The header may name another cluster, because some views do not refresh after a port-forward has changed.
+  const [{ label }, { id, partitions }, { groups }] = await Promise.all([get("cluster"), get("topic", { topic }), get("readers", { topic }).catch(() => ({}))]);
   const known = partitions.filter(({ earliest, latest }) => earliest !== null && latest !== null);
   const records = known.reduce((sum, { earliest, latest }) => sum + latest - earliest, 0);
   const size = known.reduce((sum, partition) => sum + partition.size, 0);
@@ -38,7 +36,7 @@ async function describeLoss(topic) {
     id,
     partitions,
     offline: partitions.length - known.length,
-    amount: h("b", null, records > 0 && "about ", many(records, "record"), records > 0 && size > 0 && ` (${bytes(size)})`),
+    amount: [h("b", null, records > 0 && "about ", many(records, "record"), records > 0 && size > 0 && ` (${bytes(size)})`), inCluster(label)],
     readers: groups
       ? groups.length > 0 && warning(`${many(groups.length, "group reads", "groups read")} this topic: ${names.join(", ")}${groups.length > names.length ? ", …" : "."}`)
       : warning("The groups that read this topic could not be listed."),
@@ -70,7 +68,7 @@ async function mirrorWarning(topic) {
 async function deleteTopic(topic) {
   const [{ id, offline, amount, readers }, mirrored] = await Promise.all([describeLoss(topic), mirrorWarning(topic)]);
   const content = [
-    h("p", null, "This deletes the topic and ", amount, inCluster(), ". It cannot be undone."),
+    h("p", null, "This deletes the topic and ", amount, ". It cannot be undone."),
     offline > 0 && warning(`It also deletes an unknown number of records in ${many(offline, "offline partition")}.`),
     mirrored,
     topic === "_schemas" && warning("This topic stores the schema registry. Without it, records that use a schema cannot be decoded."),
@@ -87,7 +85,7 @@ async function deleteTopic(topic) {
 async function emptyTopic(topic) {
   const [{ id, partitions, offline, amount, readers }, { warnings }] = await Promise.all([describeLoss(topic), get("emptying", { topic })]);
   const content = [
-    h("p", null, "This deletes ", amount, inCluster(), ". It cannot be undone."),
+    h("p", null, "This deletes ", amount, ". It cannot be undone."),
     warnings.map((one) => warning(`Warning: ${line(one)}.`)),
     readers,
     h("p", { class: "dim" }, "The topic and its configuration stay. Records that arrive after this dialog opened are kept."),
@@ -100,7 +98,7 @@ async function emptyTopic(topic) {
 
 export function deleteGroup({ name: group, members, kind }, session) {
   const content = [
-    h("p", null, "This deletes the group and ", h("b", null, "all its committed offsets"), inCluster(), ". It cannot be undone."),
+    h("p", null, "This deletes the group and ", h("b", null, "all its committed offsets"), inCluster(document.getElementById("cluster").textContent), ". It cannot be undone."),
     h("p", { class: "dim" }, "No records are deleted. If its consumers return, their offset reset policy decides whether they skip records or read them again."),
     session.mirrors && kind !== "share" && warning("If this group is mirrored and not yet cut over, it is deleted in the source cluster too."),
     members.length > 0 && warning(`The group has ${many(members.length, "member")}. Stop its consumers first.`),

@@ -19,7 +19,7 @@ pub trait Host: Send + Sync + 'static {
     /// Returns whether the console may modify the cluster.
     fn allows_changes(&self) -> bool;
 
-    /// Returns the text that identifies the cluster in the header and the title, also before a login.
+    /// Returns the text that identifies the cluster in the header and the title, also before authentication.
     fn cluster_label(&self) -> Option<String> {
         None
     }

@@ -2,6 +2,7 @@
 
 import re
 import shutil
+import socket
 
 import pytest
 
@@ -73,14 +74,17 @@ def test_replicas_overrule_the_number_that_an_earlier_release_stored(three):
     write(three)
 
 
-def test_fewer_brokers_are_refused_until_their_replicas_have_moved(three):
+def test_fewer_brokers_are_refused_until_their_replicas_have_moved(start_broker):
+    three = start_broker(arguments=["--brokers", "3"], config={"offsets.topic.num.partitions": 1})
     fill(three)
+    cli(three, "consume", "t", "--group", "g")
     three.stop()
     for three.arguments in (["--brokers", "2"], ["--config", "node.id=0,1,7"]):
-        assert_refused(three, r"has replicas on broker\(s\) 2, .* Omit --brokers")
+        assert_refused(three, r"has replicas on broker\(s\) 2, .* Omit --brokers.* such as __consumer_offsets, t")
     three.arguments = []
     three.start()
-    cli(three, "reassignments", "start", "t", "--replicas", "0,1", "--yes")
+    for topic in ("__consumer_offsets", "t"):
+        cli(three, "reassignments", "start", topic, "--replicas", "0,1", "--yes")
     three.count = 2
     for three.arguments in (["--brokers", "2"], []):
         three.restart()
@@ -96,6 +100,50 @@ def test_omitted_retention_config_deletes_nothing(start_broker, admin_of):
         broker.restart()
         config = admin_of(broker).call("describe_config", topic="t")
         assert (config["retention.ms"][0], config["retention.bytes"][0]) == (expected, "-1")
+    broker.wait_for_output("--config changes log.retention.ms from -1 to 3600000")
+
+
+def test_failed_start_is_not_remembered(start_broker, admin_of):
+    broker = start_broker(config={"log.retention.ms": -1}, port=wait.free_ports(2))
+    fill(broker)
+    broker.stop()
+    with socket.create_server(("127.0.0.1", broker.port + 1)):
+        broker.arguments, broker.config = ["--brokers", "2"], {"log.retention.ms": 1}
+        assert_refused(broker, "cannot listen")
+        broker.arguments, broker.config = [], {}
+        broker.start()
+    assert admin_of(broker).call("describe_config", topic="t")["retention.ms"][0] == "-1"
+
+
+def test_manifest_replaces_an_omitted_flag_with_a_warning(start_broker, admin_of, tmp_path):
+    def write_manifest(cluster, topic):
+        manifest.write_text(
+            "apiVersion: milena.dev/v1alpha1\nkind: KafkaCluster\nmetadata: {name: demo}\n"
+            f"spec: {{brokers: 1, storage: {{size: 1Gi}}, config: {cluster}}}\n---\n"
+            "apiVersion: milena.dev/v1alpha1\nkind: KafkaTopic\nmetadata: {name: t}\n"
+            f"spec: {{cluster: demo, partitions: 1, config: {topic}}}\n"
+        )
+
+    manifest = tmp_path / "all.yaml"
+    write_manifest({}, {"cleanup.policy": "compact"})
+    broker = start_broker(config={"log.retention.ms": -1}, arguments=["--apply", str(manifest)])
+    write_manifest({"log.retention.ms": 3600000}, {})
+    broker.config = {}
+    broker.restart()
+    assert admin_of(broker).call("describe_config", topic="t")["retention.ms"][0] == "3600000"
+    broker.wait_for_output("kafkacluster/demo: log.retention.ms changes", "kafkatopic/t: cleanup.policy changes")
+
+
+def test_tiered_records_are_not_discarded_by_accident(start_broker, admin_of, tmp_path):
+    arguments = ["--object-storage", f"file://{tmp_path}"]
+    broker = start_broker(arguments=arguments, config={"log.remote.storage.enable": "true"})
+    fill(broker, **{"remote.log.delete.on.disable": "true"})
+    broker.config = {}
+    broker.restart()
+    assert admin_of(broker).call("describe_config", topic="t")["remote.storage.enable"][0] == "true"
+    broker.stop()
+    edit(broker, "kafkatopics/t.yaml", "  config:\n", "  config:\n    remote.storage.enable: false\n")
+    assert_refused(broker, "remote.storage.enable changes to false")
 
 
 def test_omitted_bucket_is_reported(start_broker, tmp_path):
@@ -169,4 +217,5 @@ def test_edits_that_can_delete_records_need_a_confirmation(start_broker, admin_o
     edit(broker, topic, "#crc32c.*\n", "")
     broker.start()
     assert admin_of(broker).call("describe_config", topic="t")["cleanup.policy"][0] == "delete"
+    broker.wait_for_output("without a checksum: cleanup.policy changes")
     assert count(broker) == 3

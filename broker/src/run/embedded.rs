@@ -99,7 +99,8 @@ async fn serve_until(
     let adopted = prepare_objects(&embedded, &data.first_dirs, manifests)?;
     authorizer.apply(&embedded, has_cluster)?;
     users::set_passwords(&embedded, &main_path.join(OBJECTS), &cli).await?;
-    let (ids, values) = config::configure_brokers(&mut cli, &data, &new_ids, &given)?;
+    let plan = config::configure_brokers(&mut cli, &data, &new_ids, &given)?;
+    let ids = plan.ids.clone();
 
     let served = Listeners::of(&cli, from_kafka, &embedded, secrets, ids.clone())?;
     let mut addresses = Addresses { pid: std::process::id(), ..Addresses::default() };
@@ -110,6 +111,7 @@ async fn serve_until(
     let mut orders = control::orders(&main_path);
     let shared = SharedPorts::bind(&mut cli, &embedded, first_id, &mut addresses).await?;
 
+    let values = plan.commit(&embedded)?;
     let running = brokers::start_all(&cli, &embedded, &values, dirs, listeners, adopted).await?;
     let mut fleet = Fleet::new(cli.clone(), embedded.clone(), values, running);
     if let Err(refusal) = serve_shared_ports(shared, &cli, &embedded, &fleet, schema_objects).await {

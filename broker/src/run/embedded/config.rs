@@ -21,13 +21,35 @@ pub fn from_command_line(cli: &Cli) -> Result<Values, String> {
     Values::new(given).map_err(|error| format!("--config: {error}"))
 }
 
-/// Tells the control plane which brokers run. Returns their IDs and their shared configuration.
+/// The brokers of this start.
+pub struct BrokerPlan {
+    pub ids: Vec<i32>,
+    /// The configuration that the brokers share.
+    values: Values,
+    to_remember: Config,
+}
+
+impl BrokerPlan {
+    /// Stores the plan, and returns the brokers' configuration. Call this once all ports are bound, so that
+    /// the flags of a failed start do not become the next start's defaults.
+    pub fn commit(self, embedded: &Embedded) -> Result<Arc<Values>, String> {
+        // A broker with a full disk must still start.
+        if let Err(error) = embedded.remember_config(&self.to_remember) {
+            warn!(%error, "cannot store the startup config; pass the same --config flags at the next start");
+        }
+        let brokers = i32::try_from(self.ids.len()).unwrap_or(i32::MAX);
+        embedded.set_brokers(brokers, self.values.all().clone()).map_err(|error| error.to_string())?;
+        Ok(Arc::new(self.values))
+    }
+}
+
+/// Decides which brokers run, and with which configuration.
 pub fn configure_brokers(
     cli: &mut Cli,
     data: &ClusterData,
     new_ids: &NewIds,
     given: &Values,
-) -> Result<(Vec<i32>, Arc<Values>), String> {
+) -> Result<BrokerPlan, String> {
     let embedded = &data.embedded;
     let previous = PreviousStart::read(cli, data);
     let brokers = number_of_brokers(cli, embedded, new_ids.named_brokers(), &previous)?;
@@ -61,12 +83,7 @@ pub fn configure_brokers(
     }
     let given = previous.with_retention(given.all(), &embedded.cluster().spec.config);
     let values = settings(cli, embedded, &Values::lenient(&given).0)?;
-    // A broker with a full disk must still start.
-    if let Err(error) = embedded.remember_config(&config_to_remember(&given, &ids, &cli.racks)) {
-        warn!(%error, "cannot store the startup config; pass the same --config flags at the next start");
-    }
-    embedded.set_brokers(brokers, values.all().clone()).map_err(|error| error.to_string())?;
-    Ok((ids, Arc::new(values)))
+    Ok(BrokerPlan { to_remember: config_to_remember(&given, &ids, &cli.racks), ids, values })
 }
 
 /// Returns the number of brokers to run. `--brokers` takes precedence, then the KafkaCluster's

@@ -1,8 +1,8 @@
 //! Takes omitted flags from the data directory, if their defaults would block writes or delete records.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
-use milena_control::ControlPlane as _;
+use milena_control::{ControlPlane as _, cluster::ClusterImage};
 use milena_crds::settings::{Config, retention};
 use tracing::warn;
 
@@ -11,6 +11,9 @@ use crate::cli::Cli;
 
 const NODE_ID: &str = "node.id";
 const RACK: &str = "broker.rack";
+const TIERING: &str = "log.remote.storage.enable";
+/// Maximum number of topics that an error names.
+const MAX_NAMED_TOPICS: usize = 5;
 
 /// What a data directory says about earlier starts.
 pub struct PreviousStart {
@@ -22,6 +25,7 @@ pub struct PreviousStart {
     with_dirs: BTreeSet<i32>,
     /// The remembered `--config` values.
     config: Config,
+    image: Arc<ClusterImage>,
 }
 
 impl PreviousStart {
@@ -35,7 +39,7 @@ impl PreviousStart {
         let image = data.embedded.image().borrow().clone();
         let partitions = image.topics.values().flat_map(|topic| topic.partitions.iter().flatten());
         let in_use = partitions.flat_map(|state| state.replicas.iter().copied()).collect();
-        PreviousStart { ids, in_use, with_dirs: cli.brokers_with_dirs(), config }
+        PreviousStart { ids, in_use, with_dirs: cli.brokers_with_dirs(), config, image }
     }
 
     /// Returns the number of brokers to run by default. `stored` is `spec.brokers`, which is too low if a release
@@ -59,10 +63,22 @@ impl PreviousStart {
             join(ids)
         );
         if missing.iter().any(|id| self.with_dirs.contains(id)) {
+            let topics = self.image.topics.values().filter(|topic| {
+                topic
+                    .partitions
+                    .iter()
+                    .flatten()
+                    .flat_map(|state| &state.replicas)
+                    .any(|id| missing.contains(id))
+            });
+            let topics: Vec<&str> = topics.map(|topic| &*topic.name).take(MAX_NAMED_TOPICS).collect();
             return Err(format!(
                 "{cause}. Omit --brokers and --config node.id, or set spec.brokers of an applied KafkaCluster to {}. To run \
-                 fewer brokers, first move the replicas with `milena reassignments start`, or use another --data-dir",
-                self.brokers(1)
+                 fewer brokers, use another --data-dir, or first run `milena reassignments start TOPIC --replicas {}` for \
+                 each affected topic, such as {}",
+                self.brokers(1),
+                join(ids),
+                topics.join(", ")
             ));
         }
         if !missing.is_empty() {
@@ -77,6 +93,9 @@ impl PreviousStart {
         if racks.len() < 2 {
             return racks;
         }
+        if ids.len() > racks.len() {
+            warn!("the added brokers have no rack; pass --config broker.rack with one rack per broker");
+        }
         let rack = |id: &i32| racks.get(self.ids.iter().position(|other| other == id)?).cloned();
         ids.iter().map(|id| rack(id).unwrap_or_default()).collect()
     }
@@ -84,6 +103,20 @@ impl PreviousStart {
     /// Adds the omitted retention configs that keep more data than the KafkaCluster's config does.
     pub fn with_retention(&self, given: &Config, cluster: &Config) -> Config {
         let mut config = given.clone();
+        if self.image.topics.is_empty() && self.image.away.is_empty() {
+            return config;
+        }
+        if !given.contains_key(TIERING) && is_on(&self.config, TIERING) && !is_on(cluster, TIERING) {
+            if self.image.topics.values().any(|topic| is_on(&topic.config, "remote.log.delete.on.disable")) {
+                warn!(
+                    "keeping {TIERING}=true from an earlier start, because a topic has remote.log.delete.on.disable"
+                );
+                config.insert(TIERING.to_owned(), "true".into());
+            } else {
+                warn!("without --config {TIERING}=true, topics that relied on it stop uploading records");
+            }
+        }
+        let current: Config = cluster.clone().into_iter().chain(given.clone()).collect();
         for key in retention::BROKER_KEYS {
             let is_key = |name: &str| match name {
                 "log.retention.hours" | "log.retention.minutes" => *key == "log.retention.ms",
@@ -92,8 +125,13 @@ impl PreviousStart {
             let mut omitted = self.config.clone();
             omitted.retain(|name, _| is_key(name));
             let previous: Config = cluster.clone().into_iter().chain(omitted.clone()).collect();
-            let [before, now] = [&previous, cluster].map(|config| retention::value(key, config, config));
-            if !given.keys().any(|name| is_key(name)) && retention::safer(key, &before, &now).is_some() {
+            let [before, now] = [&previous, &current].map(|config| retention::value(key, config, config));
+            if retention::safer(key, &before, &now).is_none() {
+                continue;
+            }
+            if given.keys().any(|name| is_key(name)) {
+                warn!("--config changes {key} from {before} to {now}, which can delete data");
+            } else {
                 warn!(
                     "keeping {key}={before} from an earlier start, because {now} can delete data; pass --config {key}={now} to change it"
                 );
@@ -107,6 +145,7 @@ impl PreviousStart {
 /// Returns the `--config` values that the next start may need.
 pub fn config_to_remember(given: &Config, ids: &[i32], racks: &[String]) -> Config {
     let mut config = retention::select(given);
+    config.extend(given.get(TIERING).map(|value| (TIERING.to_owned(), value.clone())));
     if ids.len() > 1 {
         config.insert(NODE_ID.to_owned(), join(ids).into());
     }
@@ -114,6 +153,10 @@ pub fn config_to_remember(given: &Config, ids: &[i32], racks: &[String]) -> Conf
         config.insert(RACK.to_owned(), racks.join(",").into());
     }
     config
+}
+
+fn is_on(config: &Config, key: &str) -> bool {
+    config.get(key).is_some_and(|value| value.as_str().eq_ignore_ascii_case("true"))
 }
 
 fn list(config: &Config, key: &str) -> Vec<String> {

@@ -115,6 +115,11 @@ fn apply_cluster(store: &mut Store, cluster: &KafkaCluster) -> Result<Option<Str
     if !new && store.cluster().spec == cluster.spec {
         return Ok(None);
     }
+    let mut configured = store.cluster().clone();
+    configured.spec.config.clone_from(&cluster.spec.config);
+    configured.spec.config_by_broker.clone_from(&cluster.spec.config_by_broker);
+    store.warn_of_deletion(&format!("kafkacluster/{name}"), store.cluster(), &configured);
+    store.forget_replaced_config(&cluster.spec.config).map_err(|error| error.to_string())?;
     apply_groups(store, &cluster.spec.config_by_group).map_err(|error| error.to_string())?;
     if store.cluster().spec.quotas != cluster.spec.quotas {
         let quotas = cluster.spec.quotas.clone().unwrap_or_default();
@@ -165,6 +170,11 @@ fn apply_topic(store: &mut Store, topic: &KafkaTopic) -> Result<Option<String>, 
     let mut spec = old.map_or_else(|| topic.spec.clone(), |old| merge_topic(old, &topic.spec));
     spec.cluster = store.cluster().metadata.name.clone().unwrap_or_default();
     let change = old.map_or(Some("created"), |old| (old.spec != spec).then_some("configured"));
+    if let Some(old) = old.filter(|old| old.spec.config != spec.config) {
+        let mut configured = KafkaTopic::clone(old);
+        configured.spec.config.clone_from(&spec.config);
+        store.warn_of_deletion::<KafkaTopic>(&format!("kafkatopic/{name}"), old, &configured);
+    }
     let applied = serde_json::to_string(&topic.spec).map_err(|error| error.to_string())?;
     store.put_topic_spec(name, spec, (LAST_APPLIED, applied)).map_err(|error| error.to_string())?;
     Ok(change.map(|change| format!("kafkatopic/{name} {change}")))

@@ -5,6 +5,9 @@ use serde_json::Value;
 
 use super::{text, yaml};
 
+/// Last line of an editable file, which tells a truncation from the deletion of the last entry.
+pub const END: &str = "# end of file\n";
+
 /// The text of an object's file, without its checksum comment.
 pub struct ObjectText {
     /// The value in the comment. Files in JSON and those of releases up to 0.2.0 have none.
@@ -38,7 +41,7 @@ impl ObjectText {
     /// Returns the body as Milena wrote it, if only formatting and comments have changed since.
     pub fn undo_formatting(&self) -> Option<String> {
         let original = yaml::write(&yaml::read::<Value>(&self.body).ok()?).ok()?;
-        (self.checksum == Some(checksum(&original))).then_some(original)
+        [format!("{original}{END}"), original].into_iter().find(|text| self.checksum == Some(checksum(text)))
     }
 }
 

@@ -14,6 +14,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
 use super::{
+    checksum::END,
     manifest,
     startup_config::{broker_config, remembered_config},
     yaml,
@@ -22,9 +23,6 @@ use crate::cluster::Settings;
 
 /// An object that users may edit in the data directory.
 pub trait Editable: Serialize + DeserializeOwned {
-    /// Whether a digit that differs by one bit, such as 3 partitions instead of 2, counts as an edit.
-    const ALLOWS_DIGIT_FLIP: bool = true;
-
     /// Returns why the change from `saved` needs a confirmation. `inherited` has the broker configs that apply
     /// unless this object overrides them.
     fn check_edit(&self, saved: &Self, inherited: &Settings) -> Result<(), String>;
@@ -51,11 +49,12 @@ pub fn review<T: Editable>(saved: &str, edited: &str, inherited: &Settings) -> R
         return Err(format!("there is no field {}", field.join(".")));
     }
     object.check_edit(&yaml::object(&old)?, inherited)?;
+    // Ordinary edits of a number, such as from 2 partitions to 3, also change a single bit.
     match flipped_byte(saved, edited) {
-        Some(bytes) if !(T::ALLOWS_DIGIT_FLIP && bytes.iter().all(u8::is_ascii_digit)) => {
+        Some(bytes) if !bytes.iter().all(u8::is_ascii_digit) => {
             Err("a single bit differs, which suggests disk damage".to_owned())
         }
-        _ => yaml::write(&kept),
+        _ => Ok(yaml::write(&kept)? + END),
     }
 }
 
@@ -105,10 +104,7 @@ impl Editable for KafkaTopic {
 
 impl Editable for KafkaCluster {
     fn check_edit(&self, saved: &Self, inherited: &Settings) -> Result<(), String> {
-        let [old, new] = [saved, self].map(|cluster| yaml::write(&cluster.spec.authorization));
-        if flipped_byte(&old?, &new?).is_some() {
-            return Err("a single bit of spec.authorization differs, which suggests disk damage".to_owned());
-        }
+        check_access([saved, self].map(|cluster| &cluster.spec.authorization))?;
         // `log.retention.ms` here would override `--config log.retention.hours`.
         let flags = Settings { all: remembered_config(saved), ..inherited.clone() };
         Settings::of(&self.spec).check_edit(&Settings::of(&saved.spec), &flags)
@@ -129,11 +125,8 @@ impl Editable for Settings {
 }
 
 impl Editable for KafkaUser {
-    // One digit can grant access to another topic or host.
-    const ALLOWS_DIGIT_FLIP: bool = false;
-
-    fn check_edit(&self, _saved: &Self, _inherited: &Settings) -> Result<(), String> {
-        Ok(())
+    fn check_edit(&self, saved: &Self, _inherited: &Settings) -> Result<(), String> {
+        check_access([saved, self].map(|user| (&user.spec.user_name, &user.spec.authorization)))
     }
 }
 
@@ -143,7 +136,24 @@ impl Editable for SharedQuotas {
     }
 }
 
+/// Rejects a flipped bit even in a digit, because it can grant access to another user, topic or host.
+fn check_access(versions: [impl Serialize; 2]) -> Result<(), String> {
+    let [old, new] = versions.map(|version| yaml::write(&version));
+    match flipped_byte(&old?, &new?) {
+        Some(_) => Err("a single bit of the authorization differs, which suggests disk damage".to_owned()),
+        None => Ok(()),
+    }
+}
+
 fn check_retention(keys: &[&str], configs: [&Config; 2], defaults: &Config) -> Result<(), String> {
+    let is_tiered = configs.map(|config| {
+        // `config` is either a topic's or a broker's.
+        let broker: Config = defaults.clone().into_iter().chain(config.clone()).collect();
+        retention::value("remote.storage.enable", config, &broker).trim().eq_ignore_ascii_case("true")
+    });
+    if is_tiered == [true, false] {
+        return Err("remote.storage.enable changes to false, which can delete records".to_owned());
+    }
     for key in keys {
         let [old, new] = configs.map(|config| retention::value(key, config, defaults));
         if retention::safer(key, &old, &new).is_some() {

@@ -13,7 +13,11 @@ use milena_storage::{StagedFile, StateFile};
 use serde::Serialize;
 use tracing::debug;
 
-use super::{checksum::with_checksum, edits::Editable, yaml};
+use super::{
+    checksum::{END, with_checksum},
+    edits::Editable,
+    yaml,
+};
 
 /// Maximum size of an object in bytes, the same as in etcd.
 const MAX_OBJECT_BYTES: u64 = 3 * 1024 * 1024 / 2;
@@ -89,7 +93,7 @@ impl ObjectFiles {
         name: &str,
         object: &T,
     ) -> Result<(), FileError> {
-        let text = yaml::write(object);
+        let text = yaml::write(object).map(|text| text + END);
         self.write(kind, &[(name, &text)], Readers::All, Clone::clone)?;
         self.save_copy(kind, name, &text.unwrap_or_default());
         Ok(())

@@ -82,6 +82,19 @@ fn acls_change_by_edits_but_not_by_damage() {
 }
 
 #[test]
+fn quota_can_change_by_one_bit_or_lose_its_last_line() {
+    let spec = json!({"cluster": "milena", "quotas": {"consumerByteRate": 2000, "producerByteRate": 7000}});
+    for (old, new) in [(": 2000", ": 3000"), ("    producerByteRate", "# producerByteRate")] {
+        let stored = Stored::new::<KafkaUser>("KafkaUser", &spec);
+        let edited = stored.text.replace(old, new);
+        let edited: String =
+            edited.split_inclusive('\n').filter(|line| !line.starts_with("# producer")).collect();
+        assert_ne!(edited, stored.text);
+        stored.load::<KafkaUser>(edited).unwrap();
+    }
+}
+
+#[test]
 fn edit_is_compared_with_the_last_accepted_edit() {
     let stored = Stored::topic();
     stored.load::<KafkaTopic>(stored.text.replace("'864000000'", "-1")).unwrap();

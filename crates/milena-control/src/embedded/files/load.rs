@@ -71,7 +71,14 @@ impl ObjectFiles {
             } else if text.checksum.is_some() || saved.is_some() {
                 self.write(kind, &[(name, &body)], Readers::All, |body| Ok(body.clone()))?;
                 self.save_copy(kind, name, &body);
-                info!(path = %path.display(), "accepted an edited file");
+                // Some tools drop comments, so the user may not have meant to confirm anything.
+                let unreviewed = saved.zip(review).filter(|_| text.checksum.is_none() && !is_saved);
+                match unreviewed.and_then(|(saved, review)| review(&saved.body, &body).err()) {
+                    Some(reason) => {
+                        warn!(path = %path.display(), "accepted a file without a checksum: {reason}")
+                    }
+                    None => info!(path = %path.display(), "accepted an edited file"),
+                }
             }
         }
         Ok(objects)

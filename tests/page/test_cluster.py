@@ -59,6 +59,11 @@ def test_topic_sizes_match_the_cli(page: Page, three: Site) -> None:
     expect(page.locator("td[data-label='Size']")).to_have_text("100 KiB")
     expect(page.locator("td[data-label='Disk usage']")).to_have_text("300 KiB")
     headings, row = three.milena("topics", "sized", "-o", "wide").splitlines()
-    assert headings.split()[5:] == ["DISK-USAGE", "SIZE"]
+    assert headings.split()[5:] == ["DISK", "USAGE", "SIZE"]
     assert row.split()[5:] == ["300", "KiB", "100", "KiB"]
     assert "100 KiB" in three.milena("topics", "describe", "sized")
+    assert "DISK USAGE" in three.milena("log-dirs", "--by-topic", "--sort", "size")
+    three.milena("topics", "create", "sized-once", "--replicas", "1", "-p", "1")
+    three.produce("sized-once", [("k", "x" * 200 * 1024)])
+    for column, largest in [("size", "sized-once"), ("disk-usage", "sized")]:
+        assert three.milena("topics", "sized*", "-o", "wide", "--sort", column).splitlines()[1].split()[0] == largest

@@ -94,7 +94,7 @@ fn by_topic(dirs: &[LogDir], out: &mut Out) -> CommandResult {
     let mut topics: Vec<Topic> = sizes.into_iter().map(topic).collect();
     topics.sort_by_key(|topic| -topic.size);
     let table = |topics: &[Topic], _| {
-        let mut table = Table::new(&["TOPIC", ">SIZE", ">REPLICAS"]);
+        let mut table = Table::new(&["TOPIC", ">DISK USAGE", ">REPLICAS"]);
         for topic in topics {
             table.row([topic.name.as_str().into(), bytes(topic.size).into(), topic.replicas.into()]);
         }

@@ -240,7 +240,7 @@ async fn list(patterns: &[String], internal: bool, cluster: &Cluster, out: &mut 
     };
     let sizes = milena_admin::topic_sizes(&log_dirs);
     let table = |topics: &[Topic], wide: bool| {
-        let titles = ["NAME", ">PARTITIONS", ">REPLICAS", "STATE", ">RECORDS", ">DISK-USAGE", ">SIZE"];
+        let titles = ["NAME", ">PARTITIONS", ">REPLICAS", "STATE", ">RECORDS", ">DISK USAGE", ">SIZE"];
         let mut table = Table::new(titles.get(..if wide { titles.len() } else { 4 }).unwrap_or(&titles));
         for topic in topics {
             let known = [

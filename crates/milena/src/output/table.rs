@@ -32,6 +32,7 @@ const RENAMED_COLUMNS: &[(&str, &str)] = &[
     ("WANTED", "DESIRED"),
     ("WHO", "PRINCIPAL"),
     ("WHY", "REASON"),
+    ("SIZE", "DISK USAGE"),
 ];
 
 /// The color of a cell.
@@ -135,10 +136,9 @@ impl Table {
     pub fn order(&self, by: &str) -> Result<Vec<usize>, String> {
         let (title, turned) = by.strip_prefix('-').map_or((by, false), |title| (title, true));
         let name = title.replace(['-', '_'], " ").to_ascii_uppercase();
-        let is_meant = |column: &Column| {
-            column.title == name || RENAMED_COLUMNS.contains(&(name.as_str(), column.title))
-        };
-        let Some(place) = self.columns.iter().position(is_meant) else {
+        let is_renamed = |column: &Column| RENAMED_COLUMNS.contains(&(name.as_str(), column.title));
+        let exact = self.columns.iter().position(|column| column.title == name);
+        let Some(place) = exact.or_else(|| self.columns.iter().position(is_renamed)) else {
             let titles: Vec<String> = self.columns.iter().map(|column| column.title.to_lowercase()).collect();
             return Err(format!("--sort: unknown column {title:?}; the columns are {}", titles.join(", ")));
         };

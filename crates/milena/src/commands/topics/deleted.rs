@@ -16,7 +16,7 @@ pub async fn list(cluster: &Cluster, out: &mut Out) -> CommandResult {
         return Ok(());
     }
     let table = |topics: &[DeletedTopic], _| {
-        let mut table = Table::new(&["NAME", ">PARTITIONS", ">SIZE", "DELETED", "EXPIRES", "ID"]);
+        let mut table = Table::new(&["NAME", ">PARTITIONS", ">DISK USAGE", "DELETED", "EXPIRES", "ID"]);
         for topic in topics {
             table.row([
                 topic.name.as_str().into(),

@@ -61,6 +61,13 @@ def test_dialog_and_header_follow_a_changed_port_forward(page: Page, shop: Site)
     page.get_by_role("link", name="Partitions").click()
     expect(page).to_have_title("orders – kafka/production – Milena")
 
+    shop.commit("billing", "orders", 1)
+    page.goto(shop.url("#/groups/billing"))
+    page.get_by_role("button", name="Delete group").click()
+    page.unroute_all(behavior="wait")
+    Person(page, by_keyboard=False).confirm("Delete group")
+    expect(page.get_by_role("dialog")).to_contain_text("now leads to another cluster")
+
 
 def test_compacted_and_internal_topics_are_refused(page: Page, shop: Site) -> None:
     shop.milena("topics", "create", "prices", "--set", "cleanup.policy=compact")

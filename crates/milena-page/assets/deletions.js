@@ -97,13 +97,16 @@ async function emptyTopic(topic) {
 }
 
 export function deleteGroup({ name: group, members, kind }, session) {
+  const label = document.getElementById("cluster").textContent;
   const content = [
-    h("p", null, "This deletes the group and ", h("b", null, "all its committed offsets"), inCluster(document.getElementById("cluster").textContent), ". It cannot be undone."),
+    h("p", null, "This deletes the group and ", h("b", null, "all its committed offsets"), inCluster(label), ". It cannot be undone."),
     h("p", { class: "dim" }, "No records are deleted. If its consumers return, their offset reset policy decides whether they skip records or read them again."),
     session.mirrors && kind !== "share" && warning("If this group is mirrored and not yet cut over, it is deleted in the source cluster too."),
     members.length > 0 && warning(`The group has ${many(members.length, "member")}. Stop its consumers first.`),
   ];
   const submit = async () => {
+    // A group has no ID that would tell it from a group of the same name in another cluster.
+    if (line((await get("cluster")).label ?? "") !== label) throw new Error("This address now leads to another cluster. Nothing was deleted.");
     await post("delete-group", { group });
     go(linkBack("#/groups"), { quietly: true });
     notify(`Deleted group ${line(group)}.`);

@@ -824,8 +824,8 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "milena.page.changes",
         SettingType::Bool,
         "false",
-        "Allow changes in the web console, subject to the user's ACLs: producing records, creating and altering \
-         topics, and resetting group offsets. In standalone mode it is `true` if the console listens on loopback.",
+        "Allow changes in the web console, subject to the user's ACLs: producing and deleting records, managing \
+         topics, groups, schemas and access. In standalone mode it is `true` if the console listens on loopback.",
     ),
     setting(
         "milena.page.hosts",

@@ -1227,7 +1227,7 @@ spec:
                     - message: 'allowed: 0 to 1'
                       rule: int(self) >= 0 && int(self) <= 1
                   milena.page.changes:
-                    description: 'Allow changes in the web console, subject to the user''s ACLs: producing records, creating and altering topics, and resetting group offsets. In standalone mode it is `true` if the console listens on loopback. Default: false.'
+                    description: 'Allow changes in the web console, subject to the user''s ACLs: producing and deleting records, managing topics, groups, schemas and access. In standalone mode it is `true` if the console listens on loopback. Default: false.'
                     enum:
                     - false
                     - 'false'
